@@ -7,8 +7,9 @@ use arc_swap::ArcSwap;
 use crate::{
     auth::sessions::Sessions,
     base::{
-        clock::Clock, data_dir::Identity, idlers::Idlers, limiter::Limiter, limits::Limits, memory::Budget,
-        metrics::Metrics, session_clock::SessionClock, shutdown::Stopping, warnings::Warnings,
+        clock::Clock, data_dir::Identity, idlers::IdleHolders, limiter::Limiter, limits::Limits,
+        memory::Budget, metrics::Metrics, session_clock::SessionClock, shutdown::Stopping,
+        warnings::Warnings,
     },
     cluster::{Cluster, as_owner, upgrade_gate::UpgradeGate},
     net::udp::Buffers,
@@ -40,7 +41,7 @@ pub(crate) struct BrokerContext {
     /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
     pub(crate) open_streams: Limiter,
     /// Those who give permits of `open_streams` back when it has no others.
-    pub(crate) idlers: Arc<Idlers>,
+    pub(crate) idlers: Arc<IdleHolders>,
     pub(crate) publishers: Limiter,
     pub(crate) subscriptions: Limiter,
     pub(crate) forwarding: ForwardLimits,

@@ -21,7 +21,7 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
-        idlers::Idlers,
+        idlers::IdleHolders,
         limiter::Limiter,
         limits::Limits,
         memory::{self, Budget, InFlight},
@@ -246,7 +246,7 @@ impl Broker {
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let idlers = Arc::new(Idlers::new());
+        let idlers = Arc::new(IdleHolders::new());
         let for_kafka = settings.kafka_bind.map_or(0, |_| reserved_permits(&budget));
         let open_streams = Limiter::reclaiming(budget.max_streams() - for_kafka, idlers.clone());
         let access = AccessMetrics::default();

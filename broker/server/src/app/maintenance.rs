@@ -19,7 +19,7 @@ use crate::{
     admin::api::AdminToken,
     app::{broker::Broker, direct_segments},
     base::{
-        fatal::essential_blocking, memory::Pressure, metrics::WatchedFile, request_error::close_code,
+        fatal::essential_blocking, memory::MemoryPressure, metrics::WatchedFile, request_error::close_code,
         session_clock, shutdown::Phase, stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
     },
     clients::connections::POLLS_PER_ROUND,
@@ -80,19 +80,19 @@ pub(super) async fn tcp_buffers(broker: Arc<Broker>, stop: CancellationToken) {
 
 /// Closes connections that may hold more than their part of the budget, while the broker is about to run out of memory.
 pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
-    let Some(pressure) = Pressure::of_this_process() else {
+    let Some(pressure) = MemoryPressure::of_this_process() else {
         return stop.cancelled().await;
     };
     let code = close_code(ErrorCode::Overloaded);
-    let overdrafts = || {
+    let overcommits = || {
         let connections = &broker.connections;
-        let mut all = connections.overdrafts(code, "the broker is about to run out of memory");
-        all.extend(connections.permits.buffers.overdrafts());
+        let mut all = connections.overcommits(code, "the broker is about to run out of memory");
+        all.extend(connections.permits.buffers.overcommits());
         all
     };
     loop {
         let free = pressure.free();
-        let closed = pressure.relieve(free, overdrafts);
+        let closed = pressure.relieve(free, overcommits);
         if closed > 0 {
             broker.context.metrics.evicted_clients.inc_by(closed);
             broker.context.warnings.warn(
@@ -100,8 +100,8 @@ pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
                 "the broker is about to run out of memory, and closes the connections that may hold the most; if this lasts, raise the memory limit, or lower memory_budget",
             );
         }
-        let may_overdraw = broker.connections.permits.buffers.may_overdraw();
-        let pause = time::sleep(Pressure::pause(free, broker.lanes.len(), may_overdraw));
+        let may_overcommit = broker.connections.permits.buffers.may_overcommit();
+        let pause = time::sleep(MemoryPressure::pause(free, broker.lanes.len(), may_overcommit));
         if stop.run_until_cancelled(pause).await.is_none() {
             return;
         }

@@ -24,7 +24,7 @@ use crate::{
     },
     auth::unauthenticated::{Admission, UnauthenticatedConnections},
     base::{memory::SocketKind, metrics::Limit},
-    clients::connections::Lacking,
+    clients::connections::MissingResource,
     net::{
         lanes::{self, Lane},
         tcp,
@@ -126,20 +126,22 @@ pub(super) fn admit_socket(
 }
 
 /// Counts a refusal, and logs the remedy for this kind of client. Without `lacking`, it is the connection that got no permit.
-fn refuse(broker: &Broker, kind: SocketKind, lacking: Option<Lacking>) {
+fn refuse(broker: &Broker, kind: SocketKind, lacking: Option<MissingResource>) {
     broker.context.metrics.observe_connection_refused();
     let limits = &broker.context.limits;
     let limit = lacking.map_or(Limit::Connections, |_| Limit::TcpSockets);
     let advice = match (kind, lacking) {
-        (SocketKind::Quic, None | Some(Lacking::Memory)) => return limits.record_refusal(limit),
-        (SocketKind::Quic, Some(Lacking::Descriptors)) => {
+        (SocketKind::Quic, None | Some(MissingResource::Memory)) => return limits.record_refusal(limit),
+        (SocketKind::Quic, Some(MissingResource::Descriptors)) => {
             "Felix's clients over TCP are refused; raise the limit of open files, or connect over UDP, which needs none"
         }
         (_, None) => "Kafka's clients are refused; raise max_connections",
-        (_, Some(Lacking::Memory)) => {
+        (_, Some(MissingResource::Memory)) => {
             "Kafka's clients are refused; raise the memory limit, or set many_connections"
         }
-        (_, Some(Lacking::Descriptors)) => "Kafka's clients are refused; raise the limit of open files",
+        (_, Some(MissingResource::Descriptors)) => {
+            "Kafka's clients are refused; raise the limit of open files"
+        }
     };
     limits.record_refusal_with(limit, advice);
 }

@@ -9,25 +9,25 @@ use super::limiter::{Limiter, Permit, Reclaim};
 /// Maximum number of holders that one search asks. The next search goes on with the others.
 const MAX_ASKED: usize = 256;
 
-pub(crate) trait Idler: Send + Sync {
-    /// Drops its [`Loan`]s unless it needs them now. If it returns true, it is not asked again.
+pub(crate) trait IdleHolder: Send + Sync {
+    /// Drops its [`ReclaimablePermit`]s unless it needs them now. If it returns true, it is not asked again.
     fn give_back(&self) -> bool;
 }
 
 /// The holders, in the order in which they are asked.
 #[derive(Debug)]
-pub(crate) struct Idlers {
-    queue: Mutex<VecDeque<Weak<dyn Idler>>>,
+pub(crate) struct IdleHolders {
+    queue: Mutex<VecDeque<Weak<dyn IdleHolder>>>,
     loans: Limiter,
 }
 
-/// One permit that an [`Idler`] holds.
-pub(crate) struct Loan {
+/// One permit that an [`IdleHolder`] holds.
+pub(crate) struct ReclaimablePermit {
     _permit: Permit,
     _counted: Option<Permit>,
 }
 
-impl Idlers {
+impl IdleHolders {
     pub(crate) fn new() -> Self {
         Self {
             queue: Mutex::default(),
@@ -35,8 +35,8 @@ impl Idlers {
         }
     }
 
-    pub(crate) fn lend(&self, permit: Permit) -> Loan {
-        Loan {
+    pub(crate) fn lend(&self, permit: Permit) -> ReclaimablePermit {
+        ReclaimablePermit {
             _permit: permit,
             _counted: self.loans.try_acquire(),
         }
@@ -48,21 +48,21 @@ impl Idlers {
     }
 
     /// Adds a holder that is asked before the others, because its client does not notice the loss.
-    pub(crate) fn add_first(&self, idler: Weak<dyn Idler>) {
+    pub(crate) fn add_first(&self, idler: Weak<dyn IdleHolder>) {
         make_room(&mut self.queue.lock()).push_front(idler);
     }
 
-    pub(crate) fn add_last(&self, idler: Weak<dyn Idler>) {
+    pub(crate) fn add_last(&self, idler: Weak<dyn IdleHolder>) {
         make_room(&mut self.queue.lock()).push_back(idler);
     }
 
-    fn take_first(&self) -> Option<Weak<dyn Idler>> {
+    fn take_first(&self) -> Option<Weak<dyn IdleHolder>> {
         self.queue.lock().pop_front()
     }
 }
 
 /// Removes the holders that have ended before the queue grows. The spare capacity keeps that rare.
-fn make_room(queue: &mut VecDeque<Weak<dyn Idler>>) -> &mut VecDeque<Weak<dyn Idler>> {
+fn make_room(queue: &mut VecDeque<Weak<dyn IdleHolder>>) -> &mut VecDeque<Weak<dyn IdleHolder>> {
     if queue.len() == queue.capacity() {
         queue.retain(|idler| idler.strong_count() > 0);
         queue.reserve(queue.len());
@@ -70,7 +70,7 @@ fn make_room(queue: &mut VecDeque<Weak<dyn Idler>>) -> &mut VecDeque<Weak<dyn Id
     queue
 }
 
-impl Reclaim for Idlers {
+impl Reclaim for IdleHolders {
     fn reclaim(&self) -> bool {
         let mut left = self.queue.lock().len().min(MAX_ASKED);
         while left > 0
@@ -95,16 +95,16 @@ mod tests {
 
     struct Holder {
         is_idle: bool,
-        loan: Mutex<Option<Loan>>,
+        loan: Mutex<Option<ReclaimablePermit>>,
     }
 
-    impl Idler for Holder {
+    impl IdleHolder for Holder {
         fn give_back(&self) -> bool {
             self.is_idle && self.loan.lock().take().is_some()
         }
     }
 
-    fn holder(idlers: &Idlers, permits: &Limiter, is_idle: bool) -> Arc<Holder> {
+    fn holder(idlers: &IdleHolders, permits: &Limiter, is_idle: bool) -> Arc<Holder> {
         let loan = Mutex::new(Some(idlers.lend(permits.try_acquire().unwrap())));
         let holder = Arc::new(Holder { is_idle, loan });
         idlers.add_last(Arc::<Holder>::downgrade(&holder));
@@ -113,7 +113,7 @@ mod tests {
 
     #[test]
     fn only_idle_holders_give_back_and_only_what_is_needed() {
-        let idlers = Arc::new(Idlers::new());
+        let idlers = Arc::new(IdleHolders::new());
         let permits = Limiter::reclaiming(4, idlers.clone());
         let holders = [false, true, true, true].map(|is_idle| holder(&idlers, &permits, is_idle));
         assert!(permits.try_acquire_within(1, 4).is_none() && permits.try_acquire_many(5).is_none());
@@ -125,7 +125,7 @@ mod tests {
 
     #[test]
     fn searches_reach_every_holder() {
-        let idlers = Arc::new(Idlers::new());
+        let idlers = Arc::new(IdleHolders::new());
         let permits = Limiter::reclaiming(MAX_ASKED + 1, idlers.clone());
         let _holders =
             Vec::from_iter((0..=MAX_ASKED).map(|index| holder(&idlers, &permits, index == MAX_ASKED)));
@@ -134,7 +134,7 @@ mod tests {
 
     #[test]
     fn holders_that_have_ended_do_not_pile_up() {
-        let idlers = Idlers::new();
+        let idlers = IdleHolders::new();
         let permits = Limiter::new(1);
         for _ in 0..1000 {
             holder(&idlers, &permits, false);

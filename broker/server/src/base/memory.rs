@@ -14,7 +14,7 @@ use std::{
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-pub(crate) use pressure::{Overdraft, Pressure};
+pub(crate) use pressure::{MemoryPressure, Overcommit};
 pub(crate) use sockets::{KERNEL_BYTES, SMALL_BUFFER_BYTES, SocketKind, SocketMemory};
 
 /// The budget without a cgroup limit, when the broker cannot know what the machine can spare. It is enough for a few streams.

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use crate::{
     base::{
         limiter::{Limiter, Permit},
-        memory::{Budget, InFlight, OWN_STREAMS, Overdraft, STREAM_BYTES},
+        memory::{Budget, InFlight, OWN_STREAMS, Overcommit, STREAM_BYTES},
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
@@ -31,7 +31,7 @@ use crate::{
 };
 pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
-pub(crate) use permits::{ConnectionPermits, Lacking};
+pub(crate) use permits::{ConnectionPermits, MissingResource};
 use windows::{
     Activity, BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, SendWindow, Streams, Windows,
     beside_unwritten,
@@ -193,17 +193,17 @@ impl Connections {
     }
 
     /// What each open connection may hold beyond its present windows. It is closed with this code and reason.
-    pub(crate) fn overdrafts(&self, code: VarInt, reason: &'static str) -> Vec<Overdraft> {
-        let overdraft = |entry: &Entry| {
+    pub(crate) fn overcommits(&self, code: VarInt, reason: &'static str) -> Vec<Overcommit> {
+        let overcommit = |entry: &Entry| {
             let connection = entry.connection.clone();
-            Overdraft {
-                bytes: entry.overdraft(),
+            Overcommit {
+                bytes: entry.overcommit(),
                 close: Box::new(move || connection.close(code, reason.as_bytes())),
             }
         };
         let registry = self.registry.lock();
         let is_open = |entry: &&Entry| entry.connection.close_reason().is_none();
-        registry.by_id.values().filter(is_open).map(overdraft).collect()
+        registry.by_id.values().filter(is_open).map(overcommit).collect()
     }
 
     /// Polls once for dead clients, and probes the silent ones. If `others_wait`, it closes the connections of those that have not
@@ -320,10 +320,10 @@ impl Registry {
 
 impl Entry {
     /// quinn-proto does not tell what it buffers. So all that has arrived and was not read counts, including the packets' headers.
-    fn overdraft(&self) -> u64 {
+    fn overcommit(&self) -> u64 {
         let arrived = self.connection.stats().udp_rx.bytes;
         let unread = arrived.saturating_sub(self.reads.total.load(Relaxed));
-        self.receive.overdraft(unread) + self.send.overdraft()
+        self.receive.overcommit(unread) + self.send.overcommit()
     }
 
     /// Probes the client by sending something that it has to acknowledge. quinn-proto has no call that sends a ping. But it

@@ -7,7 +7,7 @@ use parking_lot::Mutex;
 
 use crate::{
     base::{
-        idlers::{Idler, Loan},
+        idlers::{IdleHolder, ReclaimablePermit},
         memory::STREAM_BYTES,
     },
     context::BrokerContext,
@@ -22,7 +22,7 @@ pub(super) struct Cache<K, V> {
 
 struct Entries<K, V> {
     values: HashMap<K, Arc<V>>,
-    loans: Vec<Loan>,
+    loans: Vec<ReclaimablePermit>,
 }
 
 impl<K, V> Default for Entries<K, V> {
@@ -70,7 +70,7 @@ impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     }
 }
 
-impl<K: Send, V: Send + Sync> Idler for Mutex<Entries<K, V>> {
+impl<K: Send, V: Send + Sync> IdleHolder for Mutex<Entries<K, V>> {
     /// A value that a request uses lives until that request is answered.
     fn give_back(&self) -> bool {
         let entries = std::mem::take(&mut *self.lock());

@@ -23,9 +23,9 @@ use super::{
     external::{External, Route},
     input::{Input, MEDIUM_REQUEST_BYTES, SMALL_REQUEST_BYTES},
     output::{Queued, Response, write_responses},
-    request::{OwnMemory, Request},
+    request::{ConnectionMemory, Request},
     sasl::Login,
-    tls_input::Metered,
+    tls_input::BoundedTlsInput,
 };
 use crate::{
     auth::{link::Socket, unauthenticated::Admission},
@@ -172,7 +172,7 @@ async fn open_and_serve(
             admission: &admission,
             is_external,
             greet_by: Some(greet_by),
-            own_memory: OwnMemory::new(),
+            own_memory: ConnectionMemory::new(),
             login: Login::new(Arc::clone(context), peer),
         }
     };
@@ -184,7 +184,7 @@ async fn open_and_serve(
         return Ok(());
     };
     let accepting = Box::pin(async {
-        let stream = Metered::below(stream);
+        let stream = BoundedTlsInput::below(stream);
         let accepting = match hello {
             Some(hello) => {
                 StartHandshake::from_parts(*hello, stream).into_stream(Arc::clone(acceptor.config()))
@@ -207,7 +207,7 @@ async fn open_and_serve(
         }
     })?;
     let connection = connection(stream.get_ref().1.server_name());
-    connection.serve(Metered::above(stream)).await
+    connection.serve(BoundedTlsInput::above(stream)).await
 }
 
 /// Completes when a socket that has sent no request has to go. A pool may open its sockets long before it uses them, so they stay while
@@ -245,7 +245,7 @@ struct Connection<'a> {
     is_external: bool,
     /// `None` once the client has greeted in time. Until then a newer connection may displace it.
     greet_by: Option<Instant>,
-    own_memory: OwnMemory,
+    own_memory: ConnectionMemory,
     login: Login,
 }
 

@@ -20,9 +20,9 @@ use crate::{
 
 /// The memory that all requests of one connection have without a shared permit, so that a heartbeat never waits for one. Clones share it.
 #[derive(Clone)]
-pub(super) struct OwnMemory(Limiter);
+pub(super) struct ConnectionMemory(Limiter);
 
-impl OwnMemory {
+impl ConnectionMemory {
     pub(super) fn new() -> Self {
         Self(Limiter::new(STREAM_BYTES as usize))
     }
@@ -42,7 +42,7 @@ pub(super) struct Request {
     /// The memory that is not counted yet, apart from that of the decoded body.
     uncounted_bytes: usize,
     context: Arc<BrokerContext>,
-    own: OwnMemory,
+    own: ConnectionMemory,
     reserve: Reserve,
     /// Counts the request's bytes until other permits do.
     in_flight: Option<InFlightPermit>,
@@ -51,7 +51,7 @@ pub(super) struct Request {
 }
 
 impl Request {
-    pub(super) fn new(context: &KafkaContext, own: &OwnMemory, bytes: Bytes) -> Result<Self, Closed> {
+    pub(super) fn new(context: &KafkaContext, own: &ConnectionMemory, bytes: Bytes) -> Result<Self, Closed> {
         let length = bytes.len();
         let mut reader = Reader::new(bytes);
         let header = RequestHeader::decode(&mut reader)?;
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn pending_requests_share_the_memory_of_their_connection() {
-        let own = OwnMemory::new();
+        let own = ConnectionMemory::new();
         let pending = [3 << 10, 3 << 10, 3 << 10, 17 << 10, 18 << 10].map(|bytes| own.split(bytes));
         assert_eq!(pending.each_ref().map(|(shared, _)| *shared), [0, 0, 1, 2, 3]);
         drop(pending);

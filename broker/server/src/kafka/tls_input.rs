@@ -20,21 +20,21 @@ use crate::net::tcp_buffers::Stream;
 const MAX_UNDECRYPTED_BYTES: usize = 20 << 10;
 
 /// The socket below TLS, whose reads count, or the stream above it, whose reads reset the count.
-pub(super) struct Metered<S> {
+pub(super) struct BoundedTlsInput<S> {
     stream: S,
     undecrypted: Arc<AtomicUsize>,
 }
 
-type Tls = Box<TlsStream<Metered<Stream>>>;
+type Tls = Box<TlsStream<BoundedTlsInput<Stream>>>;
 
-impl Metered<Stream> {
+impl BoundedTlsInput<Stream> {
     pub(super) fn below(stream: Stream) -> Self {
         let undecrypted = Arc::default();
         Self { stream, undecrypted }
     }
 }
 
-impl Metered<Tls> {
+impl BoundedTlsInput<Tls> {
     pub(super) fn above(stream: Tls) -> Self {
         let undecrypted = Arc::clone(&stream.get_ref().0.undecrypted);
         undecrypted.store(0, Relaxed);
@@ -42,7 +42,7 @@ impl Metered<Tls> {
     }
 }
 
-impl AsyncRead for Metered<Stream> {
+impl AsyncRead for BoundedTlsInput<Stream> {
     fn poll_read(
         mut self: Pin<&mut Self>,
         cx: &mut Context<'_>,
@@ -61,7 +61,7 @@ impl AsyncRead for Metered<Stream> {
     }
 }
 
-impl AsyncRead for Metered<Tls> {
+impl AsyncRead for BoundedTlsInput<Tls> {
     /// Reads from one record. TLS's own method would go on to the next ones before the count is reset.
     fn poll_read(
         mut self: Pin<&mut Self>,
@@ -77,7 +77,7 @@ impl AsyncRead for Metered<Tls> {
     }
 }
 
-impl<S: AsyncWrite + Unpin> AsyncWrite for Metered<S> {
+impl<S: AsyncWrite + Unpin> AsyncWrite for BoundedTlsInput<S> {
     fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         Pin::new(&mut self.stream).poll_write(cx, bytes)
     }

@@ -26,7 +26,7 @@ use tokio::{
 
 use crate::base::{
     limiter::{Limiter, Permit},
-    memory::Overdraft,
+    memory::Overcommit,
 };
 use demand::{LARGEST, fair_size};
 pub(crate) use kernel::{begin_small, offer_small_window};
@@ -133,17 +133,17 @@ impl TcpBuffers {
     }
 
     /// Whether the kernel may accept more for a socket than that has paid for.
-    pub(crate) fn may_overdraw(&self) -> bool {
+    pub(crate) fn may_overcommit(&self) -> bool {
         self.leftovers.count() > 0
     }
 
     /// What each socket has received beyond what it has paid for, which it can after its buffer has shrunk.
-    pub(crate) fn overdrafts(&self) -> Vec<Overdraft> {
-        let overdraft = |socket: Arc<Socket>| Overdraft {
-            bytes: socket.overdraft(),
+    pub(crate) fn overcommits(&self) -> Vec<Overcommit> {
+        let overcommit = |socket: Arc<Socket>| Overcommit {
+            bytes: socket.overcommit(),
             close: Box::new(move || socket.reset()),
         };
-        self.listed().into_iter().map(overdraft).collect()
+        self.listed().into_iter().map(overcommit).collect()
     }
 
     fn listed(&self) -> Vec<Arc<Socket>> {

@@ -1,8 +1,8 @@
 //! Keeps the broker within its memory limit when many clients use memory that they were promised earlier.
 //!
 //! Neither QUIC nor TCP can take back a window. So a connection whose window has shrunk may hold more than the budget counts for it, an
-//! *overdraft*. Most never use it, and setting it aside would let idle clients slow down all others. So the broker watches its real
-//! memory instead. When little is left, it closes connections until the remaining overdrafts fit.
+//! *overcommit*. Most never use it, and setting it aside would let idle clients slow down all others. So the broker watches its real
+//! memory instead. When little is left, it closes connections until the remaining overcommits fit.
 
 use std::{fs, path::PathBuf, time::Duration};
 
@@ -19,19 +19,19 @@ const MAX_PAUSE: Duration = Duration::from_secs(1);
 const UNRECLAIMABLE: [&str; 5] = ["anon", "total_rss", "shmem", "sock", "slab_unreclaimable"];
 
 /// What one connection may hold beyond its part of the budget.
-pub(crate) struct Overdraft {
+pub(crate) struct Overcommit {
     pub(crate) bytes: u64,
     pub(crate) close: Box<dyn FnOnce()>,
 }
 
 /// The real memory of the broker's control group.
 #[derive(Debug)]
-pub(crate) struct Pressure {
+pub(crate) struct MemoryPressure {
     limit: u64,
     stat: PathBuf,
 }
 
-impl Pressure {
+impl MemoryPressure {
     /// `None` without a memory limit.
     pub(crate) fn of_this_process() -> Option<Self> {
         let (limit, group) = super::own_cgroup()?;
@@ -45,19 +45,19 @@ impl Pressure {
         self.limit.saturating_sub(unreclaimable(&stat))
     }
 
-    /// If memory is short, closes the largest overdrafts until the others fit into half of what is `free`. Returns how many it closed.
-    pub(crate) fn relieve(&self, free: u64, overdrafts: impl FnOnce() -> Vec<Overdraft>) -> u64 {
+    /// If memory is short, closes the largest overcommits until the others fit into half of what is `free`. Returns how many it closed.
+    pub(crate) fn relieve(&self, free: u64, overcommits: impl FnOnce() -> Vec<Overcommit>) -> u64 {
         if free >= self.limit / SHORT_PART {
             return 0;
         }
-        let mut overdrafts = overdrafts();
-        overdrafts.sort_unstable_by_key(|overdraft| overdraft.bytes);
+        let mut overcommits = overcommits();
+        overcommits.sort_unstable_by_key(|overcommit| overcommit.bytes);
         let mut sum = 0;
         let mut closed = 0;
-        for overdraft in overdrafts {
-            sum += overdraft.bytes;
+        for overcommit in overcommits {
+            sum += overcommit.bytes;
             if sum > free / 2 {
-                (overdraft.close)();
+                (overcommit.close)();
                 closed += 1;
             }
         }
@@ -65,9 +65,9 @@ impl Pressure {
     }
 
     /// The time until the next check, in which clients cannot fill more than half of what is `free`.
-    pub(crate) fn pause(free: u64, lanes: usize, sockets_may_overdraw: bool) -> Duration {
+    pub(crate) fn pause(free: u64, lanes: usize, sockets_may_overcommit: bool) -> Duration {
         let mut rate = LANE_BYTES_PER_MILLI * lanes.max(1) as u64;
-        if sockets_may_overdraw {
+        if sockets_may_overcommit {
             rate = rate.max(NETWORK_BYTES_PER_MILLI);
         }
         Duration::from_millis(free / 2 / rate).clamp(MIN_PAUSE, MAX_PAUSE)
@@ -88,25 +88,25 @@ mod tests {
 
     use super::*;
 
-    /// Which of these overdrafts are closed at a limit of 800 bytes.
-    fn closed(free: u64, overdrafts: &[u64]) -> Vec<u64> {
+    /// Which of these overcommits are closed at a limit of 800 bytes.
+    fn closed(free: u64, overcommits: &[u64]) -> Vec<u64> {
         let (sender, closed) = mpsc::channel();
-        let overdraft = |&bytes: &u64| {
+        let overcommit = |&bytes: &u64| {
             let sender = sender.clone();
             let close = Box::new(move || sender.send(bytes).unwrap());
-            Overdraft { bytes, close }
+            Overcommit { bytes, close }
         };
         let stat = PathBuf::new();
-        Pressure { limit: 800, stat }.relieve(free, || overdrafts.iter().map(overdraft).collect());
+        MemoryPressure { limit: 800, stat }.relieve(free, || overcommits.iter().map(overcommit).collect());
         closed.try_iter().collect()
     }
 
     #[test]
-    fn only_near_the_limit_the_largest_overdrafts_are_closed_until_the_others_fit() {
-        let overdrafts = [5000, 10, 0, 30, 20];
-        assert!(closed(100, &overdrafts).is_empty());
-        assert_eq!(closed(99, &overdrafts), [30, 5000]);
-        assert_eq!(closed(0, &overdrafts), [10, 20, 30, 5000]);
+    fn only_near_the_limit_the_largest_overcommits_are_closed_until_the_others_fit() {
+        let overcommits = [5000, 10, 0, 30, 20];
+        assert!(closed(100, &overcommits).is_empty());
+        assert_eq!(closed(99, &overcommits), [30, 5000]);
+        assert_eq!(closed(0, &overcommits), [10, 20, 30, 5000]);
     }
 
     #[test]

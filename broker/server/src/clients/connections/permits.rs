@@ -22,7 +22,7 @@ const REPLACEMENT_PART: usize = 32;
 
 /// What a TCP socket is refused for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Lacking {
+pub(crate) enum MissingResource {
     Memory,
     Descriptors,
 }
@@ -149,19 +149,19 @@ impl ConnectionPermits {
     }
 
     /// Takes a permit for a TCP socket. Its connection needs a permit too.
-    pub(crate) fn try_acquire_tcp_socket(&self, kind: SocketKind) -> Result<SocketPermit, Lacking> {
+    pub(crate) fn try_acquire_tcp_socket(&self, kind: SocketKind) -> Result<SocketPermit, MissingResource> {
         let is_quic = usize::from(kind == SocketKind::Quic);
         let descriptors = self.descriptors.try_acquire_many(kind.descriptors());
         let bytes = self.socket_bytes.try_acquire_many(kind.bytes() as usize);
         let socket = self.quic_sockets.try_acquire_many(is_quic);
         let permits = [
-            descriptors.ok_or(Lacking::Descriptors)?,
-            bytes.ok_or(Lacking::Memory)?,
-            socket.ok_or(Lacking::Memory)?,
+            descriptors.ok_or(MissingResource::Descriptors)?,
+            bytes.ok_or(MissingResource::Memory)?,
+            socket.ok_or(MissingResource::Memory)?,
         ];
         let (quic_bytes, room) = self.tcp_memory(is_quic);
         if quic_bytes + self.budget.sockets.excess(self.socket_bytes()) > room {
-            return Err(Lacking::Memory);
+            return Err(MissingResource::Memory);
         }
         Ok(self.buffers.permit(permits))
     }
@@ -255,7 +255,7 @@ mod tests {
         );
         let _all = fill(&permits, Some(SocketKind::Quic));
         let refused = permits.try_acquire_tcp_socket(SocketKind::KafkaTls);
-        assert_eq!(refused.unwrap_err(), Lacking::Descriptors);
+        assert_eq!(refused.unwrap_err(), MissingResource::Descriptors);
     }
 
     #[test]

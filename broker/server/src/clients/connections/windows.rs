@@ -27,7 +27,7 @@ pub(super) enum Activity {
     /// It has publishers or subscriptions.
     Open,
     /// These have been busy. It stays so until the last of them ends, because a client keeps the credit and QUIC the data that a
-    /// larger window has allowed. Passing that window on would leave an overdraft with each client that had one burst.
+    /// larger window has allowed. Passing that window on would leave an overcommit with each client that had one burst.
     Busy,
 }
 
@@ -68,14 +68,14 @@ impl Streams {
 
 /// Memory that is divided evenly among some connections.
 #[derive(Clone, Copy, Debug)]
-struct Pool {
+struct WindowPool {
     bytes: u64,
     connections: usize,
     /// Into how many parts it is divided: a power of two, at least the number of connections.
     parts: usize,
 }
 
-impl Pool {
+impl WindowPool {
     const fn new(bytes: u64) -> Self {
         Self {
             bytes,
@@ -104,15 +104,15 @@ impl Pool {
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Windows {
     /// For open connections, including the busy ones.
-    open: Pool,
-    busy: Pool,
+    open: WindowPool,
+    busy: WindowPool,
 }
 
 impl Windows {
     /// Subtracts the initial windows of the maximum number of `connections` from the share.
     pub(super) const fn new(share: u64, connections: usize) -> Self {
         let first = connections as u64 * FIRST_WINDOW as u64;
-        let half = Pool::new(share.saturating_sub(first) / 2);
+        let half = WindowPool::new(share.saturating_sub(first) / 2);
         Self {
             open: half,
             busy: half,
@@ -204,7 +204,7 @@ impl ReceiveWindow {
     }
 
     /// What the client may make the broker hold beyond the window, if up to `unread` bytes have arrived.
-    pub(super) fn overdraft(&self, unread: u64) -> u64 {
+    pub(super) fn overcommit(&self, unread: u64) -> u64 {
         // The headers of an old connection's packets add up to far more than any window.
         self.debt
             .max(unread.min(self.largest).saturating_sub(self.in_quic))
@@ -225,7 +225,7 @@ impl SendWindow {
     }
 
     /// What QUIC may hold beyond the window.
-    pub(super) const fn overdraft(&self) -> u64 {
+    pub(super) const fn overcommit(&self) -> u64 {
         self.largest - self.present
     }
 }
@@ -392,18 +392,18 @@ mod tests {
     }
 
     #[test]
-    fn a_window_that_has_shrunk_leaves_an_overdraft() {
+    fn a_window_that_has_shrunk_leaves_an_overcommit() {
         let mut receive = ReceiveWindow::new();
         let mut send = SendWindow::default();
-        let overdrafts = [1 << 20, 4 << 20, 1 << 20].map(|window| {
+        let overcommits = [1 << 20, 4 << 20, 1 << 20].map(|window| {
             receive.change(window, 0);
             send.change(window);
-            [receive.overdraft(1 << 20), send.overdraft()]
+            [receive.overcommit(1 << 20), send.overcommit()]
         });
-        assert_eq!(overdrafts, [[0, 0], [0, 0], [3 << 20, 3 << 20]]);
+        assert_eq!(overcommits, [[0, 0], [0, 0], [3 << 20, 3 << 20]]);
         receive.change(1 << 20, 3 << 20);
         assert_eq!(
-            [2 << 20, 9 << 20].map(|unread| receive.overdraft(unread)),
+            [2 << 20, 9 << 20].map(|unread| receive.overcommit(unread)),
             [1 << 20, 3 << 20]
         );
     }

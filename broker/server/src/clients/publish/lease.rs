@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use crate::{
     base::{
         clock::Clock,
-        idlers::{Idler, Loan},
+        idlers::{IdleHolder, ReclaimablePermit},
         limiter::Permit,
     },
     context::BrokerContext,
@@ -48,7 +48,7 @@ enum Held {
         _taken: oneshot::Sender<()>,
     },
     Lent {
-        _loan: Loan,
+        _loan: ReclaimablePermit,
         _taken: oneshot::Sender<()>,
     },
 }
@@ -104,7 +104,7 @@ impl Lease {
     }
 }
 
-impl Idler for Lease {
+impl IdleHolder for Lease {
     fn give_back(&self) -> bool {
         let idle_millis = self.uptime_millis().saturating_sub(self.state.load(Relaxed));
         Duration::from_millis(idle_millis) >= IDLE_AFTER && self.held.lock().take().is_some()

@@ -13,22 +13,22 @@ const MAX_WAITING: usize = 32;
 type Partition = (Incarnation, ShardId);
 
 #[derive(Default)]
-pub(super) struct Adoptions {
+pub(super) struct PendingAdoptions {
     /// When a batch was last refused before its shard had seen it.
     refused_at: Option<Instant>,
     /// When `waiting` last had no room for a batch.
     overflowed_at: Option<Instant>,
-    waiting: Vec<Unadopted>,
+    waiting: Vec<UnadoptedBatch>,
 }
 
 /// The last batch for a partition that was not adopted.
-struct Unadopted {
+struct UnadoptedBatch {
     partition: Partition,
     producer: Producer,
     at: Instant,
 }
 
-impl Adoptions {
+impl PendingAdoptions {
     pub(super) const fn record_refusal(&mut self, now: Instant) {
         self.refused_at = Some(now);
     }
@@ -57,7 +57,7 @@ impl Adoptions {
             self.overflowed_at = Some(now);
             return;
         }
-        self.waiting.push(Unadopted {
+        self.waiting.push(UnadoptedBatch {
             partition,
             producer,
             at: now,
@@ -73,7 +73,7 @@ mod tests {
 
     #[test]
     fn after_a_refusal_each_of_many_partitions_is_adopted_at_its_earliest_batch() {
-        let mut adoptions = Adoptions::default();
+        let mut adoptions = PendingAdoptions::default();
         let mut now = Instant::now();
         adoptions.record_refusal(now);
         let mut forgotten = Vec::from_iter(0..256);

@@ -14,7 +14,7 @@ use parking_lot::{Mutex, MutexGuard};
 use ring::digest;
 use tokio::time::{self, Instant};
 
-use super::{adoption::Adoptions, refusals::behind_refused_batch};
+use super::{adoption::PendingAdoptions, refusals::behind_refused_batch};
 use crate::{
     base::{limiter::Permit, request_error::RequestError},
     kafka::{cache::Cache, client::Client},
@@ -34,7 +34,7 @@ pub(in crate::kafka) struct Publishers {
     open: Cache<(Incarnation, ShardId), Publisher>,
     /// The id of a producer without idempotence. A new id for each publisher would make the shards forget other producers.
     unnamed: ProducerId,
-    adoptions: Mutex<Adoptions>,
+    adoptions: Mutex<PendingAdoptions>,
 }
 
 impl Publishers {

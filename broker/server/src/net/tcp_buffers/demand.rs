@@ -17,7 +17,7 @@ const GROWTH: usize = 4;
 
 /// The size of one buffer, and how much it is used.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Demand {
+pub(super) struct BufferDemand {
     pub(super) size: usize,
     /// Bytes that have passed `since` the last measurement.
     passed: usize,
@@ -25,7 +25,7 @@ pub(super) struct Demand {
     is_busy: bool,
 }
 
-impl Demand {
+impl BufferDemand {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             size: SMALL_BUFFER_BYTES,
@@ -87,7 +87,7 @@ mod tests {
     #[test]
     fn a_buffer_that_limits_the_rate_is_largest_after_five_round_trips() {
         let mut now = Instant::now();
-        let mut demand = Demand::new(now);
+        let mut demand = BufferDemand::new(now);
         for _ in 0..5 {
             now += Duration::from_millis(300);
             demand.size = demand.record(demand.size / 2, || now).unwrap();
@@ -101,7 +101,7 @@ mod tests {
     #[test]
     fn heartbeats_never_enlarge_a_buffer() {
         let mut now = Instant::now();
-        let mut demand = Demand::new(now);
+        let mut demand = BufferDemand::new(now);
         for _ in 0..1000 {
             now += Duration::from_millis(100);
             assert_eq!(demand.record(200, || now), None);

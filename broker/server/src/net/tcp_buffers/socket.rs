@@ -18,7 +18,7 @@ use tokio::{
 
 use super::{
     SocketPermit,
-    demand::{Demand, charge},
+    demand::{BufferDemand, charge},
     kernel::{self, Direction},
 };
 use crate::base::{
@@ -45,7 +45,7 @@ pub(super) struct Socket {
 struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
-    leftover: Leftover,
+    leftover: ReceiveBufferExcess,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -54,14 +54,14 @@ struct State {
 
 #[derive(Debug)]
 struct Buffer {
-    demand: Demand,
+    demand: BufferDemand,
     /// It covers the buffer's size, or what the buffer still holds after it has shrunk.
     memory: Permit,
 }
 
 /// Why the kernel's receive buffer may be larger than the size that the socket has paid for.
 #[derive(Debug, Default)]
-struct Leftover {
+struct ReceiveBufferExcess {
     /// What the client may still send under a window from before the buffer shrank. TCP cannot take that back. A smaller buffer would
     /// drop packets, and the client would wait for its retransmission timer.
     old_window: usize,
@@ -73,12 +73,12 @@ struct Leftover {
 impl SendHalf {
     pub(super) fn new(half: OwnedWriteHalf, permit: SocketPermit) -> Self {
         let buffer = || Buffer {
-            demand: Demand::new(Instant::now()),
+            demand: BufferDemand::new(Instant::now()),
             memory: permit.buffers.memory.empty_permit(),
         };
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
-            leftover: Leftover::default(),
+            leftover: ReceiveBufferExcess::default(),
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
@@ -192,7 +192,7 @@ impl Socket {
         SockRef::from(self.half.as_ref())
     }
 
-    /// Gives a buffer a new size. The kernel's receive buffer follows as far as its [`Leftover`] allows.
+    /// Gives a buffer a new size. The kernel's receive buffer follows as far as its [`ReceiveBufferExcess`] allows.
     fn resize(&self, state: &mut State, direction: Direction, size: usize) {
         let socket = self.options();
         let former = std::mem::replace(&mut state.buffers[direction as usize].demand.size, size);
@@ -212,12 +212,12 @@ impl Socket {
             old_window = 0;
             kernel::resize(&socket, direction, kept);
         }
-        let may_overdraw = old_window.max(min_size) > size;
+        let may_overcommit = old_window.max(min_size) > size;
         let counter = &self.permit.buffers.leftovers;
-        state.leftover = Leftover {
+        state.leftover = ReceiveBufferExcess {
             old_window,
             min_size,
-            _counted: counter.try_acquire_many(usize::from(may_overdraw)),
+            _counted: counter.try_acquire_many(usize::from(may_overcommit)),
         };
     }
 
@@ -245,7 +245,7 @@ impl Socket {
     }
 
     /// What its receive buffer holds beyond what it has paid for.
-    pub(super) fn overdraft(&self) -> u64 {
+    pub(super) fn overcommit(&self) -> u64 {
         let state = self.state.lock();
         let Buffer { demand, memory } = &state.buffers[Direction::Receive as usize];
         let queued = kernel::queued(&self.options(), Direction::Receive);

@@ -76,35 +76,35 @@ async fn a_busy_buffer_grows_and_an_idle_one_shrinks_to_two_segments_once_its_wi
             .recv_buffer_size()
             .unwrap()
     };
-    assert_eq!((buffers.used(), buffers.may_overdraw()), (1 << 20, false));
+    assert_eq!((buffers.used(), buffers.may_overcommit()), (1 << 20, false));
     assert_eq!(buffers.shrink(Instant::now() + TIMEOUT), 0);
-    assert_eq!((buffers.used(), buffers.may_overdraw()), (0, true));
+    assert_eq!((buffers.used(), buffers.may_overcommit()), (0, true));
     buffers.fair_size.store(SMALL_BUFFER_BYTES, Relaxed);
     transfer(&mut client, &mut broker, 2 << 20).await;
     // The loopback interface has segments of almost 64 KiB.
     assert!((250 << 10..=256 << 10).contains(&size(&mut broker)));
-    assert_eq!((buffers.used(), buffers.may_overdraw()), (0, true));
+    assert_eq!((buffers.used(), buffers.may_overcommit()), (0, true));
     drop(broker);
-    assert!(!buffers.may_overdraw());
+    assert!(!buffers.may_overcommit());
 }
 
 #[tokio::test]
-async fn a_burst_within_an_old_window_loses_no_packet_and_is_an_overdraft_that_closing_frees() {
+async fn a_burst_within_an_old_window_loses_no_packet_and_is_an_overcommit_that_closing_frees() {
     const BURST: usize = 150_000;
     let buffers = TcpBuffers::new(1 << 20, TIMEOUT);
     let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
     transfer(&mut client, &mut broker, 2 << 20).await;
     buffers.shrink(Instant::now() + TIMEOUT);
-    let overdraft = || buffers.overdrafts().remove(0);
-    assert_eq!((buffers.used(), overdraft().bytes), (0, 0));
+    let overcommit = || buffers.overcommits().remove(0);
+    assert_eq!((buffers.used(), overcommit().bytes), (0, 0));
     let arrived = async {
         client.write_all(&vec![0; BURST]).await.unwrap();
-        while overdraft().bytes < (BURST - SMALL_BUFFER_BYTES) as u64 {
+        while overcommit().bytes < (BURST - SMALL_BUFFER_BYTES) as u64 {
             tokio::task::yield_now().await;
         }
     };
     time::timeout(TIMEOUT, arrived).await.unwrap();
-    (overdraft().close)();
+    (overcommit().close)();
     let socket = SockRef::from(broker.split().1.stream());
     assert_eq!(kernel::queued(&socket, Direction::Receive), 0);
     assert!(broker.read_u8().await.is_err() && client.read_u8().await.is_err());
