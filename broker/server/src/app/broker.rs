@@ -365,7 +365,9 @@ fn usage(connections: &Connections, open_streams: usize) -> ConnectionUsage {
 
 fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits {
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
-    let connections = wanted.min(budget.max_connections(0));
+    let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
+    let permits = ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers);
+    let connections = permits.limit();
     if connections < wanted {
         tracing::info!(
             max_connections = wanted,
@@ -373,6 +375,5 @@ fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits 
             "the memory budget allows fewer connections of Felix's clients than max_connections"
         );
     }
-    let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
-    ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers)
+    permits
 }
