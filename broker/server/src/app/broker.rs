@@ -21,7 +21,7 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
-        idlers::Idlers,
+        idlers::IdleHolders,
         limiter::Limiter,
         limits::Limits,
         memory::{self, Budget, InFlight},
@@ -249,7 +249,7 @@ impl Broker {
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let idlers = Arc::new(Idlers::new());
+        let idlers = Arc::new(IdleHolders::new());
         let for_kafka = settings.kafka_bind.map_or(0, |_| reserved_permits(&budget));
         let open_streams = Limiter::reclaiming(budget.max_streams() - for_kafka, idlers.clone());
         let access = AccessMetrics::default();
@@ -369,7 +369,9 @@ fn usage(connections: &Connections, open_streams: usize) -> ConnectionUsage {
 
 fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits {
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
-    let connections = wanted.min(budget.max_connections(0));
+    let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
+    let permits = ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers);
+    let connections = permits.limit();
     if connections < wanted {
         tracing::info!(
             max_connections = wanted,
@@ -377,6 +379,5 @@ fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits 
             "the memory budget allows fewer connections of Felix's clients than max_connections"
         );
     }
-    let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
-    ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers)
+    permits
 }
