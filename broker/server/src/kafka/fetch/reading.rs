@@ -223,7 +223,7 @@ impl<'a> Reading<'a> {
         let payload = self.payload(batch, from);
         // A batch is hardly ever smaller in Kafka's format. Without this check, each large batch would be converted twice for a consumer
         // that lags.
-        let least = payload.map_or(batch.plain_len(), |payload| payload.fetched_len());
+        let least = payload.map_or_else(|| batch.plain_len(), |payload| payload.fetched_len());
         let may_fit = before + least <= limit || (before == 0 && !batch.is_compressed());
         let count = match payload {
             _ if !may_fit => 0,
