@@ -134,6 +134,11 @@ impl MemoryAccount {
         self.counted() + held.saturating_sub(state_limit(self.0.budget))
     }
 
+    /// The part of the budget that the state of groups, named subscriptions and ids leaves for everything else.
+    pub(crate) fn room_beside_state(&self) -> u64 {
+        self.0.budget - self.state_limits().state.held.min(state_limit(self.0.budget))
+    }
+
     fn counted(&self) -> u64 {
         self.0.used.load(Relaxed)
     }

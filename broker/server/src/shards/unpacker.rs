@@ -27,8 +27,6 @@ const MAX_CONCURRENT: usize = 4;
 /// A publisher's task spends one of the 128 units of its turn for this many plain bytes. Reading the batches costs it next to nothing
 /// if they are full of zeros.
 const BYTES_PER_UNIT: usize = 2 << 10;
-/// The cache may take the share `rings` divided by this. That holds two batches of the largest size.
-const CACHE_PART: u64 = 5;
 
 pub(crate) struct Unpacker {
     threads: Handle,
@@ -53,7 +51,7 @@ impl Unpacker {
             threads,
             permits: Arc::new(Semaphore::new(all_permits)),
             all_permits,
-            cache: Arc::new(Cache::new(memory.budget() / CACHE_PART, memory.clone())),
+            cache: Arc::new(Cache::new(memory.clone())),
             memory,
             unpacked_bytes,
         }

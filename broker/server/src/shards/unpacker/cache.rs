@@ -8,6 +8,9 @@ use parking_lot::Mutex;
 
 use crate::shards::memory_account::MemoryAccount;
 
+/// The cache may take what the state leaves of the share `rings`, divided by this. Without state, that holds two batches of the largest
+/// size. Nobody can reclaim the cache, so a fixed part could keep publishers out while the state is at its limit.
+pub(super) const CACHE_PART: u64 = 5;
 /// Bytes that an entry takes beside its batch, in a table that may be half empty.
 const ENTRY_BYTES: u64 = 512;
 
@@ -16,8 +19,6 @@ type Key = [u8; HEADER_LEN];
 
 /// A cache of two generations. A batch that is read moves into the newer one. When that is full, or at a tick, it replaces the older one.
 pub(super) struct Cache {
-    /// The most bytes of a generation, unless it has only one batch.
-    generation_bytes: u64,
     generations: Mutex<Generations>,
     memory: MemoryAccount,
 }
@@ -35,10 +36,9 @@ struct Generation {
 }
 
 impl Cache {
-    /// A cache of `bytes`, which count in `memory` while they are used.
-    pub(super) fn new(bytes: u64, memory: MemoryAccount) -> Self {
+    /// Its batches count in `memory`.
+    pub(super) fn new(memory: MemoryAccount) -> Self {
         Self {
-            generation_bytes: bytes / 2,
             generations: Mutex::default(),
             memory,
         }
@@ -51,20 +51,25 @@ impl Cache {
                 return Some(plain.clone());
             }
             let plain = generations.older.remove(key)?;
-            generations.insert(*key, plain.clone(), self.generation_bytes);
+            generations.insert(*key, plain.clone(), self.generation_bytes());
             Some(plain)
         })
     }
 
     pub(super) fn insert(&self, stored: &Batch, plain: &PlainBatch) {
         if let Some(key) = key_of(stored) {
-            self.change(|generations| generations.insert(*key, plain.clone(), self.generation_bytes));
+            self.change(|generations| generations.insert(*key, plain.clone(), self.generation_bytes()));
         }
     }
 
     /// Drops the older generation.
     pub(super) fn age(&self) {
         self.change(Generations::age);
+    }
+
+    /// The most bytes of a generation, unless it has only one batch.
+    fn generation_bytes(&self) -> u64 {
+        self.memory.room_beside_state() / CACHE_PART / 2
     }
 
     fn change<T>(&self, change: impl FnOnce(&mut Generations) -> T) -> T {

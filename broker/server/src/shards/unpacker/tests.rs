@@ -9,7 +9,8 @@ use bytes::BytesMut;
 use felix_wire::{BatchBuilder, Compression, Nanos, Offset, Origin, Stamp};
 use futures::future::join_all;
 
-use super::*;
+use super::{cache::CACHE_PART, *};
+use crate::shards::memory_account::StateBytes;
 
 const BUDGET: Budget = Budget::new(64 << 20);
 
@@ -68,6 +69,19 @@ async fn the_cache_stays_within_its_part_and_keeps_a_batch_that_is_read_again_an
         assert!(unpacker.memory.used() <= BUDGET.rings / CACHE_PART);
     }
     assert_eq!(unpacker.unpacked_bytes.get(), 101 * plain.len() as u64);
+}
+
+#[tokio::test]
+async fn the_cache_leaves_room_for_records_while_the_state_is_at_its_limit() {
+    let unpacker = unpacker();
+    let state = StateBytes::of_control(BUDGET.rings / 4 * 3);
+    let shard = unpacker.memory.for_shard_of("jobs");
+    shard.change_state(StateBytes::default(), state);
+    let without_cache = unpacker.memory.used();
+    for offset in 0..100 {
+        unpacker.unpack(&zeros(offset, 100_000).0).await.unwrap();
+        assert!(unpacker.memory.used() - without_cache < BUDGET.rings / 16);
+    }
 }
 
 #[tokio::test]
