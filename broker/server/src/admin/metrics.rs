@@ -476,7 +476,11 @@ mod tests {
     fn the_table_and_the_exposition_agree() {
         let metrics = Metrics::default();
         metrics.observe_refused(ErrorCode::UnknownStream);
-        for family in [&metrics.kafka.closed, &metrics.kafka.requests] {
+        for family in [
+            &metrics.kafka.closed,
+            &metrics.kafka.requests,
+            &metrics.kafka.decompressed,
+        ] {
             family.get_or_create(&[("a", "b")]).inc();
         }
         metrics.kafka.errors.get_or_create(&[("a", "b"); 2]).inc();
