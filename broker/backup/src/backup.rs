@@ -9,14 +9,17 @@ mod streams;
 
 use std::{collections::BTreeMap, sync::atomic::AtomicBool, time::Duration};
 
-use felix_client::Client;
+use felix_client::{Builder, Client};
 use jiff::{SignedDuration, Timestamp};
 use tokio::time::{Instant, sleep};
 
 use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
-    format::manifest::{Manifest, Writer},
+    format::{
+        cut::unpack,
+        manifest::{Manifest, Writer},
+    },
     plan::writer::{self, DueMaintenance, ManifestAges},
 };
 use previous::PreviousBackup;
@@ -47,7 +50,13 @@ pub struct BackedUp {
     pub warnings: Vec<String>,
 }
 
-/// Backs up all durable and quorum streams, and deletes this cluster's expired backups.
+/// Makes a client get each batch as the broker stores it. A restored stream could otherwise be many times as large as its original.
+#[must_use]
+pub fn for_backups(builder: Builder) -> Builder {
+    builder.stored_batches(unpack)
+}
+
+/// Backs up all durable and quorum streams, and deletes this cluster's expired backups. The `client` is one [`for_backups`].
 ///
 /// # Errors
 /// The streams cannot be listed, or the store fails. No manifest is written then, and the next run goes on with what was copied.

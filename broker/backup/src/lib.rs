@@ -15,7 +15,7 @@ mod read;
 mod restore;
 mod store;
 
-pub use backup::{BackedUp, BackupOptions, back_up};
+pub use backup::{BackedUp, BackupOptions, back_up, for_backups};
 pub use cluster::Cluster;
 pub use error::Error;
 pub use forget::forget;

@@ -1,5 +1,6 @@
 //! Restores one stream: it begins a restore, uploads each shard, sets the offsets of Kafka's groups, and finishes.
 
+mod compression;
 mod shard;
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
@@ -67,6 +68,30 @@ pub struct Restored {
     pub is_served: bool,
 }
 
+/// The stream that a restore creates.
+struct Target<'a> {
+    cluster: &'a Cluster,
+    name: &'a str,
+    origin: u64,
+    topic_settings: Option<&'a BTreeMap<String, String>>,
+}
+
+impl Target<'_> {
+    async fn begin(&self, request: &BeginRestore<Value>) -> Result<Restore, Error> {
+        let admin = &self.cluster.admin;
+        self.cluster
+            .retry(async || match self.topic_settings {
+                Some(settings) => {
+                    admin
+                        .begin_restore_of_topic(self.name, self.origin, settings, request)
+                        .await
+                }
+                None => admin.begin_restore_from(self.name, self.origin, request).await,
+            })
+            .await
+    }
+}
+
 /// Restores a stream. If that fails, or `interrupted` completes first, the restore is cancelled, and the brokers remove its logs.
 ///
 /// # Errors
@@ -99,9 +124,8 @@ pub async fn restore(
     if is_open && let Some(fields) = spec.as_object_mut() {
         fields.remove("access");
     }
-    notes.extend(changes(&entry, &spec, is_open)?);
     let name = options.name.as_deref().unwrap_or(&entry.name);
-    let request = BeginRestore {
+    let mut request = BeginRestore {
         ends: history.highest_ends(backups, name, is_quorum(&spec)),
         spec,
         default_retention_bytes: entry.default_retention_bytes,
@@ -109,20 +133,17 @@ pub async fn restore(
     let origin = history.origin_tag(backups)?;
     // A copy under another name is no topic that a client has created.
     let topic_settings = entry.topic_settings.as_ref().filter(|_| name == entry.name);
+    let target = Target {
+        cluster,
+        name,
+        origin,
+        topic_settings,
+    };
     let mut interrupted = pin!(interrupted);
     let mut attempts = 0;
     let uploaded = loop {
         attempts += 1;
-        let restore = cluster
-            .retry(async || match topic_settings {
-                Some(settings) => {
-                    admin
-                        .begin_restore_of_topic(name, origin, settings, &request)
-                        .await
-                }
-                None => admin.begin_restore_from(name, origin, &request).await,
-            })
-            .await?;
+        let restore = compression::begin(&target, &entry, &mut request).await?;
         let filled = tokio::select! {
             filled = fill(cluster, store, &entry, &sections, options, &request, &restore) => filled.map(Some),
             () = &mut interrupted => Ok(None),
@@ -137,6 +158,7 @@ pub async fn restore(
             return filled.map(|_| None);
         }
     };
+    notes.extend(changes(&entry, &request.spec, is_open)?);
     notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
     if let Some(settings) = topic_settings
         && let Some(stream) = cluster.stream(name).await?
@@ -348,6 +370,7 @@ fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Er
     if is_open && entry.spec.get("access").is_some() && spec.get("access").is_none() {
         notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
     }
+    notes.extend(compression::changes(entry, spec));
     Ok(notes)
 }
 
@@ -393,6 +416,9 @@ fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value,
         return Err(Error::Permanent(format!(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
         )));
+    }
+    if let Some(bytes) = compression::raised_retention_bytes(entry) {
+        spec["retention"]["bytes"] = bytes.into();
     }
     if let Some(class) = &options.class {
         spec["class"] = json!(class);

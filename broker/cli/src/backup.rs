@@ -77,7 +77,8 @@ async fn back_up(
     options: Options,
 ) -> Result<Vec<String>, Failure> {
     let cluster = cluster(connection, options)?;
-    let client = connection.client(options).await?;
+    let builder = felix_backup::for_backups(connection.builder()?);
+    let client = connection.connect(builder, options).await?;
     let done = with_progress(
         store,
         "backup",

@@ -76,8 +76,12 @@ pub(crate) struct Connection {
 
 impl Connection {
     pub(crate) async fn client(&self, options: Options) -> Result<Client, Failure> {
-        let builder = self
-            .builder()?
+        self.connect(self.builder()?, options).await
+    }
+
+    /// Like [`Self::client`], with a [`Self::builder`] that the caller has changed.
+    pub(crate) async fn connect(&self, builder: Builder, options: Options) -> Result<Client, Failure> {
+        let builder = builder
             .agent(concat!("felix/", env!("CARGO_PKG_VERSION")))
             .unread_bytes(UNREAD_BYTES)
             .connect_timeout(options.timeout.unwrap_or(CONNECT_TIMEOUT))

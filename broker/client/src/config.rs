@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use felix_wire::shard_of_key;
+use felix_wire::{Unpack, shard_of_key};
 use rustls::RootCertStore;
 use rustls::pki_types::ServerName;
 
@@ -62,6 +62,7 @@ pub struct Builder {
     preferred_lane: Option<u8>,
     transport: Transport,
     keep_alive: Duration,
+    unpack_any: Option<Unpack>,
 }
 
 impl Builder {
@@ -82,6 +83,7 @@ impl Builder {
             preferred_lane: None,
             transport: Transport::default(),
             keep_alive: KEEP_ALIVE,
+            unpack_any: None,
         }
     }
 
@@ -149,6 +151,15 @@ impl Builder {
     #[must_use]
     pub fn renew_token_every(mut self, interval: Duration) -> Self {
         self.renewal_interval = interval;
+        self
+    }
+
+    /// Makes subscriptions get each batch as the broker stores it, for backups. `unpack` has to know all codecs, also that of Kafka's
+    /// producers.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn stored_batches(mut self, unpack: Unpack) -> Self {
+        self.unpack_any = Some(unpack);
         self
     }
 
@@ -265,6 +276,7 @@ impl Builder {
             transport: self.transport,
             replaces_tcp: false,
             keep_alive: self.keep_alive,
+            unpack_any: self.unpack_any,
             last_used_udp: Arc::clone(&last_used_udp),
         };
         Ok(targets.into_iter().map(dialer).collect())

@@ -2,7 +2,7 @@
 //! It is pure.
 
 use bytes::Bytes;
-use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId};
+use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId, Unpack};
 
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
@@ -32,6 +32,7 @@ pub(crate) enum Taken {
 /// Holds the batch that is being read, or one gap.
 pub(crate) struct Inbox {
     shard: ShardId,
+    unpack: Unpack,
     reading: Option<ReceivedBatch>,
     gap: Option<Gap>,
     /// The position of the first buffered record or gap that was not yet yielded.
@@ -39,9 +40,10 @@ pub(crate) struct Inbox {
 }
 
 impl Inbox {
-    pub(crate) fn new(shard: ShardId) -> Self {
+    pub(crate) fn new(shard: ShardId, unpack: Unpack) -> Self {
         Self {
             shard,
+            unpack,
             reading: None,
             gap: None,
             position: None,
@@ -112,7 +114,7 @@ impl Inbox {
         }
         let batch = Batch::check(std::mem::take(&mut deliver.batch)).map_err(SubscribeError::damaged)?;
         if !batch.is_control() {
-            self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver)?);
+            self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver, self.unpack)?);
         }
         Ok(())
     }
@@ -239,7 +241,7 @@ mod tests {
     }
 
     fn taken(frame: &Frame) -> Inbox {
-        let mut inbox = Inbox::new(ShardId(7));
+        let mut inbox = Inbox::new(ShardId(7), felix_compression::unpack);
         take(&mut inbox, &mut Cursor::new(Start::Earliest), frame);
         inbox
     }
@@ -307,7 +309,7 @@ mod tests {
     fn it_knows_where_the_rest_begins() {
         let incarnation = Incarnation(3);
         let mut cursor = Cursor::at(ShardPosition::new(incarnation, Offset(101)));
-        let mut inbox = Inbox::new(ShardId(0));
+        let mut inbox = Inbox::new(ShardId(0), felix_compression::unpack);
         let deliver = Deliver {
             from: Offset(101),
             to: Offset(106),

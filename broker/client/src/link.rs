@@ -106,6 +106,13 @@ impl Links {
         }
     }
 
+    /// The function for the codecs that this client announces.
+    pub(crate) fn unpack(&self) -> felix_wire::Unpack {
+        let dialer = self.connector.dialers.first();
+        let any = dialer.and_then(|dialer| dialer.unpack_any);
+        any.unwrap_or(felix_compression::unpack)
+    }
+
     /// Returns a connection. If there is none, this waits until there is one, or until an error is final. A separate task
     /// connects for all callers, so a caller that is dropped or not polled does not block the others. While the first link is
     /// down or suspected, a connection to another broker of the cluster is returned.

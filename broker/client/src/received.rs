@@ -4,7 +4,9 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use felix_wire::{Batch, Deliver, Headers, Nanos, Offset, PlainBatch, RecordCursor, Selection, ShardId};
+use felix_wire::{
+    Batch, Deliver, Headers, Nanos, Offset, PlainBatch, RecordCursor, Selection, ShardId, Unpack,
+};
 
 use crate::error::SubscribeError;
 use crate::record::{Gap, Received, ReceivedHeaders};
@@ -69,9 +71,14 @@ pub struct ReceivedRef<'a> {
 
 impl ReceivedBatch {
     /// Wraps the batch of a deliver frame, and unpacks it if it is compressed.
-    pub(crate) fn new(shard: ShardId, sent: Batch, deliver: &Deliver) -> Result<Self, SubscribeError> {
+    pub(crate) fn new(
+        shard: ShardId,
+        sent: Batch,
+        deliver: &Deliver,
+        unpack: Unpack,
+    ) -> Result<Self, SubscribeError> {
         let (batch, compressed) = if sent.is_compressed() {
-            let batch = felix_compression::unpack(&sent).map_err(SubscribeError::damaged)?;
+            let batch = unpack(&sent).map_err(SubscribeError::damaged)?;
             (batch, Some(Box::new(sent)))
         } else {
             (sent.into_plain().map_err(SubscribeError::damaged)?, None)

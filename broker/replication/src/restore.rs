@@ -7,11 +7,10 @@
 use std::ops::Range;
 
 use bytes::BytesMut;
-use felix_compression::Limits;
 use felix_core::{Positions, StateUpdate};
 use felix_log::{End, MIN_OFFSET_JUMP, OFFSET_JUMP, ShardKey, is_offset_jump, start_of_offset_epoch};
 use felix_wire::{
-    Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Received, Stamp, Term,
+    Batch, BatchError, IdWindow, IncomingBatch, MAX_BATCH_BYTES, Nanos, Offset, Stamp, Term, Unpack,
 };
 
 use crate::log_state::LogState;
@@ -72,7 +71,8 @@ pub struct RestoredLog {
     key: ShardKey,
     is_replicated: bool,
     is_compacted: bool,
-    allows_compressed: bool,
+    /// `None` while compressed batches are refused.
+    unpack: Option<Unpack>,
     state: LogState,
     has_batches: bool,
     /// The deduplication window of the last batch of the backup.
@@ -92,7 +92,7 @@ impl RestoredLog {
             key,
             is_replicated,
             is_compacted: false,
-            allows_compressed: false,
+            unpack: None,
             state: LogState::default(),
             has_batches: false,
             id_window: IdWindow(0),
@@ -115,8 +115,8 @@ impl RestoredLog {
     }
 
     /// Lets the log take compressed batches. Release 0.4.0 takes those for damage, so the upgrade from it has to be finalized.
-    pub const fn allow_compressed(&mut self) {
-        self.allows_compressed = true;
+    pub const fn allow_compressed(&mut self, unpack: Unpack) {
+        self.unpack = Some(unpack);
     }
 
     /// Appends a batch of the backup. The offsets since the last one have had control batches, or were compacted.
@@ -126,25 +126,25 @@ impl RestoredLog {
         let time = stored.append_time();
         self.id_window = stored.id_window();
         self.note_compacted(&stored);
-        let batch = self.check(stored.into_bytes().into())?;
+        let batch = self.check(stored)?;
         self.fill_to(base, time, sink)?;
         self.push(batch, time, sink)
     }
 
     /// Checks the records as a leader checks those of a publisher. A compressed batch is unpacked for that, and stays compressed.
-    fn check(&self, bytes: BytesMut) -> Result<IncomingBatch, RestoreError> {
+    fn check(&self, stored: Batch) -> Result<IncomingBatch, RestoreError> {
         if self.is_compacted {
-            return Ok(IncomingBatch::check_compacted(bytes)?);
+            return Ok(IncomingBatch::check_compacted(stored.into_bytes().into())?);
         }
-        let limits = Limits {
-            batch_bytes: MAX_BATCH_BYTES,
-            record_bytes: MAX_BATCH_BYTES,
-        };
-        match Received::check(bytes, limits.record_bytes)? {
-            Received::Plain(batch) => Ok(batch),
-            Received::Compressed(_) if !self.allows_compressed => Err(RestoreError::Compressed),
-            Received::Compressed(batch) => Ok(felix_compression::check(batch, limits, &mut Vec::new())?),
+        let check_plain = |plain: Batch| IncomingBatch::check(plain.into_bytes().into(), MAX_BATCH_BYTES);
+        if !stored.is_compressed() {
+            return Ok(check_plain(stored)?);
         }
+        let unpack = self.unpack.ok_or(RestoreError::Compressed)?;
+        let plain = check_plain(unpack(&stored)?.into_batch())?;
+        // Its header has passed all other rules for compressed batches.
+        let compressed = plain.with_payload(stored.codec(), &[stored.payload()]);
+        Ok(compressed.ok_or(BatchError::Scheduled)?)
     }
 
     /// Appends offsets for which readers get a gap.
@@ -359,7 +359,7 @@ mod tests {
         let mut log = RestoredLog::new(KEY, false, Offset::ZERO);
         let held = log.append(intact.bytes()[..].into(), sink);
         assert!(matches!(held, Err(RestoreError::Compressed)));
-        log.allow_compressed();
+        log.allow_compressed(felix_compression::unpack);
         let refused = log.append(damaged.bytes()[..].into(), sink);
         assert!(matches!(refused, Err(RestoreError::Batch(_))));
         log.append(intact.bytes()[..].into(), sink).unwrap();

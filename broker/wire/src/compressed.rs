@@ -2,13 +2,20 @@
 
 use bytes::{BufMut, BytesMut};
 
-use crate::batch::{IncomingBatch, check_records};
+use crate::batch::{Batch, IncomingBatch, check_records};
 use crate::batch_error::BatchError;
 use crate::header::{BatchHeader, HEADER_LEN, check_payload, read_header};
+use crate::plain::PlainBatch;
 use crate::record::{DELIVER_AT_HEADER, Record, Records};
 
 /// The feature bit of a client that unpacks each [`Compression`] in deliver frames. Other clients get plain batches.
 pub const FEATURE_COMPRESSION: u64 = 1 << 11;
+
+/// The feature bit of a client that takes batches with [`Codec::Kafka`] in deliver frames, as a backup does.
+pub const FEATURE_KAFKA_PAYLOADS: u64 = 1 << 12;
+
+/// A function that returns the plain form of a batch, with the same stamp.
+pub type Unpack = fn(&Batch) -> Result<PlainBatch, BatchError>;
 
 /// How the records of a batch are stored.
 ///
@@ -24,7 +31,7 @@ pub enum Codec {
     /// One LZ4 block.
     Lz4,
     /// One byte with the number of a codec in Kafka's protocol, and then the records as a Kafka producer has compressed them. Only
-    /// brokers exchange such batches.
+    /// brokers and backups get such batches.
     Kafka,
 }
 
@@ -56,6 +63,16 @@ impl Codec {
             Self::Zstd => Some(Compression::Zstd),
             Self::Lz4 => Some(Compression::Lz4),
             Self::None | Self::Kafka => None,
+        }
+    }
+
+    /// Whether a subscriber with these feature bits gets a batch with this codec as it is stored.
+    #[inline]
+    pub const fn is_known_with(self, features: u64) -> bool {
+        match self {
+            Self::None => true,
+            Self::Zstd | Self::Lz4 => features & FEATURE_COMPRESSION != 0,
+            Self::Kafka => features & FEATURE_KAFKA_PAYLOADS != 0,
         }
     }
 }

@@ -68,7 +68,9 @@ mod token;
 pub use batch::{Batch, IncomingBatch};
 pub use batch_error::BatchError;
 pub use builder::{BatchBuilder, PushError, SealedBatch};
-pub use compressed::{Codec, Compression, FEATURE_COMPRESSION, Received, UncheckedBatch};
+pub use compressed::{
+    Codec, Compression, FEATURE_COMPRESSION, FEATURE_KAFKA_PAYLOADS, Received, UncheckedBatch, Unpack,
+};
 pub use cut::{Cut, Cutter};
 pub use deliver_at::{Retention, deliver_at, is_within_retention, needed_until};
 pub use error::{ErrorCode, ErrorKind};

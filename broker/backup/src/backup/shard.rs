@@ -4,7 +4,7 @@ use std::{future::poll_fn, mem, ops::Range, pin::pin, task::Poll, time::Duration
 
 use bytes::Bytes;
 use felix_client::{BatchDelivery, Client, GapReason, Position, Start, Subscription};
-use felix_wire::{Batch, Compression};
+use felix_wire::Batch;
 use futures::future::try_join;
 use tokio::{sync::mpsc, time::timeout};
 
@@ -129,6 +129,8 @@ impl ShardCopy<'_> {
             copied.shard.first_copied = coverage::first_with_records(&objects, offsets);
         }
         copied.shard.bytes = coverage::bytes(&objects, copied.shard.first..copied.shard.end);
+        let compressed_below = coverage::compressed_below(&objects, copied.shard.first..copied.shard.end);
+        copied.shard.compressed_below = copied.shard.compressed_below.max(compressed_below);
         Ok(())
     }
 
@@ -203,7 +205,7 @@ impl ShardCopy<'_> {
                     if batch.base_offset().0 >= offsets.end {
                         break;
                     }
-                    self.store_batch(batch, &mut filling, &mut copied.shard)?;
+                    filling.push(batch)?;
                     // A horizon may lie within a batch of the log.
                     if is_full_copy {
                         offsets.end = offsets.end.max(next);
@@ -231,18 +233,6 @@ impl ShardCopy<'_> {
         }
         send(filling.seal(offsets.end)).await;
         Ok(())
-    }
-
-    /// Brokers send the batches that Kafka's producers have compressed as plain ones. So all plain batches of a stream with a codec are
-    /// compressed here, or its restore would need many times its disk. zstd comes closest to the size that any codec has given them.
-    fn store_batch(&self, batch: &Batch, filling: &mut Filling, shard: &mut Shard) -> Result<(), Error> {
-        let plain = batch.to_plain().ok().filter(|_| self.entry.has_codec());
-        let compressed = plain.and_then(|plain| felix_compression::compress(&plain, Compression::Zstd));
-        let batch = compressed.as_ref().unwrap_or(batch);
-        if batch.is_compressed() {
-            shard.compressed_below = shard.compressed_below.max(Some(batch.next_offset().0));
-        }
-        filling.push(batch)
     }
 
     /// Subscribes at an offset, or else at the earliest.

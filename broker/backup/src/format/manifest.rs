@@ -15,7 +15,7 @@ pub(crate) const FOLDER: &str = "manifests";
 pub(crate) const LATEST_FOLDER: &str = "latest";
 /// Release 0.4.0 restores this format.
 const PLAIN_FORMAT: u32 = 1;
-/// A backup may have compressed batches. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
+/// An object has a compressed batch. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
 const COMPRESSED_FORMAT: u32 = 2;
 /// Names sort by time. They have no colon, which some file systems refuse.
 const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
@@ -103,7 +103,7 @@ pub(crate) struct Shard {
     /// never been copied, this is the time of the stream's creation.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) as_of: Option<Timestamp>,
-    /// Set while the backup may have compressed batches. None of them begins at this offset or later.
+    /// Set while an object of the backup has a compressed batch. None of them begins at this offset or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) compressed_below: Option<u64>,
 }
@@ -221,9 +221,8 @@ impl Entry {
         !self.spec["compaction"].is_null()
     }
 
-    /// Whether the stream's spec names a codec.
-    pub(crate) fn has_codec(&self) -> bool {
-        !self.spec["compression"].is_null()
+    pub(crate) fn has_compressed_batches(&self) -> bool {
+        self.shards.iter().any(|shard| shard.compressed_below.is_some())
     }
 
     /// The folder of a shard's objects.
@@ -240,8 +239,7 @@ impl Entry {
 
 impl Manifest {
     pub(crate) fn new(cluster_id: String, time: Timestamp, streams: Vec<Entry>) -> Self {
-        let mut shards = streams.iter().flat_map(|entry| &entry.shards);
-        let is_plain = shards.all(|shard| shard.compressed_below.is_none());
+        let is_plain = !streams.iter().any(Entry::has_compressed_batches);
         Self {
             format: if is_plain { PLAIN_FORMAT } else { COMPRESSED_FORMAT },
             cluster_id,

@@ -5,6 +5,7 @@ use std::ops::Range;
 use bytes::{Buf, BufMut, Bytes};
 use felix_wire::{Batch, Offset, Packing, repack};
 
+use super::cut::unpack;
 use crate::Error;
 
 const MAGIC: &[u8] = b"FLXK\x01\0\0\0";
@@ -18,6 +19,8 @@ pub(crate) struct Object {
     pub(crate) offsets: Range<u64>,
     /// The records of these offsets are lost, and the object is empty.
     pub(crate) is_gap: bool,
+    /// It has a compressed batch. Its name says so, because a run does not read the objects that an interrupted one has left.
+    pub(crate) is_compressed: bool,
     /// The size of its batches with their lengths.
     pub(crate) bytes: u64,
 }
@@ -27,12 +30,19 @@ impl Object {
         Self {
             offsets,
             is_gap: true,
+            is_compressed: false,
             bytes: 0,
         }
     }
 
     pub(crate) fn name(&self) -> String {
-        let kind = if self.is_gap { "gap" } else { "batches" };
+        let kind = if self.is_gap {
+            "gap"
+        } else if self.is_compressed {
+            "compressed"
+        } else {
+            "batches"
+        };
         format!("{:020}-{:020}.{kind}", self.offsets.start, self.offsets.end)
     }
 
@@ -48,6 +58,7 @@ impl Object {
         let object = Self {
             offsets: from.parse().ok()?..to.parse().ok()?,
             is_gap: kind == "gap",
+            is_compressed: kind == "compressed",
             bytes: size.saturating_sub(EMPTY_BYTES),
         };
         (object.name() == name && !object.offsets.is_empty()).then_some(object)
@@ -84,6 +95,7 @@ pub(crate) struct Filling {
     next: u64,
     bytes: Vec<u8>,
     batches: u32,
+    is_compressed: bool,
 }
 
 impl Filling {
@@ -93,6 +105,7 @@ impl Filling {
             next: from,
             bytes: MAGIC.to_vec(),
             batches: 0,
+            is_compressed: false,
         }
     }
 
@@ -109,7 +122,7 @@ impl Filling {
             return Ok(());
         }
         let mut reached = self.next;
-        let plain = felix_compression::unpack(batch).map_err(|error| {
+        let plain = unpack(batch).map_err(|error| {
             Error::Permanent(format!(
                 "the batch at offset {} is damaged: {error}",
                 batch.base_offset()
@@ -130,6 +143,7 @@ impl Filling {
         self.bytes.put_u32_le(batch.len() as u32);
         self.bytes.put_slice(batch.bytes());
         self.batches += 1;
+        self.is_compressed |= batch.is_compressed();
     }
 
     /// The offset after the last batch, or the object's first offset if it has no batch.
@@ -149,6 +163,7 @@ impl Filling {
         let object = Object {
             offsets: self.from..to,
             is_gap: false,
+            is_compressed: self.is_compressed,
             bytes: self.bytes.len() as u64 - EMPTY_BYTES,
         };
         (self.from < to).then(|| (object, self.bytes.into()))

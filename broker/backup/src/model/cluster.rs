@@ -326,6 +326,7 @@ async fn put(store: &Store, folder: &str, log: &Log, offsets: Range<u64>) -> Res
         let object = Object {
             offsets: start..offsets.end,
             is_gap: false,
+            is_compressed: false,
             bytes: 0,
         };
         store.put(folder, &object.name(), bytes.into()).await?;

@@ -49,6 +49,15 @@ pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
     parts.filter_map(|(_, object)| Some(object?.bytes)).sum()
 }
 
+/// The end of the last object for `range` that has a compressed batch.
+pub(crate) fn compressed_below(objects: &[Object], range: Range<u64>) -> Option<u64> {
+    let compressed = objects.iter().filter(|object| object.is_compressed);
+    compressed
+        .filter(|object| object.offsets.start < range.end && object.offsets.end > range.start)
+        .map(|object| object.offsets.end)
+        .max()
+}
+
 /// Where the first object with records for `range` begins. A run that has failed may have left earlier ones, which no backup has.
 pub(crate) fn first_with_records(objects: &[Object], range: Range<u64>) -> Option<u64> {
     let mut parts = cover(objects, range).into_iter();
@@ -68,7 +77,7 @@ mod tests {
             listed in vec((0..40_u64, 1..15_u64, any::<bool>()), 0..12),
             (from, length) in (0..30_u64, 0..30_u64),
         ) {
-            let object = |(from, length, is_gap)| Object { offsets: from..from + length, is_gap, bytes: 0 };
+            let object = |(from, length, is_gap)| Object { offsets: from..from + length, is_gap, is_compressed: false, bytes: 0 };
             let mut objects = Vec::from_iter(listed.into_iter().map(object));
             objects.sort_by_key(|object| object.offsets.start);
             let mut expected = from..from + length;

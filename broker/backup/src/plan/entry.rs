@@ -22,8 +22,6 @@ pub(crate) fn shard(
     let mut shard = Shard {
         first: first.min(kept.end),
         end: kept.end,
-        // This covers the objects of an interrupted run too, which the next run does not read.
-        compressed_below: entry.has_codec().then_some(kept.end),
         ..Shard::default()
     };
     let Some(previous) = previous else {
@@ -49,8 +47,7 @@ pub(crate) fn shard(
             shard.first = previous.first;
         }
     }
-    let still_kept = previous.compressed_below.filter(|end| *end > shard.first);
-    shard.compressed_below = shard.compressed_below.max(still_kept);
+    shard.compressed_below = previous.compressed_below.filter(|end| *end > shard.first);
     shard
 }
 
@@ -195,14 +192,13 @@ mod tests {
 
     #[test]
     fn a_backup_counts_as_compressed_until_retention_has_removed_those_batches() {
-        let entry = |spec| Entry {
-            spec,
-            ..Entry::default()
+        let compressed = Shard {
+            end: 10,
+            compressed_below: Some(10),
+            ..Shard::default()
         };
-        let compressed = shard(&entry(json!({ "compression": "lz4" })), 0..10, None, at(0));
-        assert_eq!(compressed.compressed_below, Some(10));
         for (first, expected) in [(9, Some(10)), (10, None)] {
-            let next = shard(&entry(json!({})), first..20, Some(&compressed), at(0));
+            let next = shard(&Entry::default(), first..20, Some(&compressed), at(0));
             assert_eq!(next.compressed_below, expected);
         }
     }

@@ -10,6 +10,7 @@ pub(crate) fn as_one_object(previous: &Shard, first: u64) -> Object {
     Object {
         offsets: 0..previous.end,
         is_gap: false,
+        is_compressed: false,
         bytes: bytes as u64,
     }
 }

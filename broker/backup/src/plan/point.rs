@@ -147,7 +147,10 @@ fn between(
             return Ok(point);
         }
         match earlier {
-            Some(earlier) => shard.first = shard.first.min(earlier.first),
+            Some(earlier) => {
+                shard.first = shard.first.min(earlier.first);
+                shard.compressed_below = shard.compressed_below.max(earlier.compressed_below);
+            }
             None if shard.first > 0 => {
                 return Err(too_early("records of that time may have been removed"));
             }

@@ -4,10 +4,13 @@ use std::{fs, ops::Range, path::Path};
 
 use felix_broker::EmbeddedConfig;
 use felix_client::Record;
+use felix_kafka::StoredPayload;
+use felix_wire::Batch;
 use serde_json::Value;
 
 use crate::{
     backup::Backups,
+    port_forward_kafka::{Kafka, produce_batch},
     support::{Broker, Ended, in_time},
 };
 
@@ -117,10 +120,13 @@ async fn a_backup_and_its_restore_stay_compressed() {
     backups.run(&broker, "backup URL", 0).await;
     assert_eq!(newest_format(&backups), 1);
 
-    // These records reach the backup plain, like those of Kafka's producers.
-    publish(&broker, "payments", 1..100).await;
     run(&broker, "streams update payments --compression lz4").await;
-    publish(&broker, "payments", 100..200).await;
+    publish(&broker, "payments", 1..200).await;
+    backups.run(&broker, "backup URL", 0).await;
+    // The next run finds the objects of an interrupted one, and does not read them.
+    for folder in ["/manifests/", "/latest/"] {
+        fs::remove_file(backups.files(folder).last().unwrap()).unwrap();
+    }
     backups.run(&broker, "backup URL", 0).await;
     backups.run(&broker, "backup verify URL", 0).await;
     assert_eq!(newest_format(&backups), 2);
@@ -148,6 +154,81 @@ async fn compressed_batches_are_restored_after_the_codec_is_gone_but_not_while_f
 }
 
 #[tokio::test]
+async fn held_formats_take_a_stream_without_its_codec_unless_it_has_compressed_batches() {
+    let broker = Broker::start().await;
+    let held = broker_with_held_formats().await;
+    let backups = Backups::new();
+    run(&broker, "streams create logs --class durable --compression lz4").await;
+    run(&broker, "publish logs tiny").await;
+    backups.run(&broker, "backup URL", 0).await;
+    assert_eq!(newest_format(&backups), 1);
+    let restored = backups.run(&held, "restore URL logs", 0).await;
+    restored.noted("--compression lz4");
+    assert_eq!(values(&held, "logs").await, "tiny\n");
+
+    publish(&broker, "logs", 0..1).await;
+    backups.run(&broker, "backup URL", 0).await;
+    let refused = backups.run(&held, "restore URL logs --as copy", 1).await;
+    refused.noted("compressed batches").noted("hold_formats_at");
+}
+
+/// A stored batch with three records for each of Kafka's codecs.
+fn kafka_samples() -> [Batch; 4] {
+    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/kafka-payloads-1");
+    let read = |name: &str| Batch::check(fs::read(folder.join(name)).unwrap().into()).unwrap();
+    ["gzip", "snappy", "lz4", "zstd"].map(read)
+}
+
+/// For each of the samples, whether the only compressed object of a stream has its payload.
+fn has_kafka_samples(backups: &Backups, stream: &str) -> [bool; 4] {
+    let mut objects = backups.files(&format!("/streams/{stream}/"));
+    objects.retain(|path| path.extension().is_some_and(|kind| kind == "compressed"));
+    assert_eq!(objects.len(), 1, "{objects:?}");
+    let object = fs::read(&objects[0]).unwrap();
+    kafka_samples().map(|sample| {
+        let payload = sample.payload();
+        object.windows(payload.len()).any(|bytes| bytes == payload)
+    })
+}
+
+#[tokio::test]
+async fn the_payloads_of_kafka_producers_are_backed_up_and_restored_as_they_are() {
+    let mut config = EmbeddedConfig::default();
+    config.settings.kafka_bind = Some(([127, 0, 0, 1], 0).into());
+    config.settings.kafka_plaintext = Some(true);
+    let broker = Broker::start_with(config).await;
+    run(&broker, "streams create logs --class durable --compression lz4").await;
+    let mut kafka = Kafka::connect(&broker.0.kafka_addr().unwrap().to_string()).await;
+    for sample in kafka_samples() {
+        let mut batch = Vec::new();
+        let base = -sample.base_offset().0.cast_signed();
+        StoredPayload::of(&sample).unwrap().append_to(&mut batch, base);
+        let request = produce_batch("logs", -1, batch.into());
+        kafka.produced(&request).await.unwrap();
+    }
+    run(&broker, "streams update logs --compression none").await;
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "backup verify URL", 0).await;
+    assert_eq!(newest_format(&backups), 2);
+    assert_eq!(has_kafka_samples(&backups, "logs"), [true; 4]);
+
+    backups.run(&broker, "restore URL logs --as copy", 0).await;
+    assert_eq!(values(&broker, "copy").await, values(&broker, "logs").await);
+    // One backup has the first batch whole, and the other one begins within it.
+    run(&broker, "streams delete-records logs --before 1 --yes").await;
+    let later = Backups::new();
+    for (backups, name) in [(&later, "cut"), (&backups, "whole")] {
+        backups.run(&broker, "backup URL", 0).await;
+        let restore = format!("restore URL logs --as {name}");
+        backups.run(&broker, &restore, 0).await;
+        assert_eq!(values(&broker, name).await, values(&broker, "logs").await);
+    }
+    assert_eq!(has_kafka_samples(&later, "copy"), [true; 4]);
+    assert_eq!(has_kafka_samples(&later, "logs"), [false, true, true, true]);
+}
+
+#[tokio::test]
 async fn a_deletion_may_end_within_a_compressed_batch() {
     let broker = Broker::start().await;
     run(&broker, "streams create logs --class durable --compression zstd").await;
@@ -172,7 +253,7 @@ async fn a_deletion_may_end_within_a_compressed_batch() {
     }
 }
 
-/// Its stream has ten records each that were published plain, with LZ4 and with zstd. The backup has compressed the plain ones.
+/// Its stream has batches with LZ4 and with zstd.
 #[tokio::test]
 async fn the_sample_of_format_2_is_restored() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-2");

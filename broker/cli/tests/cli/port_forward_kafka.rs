@@ -62,7 +62,7 @@ async fn stop(forward: Running) {
     forward.ends(130).await;
 }
 
-struct Kafka(TcpStream);
+pub(crate) struct Kafka(TcpStream);
 
 impl Kafka {
     /// The reset of a refused connection may come before `connect` has returned.
@@ -72,7 +72,7 @@ impl Kafka {
         Ok((kafka, metadata))
     }
 
-    async fn connect(address: &str) -> Self {
+    pub(crate) async fn connect(address: &str) -> Self {
         Self(in_time(TcpStream::connect(address)).await.unwrap())
     }
 
@@ -114,7 +114,12 @@ impl Kafka {
     }
 
     async fn produce(&mut self, bytes: usize) -> Result<i64, ResponseError> {
-        let response = self.call(ApiKey::Produce, 8, &produce(-1, bytes)).await;
+        self.produced(&produce(-1, bytes)).await
+    }
+
+    /// The base offset of the request's only batch.
+    pub(crate) async fn produced(&mut self, request: &ProduceRequest) -> Result<i64, ResponseError> {
+        let response = self.call(ApiKey::Produce, 8, request).await;
         let response: ProduceResponse = response.unwrap();
         let partition = &response.responses[0].partition_responses[0];
         ResponseError::try_from_code(partition.error_code).map_or(Ok(partition.base_offset), Err)
@@ -143,11 +148,13 @@ fn produce(acks: i16, bytes: usize) -> ProduceRequest {
     };
     let mut batch = BytesMut::new();
     RecordBatchEncoder::encode(&mut batch, &[record], &options).unwrap();
+    produce_batch("orders", acks, batch.freeze())
+}
+
+pub(crate) fn produce_batch(topic: &'static str, acks: i16, batch: Bytes) -> ProduceRequest {
     let topic = TopicProduceData::default()
-        .with_name(StrBytes::from("orders").into())
-        .with_partition_data(vec![
-            PartitionProduceData::default().with_records(Some(batch.freeze())),
-        ]);
+        .with_name(StrBytes::from(topic).into())
+        .with_partition_data(vec![PartitionProduceData::default().with_records(Some(batch))]);
     let request = ProduceRequest::default().with_acks(acks).with_timeout_ms(60_000);
     request.with_topic_data(vec![topic])
 }

@@ -58,13 +58,14 @@ pub(super) struct ShardReader {
 impl ShardReader {
     pub(super) fn new(params: Arc<SubscribeParams>, shard: ShardId, cursor: Cursor) -> Self {
         let opening = Box::pin(open_once(params.clone(), shard, cursor));
+        let inbox = Inbox::new(shard, params.links.unpack());
         Self {
             params,
             shard,
             cursor,
             end: End::NotOpened,
             subscribed: None,
-            inbox: Inbox::new(shard),
+            inbox,
             reopen_backoff: ReopenBackoff::new(Instant::now()),
             open_route: None,
             moving: Move::None,

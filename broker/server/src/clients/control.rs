@@ -6,10 +6,10 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use felix_access::Credential;
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_LEADERS, FEATURE_NAMES,
-    FEATURE_ORDERED_GROUPS, FEATURE_PACING, FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES, FEATURE_RENEWAL,
-    FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES,
-    Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
+    ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS,
+    FEATURE_NAMES, FEATURE_ORDERED_GROUPS, FEATURE_PACING, FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES,
+    FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES,
+    MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken, VERSION, Welcome,
 };
 use tokio::time;
 
@@ -72,6 +72,7 @@ pub(super) async fn handshake(
             | FEATURE_COMPRESSION
             | FEATURE_FILTERS
             | FEATURE_GROUPS
+            | FEATURE_KAFKA_PAYLOADS
             | FEATURE_ORDERED_GROUPS
             | FEATURE_PACING
             | FEATURE_PARTITIONER

@@ -17,9 +17,7 @@ use bytes::Bytes;
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_log::{Conversion, Unpacks};
 use felix_quic::SendStream;
-use felix_wire::{
-    ErrorCode, FEATURE_COMPRESSION, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed,
-};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 
 use crate::{
@@ -186,7 +184,7 @@ async fn open_and_serve(
         counters,
         cursor,
         filter,
-        takes_compressed: caller.features & FEATURE_COMPRESSION != 0,
+        features: caller.features,
         progress: Progress::new(&shard, started.from),
         taken: Arc::default(),
         credit: (request.credit > 0).then_some(request.credit),
@@ -222,8 +220,8 @@ struct Subscription<'a> {
     cursor: Cursor<'a>,
     /// Boxed, so that the tasks of other subscriptions stay small.
     filter: Option<Box<Filter<'a>>>,
-    /// Whether the client unpacks Felix's codecs itself.
-    takes_compressed: bool,
+    /// The client's feature bits, which say what it unpacks itself.
+    features: u64,
     progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription.
     taken: Arc<AtomicU64>,
@@ -337,7 +335,7 @@ impl Subscription<'_> {
             self.has_caught_up |= source == Source::Ring;
             return Ok(false);
         }
-        let write = Write::of(&mut self.deliveries, source, self.takes_compressed);
+        let write = Write::of(&mut self.deliveries, source, self.features);
         // A read of the log may have brought thousands of small batches.
         self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
         self.sent += write.deliver_bytes;

@@ -150,13 +150,17 @@ pub(crate) fn may_wait(batch: &Batch) -> bool {
     batch.is_compressed() && batch.plain_len() > LARGE_BYTES
 }
 
-/// A failure is a bug, because the leader has validated the batch, and checksums cover it since.
-fn decompress(batch: &Batch) -> Result<PlainBatch, RequestError> {
-    let plain = match batch.codec() {
+/// The plain form of a batch with any codec. This blocks.
+pub(super) fn unpack_any(batch: &Batch) -> Result<PlainBatch, BatchError> {
+    match batch.codec() {
         Codec::Kafka => felix_kafka::decompress_stored(batch),
         Codec::None | Codec::Zstd | Codec::Lz4 => felix_compression::unpack(batch),
-    };
-    plain.map_err(|error| {
+    }
+}
+
+/// A failure is a bug, because the leader has validated the batch, and checksums cover it since.
+fn decompress(batch: &Batch) -> Result<PlainBatch, RequestError> {
+    unpack_any(batch).map_err(|error| {
         let stamp = batch.stamp();
         tracing::error!(
             incarnation = %stamp.incarnation,

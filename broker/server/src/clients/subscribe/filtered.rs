@@ -55,7 +55,7 @@ impl Subscription<'_> {
         let is_parked = filter.is_parked();
         self.progress.advance(filter.lags_from());
         self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
-        let mut write = Write::of_selected(polled.items, polled.source, self.takes_compressed);
+        let mut write = Write::of_selected(polled.items, polled.source, self.features);
         // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
         self.taken
             .fetch_add(polled.read_bytes.saturating_sub(write.bytes), Relaxed);

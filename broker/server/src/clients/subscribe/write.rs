@@ -22,8 +22,8 @@ pub(super) struct Write {
     pub(super) chunks: Vec<Bytes>,
     /// The compressed batches that the subscriber has to get plain, each with the number of chunks before it.
     pub(super) to_unpack: Vec<(usize, Batch)>,
-    /// Whether the subscriber unpacks Felix's codecs itself.
-    takes_compressed: bool,
+    /// The subscriber's feature bits, which say what it unpacks itself.
+    features: u64,
     /// Bytes of the chunks that were made for this write, and of the batches that only it holds.
     pub(super) own_bytes: u64,
     /// The batches among the chunks. Other writes may hold them too.
@@ -41,11 +41,11 @@ pub(super) struct Write {
 impl Write {
     /// Large batches are written as they lie in the ring, each after its head. Small ones are copied into one chunk. For each packet,
     /// QUIC searches the chunks from the first unacknowledged one on, so many small chunks would cost more than the copy.
-    pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source, takes_compressed: bool) -> Self {
+    pub(super) fn of(deliveries: &mut Vec<Delivery>, source: Source, features: u64) -> Self {
         let mut write = Self {
             chunks: Vec::with_capacity(2 * deliveries.len()),
             next: deliveries.last().and_then(Delivery::end),
-            takes_compressed,
+            features,
             ..Self::default()
         };
         let mut joined = BytesMut::with_capacity(deliveries.iter().map(joined_bytes).sum());
@@ -72,9 +72,9 @@ impl Write {
     }
 
     /// The same for what a key filter has let through. It has no chunks if there are no items.
-    pub(super) fn of_selected(items: Vec<Selected>, source: Source, takes_compressed: bool) -> Self {
+    pub(super) fn of_selected(items: Vec<Selected>, source: Source, features: u64) -> Self {
         let mut write = Self {
-            takes_compressed,
+            features,
             ..Self::default()
         };
         let mut joined = BytesMut::with_capacity(items.iter().map(joined_bytes_of_selected).sum());
@@ -106,8 +106,7 @@ impl Write {
     fn add_records(&mut self, range: Range<Offset>, matches: Matches, source: Source, joined: &mut BytesMut) {
         let batch = &matches.batch;
         let bytes = batch.len() as u64;
-        let is_sent_as_stored =
-            !batch.is_compressed() || (self.takes_compressed && batch.codec().compression().is_some());
+        let is_sent_as_stored = batch.codec().is_known_with(self.features);
         let sent_len = if is_sent_as_stored {
             batch.len()
         } else {
