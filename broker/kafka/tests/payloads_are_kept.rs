@@ -152,12 +152,21 @@ fn payloads_that_some_consumer_cannot_read_are_not_kept() {
     let mut other_version = xerial.clone();
     other_version[11] = 2;
     let empty_lz4_block = [1, 0, 0, 0, 0];
+    // Its last token has one literal, and liblz4 wants five.
+    let records = &plain[HEADER_LEN..];
+    let (head, last) = (&records[..50], records[records.len() - 1]);
+    let extra = records.len() - head.len() - 1 - 19;
+    let mut block = [&[0xff, 50 - 15][..], head, &[9, 0]].concat();
+    block.resize(block.len() + extra / 255, 255);
+    block.extend([(extra % 255) as u8, 0x10, last]);
+    let short_end = [&lz4[..7], &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
     for (what, codec, payload) in [
         ("bytes after gzip", 1, [&gzip[..], &[0]].concat()),
         ("two members of gzip", 1, gzip.repeat(2)),
         ("another version of xerial", 2, other_version),
         ("an empty block", 2, [&xerial[..], &[0, 0, 0, 1, 0]].concat()),
         ("linked blocks", 3, linked.finish().unwrap()),
+        ("too few last literals", 3, short_end),
         ("two frames of LZ4", 3, lz4.repeat(2)),
         (
             "no end mark",

@@ -1,9 +1,11 @@
 //! Decompresses the records of a batch up to a limit, and says whether every consumer would get the same bytes from the payload.
 
+mod lz4;
+
 use std::{
     borrow::Cow,
-    cell::Cell,
     io::{self, Read},
+    sync::Mutex,
 };
 
 use zstd_safe::{DCtx, InBuffer, OutBuffer};
@@ -20,17 +22,11 @@ const XERIAL_MAGIC: &[u8] = b"\x82SNAPPY\0";
 /// Python's clients recognize the framing only with these versions.
 const XERIAL_VERSIONS: &[u8] = b"\0\0\0\x01\0\0\0\x01";
 
-const LZ4_MAGIC: &[u8] = b"\x04\x22\x4d\x18";
-/// A flag in the byte after the magic. Java's consumers refuse a frame without it.
-const LZ4_INDEPENDENT_BLOCKS: u8 = 1 << 5;
+/// The idle contexts of zstd take at most this much together. One with the window of Java's producers has about 2.5 MiB.
+const MAX_IDLE_CONTEXT_BYTES: usize = 8 << 20;
 
-/// A thread keeps a context of up to this size, which has room for the window of zstd's default level.
-const MAX_KEPT_CONTEXT_BYTES: usize = 3 << 20;
-
-thread_local! {
-    /// A new context asks the processor for its features, which in a virtual machine takes longer than a small batch.
-    static ZSTD_CONTEXT: Cell<Option<DCtx<'static>>> = const { Cell::new(None) };
-}
+/// A new context asks the processor for its features, which in a virtual machine takes longer than a small batch.
+static IDLE_CONTEXTS: Mutex<Vec<DCtx<'static>>> = Mutex::new(Vec::new());
 
 /// The records of a batch, in Kafka's format.
 pub(super) struct Decompressed<'a> {
@@ -62,7 +58,7 @@ pub(super) fn decompress(codec: u8, payload: &[u8], limit: usize) -> Result<Deco
         }
         GZIP => gzip(payload, limit, &mut out)?,
         SNAPPY => snappy(payload, limit, &mut out)?,
-        LZ4 => lz4(payload, limit, &mut out)?,
+        LZ4 => lz4::decompress(payload, limit, &mut out)?,
         ZSTD => zstd(payload, limit, &mut out)?,
         _ => return Err(Failure::UnknownCodec(codec)),
     };
@@ -76,24 +72,11 @@ pub(super) fn decompress(codec: u8, payload: &[u8], limit: usize) -> Result<Deco
 type IsRegular = Result<bool, Failure>;
 
 fn gzip(mut payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
-    read(flate2::bufread::GzDecoder::new(&mut payload), limit, out)?;
-    Ok(payload.is_empty())
-}
-
-fn lz4(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
-    let mut decoder = lz4_flex::frame::FrameDecoder::new(payload);
-    read(&mut decoder, limit, out)?;
-    // The library also stops at an empty block. It then fails to read on, unless the frame has really ended.
-    let has_ended = decoder.get_ref().is_empty() && matches!(decoder.read(&mut [0]), Ok(0));
-    let flags = payload.strip_prefix(LZ4_MAGIC).and_then(<[u8]>::first);
-    Ok(has_ended && flags.is_some_and(|flags| flags & LZ4_INDEPENDENT_BLOCKS != 0))
-}
-
-fn read(decoder: impl Read, limit: usize, out: &mut Vec<u8>) -> Result<(), Failure> {
+    let decoder = flate2::bufread::GzDecoder::new(&mut payload);
     if decoder.take(limit as u64 + 1).read_to_end(out)? > limit {
         return Err(Failure::TooLarge);
     }
-    Ok(())
+    Ok(payload.is_empty())
 }
 
 fn snappy(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
@@ -132,7 +115,8 @@ fn snappy_block(block: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
 /// Decodes as a stream, like Java's consumers. In one pass the library would not hold a frame to its window and to the size of a block.
 /// It refuses a window above 128 MiB, and touches only as much of it as the records fill.
 fn zstd(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
-    let mut context = ZSTD_CONTEXT.take().unwrap_or_else(DCtx::create);
+    let idle = IDLE_CONTEXTS.lock().ok().and_then(|mut idle| idle.pop());
+    let mut context = idle.unwrap_or_else(DCtx::create);
     let mut input = InBuffer::around(payload);
     let mut decode_into = |out: &mut Vec<u8>| {
         context
@@ -154,8 +138,28 @@ fn zstd(payload: &[u8], limit: usize, out: &mut Vec<u8>) -> IsRegular {
     if !has_ended {
         return Err(Failure::Damaged(io::ErrorKind::UnexpectedEof.into()));
     }
-    if context.sizeof() <= MAX_KEPT_CONTEXT_BYTES {
-        ZSTD_CONTEXT.set(Some(context));
-    }
+    keep(context);
     Ok(input.pos() == payload.len())
+}
+
+fn keep(context: DCtx<'static>) {
+    if let Ok(mut idle) = IDLE_CONTEXTS.lock()
+        && idle.iter().map(DCtx::sizeof).sum::<usize>() + context.sizeof() <= MAX_IDLE_CONTEXT_BYTES
+    {
+        idle.push(context);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_idle_contexts_of_all_threads_share_one_limit() {
+        for _ in 0..2 * MAX_IDLE_CONTEXT_BYTES / DCtx::create().sizeof() {
+            keep(DCtx::create());
+        }
+        let bytes: usize = IDLE_CONTEXTS.lock().unwrap().iter().map(DCtx::sizeof).sum();
+        assert!((1..=MAX_IDLE_CONTEXT_BYTES).contains(&bytes), "{bytes}");
+    }
 }
