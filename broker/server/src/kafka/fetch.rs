@@ -127,16 +127,21 @@ async fn gather(
             .collect();
         let round = async {
             let mut bytes = readings.iter().map(Reading::bytes).sum::<usize>();
+            let mut has_reserved = false;
             for reading in readings.iter_mut() {
                 let before = reading.bytes();
                 let most = client.broker.disk_reads.limit_while_short();
                 let max_bytes = most.map_or(max_bytes, |most| max_bytes.min(most as usize));
-                reading
-                    .read(Room {
+                let room = if has_reserved {
+                    Room::NONE
+                } else {
+                    Room {
                         bytes: max_bytes.saturating_sub(bytes),
                         is_first: bytes == 0,
-                    })
-                    .await;
+                    }
+                };
+                reading.read(room).await;
+                has_reserved |= reading.has_reserved();
                 bytes = bytes - before + reading.bytes();
             }
             bytes

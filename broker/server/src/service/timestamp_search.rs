@@ -5,7 +5,10 @@ use felix_core::Delivery;
 use felix_wire::{Nanos, Offset, Start};
 
 use super::partition::{Partition, awaits_repair};
-use crate::{base::request_error::RequestError, context::BrokerContext, subscriptions::cursor::ReadCredit};
+use crate::{
+    base::request_error::RequestError, context::BrokerContext, shards::unpacker::may_wait,
+    subscriptions::cursor::ReadCredit,
+};
 
 /// A search reads this much, and then lets other tasks run.
 const CREDIT: ReadCredit = ReadCredit {
@@ -85,6 +88,12 @@ async fn first_match(
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
     match delivery {
         Delivery::Batch { from, to, batch } if !batch.is_control() => {
+            // Otherwise any number of searches could queue for the unpacker, each with a batch that it has read.
+            let _reserved = if may_wait(batch) {
+                Some(context.disk_reads.reserve(batch.plain_len() as u64).await)
+            } else {
+                None
+            };
             let plain = context.unpacker.unpack(batch).await?;
             let records = plain.records().flatten();
             let mut found = records.map(|record| (record.offset(batch.base_offset()), record.timestamp));

@@ -1,9 +1,12 @@
 //! Batches that Kafka's producers or Felix's publishers have compressed, and what each kind of reader gets of them.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use bytes::Bytes;
-use felix_broker::EmbeddedBroker;
+use felix_broker::{
+    EmbeddedBroker,
+    settings::{self, Millis, Settings},
+};
 use felix_client::Start;
 use kafka_protocol::{
     ResponseError,
@@ -16,7 +19,7 @@ use kafka_protocol::{
 use serde_json::json;
 
 use super::{
-    client::{Kafka, batch, broker_with, idempotent, topic},
+    client::{Kafka, batch, broker_of, broker_with, idempotent, topic},
     deleted_records::{broker_with_topic, manage},
 };
 use crate::{
@@ -128,7 +131,7 @@ async fn a_search_and_a_deletion_end_within_a_compressed_batch() {
 #[tokio::test]
 async fn a_response_is_filled_with_compressed_bytes_from_the_log() {
     let spec = json!({"class": "durable", "compression": "zstd", "ringBytes": 1 << 20});
-    let (_broker, mut kafka) = broker_with(spec).await;
+    let (broker, mut kafka) = broker_with(spec).await;
     for _ in 0..8 {
         produce(&mut kafka, &batch(0..5, 100_000), ZSTD).await;
     }
@@ -136,7 +139,77 @@ async fn a_response_is_filled_with_compressed_bytes_from_the_log() {
     for _ in 0..3 {
         kafka.produce(&batch(0..5, 100_000)).await.unwrap();
     }
+    let read = || metric(&broker.metrics_text(), "felix_log_read_bytes_total").unwrap();
     assert_eq!(codecs(&mut kafka, 0, 11).await, [ZSTD; 8]);
+    let all = read();
+    // An older consumer gets one batch, and no other is read for it.
+    assert_eq!(codecs(&mut kafka, 0, 9).await, [0]);
+    assert!(read() - all < all / 4, "{} after {all}", read());
+}
+
+#[tokio::test]
+async fn stalled_consumers_of_a_large_batch_that_is_unpacked_stay_within_the_budget() {
+    let set = |settings: &mut Settings| {
+        settings.memory_budget = Some(settings::Bytes(256 << 20));
+        settings.block_timeout_ms = Millis(Duration::from_millis(200));
+    };
+    let (broker, mut good) = broker_of(set, json!({"class": "durable", "compression": "zstd"})).await;
+    produce(&mut good, &batch(0..16, 250_000), ZSTD).await;
+    let mut stalled = Vec::new();
+    for _ in 0..40 {
+        let mut kafka = Kafka::of(&broker).await;
+        kafka.metadata().await;
+        stalled.push(kafka);
+    }
+    // These begin within the batch. A socket may take all of the first response.
+    for _ in 0..3 {
+        for kafka in &mut stalled {
+            kafka.send_fetch(1, 0, 1 << 20).await;
+        }
+    }
+    within(async {
+        loop {
+            let text = broker.metrics_text();
+            let rings =
+                |name| metric(&text, &format!("felix_memory_{name}_bytes{{share=\"rings\"}}")).unwrap();
+            assert!(rings("used") <= rings("budget"), "{}", rings("used"));
+            if metric(&text, "felix_kafka_closed_connections_total{reason=\"slow\"}") > Some(0) {
+                break;
+            }
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    assert_eq!(good.produce(&batch(0..1, 100)).await, Ok(16));
+}
+
+#[tokio::test]
+async fn a_fetch_that_has_reserved_memory_reads_no_other_partition() {
+    let spec = json!({"class": "durable", "compression": "zstd", "shards": 2});
+    let (_broker, mut kafka) = broker_with(spec).await;
+    let mut partitions = Vec::new();
+    for index in 0..2 {
+        kafka.partition = index;
+        produce(&mut kafka, &batch(0..5, 100_000), ZSTD).await;
+        let partition = FetchPartition::default().with_partition(index);
+        partitions.push(partition.with_partition_max_bytes(1 << 20));
+    }
+    let asked = FetchTopic::default()
+        .with_topic(topic())
+        .with_partitions(partitions);
+    let request = FetchRequest::default().with_topics(vec![asked]);
+    for (version, expected) in [(9, [true, false]), (10, [true, true])] {
+        let fetched = kafka.call(&request, version).await.responses.remove(0).partitions;
+        assert!(
+            fetched
+                .iter()
+                .all(|it| it.error_code == 0 && it.high_watermark == 5)
+        );
+        let has_records = fetched
+            .iter()
+            .map(|it| it.records.as_ref().is_some_and(|bytes| !bytes.is_empty()));
+        assert_eq!(Vec::from_iter(has_records), expected, "{version}");
+    }
 }
 
 #[tokio::test]

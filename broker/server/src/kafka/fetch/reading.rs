@@ -8,7 +8,7 @@ use felix_kafka::{
     messages::fetch::{FetchPartition, Fetched},
 };
 use felix_log::{Conversion, Read, Unpacks, is_offset_jump};
-use felix_wire::{Batch, GapReason, Nanos, Offset, Start};
+use felix_wire::{Batch, GapReason, Nanos, Offset, PlainBatch, Start};
 use tokio::sync::futures::Notified;
 
 use crate::{
@@ -16,7 +16,7 @@ use crate::{
     base::request_error::RequestError,
     kafka::client::Client,
     service::partition::{Partition, records_from},
-    shards::memory_account::HeldByWrite,
+    shards::{disk_reads::Unsent, memory_account::HeldByWrite, unpacker::may_wait},
     subscriptions::cursor::ReadCredit,
 };
 
@@ -30,6 +30,14 @@ pub(super) struct Room {
     pub(super) bytes: usize,
     /// It has no records yet, so it takes one batch of any size.
     pub(super) is_first: bool,
+}
+
+impl Room {
+    /// With this, a read only looks up the partition's offsets, and never waits.
+    pub(super) const NONE: Self = Self {
+        bytes: 0,
+        is_first: false,
+    };
 }
 
 pub(super) struct Reading<'a> {
@@ -49,6 +57,8 @@ pub(super) struct Reading<'a> {
     oldest: Option<Nanos>,
     /// There are more records than the response takes.
     is_full: bool,
+    /// See [`Self::has_reserved`].
+    reserved: Option<Unsent<'a>>,
     _held: Option<HeldByWrite<'a>>,
 }
 
@@ -73,6 +83,7 @@ impl<'a> Reading<'a> {
             has_caught_up,
             oldest: None,
             is_full: false,
+            reserved: None,
             _held: None,
         }
     }
@@ -83,7 +94,13 @@ impl<'a> Reading<'a> {
 
     /// Whether the response should not wait for more.
     pub(super) const fn is_done(&self) -> bool {
-        self.is_full || self.partition.is_err()
+        self.is_full || self.has_reserved() || self.partition.is_err()
+    }
+
+    /// Whether it has reserved memory to unpack a large batch. The request must then read nothing more, because reads wait for that
+    /// same memory.
+    pub(super) const fn has_reserved(&self) -> bool {
+        self.reserved.is_some()
     }
 
     /// Completes when a read may have a new result.
@@ -125,6 +142,12 @@ impl<'a> Reading<'a> {
         let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
         let mut deliveries = Vec::new();
         let mut least_credit = 1;
+        // The log cannot tell zstd from the other codecs of Kafka.
+        let unpacks = if self.takes_zstd {
+            Unpacks::AllButKafka
+        } else {
+            Unpacks::All
+        };
         while position < offsets.end {
             let left = limit.saturating_sub(self.bytes());
             let takes_any_size = room.is_first && self.records.is_empty();
@@ -132,7 +155,7 @@ impl<'a> Reading<'a> {
                 cursor.set_conversion(Conversion {
                     bytes_per_record: GROWTH_PER_RECORD,
                     max_first_batch: (!takes_any_size).then_some(left),
-                    unpacks: Unpacks::AllButKafka,
+                    unpacks,
                 });
             }
             let credit = ReadCredit {
@@ -181,7 +204,8 @@ impl<'a> Reading<'a> {
                 }
             }
             // A second read of the log would mostly find that the next batch does not fit.
-            if source == Source::Log && position < offsets.end && !self.records.is_empty() {
+            let has_read_log = source == Source::Log && !self.records.is_empty();
+            if position < offsets.end && (has_read_log || self.has_reserved()) {
                 self.is_full = true;
                 return Ok(());
             }
@@ -232,7 +256,7 @@ impl<'a> Reading<'a> {
                 batch.record_count()
             }
             None => {
-                let plain = self.client.broker.unpacker.unpack(batch).await?;
+                let plain = self.unpack(batch).await?;
                 append_batch(&mut self.records, &plain, from, partition.base())
                     .map_err(|error| Refusal::new(ErrorCode::CorruptMessage, error.to_string()))?
             }
@@ -254,6 +278,17 @@ impl<'a> Reading<'a> {
         self.offsets.end = self.offsets.end.max(self.next);
         self._held = Some(self.client.broker.memory.hold(self.bytes() as u64));
         Ok(true)
+    }
+
+    /// Other requests run while this one waits for the unpacker, so its bytes have to count before that.
+    async fn unpack(&mut self, batch: &Batch) -> Result<PlainBatch, RequestError> {
+        let client: &'a Client = self.client;
+        if may_wait(batch) && !self.has_reserved() {
+            // One reservation covers the rest of the poll too.
+            let bytes = batch.plain_len() + POLLED_BYTES.end;
+            self.reserved = Some(client.broker.disk_reads.reserve(bytes as u64).await);
+        }
+        client.broker.unpacker.unpack(batch).await
     }
 
     /// The producer's payload, if the consumer gets the batch as that. The records before `from` may have been deleted.
