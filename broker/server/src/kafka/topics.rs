@@ -1,6 +1,7 @@
 //! Who may manage topics, and DeleteTopics. Kafka's clients change and delete only the streams that they have created.
 
 pub(super) mod alter;
+pub(super) mod compression;
 pub(super) mod create;
 pub(super) mod settings;
 

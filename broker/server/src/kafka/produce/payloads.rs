@@ -1,34 +1,37 @@
 //! Chooses between a producer's compressed payload and its converted records, and says why a batch loses its compression.
 
+use felix_catalogue::Compression;
 use felix_kafka::{Converted, Payload};
 use felix_wire::IncomingBatch;
 
-use crate::{kafka::client::Client, service::partition::Partition};
+use crate::{
+    kafka::{client::Client, topics::compression},
+    service::partition::Partition,
+    shards::streams::Stream,
+};
 
 /// The batch for the shard.
 pub(super) fn batch_to_store(client: &Client, partition: &Partition, converted: Converted) -> IncomingBatch {
     let Partition { stream, shard, .. } = partition;
+    // Without an explanation, the reason is the stream's field.
     let (reason, explanation) = match converted.payload {
         Payload::Useless => return converted.batch,
         Payload::Kept(kept) => return with_keys(kept, &converted.batch, shard.has_filters()),
-        Payload::Unwanted if stream.is_compacted() => (
-            "compacted",
-            "a compacted stream cannot have the field compression; size its volumes for that",
-        ),
-        Payload::Unwanted => (
-            "compression_none",
-            "its field compression is none; set spec.compression to zstd in its FelixStream, or give it `--compression zstd` with `felix streams update`",
-        ),
-        Payload::Scheduled => ("scheduled", "they have the header felix.deliver-at"),
+        Payload::Unwanted if stream.is_compacted() => ("compacted", None),
+        Payload::Unwanted => ("compression_none", None),
+        Payload::Scheduled => ("scheduled", Some("they have the header felix.deliver-at")),
         Payload::Irregular => (
             "irregular",
-            "their payloads or records have a form that consumers might read differently; try another compression.type, or another client",
+            Some(
+                "their payloads or records have a form that consumers might read differently; try another compression.type, or another client",
+            ),
         ),
     };
     let counters = &client.context.metrics().decompressed;
     counters.get_or_create(&[("reason", reason)]).inc();
     // Once is enough, because the stream works, and its owner may want it this way.
     if stream.record_warning(reason) {
+        let explanation = explanation.map_or_else(|| explain_field(client, stream), str::to_owned);
         let (client, stream) = (&client.id, stream.name());
         tracing::warn!(
             kind = reason,
@@ -36,6 +39,14 @@ pub(super) fn batch_to_store(client: &Client, partition: &Partition, converted: 
         );
     }
     converted.batch
+}
+
+fn explain_field(client: &Client, stream: &Stream) -> String {
+    let catalogue = client.broker.catalogue.current();
+    let entry = catalogue.streams().get(stream.name().as_str());
+    let owner = entry.and_then(|entry| entry.owner.as_deref());
+    let remedy = compression::remedy(client, stream.name(), owner, &stream.spec(), Compression::Zstd);
+    format!("its field compression is none: {remedy}")
 }
 
 /// Without its keys, a compressed batch wakes every filtered subscription of its shard.

@@ -13,7 +13,7 @@ use felix_kafka::{
     topic_settings::Changes,
 };
 
-use super::{allow_extras, check_extras, may_manage, refusal, report, settings};
+use super::{allow_extras, check_extras, compression, may_manage, refusal, report, settings};
 use crate::{
     kafka::client::{Client, stream_name},
     service::streams,
@@ -70,7 +70,10 @@ async fn alter(
     settings::warn_of_message_bytes(client, &name, &resource.changes, &facts);
     let gate = &broker.upgrade_gate;
     let may_compress = gate.check(Requirement::COMPRESSION).is_ok();
-    let Some((_, extras)) = decide(client, api, entry, &resource.changes, may_compress)? else {
+    let decided = decide(client, api, entry, &resource.changes, may_compress)?;
+    let spec = decided.as_ref().map_or(&entry.spec, |(spec, _)| spec);
+    compression::warn_if_ignored(client, &name, entry.owner.as_deref(), spec, &resource.changes);
+    let Some((_, extras)) = decided else {
         return Ok(());
     };
     if validate_only {

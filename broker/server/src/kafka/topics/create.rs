@@ -18,7 +18,9 @@ use felix_kafka::{
 use felix_wire::StreamName;
 use tokio::time::Instant;
 
-use super::{allow_extras, check_extras, is_open, may_manage, refusal, report, settings, upgrade_refusal};
+use super::{
+    allow_extras, check_extras, compression, is_open, may_manage, refusal, report, settings, upgrade_refusal,
+};
 use crate::{
     auth::policy::Action,
     cluster::upgrade_gate::Feature,
@@ -142,6 +144,7 @@ async fn create(
     if gate.is_finalized(Requirement::COMPRESSION) {
         spec.compression = settings::compression(&spec, Compression::Zstd, &topic.configs);
     }
+    compression::warn_if_ignored(client, name, Some(KAFKA_OWNER), &spec, &topic.configs);
     let new = NewStream {
         name: name.as_str(),
         owner: KAFKA_OWNER,

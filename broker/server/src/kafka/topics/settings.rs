@@ -109,6 +109,11 @@ pub(super) fn compression(spec: &StreamSpec, before: Compression, changes: &Chan
     if spec.compaction.is_some() {
         return Compression::None;
     }
+    asked_compression(before, changes)
+}
+
+/// The field `compression` that these changes ask for, if it was `before`.
+pub(super) fn asked_compression(before: Compression, changes: &Changes) -> Compression {
     let before = match before {
         Compression::None => None,
         Compression::Zstd => Some(felix_wire::Compression::Zstd),
