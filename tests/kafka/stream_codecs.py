@@ -15,12 +15,12 @@ def next_codec(codec: str) -> str:
 
 
 def with_codec(spec: dict[str, object], codec: str) -> dict[str, object]:
-    """Released brokers refuse the field, also with its default."""
+    """The spec of a new stream. Released brokers refuse the field, also with its default."""
     return spec if codec == "none" else spec | {"compression": codec}
 
 
 def set_codec(brokers: Brokers, stream: str, spec: dict[str, object], codec: str) -> None:
-    brokers.call("PUT", f"streams/{stream}", {"owner": "test", "spec": with_codec(spec, codec)})
+    brokers.call("PUT", f"streams/{stream}", {"owner": "test", "spec": spec | {"compression": codec}})
 
 
 def saved_bytes(brokers: Brokers, stream: str) -> int:

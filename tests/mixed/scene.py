@@ -56,7 +56,9 @@ class Scene:
         self.histories[stream.name] = History(stream)
 
     def update(self, stream: Stream) -> None:
-        self.brokers.call("PUT", f"streams/{stream.name}", {"owner": "test", "spec": stream.spec(self.codec)})
+        # Without the field, the stream would keep its codec.
+        spec: dict[str, object] = {"compression": "none", **stream.spec(self.codec)}
+        self.brokers.call("PUT", f"streams/{stream.name}", {"owner": "test", "spec": spec})
 
     @contextmanager
     def client(self, transport: Literal["udp", "tcp"] = "udp") -> Iterator[felix.Client]:

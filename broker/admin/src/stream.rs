@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 
 use felix_fields::MAX_AGE_SECONDS;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use crate::{Rule, Storage};
 
@@ -96,7 +97,7 @@ pub struct PutStream<Spec = StreamSpec> {
     pub owner: String,
     /// If set, the request fails with `VersionConflict` unless the catalogue is at this version.
     pub catalogue_version: Option<u64>,
-    /// The whole spec. What it leaves out is reset to the default.
+    /// The whole spec. What it leaves out is reset to the default, except `compression`; see [`StreamSpec::replacing`].
     pub spec: Spec,
 }
 
@@ -161,6 +162,17 @@ impl Default for StreamSpec {
 }
 
 impl StreamSpec {
+    /// This spec as a request needs it for a stream that has the spec `held`. A stream keeps its codec unless the request says `none`.
+    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec.
+    #[must_use]
+    pub fn replacing(&self, held: &Self) -> Value {
+        let mut spec = json!(self);
+        if held.compression != Compression::None {
+            spec["compression"] = json!(self.compression);
+        }
+        spec
+    }
+
     /// The deletion retention that keeps a topic's `delete.retention.ms` if its full history gets this age. That setting is the difference
     /// of the two. `None` keeps deletions for ever.
     #[must_use]

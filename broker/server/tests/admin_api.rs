@@ -243,3 +243,27 @@ async fn a_body_may_be_a_file_saved_on_windows() {
     assert_eq!(status, 201, "{response}");
     broker.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_stream_keeps_its_codec_unless_the_request_names_one() {
+    let (broker, api) = broker_and_api().await;
+    let body = |mut spec: Value| {
+        spec["class"] = json!("durable");
+        json!({"owner": "a", "spec": spec})
+    };
+    for (spec, codec) in [
+        (json!({}), json!(null)),
+        (json!({"compression": "lz4"}), json!("lz4")),
+        (json!({"overload": "shed"}), json!("lz4")),
+        (json!({"compression": null}), json!("lz4")),
+        (json!({"compression": "none"}), json!(null)),
+        (json!({"compression": "zstd"}), json!("zstd")),
+    ] {
+        let (status, response) = put(&api, "orders", body(spec)).await;
+        assert!(status < 300, "{response}");
+        assert_eq!(response["stream"]["spec"]["compression"], codec);
+    }
+    let (_, response) = put(&api, "orders", body(json!({"compaction": {}}))).await;
+    assert_eq!(response["code"], "Immutable", "{response}");
+    broker.shutdown().await;
+}

@@ -3,6 +3,7 @@
 use felix_admin::{PutStream, Stream, StreamResponse, StreamSpec};
 use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
 use kube::ResourceExt;
+use serde_json::{Value, json};
 
 use crate::{
     brokers::convert,
@@ -38,7 +39,7 @@ impl ValidatedStream {
 #[allow(clippy::large_enum_variant, reason = "a reconcile has one")]
 pub(crate) enum Plan {
     /// Create or update the stream.
-    Put(PutStream),
+    Put(PutStream<Value>),
     /// The stream already matches.
     Keep(Stream),
     /// The broker has recorded another owner.
@@ -112,7 +113,10 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
     Plan::Put(PutStream {
         owner: stream.owner.clone(),
         catalogue_version: found.map(|found| found.catalogue_version),
-        spec: stream.settings.clone(),
+        spec: match found {
+            Some(found) => stream.settings.replacing(&found.stream.spec),
+            None => json!(stream.settings),
+        },
     })
 }
 
@@ -160,8 +164,8 @@ pub(crate) fn stream_of_owner(owner: &str) -> Option<(&str, &str)> {
 mod tests {
     use super::*;
 
-    fn stream(spec: serde_json::Value) -> FelixStream {
-        serde_json::from_value(serde_json::json!({
+    fn stream(spec: Value) -> FelixStream {
+        serde_json::from_value(json!({
             "apiVersion": "felix.dev/v1alpha1",
             "kind": "FelixStream",
             "metadata": { "name": "orders", "namespace": "team-a" },
@@ -171,7 +175,7 @@ mod tests {
     }
 
     fn orders() -> ValidatedStream {
-        validate(&stream(serde_json::json!({ "clusterRef": { "name": "main" } }))).unwrap()
+        validate(&stream(json!({ "clusterRef": { "name": "main" } }))).unwrap()
     }
 
     fn found(owner: Option<&str>, settings: &StreamSpec) -> StreamResponse {
@@ -191,8 +195,7 @@ mod tests {
     fn the_name_is_the_objects_unless_the_spec_has_another() {
         assert_eq!(orders().name, "orders");
         assert_eq!(orders().owner, "FelixStream/team-a/orders");
-        let named =
-            stream(serde_json::json!({ "clusterRef": { "name": "main" }, "streamName": "_Orders.EU_1" }));
+        let named = stream(json!({ "clusterRef": { "name": "main" }, "streamName": "_Orders.EU_1" }));
         assert_eq!(validate(&named).unwrap().name, "_Orders.EU_1");
     }
 
@@ -200,7 +203,7 @@ mod tests {
     fn odd_names_are_refused_with_the_rule() {
         let long = "a".repeat(254);
         for name in ["", "../etc", "a/b", "заказы", "a b", "e\u{301}", long.as_str()] {
-            let spec = serde_json::json!({ "clusterRef": { "name": "main" }, "streamName": name });
+            let spec = json!({ "clusterRef": { "name": "main" }, "streamName": name });
             let refusal = validate(&stream(spec)).unwrap_err();
             assert!(
                 refusal.contains("streamName") && refusal.contains("letters"),
@@ -219,8 +222,8 @@ mod tests {
             (None, "FelixStream/team-a/orders")
         );
         assert_eq!(
-            serde_json::to_value(&put.spec).unwrap(),
-            serde_json::json!({
+            put.spec,
+            json!({
                 "class": "memory", "shards": 1, "ringBytes": 67_108_864,
                 "slowSubscriber": { "policy": "drop_new", "windowBytes": 8_388_608, "allowBlock": false },
             })

@@ -98,7 +98,7 @@ async fn change(
     loop {
         let (found, revision) = fetch(api, name).await?;
         let request = PutStream {
-            spec: new_spec(&found.stream)?,
+            spec: new_spec(&found.stream)?.replacing(&found.stream.spec),
             owner: found.stream.owner.unwrap_or_else(|| OWNER.to_owned()),
             catalogue_version: Some(found.catalogue_version),
         };

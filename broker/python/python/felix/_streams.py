@@ -186,9 +186,13 @@ def changed(spec: Json, settings: Json) -> Json:
     """The spec with these encoded settings. All others stay, also those that this version does not know."""
     if settings.get("deletion_retention") is not None and not (settings.get("compacted") or _FIELDS["compacted"].read(spec)):
         raise ValueError("deletion_retention is only for a stream with compacted=True; others have retention_age")
+    has_codec = "compression" in spec
     spec = copy.deepcopy(spec)
     for name, value in settings.items():
         _FIELDS[name].write(spec, value)
+    # A stream keeps its codec if the request leaves the field out.
+    if has_codec:
+        spec.setdefault("compression", "none")
     ring, window = settings.get("ring_bytes"), _FIELDS["window_bytes"]
     # A window may not exceed the ring.
     if ring and not settings.get("window_bytes") and ring < (window.read(spec) or DEFAULT_WINDOW_BYTES):

@@ -183,6 +183,7 @@ impl EmbeddedBroker {
             mode: PutMode::CreateOrChange {
                 expected_version: None,
                 expected_revision: None,
+                keeps_codec: false,
             },
         };
         let put = streams::put(&self.server.broker().context, new);

@@ -35,6 +35,8 @@ pub(crate) enum PutMode<'a> {
         expected_version: Option<u64>,
         /// While the stream has this [`revision`], the catalogue may have another version than the expected one.
         expected_revision: Option<&'a str>,
+        /// A stream that exists keeps its `compression`, whatever the spec says.
+        keeps_codec: bool,
     },
     /// A stream that exists stays as it is, and the outcome is [`PutOutcome::Same`].
     Create,
@@ -99,9 +101,17 @@ fn apply<'a>(
         PutMode::CreateOrChange {
             expected_version,
             expected_revision,
+            keeps_codec,
         } => {
             if expected_revision.is_none_or(|expected| expected != revision(next, put.name)) {
                 put.expected_version = expected_version;
+            }
+            // A compacted stream has no codec. The refusal has to name `compaction`, which cannot change.
+            if keeps_codec
+                && put.spec.compaction.is_none()
+                && let Some(entry) = next.streams().get(put.name)
+            {
+                put.spec.compression = entry.spec.compression;
             }
             next.put_stream_avoiding(put, away)
         }

@@ -4,20 +4,25 @@ use super::*;
 
 const NAME: &str = "stream-0";
 
-async fn write(lab: &Lab, compression: &str) {
-    let spec = json!({ "clusterRef": { "name": "demo" }, "compression": compression });
+async fn write(lab: &Lab, compression: Option<&str>) {
+    let mut spec = json!({ "clusterRef": { "name": "demo" } });
+    if let Some(compression) = compression {
+        spec["compression"] = json!(compression);
+    }
     lab.edit(&path(NAME), "/spec", spec);
     pass(Duration::from_secs(60)).await;
     lab.reconcile(NAME).await;
 }
 
 #[tokio::test]
-async fn each_change_reaches_the_broker_and_none_is_left_out() {
+async fn each_change_reaches_the_broker_and_none_is_sent_only_to_remove_a_codec() {
     let lab = lab(1).await;
     for (compression, sent) in [
-        ("zstd", json!("zstd")),
-        ("lz4", json!("lz4")),
-        ("none", json!(null)),
+        (Some("none"), json!(null)),
+        (Some("zstd"), json!("zstd")),
+        (Some("none"), json!("none")),
+        (Some("lz4"), json!("lz4")),
+        (None, json!("none")),
     ] {
         write(&lab, compression).await;
         assert_eq!(lab.ready(NAME), "Serving");
@@ -46,9 +51,9 @@ async fn older_brokers_and_held_formats_get_a_remedy() {
             asked.body["spec"].get("compression").map(|_| refusal)
         })
         .await;
-        write(&lab, "zstd").await;
+        write(&lab, Some("zstd")).await;
         assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
-        write(&lab, "none").await;
+        write(&lab, Some("none")).await;
         assert_eq!(lab.ready(NAME), "Serving");
     }
 }

@@ -4,8 +4,10 @@ use axum::{
     Json,
     body::Bytes,
     extract::{FromRequest, Request},
+    http::request::Parts,
 };
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use super::error::ApiError;
 
@@ -15,14 +17,37 @@ pub(super) struct JsonBody<T>(pub(super) T);
 impl<T: DeserializeOwned, S: Send + Sync> FromRequest<S> for JsonBody<T> {
     type Rejection = ApiError;
 
-    async fn from_request(request: Request, state: &S) -> Result<Self, ApiError> {
-        let (head, body) = request.into_parts();
-        let sent = Bytes::from_request(Request::from_parts(head.clone(), body), state).await;
-        let sent = sent.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
-        let decoded = Request::from_parts(head, felix_text::decode(&sent).into());
-        match Json::from_request(decoded, state).await {
-            Ok(Json(value)) => Ok(Self(value)),
-            Err(rejection) => Err(ApiError::invalid("body", rejection.body_text())),
-        }
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (head, sent) = read(request).await?;
+        parse(head, sent).await.map(Self)
+    }
+}
+
+/// Like [`JsonBody`], with the JSON as it was sent. That tells an absent field from one that has its default.
+pub(super) struct BodyAndJson<T>(pub(super) T, pub(super) Value);
+
+impl<T: DeserializeOwned + Send, S: Send + Sync> FromRequest<S> for BodyAndJson<T> {
+    type Rejection = ApiError;
+
+    async fn from_request(request: Request, _: &S) -> Result<Self, ApiError> {
+        let (head, sent) = read(request).await?;
+        let body: T = parse(head.clone(), sent.clone()).await?;
+        let json: Value = parse(head, sent).await?;
+        Ok(Self(body, json))
+    }
+}
+
+async fn read(request: Request) -> Result<(Parts, Bytes), ApiError> {
+    let (head, body) = request.into_parts();
+    let sent = Bytes::from_request(Request::from_parts(head.clone(), body), &()).await;
+    let sent = sent.map_err(|rejection| ApiError::invalid("body", rejection.body_text()))?;
+    Ok((head, sent))
+}
+
+async fn parse<T: DeserializeOwned>(head: Parts, sent: Bytes) -> Result<T, ApiError> {
+    let decoded: Request = Request::from_parts(head, felix_text::decode(&sent).into());
+    match Json::from_request(decoded, &()).await {
+        Ok(Json(value)) => Ok(value),
+        Err(rejection) => Err(ApiError::invalid("body", rejection.body_text())),
     }
 }

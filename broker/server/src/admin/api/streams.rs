@@ -10,7 +10,7 @@ use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
 
-use super::{Api, body::JsonBody, error::ApiError};
+use super::{Api, body::BodyAndJson, error::ApiError};
 use crate::{
     context::BrokerContext,
     peers::requests::UnhealthyLogs,
@@ -74,7 +74,7 @@ pub(super) async fn put(
     State(api): State<Api>,
     Path(name): Path<String>,
     query: Result<Query<PutQuery>, QueryRejection>,
-    JsonBody(body): JsonBody<PutBody>,
+    BodyAndJson(body, sent): BodyAndJson<PutBody>,
 ) -> Result<(StatusCode, Json<OneStream>), ApiError> {
     let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
     let Query(query) = query?;
@@ -89,6 +89,8 @@ pub(super) async fn put(
         mode: PutMode::CreateOrChange {
             expected_version: body.catalogue_version,
             expected_revision: query.revision.as_deref(),
+            // Clients of 0.4.0 do not know the field, and leave it out when they change another.
+            keeps_codec: sent["spec"]["compression"].is_null(),
         },
     };
     let (outcome, catalogue) = streams::put(&api.broker, new).await?;
