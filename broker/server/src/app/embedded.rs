@@ -207,13 +207,17 @@ impl EmbeddedBroker {
             ..PutAuthentication::default()
         };
         let broker = self.server.broker();
-        let change = || {
+        let change = |_: Option<u64>| {
             broker
                 .context
                 .sessions
                 .put_authentication(&broker.context.catalogue, put.clone())
         };
-        let changed = broker.context.upgrade_gate.change_with_upgrade(change).await;
+        let changed = broker
+            .context
+            .upgrade_gate
+            .change_with_upgrade(None, change)
+            .await;
         changed.unwrap_or_else(|_| Err(ChangeError::NotFinalized(Requirement::USERS).into()))?;
         Ok(())
     }

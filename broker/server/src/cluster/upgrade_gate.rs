@@ -67,22 +67,33 @@ impl UpgradeGate {
     /// This has to succeed before `feature` stores anything in a log or in the catalogue. From then on, no older release can serve a
     /// volume of the cluster. Only the first call changes the catalogue, and later ones return at once.
     pub(crate) async fn finalize_upgrade(&self, feature: impl Into<Requirement>) -> Result<(), RequestError> {
-        let requirement = feature.into();
+        self.finalize(feature.into(), None).await.map(drop)
+    }
+
+    /// Finalizes an upgrade, and returns the version of the catalogue that the caller may expect now. That differs from
+    /// `expected_version` only if nothing but this call has changed the catalogue since.
+    async fn finalize(
+        &self,
+        requirement: Requirement,
+        expected_version: Option<u64>,
+    ) -> Result<Option<u64>, RequestError> {
         if self.is_finalized(requirement) {
-            return Ok(());
+            return Ok(expected_version);
         }
         self.check(requirement)?;
         let Requirement { feature, release } = requirement;
-        let changed = self
-            .catalogue
-            .change(|next| Ok(next.finalize_upgrade(release, |broker| self.announcement(broker))));
-        let (finalized, _) = changed.await.map_err(|error| {
+        let changed = self.catalogue.change(|next| {
+            let is_as_expected = expected_version == Some(next.version());
+            let finalized = next.finalize_upgrade(release, |broker| self.announcement(broker));
+            Ok((finalized, is_as_expected.then_some(next.version())))
+        });
+        let ((finalized, raised_version), _) = changed.await.map_err(|error| {
             let message = format!("the first use of {feature} changes the catalogue: {error}");
             RequestError::new(ErrorCode::NotLeader, message)
         })?;
         finalized.map_err(|error| refusal(feature, &error))?;
         tracing::info!(feature, "the stored formats now need {release} or later");
-        Ok(())
+        Ok(raised_version.or(expected_version))
     }
 
     /// Warns once if the formats are held at a release that cannot read the volumes any more.
@@ -100,17 +111,20 @@ impl UpgradeGate {
 
     /// Makes a change of the catalogue. If the catalogue refuses it only because an upgrade is not finalized, this finalizes the
     /// upgrade and repeats the change. The outer error says why the upgrade cannot be finalized.
+    ///
+    /// `change` gets the version to expect, because finalizing raises it.
     pub(crate) async fn change_with_upgrade<T, F>(
         &self,
-        change: impl Fn() -> F,
+        expected_version: Option<u64>,
+        change: impl Fn(Option<u64>) -> F,
     ) -> Result<Result<T, CatalogueError>, RequestError>
     where
         F: Future<Output = Result<T, CatalogueError>>,
     {
-        match change().await {
+        match change(expected_version).await {
             Err(CatalogueError::Change(ChangeError::NotFinalized(requirement))) => {
-                self.finalize_upgrade(requirement).await?;
-                Ok(change().await)
+                let expected_version = self.finalize(requirement, expected_version).await?;
+                Ok(change(expected_version).await)
             }
             outcome => Ok(outcome),
         }

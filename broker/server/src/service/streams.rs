@@ -52,6 +52,15 @@ pub(crate) enum PutMode<'a> {
     },
 }
 
+impl PutMode<'_> {
+    fn expected_version(self) -> Option<u64> {
+        match self {
+            Self::CreateOrChange { expected_version, .. } => expected_version,
+            Self::Create | Self::CreateOrDurable(_) | Self::CreateTopic(_) | Self::Restore { .. } => None,
+        }
+    }
+}
+
 /// Why a stream was not created or changed, or may not have been.
 pub(crate) struct PutError {
     pub(crate) error: CatalogueError,
@@ -75,15 +84,26 @@ pub(crate) async fn put(
         incarnation: &new_incarnation(),
         now_ms: context.clock.now().0 / 1_000_000,
     };
-    let change = || {
+    let mode = new.mode;
+    let away = away.as_slice();
+    let change = |expected_version: Option<u64>| {
+        let put = PutStream {
+            expected_version,
+            ..put.clone()
+        };
         context
             .catalogue
-            .change(|next| apply(next, put.clone(), new.mode, &away))
+            .change(move |next| apply(next, put.clone(), mode, away))
     };
-    match context.upgrade_gate.change_with_upgrade(change).await {
+    let expected_version = mode.expected_version();
+    match context
+        .upgrade_gate
+        .change_with_upgrade(expected_version, change)
+        .await
+    {
         Ok(changed) => changed.map_err(failed),
         // The catalogue says which field has to wait for the upgrade.
-        Err(refusal) => change().await.map_err(|error| PutError {
+        Err(refusal) => change(expected_version).await.map_err(|error| PutError {
             error,
             upgrade: Some(refusal),
         }),
@@ -99,12 +119,12 @@ fn apply<'a>(
 ) -> Result<PutOutcome, ChangeError> {
     match mode {
         PutMode::CreateOrChange {
-            expected_version,
             expected_revision,
             keeps_codec,
+            ..
         } => {
-            if expected_revision.is_none_or(|expected| expected != revision(next, put.name)) {
-                put.expected_version = expected_version;
+            if expected_revision.is_some_and(|expected| expected == revision(next, put.name)) {
+                put.expected_version = None;
             }
             // A compacted stream has no codec. The refusal has to name `compaction`, which cannot change.
             if keeps_codec

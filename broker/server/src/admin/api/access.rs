@@ -46,9 +46,15 @@ pub(super) async fn put(
         streams: body.streams.unwrap_or_default(),
     };
     let broker = &api.broker;
-    let change = || broker.sessions.put_authentication(&broker.catalogue, put.clone());
+    let change = |expected_version: Option<u64>| {
+        let put = PutAuthentication {
+            expected_version,
+            ..put.clone()
+        };
+        broker.sessions.put_authentication(&broker.catalogue, put)
+    };
     let gate = &broker.upgrade_gate;
-    let catalogue = gate.change_with_upgrade(change).await??;
+    let catalogue = gate.change_with_upgrade(put.expected_version, change).await??;
     Ok(view(&catalogue))
 }
 

@@ -37,11 +37,13 @@ pub(super) async fn put(
     State(Api { broker, .. }): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<LimitsResponse>, ApiError> {
-    let change = || {
+    let limits = body.spec;
+    let change = |expected_version: Option<u64>| {
         broker
             .catalogue
-            .change(|next| next.put_limits(body.spec, body.catalogue_version))
+            .change(move |next| next.put_limits(limits, expected_version))
     };
-    let ((), catalogue) = broker.upgrade_gate.change_with_upgrade(change).await??;
+    let gate = &broker.upgrade_gate;
+    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
     Ok(response(&catalogue))
 }
