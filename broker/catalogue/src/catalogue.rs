@@ -21,7 +21,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use felix_access::{Invalid, Trust};
 use serde::{Deserialize, Serialize};
 
-use crate::{Requirement, SpecError, StreamClass, StreamSpec};
+use crate::{Release, Requirement, SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
@@ -52,16 +52,21 @@ pub(crate) const CLUSTER_FORMAT: u32 = 4;
 const GROUPS_FORMAT: u32 = 5;
 /// [`GROUPS_FORMAT`] with authentication.
 const GROUPS_AND_AUTHENTICATION_FORMAT: u32 = 6;
-/// The format of a single broker whose document has `finalizedLevel`.
+/// The format of a single broker whose document has `finalizedLevel` 4. Some documents with level 5 have it too.
 const LEVEL_FORMAT: u32 = 7;
 /// [`LEVEL_FORMAT`] with authentication.
 const LEVEL_AND_AUTHENTICATION_FORMAT: u32 = 8;
-pub(crate) const LATEST_FORMAT: u32 = LEVEL_AND_AUTHENTICATION_FORMAT;
+/// The format of a single broker at level 5. Each level needs a format of its own, or the release before it would report damage.
+const LEVEL_5_FORMAT: u32 = 9;
+/// [`LEVEL_5_FORMAT`] with authentication.
+const LEVEL_5_AND_AUTHENTICATION_FORMAT: u32 = 10;
+pub(crate) const LATEST_FORMAT: u32 = LEVEL_5_AND_AUTHENTICATION_FORMAT;
 /// A document of one of these formats is damaged if it lacks `authentication`.
-pub(crate) const FORMATS_WITH_AUTHENTICATION: [u32; 3] = [
+pub(crate) const FORMATS_WITH_AUTHENTICATION: [u32; 4] = [
     AUTHENTICATION_FORMAT,
     GROUPS_AND_AUTHENTICATION_FORMAT,
     LEVEL_AND_AUTHENTICATION_FORMAT,
+    LEVEL_5_AND_AUTHENTICATION_FORMAT,
 ];
 
 /// The metadata of a cluster, as one versioned document.
@@ -249,6 +254,10 @@ impl Catalogue {
     fn oldest_format(&self) -> u32 {
         if self.cluster.is_some() {
             CLUSTER_FORMAT
+        } else if self.is_finalized(Release::V0_5) && self.authentication.is_some() {
+            LEVEL_5_AND_AUTHENTICATION_FORMAT
+        } else if self.is_finalized(Release::V0_5) {
+            LEVEL_5_FORMAT
         } else if self.finalized_level.is_some() && self.authentication.is_some() {
             LEVEL_AND_AUTHENTICATION_FORMAT
         } else if self.finalized_level.is_some() {

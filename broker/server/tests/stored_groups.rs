@@ -228,7 +228,7 @@ async fn state_evicts_no_record_also_while_formats_are_held_and_after_that() {
     let broker = crash(&dir, broker).await;
     until_failures_are_deferred(&broker).await;
     within(async {
-        while format() != 7 {
+        while format() == 5 {
             tokio::time::sleep(Duration::from_millis(20)).await;
         }
     })

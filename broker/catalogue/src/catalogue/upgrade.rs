@@ -288,6 +288,19 @@ mod tests {
         assert!(refused.contains("use the version that wrote it"), "{refused}");
     }
 
+    /// A release reports an unknown format as such, but an unknown field or level as damage.
+    #[test]
+    fn the_current_level_has_a_format_that_the_release_before_it_lacks() {
+        let format_at = |release| {
+            let mut catalogue = Catalogue::new("c");
+            catalogue.finalize_upgrade(release, |_| None).unwrap();
+            catalogue.format
+        };
+        // The next number is the same format with authentication.
+        let known = format_at(Release::with_level(Release::CURRENT.level() - 1)) + 1;
+        assert!(format_at(Release::CURRENT) > known);
+    }
+
     #[test]
     fn a_single_broker_keeps_the_format_when_it_gets_peers() {
         for ((release, former, _), format) in UPGRADES.into_iter().zip([5, 7]) {

@@ -112,12 +112,15 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::open(directory.path(), "c1"),
         Err(OpenError::Damaged { .. })
     ));
-    let without_authentication = r#"{"format":3,"clusterId":"c1","version":2,"streams":{}}"#;
-    fs::write(&file, without_authentication).unwrap();
-    assert!(matches!(
-        FileStore::open(directory.path(), "c1"),
-        Err(OpenError::Damaged { .. })
-    ));
+    for format in [3, 8, 10] {
+        let without_authentication =
+            format!(r#"{{"format":{format},"clusterId":"c1","version":2,"streams":{{}}}}"#);
+        fs::write(&file, without_authentication).unwrap();
+        assert!(matches!(
+            FileStore::open(directory.path(), "c1"),
+            Err(OpenError::Damaged { .. })
+        ));
+    }
     fs::write(
         &file,
         r#"{"format":6,"clusterId":"c1","version":2,"streams":{},"storesGroups":true}"#,
@@ -127,10 +130,10 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::read(file.parent().unwrap()),
         Err(OpenError::Damaged { .. })
     ));
-    fs::write(&file, b"{\"format\":9,\"anything\":true}").unwrap();
+    fs::write(&file, b"{\"format\":11,\"anything\":true}").unwrap();
     assert!(matches!(
         FileStore::open(directory.path(), "c1"),
-        Err(OpenError::Format { found: 9, .. })
+        Err(OpenError::Format { found: 11, .. })
     ));
 }
 

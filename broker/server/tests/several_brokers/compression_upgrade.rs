@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 use super::{
     records::{Stored, from_the_start, publisher, receive_all, send},
     test_cluster::{TestCluster, until},
-    upgrade_gate::restart,
+    upgrade_gate::{restart, start_alone, start_error},
     versions::{HOLD, V0_4, broker_of},
 };
 use crate::support::{STREAM, numbered, process, wire, within};
@@ -81,6 +81,24 @@ async fn with_held_formats_nothing_is_compressed_and_0_4_reads_all_after_the_rol
     stays_plain(&cluster, 0, "unknown field `compression`", &mut stored).await;
     let client = cluster[0].client().await;
     receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
+}
+
+#[tokio::test]
+async fn after_the_first_codec_0_4_asks_for_the_later_version() {
+    let Some(released) = broker_of(V0_4) else {
+        return;
+    };
+    let volume = tempfile::tempdir().unwrap();
+    let broker = start_alone(&process::program(), volume.path(), &[]).await;
+    let path = format!("/api/v1/streams/{STREAM}");
+    let body = json!({"owner": "test", "spec": {"class": "durable", "compression": "zstd"}});
+    assert_eq!(broker.api().call(Method::PUT, &path, Some(body)).await.0, 201);
+    broker.kill().await;
+    let printed = start_error(&released, volume.path(), &[]).await;
+    assert!(
+        printed.contains("has format 9") && !printed.contains("damaged"),
+        "{printed}"
+    );
 }
 
 #[tokio::test]

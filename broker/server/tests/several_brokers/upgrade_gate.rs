@@ -114,7 +114,7 @@ async fn slow_test_a_single_broker_rolls_back_until_a_log_stores_a_group() {
     join_and_leave(&broker.client().await, STREAM).await;
     broker.kill().await;
     let printed = start_error(&released, volume.path(), &[]).await;
-    assert!(printed.contains("has format 7"), "{printed}");
+    assert!(printed.contains("has format 9"), "{printed}");
 
     // The setting comes too late, and must not stop the groups that exist.
     let warning = late_hold_warning(&current, volume.path(), &held).await;
