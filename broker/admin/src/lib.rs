@@ -42,8 +42,8 @@ pub use self::{
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
     shard::{
-        DeleteRecords, DeletedRecords, FirstOffset, OffsetRange, Placement, SHORTEST_JUMP, Shard, ShardList,
-        ShardOffset, Subscription, SubscriptionList,
+        DeleteRecords, DeletedRecords, FirstOffset, OffsetRange, Placement, PublishedBytes, SHORTEST_JUMP,
+        Shard, ShardList, ShardOffset, Subscription, SubscriptionList,
     },
     stream::{
         CatalogueVersion, Compaction, Compression, KAFKA_OWNER, NO_REVISION, Overload, Partitioner,

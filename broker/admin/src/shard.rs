@@ -34,9 +34,9 @@ pub struct Shard {
     pub next_offset: u64,
     /// The size of what it keeps.
     pub bytes: u64,
-    /// An estimate of what `bytes` would be without compression. Only for a stream that has a codec, and a shard that has batches.
+    /// What it has taken since its leader began to lead it. `None` if that is nothing, or if all of it is plain and the stream has no codec.
     #[serde(skip_serializing_if = "Option::is_none")]
-    pub plain_bytes: Option<u64>,
+    pub published_bytes: Option<PublishedBytes>,
     /// When its oldest record was stored: RFC 3339, UTC.
     pub oldest_record: Option<String>,
     /// Offsets whose records are damaged.
@@ -64,6 +64,15 @@ impl Shard {
             u64::saturating_sub,
         )
     }
+}
+
+/// The size of published batches, headers included.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct PublishedBytes {
+    /// Their size without compression.
+    pub plain: u64,
+    /// Their size as they are stored.
+    pub stored: u64,
 }
 
 /// A range of offsets.

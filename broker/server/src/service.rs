@@ -7,7 +7,6 @@ pub(crate) mod deletion;
 pub(crate) mod log_health;
 pub(crate) mod partition;
 pub(crate) mod peers;
-mod plain_size;
 pub(crate) mod publisher;
 pub(crate) mod shard_report;
 pub(crate) mod streams;

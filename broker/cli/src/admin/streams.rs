@@ -98,7 +98,7 @@ fn headings<'a>(headings: &[&'a str], of_cluster: [&'a str; 2], rows: &[Vec<Stri
     headings
 }
 
-/// The columns of compression come last, and only if a stream has a codec, so that scripts find the others in their places.
+/// The columns of compression come last, and only if a stream uses it, so that scripts find the others in their places.
 fn render_streams(streams: &[(Stream, Vec<Shard>)]) -> String {
     let now = Timestamp::now();
     let rows = streams
@@ -106,7 +106,10 @@ fn render_streams(streams: &[(Stream, Vec<Shard>)]) -> String {
         .map(|(stream, shards)| stream_row(stream, shards, now));
     let mut rows = Vec::from_iter(rows);
     let mut headings = headings(&STREAM_HEADINGS, ["COPIES", "LEADERS"], &rows);
-    if streams.iter().any(|(stream, _)| has_codec(stream)) {
+    if streams
+        .iter()
+        .any(|(stream, shards)| uses_compression(stream, shards))
+    {
         for (row, (stream, shards)) in rows.iter_mut().zip(streams) {
             row.resize(headings.len(), "-".to_owned());
             row.extend([cell(&json!(stream.spec.compression)), ratio(shards)]);
@@ -116,17 +119,18 @@ fn render_streams(streams: &[(Stream, Vec<Shard>)]) -> String {
     table::render(&headings, rows.into_iter())
 }
 
-fn has_codec(stream: &Stream) -> bool {
-    stream.spec.compression != Compression::None
+/// A shard still reports compressed batches after the codec was removed.
+fn uses_compression(stream: &Stream, shards: &[Shard]) -> bool {
+    stream.spec.compression != Compression::None || shards.iter().any(|shard| shard.published_bytes.is_some())
 }
 
-/// Plain bytes divided by stored bytes, for the shards that report both.
+/// Plain bytes divided by stored bytes, of what the shards have taken under their present leaders.
 fn ratio(shards: &[Shard]) -> String {
-    let stored = sum(shards, |shard| shard.plain_bytes.map_or(0, |_| shard.bytes));
+    let stored = sum(shards, |shard| shard.published_bytes.unwrap_or_default().stored);
     if stored == 0 {
         return "-".to_owned();
     }
-    let plain = sum(shards, |shard| shard.plain_bytes.unwrap_or(0));
+    let plain = sum(shards, |shard| shard.published_bytes.unwrap_or_default().plain);
     format!("{:.1}", plain as f64 / stored as f64)
 }
 
@@ -158,7 +162,7 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
     for (heading, value) in other_settings(stream) {
         add(heading, &|_| value.clone());
     }
-    if has_codec(stream) {
+    if uses_compression(stream, shards) {
         add("RATIO", &|shard| ratio(std::slice::from_ref(shard)));
     }
     if !subscriptions.is_empty() {
@@ -324,8 +328,8 @@ mod tests {
     #[test]
     fn the_ratio_leaves_out_shards_that_do_not_report_it() {
         let shards = [
-            json!({"bytes": 100, "plainBytes": 800}),
-            json!({"bytes": 300, "plainBytes": 1000}),
+            json!({"bytes": 7, "publishedBytes": {"stored": 100, "plain": 800}}),
+            json!({"bytes": 7, "publishedBytes": {"stored": 300, "plain": 1000}}),
             json!({"bytes": 5000}),
         ];
         let shards = shards.map(shard);

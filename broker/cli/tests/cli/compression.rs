@@ -84,8 +84,45 @@ async fn the_codec_can_change_and_the_list_shows_its_ratio() {
         );
     }
     run(&broker, "streams update kept --compression off").await;
-    assert_eq!(codec_and_ratio(&broker, "kept").await, ("none".to_owned(), None));
+    let (codec, ratio) = codec_and_ratio(&broker, "kept").await;
+    assert!(codec == "none" && ratio > Some(5.0), "{codec} {ratio:?}");
     assert_eq!(values(&broker, "kept").await, lines(0..40));
+    publish(&broker, "payments", 0..1).await;
+    assert_eq!(
+        codec_and_ratio(&broker, "payments").await,
+        ("none".to_owned(), None)
+    );
+}
+
+#[tokio::test]
+async fn the_ratio_is_exact_if_records_differ_in_size() {
+    let broker = Broker::start().await;
+    run(&broker, "streams update payments --compression zstd").await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let publisher = in_time(client.publisher("payments").open()).await.unwrap();
+    let send = async |value: String| {
+        let ack = in_time(publisher.send(Record::new(value))).await.unwrap();
+        in_time(ack).await.unwrap();
+    };
+    for number in 0..40 {
+        send(format!("ping {number}")).await;
+    }
+    assert_eq!(codec_and_ratio(&broker, "payments").await.1, Some(1.0));
+    send(lines(0..50)).await;
+    let metrics = broker.0.metrics_text();
+    let counter = |name: &str| {
+        let series = format!("felix_stream_published_{name}_total{{stream=\"payments\"}} ");
+        let value = metrics
+            .lines()
+            .find_map(|line| line.strip_prefix(series.as_str()));
+        value.unwrap().parse::<f64>().unwrap()
+    };
+    let exact = counter("plain_bytes") / counter("bytes");
+    let shown = codec_and_ratio(&broker, "payments").await.1.unwrap();
+    assert!(
+        exact > 5.0 && (shown - exact).abs() < 0.1,
+        "{shown} is not {exact}"
+    );
 }
 
 #[tokio::test]
@@ -261,6 +298,6 @@ async fn the_sample_of_format_2_is_restored() {
     let broker = Broker::start().await;
     run(&broker, &format!("restore {url} --retention-age 36500d")).await;
     assert_eq!(values(&broker, "logs").await, lines(0..30));
-    let (codec, ratio) = codec_and_ratio(&broker, "logs").await;
-    assert!(codec == "zstd" && ratio > Some(5.0), "{codec} {ratio:?}");
+    assert_eq!(codec_and_ratio(&broker, "logs").await, ("zstd".to_owned(), None));
+    assert!(stored_bytes(&broker, "logs").await < lines(0..30).len() / 5);
 }

@@ -6,7 +6,6 @@ use felix_admin::{OffsetRange, Shard, ShardList};
 use felix_log::{Read, Reader, is_offset_jump};
 use felix_wire::{Nanos, Offset};
 
-use super::plain_size;
 use crate::{
     context::BrokerContext,
     shards::{shard::ShardHandle, streams::Stream},
@@ -28,7 +27,9 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
         let status = shard.status();
         let records = count_records(broker, &shard, status.offsets.clone(), status.bytes).await;
-        let plain_bytes = plain_size::estimate(broker, stream, &shard, &status).await;
+        let published = shard.published_bytes();
+        let has_ratio =
+            published.plain > published.stored || (published.stored > 0 && stream.compression().is_some());
         shards.push(Shard {
             shard: number,
             state: status.state.name().to_owned(),
@@ -37,7 +38,7 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
             first_offset: status.offsets.start.0,
             next_offset: status.offsets.end.0,
             bytes: status.bytes,
-            plain_bytes,
+            published_bytes: has_ratio.then_some(published),
             oldest_record: oldest.map(|time| time.to_string()),
             damaged: describe_ranges(&status.damaged),
             jumps: describe_ranges(shard.jumps().ranges()),

@@ -12,6 +12,7 @@ mod table;
 
 use std::{sync::Arc, time::Duration};
 
+use felix_admin::PublishedBytes;
 use felix_catalogue::StreamSpec;
 use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_wire::{
@@ -51,6 +52,13 @@ pub(crate) struct ShardHandle {
     pub(crate) opened_at: Nanos,
     slot: Arc<ShardSlot>,
     leadership: Arc<Leadership>,
+}
+
+fn bytes_of(batch: &IncomingBatch) -> PublishedBytes {
+    PublishedBytes {
+        plain: batch.plain_len() as u64,
+        stored: batch.len() as u64,
+    }
 }
 
 impl ShardHandle {
@@ -222,7 +230,7 @@ impl ShardHandle {
         now: Nanos,
         out: &mut Vec<AckEntry>,
     ) -> Publish {
-        self.offer((own, out), batch.len(), now, |backend| {
+        self.offer((own, out), bytes_of(&batch), now, |backend| {
             if batch.header().has_id {
                 let may_grow = self.slot.memory.has_room_for_ids();
                 backend.client_access().let_ids_grow(may_grow);
@@ -240,7 +248,7 @@ impl ShardHandle {
         now: RequestTime,
         out: &mut Vec<AckEntry>,
     ) -> Publish {
-        self.offer((own, out), batch.len(), now.wall, |backend| match backend {
+        self.offer((own, out), bytes_of(&batch), now.wall, |backend| match backend {
             Backend::Memory(memory) => memory.publish_requests(requester, batch, now),
             Backend::Durable(_) | Backend::Quorum(_) => {
                 backend
@@ -254,7 +262,7 @@ impl ShardHandle {
     fn offer(
         &self,
         caller: Caller<'_>,
-        bytes: usize,
+        bytes: PublishedBytes,
         now: Nanos,
         publish: impl FnOnce(&mut Backend) -> Publish,
     ) -> Publish {
@@ -272,6 +280,13 @@ impl ShardHandle {
             self.slot.signals.backpressure.notify_waiters();
         }
         published
+    }
+
+    /// What the shard has taken from publishers in this term. It is zero once the term is over.
+    pub(crate) fn published_bytes(&self) -> PublishedBytes {
+        self.lock()
+            .map(|locked| locked.published_bytes())
+            .unwrap_or_default()
     }
 
     /// Refuses a batch of this publisher, whatever the shard knows of it.

@@ -17,6 +17,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use felix_admin::PublishedBytes;
 use felix_catalogue::StreamSpec;
 use felix_core::{
     Admission, AttachError, ConsumerId, CursorId, FilterId, Limits, Publish, PublishCredit, PublisherId,
@@ -269,6 +270,10 @@ impl Locked<'_> {
         self.state.backend.core()
     }
 
+    pub(super) fn published_bytes(&self) -> PublishedBytes {
+        self.state.published
+    }
+
     /// See [`Shard::admit`]. It runs for each batch, and causes no ack, wake-up or change of memory, so it skips [`Self::unlock`].
     pub(super) fn admit(mut self) -> Admission {
         if self.credit_is(PublishCredit::is_used_up) {
@@ -308,23 +313,27 @@ impl Locked<'_> {
     pub(super) fn publish_as(
         mut self,
         caller: Caller<'_>,
-        bytes: usize,
+        bytes: PublishedBytes,
         publish: impl FnOnce(&mut Backend) -> Publish,
     ) -> Publish {
         let state = &mut *self.state;
         let end = state.backend.core().end();
         let published = publish(&mut state.backend);
         let is_appended = state.backend.core().end() != end;
+        if is_appended {
+            state.published.plain += bytes.plain;
+            state.published.stored += bytes.stored;
+        }
         if let Some(credit) = &mut state.credit
             && is_appended
         {
-            credit.spend(bytes as u64);
+            credit.spend(bytes.stored);
         }
         if let Some(bucket) = &mut state.bucket
             && !is_appended
             && !matches!(published, Publish::Wait(_))
         {
-            bucket.refund(bytes as u64);
+            bucket.refund(bytes.stored);
         }
         self.unlock(Some(caller), WakeUps::default());
         published

@@ -129,6 +129,6 @@ async fn slow_test_compression_waits_for_the_last_broker_and_then_finalizes_the_
     stored.extend(send(&publisher(&client, STREAM).await, 100..400, RECORD_BYTES).await);
     receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
     let shard = &cluster.get((leader + 1) % 3, &format!("{path}/shards")).await["shards"][0];
-    let size = |field: &str| shard[field].as_u64().unwrap();
-    assert!(size("plainBytes") > 4 * size("bytes"), "{shard}");
+    let size = |field: &str| shard["publishedBytes"][field].as_u64().unwrap();
+    assert!(size("plain") > 4 * size("stored"), "{shard}");
 }

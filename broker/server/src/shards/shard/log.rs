@@ -94,16 +94,6 @@ impl ShardHandle {
         self.read_core(|core| core.oldest_in_ring().map(Batch::append_time))
     }
 
-    /// The batch that has this offset, if the ring has it.
-    pub(crate) fn batch_in_ring(&self, offset: Offset) -> Option<Batch> {
-        let mut found = Vec::new();
-        self.read_core(|core| _ = core.read(offset, 0, &mut found));
-        match found.pop()? {
-            Delivery::Batch { batch, .. } => Some(batch),
-            Delivery::Gap(_) => None,
-        }
-    }
-
     /// Waits until the log has been recovered. Fails with the reason if it cannot be read.
     pub(crate) async fn recovered(&self) -> Result<(), String> {
         let Some(log) = self.disk_log() else { return Ok(()) };

@@ -6,6 +6,7 @@ use std::{
     sync::{Arc, OnceLock},
 };
 
+use felix_admin::PublishedBytes;
 use felix_core::{ConsumerId, Effect, FilterId, ID_BYTES, PublisherId};
 use felix_wire::SubscriptionName;
 use tokio::sync::Notify;
@@ -41,6 +42,8 @@ pub(super) struct State {
     /// `None` unless the shard is compacted.
     credit_signals: Option<Arc<CreditSignals>>,
     pub(super) counted: Counted,
+    /// The batches that the served term has appended for publishers.
+    pub(super) published: PublishedBytes,
 }
 
 /// The bytes that the memory account has for this shard.
@@ -78,6 +81,7 @@ impl State {
             credit: None,
             credit_signals,
             counted: Counted::default(),
+            published: PublishedBytes::default(),
         };
         state.follow_term(&mut WakeUps::default());
         state
@@ -130,6 +134,7 @@ impl State {
         self.filters.clear();
         self.members.clear();
         self.group_readers.clear();
+        self.published = PublishedBytes::default();
         self.credit = self.credit_signals.as_ref().map(Credit::new);
         self.leadership = term.map(|term| {
             self.backend.client_access().set_ring_bytes(self.ring_bytes);
