@@ -97,8 +97,10 @@ def traffic() -> list[Panel]:
     def at_each_broker(query: str) -> dict[str, str]:
         return {"{{stream}} {{namespace}}/{{pod}}": f"sum by (namespace, pod, stream) ({query})"}
 
-    plain = by_stream(rate(of_stream("felix_stream_published_plain_bytes_total")))
-    stored = by_stream(rates("bytes")["published"])
+    stored_rate = rates("bytes")["published"]
+    stored = by_stream(stored_rate)
+    # Brokers of 0.4.0 lack this counter, and all their bytes are plain.
+    plain = by_stream(f"{rate(of_stream('felix_stream_published_plain_bytes_total'))} or {stored_rate}")
 
     return [
         graph(
