@@ -3,11 +3,12 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, Waker};
+use std::time::Instant;
 
 use bytes::{Buf, Bytes, BytesMut};
 use felix_quic::SendStream;
-use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, FrameKind};
+use felix_wire::{Credit, FRAME_HEAD_LEN, Frame};
 
 /// Default for the maximum bytes that all subscriptions of one client may have unread together.
 pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
@@ -26,6 +27,13 @@ pub(crate) const MAX_CREDIT: u64 = 8 << 20;
 /// The credit of a subscription that replays a log is the number of bytes that it has read, divided by this. The broker
 /// sends all that the credit allows, and a reader that seeks often would throw most of a full grant away.
 const REPLAY_DIVISOR: u64 = 4;
+
+/// A subscription looks at the clock each time that it has read this many plain bytes. A reader that blocks publishers has to read
+/// as many in a second.
+const CLOCK_BYTES: u64 = 16 << 10;
+
+/// While a grant shrinks, the broker still gets back up to this much of the credit that was used in each second.
+const PROGRESS_BYTES_PER_SECOND: u64 = 64 << 10;
 
 /// The budget that the subscriptions of one client share.
 #[derive(Debug)]
@@ -61,6 +69,8 @@ impl Credits {
             consumed: 0,
             granted,
             renew_at: granted - granted / 2,
+            unclocked_bytes: 0,
+            reported_at: Instant::now(),
         }
     }
 
@@ -89,7 +99,7 @@ fn maximum_credit(is_replay: bool, consumed: u64) -> u64 {
     }
 }
 
-/// The credit of one subscription. It is pure, except for the shared sum of all grants.
+/// The credit of one subscription. Once it is created, it is pure, except for the shared sum of all grants.
 #[derive(Debug)]
 pub(crate) struct Grant {
     credits: Arc<Credits>,
@@ -102,6 +112,10 @@ pub(crate) struct Grant {
     granted: u64,
     /// The value of `consumed` at which the grant is renewed.
     renew_at: u64,
+    /// The plain bytes that were read since the last look at the clock.
+    unclocked_bytes: u64,
+    /// When the grant was created, or last renewed because time had passed.
+    reported_at: Instant,
 }
 
 impl Grant {
@@ -110,20 +124,40 @@ impl Grant {
         self.limit
     }
 
-    /// Records that `bytes` were read. Returns a new limit when half of the grant is used up, so that one credit frame covers
-    /// many batches.
-    pub(crate) fn consume(&mut self, bytes: u64) -> Option<u64> {
+    /// Records that `bytes` were read, which are `plain_bytes` when unpacked. Returns a new limit when half of the grant is used
+    /// up, so that one credit frame covers many batches. It also does so about once a second, because only new credit tells the
+    /// broker that a slow reader does not hang.
+    fn consume(&mut self, bytes: u64, plain_bytes: u64, now: impl FnOnce() -> Instant) -> Option<u64> {
         self.consumed += bytes;
-        if self.consumed < self.renew_at {
+        let progress = self.progress_to_report(plain_bytes, now);
+        if self.consumed < self.renew_at && progress == 0 {
             return None;
         }
-        let unread = self.limit.saturating_sub(self.consumed);
+        let minimum = (self.limit + progress).saturating_sub(self.consumed);
         let maximum = maximum_credit(self.is_replay, self.consumed);
-        self.granted = self.credits.exchange(self.granted, unread, maximum);
+        self.granted = self.credits.exchange(self.granted, minimum, maximum);
         let before = self.limit;
         self.limit = before.max(self.consumed + self.granted);
         self.renew_at = self.limit - self.granted / 2;
         (self.limit > before).then_some(self.limit)
+    }
+
+    /// By how much the limit has to rise now, even if the grant exceeds its share of the budget. It is at most what was read since
+    /// the last renewal, so it never enlarges the grant.
+    fn progress_to_report(&mut self, plain_bytes: u64, now: impl FnOnce() -> Instant) -> u64 {
+        self.unclocked_bytes += plain_bytes;
+        if self.unclocked_bytes < CLOCK_BYTES {
+            return 0;
+        }
+        self.unclocked_bytes = 0;
+        let now = now();
+        let seconds = now.saturating_duration_since(self.reported_at).as_secs();
+        if seconds == 0 {
+            return 0;
+        }
+        self.reported_at = now;
+        let read = (self.consumed + self.granted).saturating_sub(self.limit);
+        read.min(seconds * PROGRESS_BYTES_PER_SECOND)
     }
 }
 
@@ -154,11 +188,14 @@ impl CreditLine {
         }
     }
 
-    /// Records that a frame was read. Deliver frames use up credit, including their frame headers.
-    pub(crate) fn take(&mut self, kind: FrameKind, body: &[u8]) {
-        if kind == FrameKind::Deliver {
-            let bytes = FRAME_HEAD_LEN + body.len();
-            self.due = self.grant.consume(bytes as u64).or(self.due);
+    /// Records that a deliver frame was read, whose batch has `plain_len` bytes when unpacked. The frame's header uses up credit
+    /// too. New credit is written at once, because the program may go on with buffered frames for long.
+    pub(crate) fn take(&mut self, body_len: usize, plain_len: usize) {
+        let bytes = (FRAME_HEAD_LEN + body_len) as u64;
+        if let Some(limit) = self.grant.consume(bytes, plain_len as u64, Instant::now) {
+            self.due = Some(limit);
+            // The reader flushes what remains before it waits.
+            self.flush(&mut Context::from_waker(Waker::noop()));
         }
     }
 
@@ -188,7 +225,15 @@ impl CreditLine {
 
 #[cfg(test)]
 mod tests {
+    use std::time::Duration;
+
     use super::*;
+
+    /// Reads plain bytes while no time passes.
+    fn consume(grant: &mut Grant, bytes: u64) -> Option<u64> {
+        let now = grant.reported_at;
+        grant.consume(bytes, bytes, || now)
+    }
 
     fn granted(credits: &Credits) -> u64 {
         credits.granted.load(Ordering::Relaxed)
@@ -218,7 +263,7 @@ mod tests {
         let mut grants: Vec<Grant> = (0..100).map(|_| credits.grant()).collect();
         for _ in 0..2000 {
             for grant in &mut grants {
-                grant.consume(32 << 10);
+                consume(grant, 32 << 10);
             }
         }
         let largest = grants.iter().map(|grant| grant.granted).max().unwrap();
@@ -231,13 +276,51 @@ mod tests {
     fn a_grant_is_renewed_when_half_of_it_is_used() {
         let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
         let mut grant = credits.grant();
-        assert_eq!(grant.consume(MAX_CREDIT / 2 - 1), None);
-        assert_eq!(grant.consume(1), Some(MAX_CREDIT / 2 + MAX_CREDIT));
+        assert_eq!(consume(&mut grant, MAX_CREDIT / 2 - 1), None);
+        assert_eq!(consume(&mut grant, 1), Some(MAX_CREDIT / 2 + MAX_CREDIT));
         // A frame may exceed the limit.
         assert_eq!(
-            grant.consume(3 * MAX_CREDIT),
+            consume(&mut grant, 3 * MAX_CREDIT),
             Some(MAX_CREDIT / 2 + 4 * MAX_CREDIT)
         );
+    }
+
+    #[test]
+    fn a_slow_reader_renews_each_second_and_seldom_looks_at_the_clock() {
+        let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
+        let mut grant = credits.grant();
+        let start = grant.reported_at;
+        let after = |millis| move || start + Duration::from_millis(millis);
+        assert_eq!(
+            grant.consume(100, CLOCK_BYTES - 1, || panic!("too few bytes")),
+            None
+        );
+        assert_eq!(grant.consume(100, 1, after(999)), None);
+        assert_eq!(
+            grant.consume(100, CLOCK_BYTES, after(1000)),
+            Some(MAX_CREDIT + 300)
+        );
+        assert_eq!(grant.consume(100, CLOCK_BYTES, after(1999)), None);
+        assert_eq!(
+            grant.consume(100, CLOCK_BYTES, after(2000)),
+            Some(MAX_CREDIT + 500)
+        );
+    }
+
+    #[test]
+    fn a_grant_above_its_share_shows_progress_and_still_shrinks() {
+        let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
+        let mut grant = credits.grant();
+        let _others: Vec<Grant> = (0..100).map(|_| credits.grant()).collect();
+        let mut read_in_a_second = |bytes| {
+            let now = grant.reported_at + Duration::from_secs(1);
+            let before = grant.limit();
+            let limit = grant.consume(bytes, bytes, || now).unwrap();
+            (limit - before, grant.granted)
+        };
+        assert_eq!(read_in_a_second(CLOCK_BYTES), (CLOCK_BYTES, MAX_CREDIT));
+        let most = PROGRESS_BYTES_PER_SECOND;
+        assert_eq!(read_in_a_second(3 * most), (most, MAX_CREDIT - 2 * most));
     }
 
     #[test]
@@ -247,7 +330,7 @@ mod tests {
         while grant.consumed < 6 * MAX_CREDIT {
             let unread = grant.limit() - grant.consumed;
             assert!((1..=MIN_CREDIT.max(grant.consumed / 4)).contains(&unread));
-            grant.consume(10_000);
+            consume(&mut grant, 10_000);
         }
         assert_eq!(granted(&credits), MAX_CREDIT);
     }
@@ -257,6 +340,6 @@ mod tests {
         let credits = Arc::new(Credits::new(0));
         let mut grant = credits.grant();
         assert_eq!(grant.limit(), MIN_CREDIT);
-        assert_eq!(grant.consume(MIN_CREDIT), Some(2 * MIN_CREDIT));
+        assert_eq!(consume(&mut grant, MIN_CREDIT), Some(2 * MIN_CREDIT));
     }
 }

@@ -58,6 +58,13 @@ impl Inbox {
         self.position
     }
 
+    /// The plain size of the batch that is being read, in bytes; 0 if there is none.
+    pub(crate) fn plain_len(&self) -> usize {
+        self.reading
+            .as_ref()
+            .map_or(0, |reading| reading.stored().plain_len())
+    }
+
     /// Handles a frame. Everything from the previous frame must have been yielded. A delivery is cut off at `end`, where the
     /// subscription stops or another QUIC stream takes over: with a filter, one delivery may span many batches.
     #[expect(

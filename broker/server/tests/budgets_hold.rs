@@ -738,7 +738,7 @@ async fn a_blocking_subscription_that_takes_a_byte_now_and_then_is_ended_and_pub
                 Frame::Error(error) => return error.code,
                 other => panic!("{other:?}"),
             }
-            tokio::time::sleep(Duration::from_millis(20)).await;
+            tokio::time::sleep(Duration::from_millis(50)).await;
             let mut more = BytesMut::new();
             Frame::Credit(felix_wire::Credit { limit }).encode(&mut more);
             if send.write_all(&more).await.is_err() {
@@ -746,7 +746,7 @@ async fn a_blocking_subscription_that_takes_a_byte_now_and_then_is_ended_and_pub
             }
         }
     });
-    // The batches are small, so one frame in 20 ms is far below the minimum throughput.
+    // The batches are small, so one frame in 50 ms is far below the minimum throughput.
     let publisher = within(good.publisher(STREAM).open()).await.unwrap();
     let publishing = tokio::spawn(async move {
         for number in 0..400 {

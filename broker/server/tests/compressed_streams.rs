@@ -3,6 +3,7 @@
 mod bad_batches;
 mod members;
 mod older_subscribers;
+mod slow_readers;
 
 use std::time::Duration;
 

@@ -180,11 +180,7 @@ impl ShardReader {
                     let StreamHalves { reader, credit } = &mut **halves;
                     credit.flush(cx);
                     match ready!(reader.poll(cx)) {
-                        Ok((kind, body)) => {
-                            credit.take(kind, &body);
-                            credit.flush(cx);
-                            self.take_frame(kind, body)?;
-                        }
+                        Ok((kind, body)) => self.take_frame(kind, body)?,
                         Err(end) => self.ended(end)?,
                     }
                 }
@@ -205,12 +201,8 @@ impl ShardReader {
             let State::Open(halves) = &mut self.state else {
                 return Ok(None);
             };
-            let StreamHalves { reader, credit } = &mut **halves;
-            match reader.take_buffered() {
-                Ok(Some((kind, body))) => {
-                    credit.take(kind, &body);
-                    self.take_frame(kind, body)?;
-                }
+            match halves.reader.take_buffered() {
+                Ok(Some((kind, body))) => self.take_frame(kind, body)?,
                 Ok(None) => return Ok(None),
                 Err(end) => self.ended(end)?,
             }
@@ -223,7 +215,14 @@ impl ShardReader {
             .until_end
             .then(|| self.end.offset_for(self.cursor.position()));
         let end = self.successor_start().into_iter().chain(stop.flatten()).min();
-        match self.inbox.take(kind, body, &mut self.cursor, end)? {
+        let body_len = body.len();
+        let taken = self.inbox.take(kind, body, &mut self.cursor, end);
+        if kind == FrameKind::Deliver
+            && let State::Open(halves) = &mut self.state
+        {
+            halves.credit.take(body_len, self.inbox.plain_len());
+        }
+        match taken? {
             Taken::Delivery => Ok(()),
             Taken::Snapshot { horizon } => {
                 let next = self.cursor.position().map(|position| position.next);

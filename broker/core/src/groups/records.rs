@@ -283,7 +283,7 @@ impl Records {
     fn remove(&mut self, from: Offset) {
         if let Some((_, delivery)) = self.kept.remove(&from) {
             self.bytes -= bytes_of(&delivery);
-            self.stall.count(bytes_of(&delivery));
+            self.stall.count(plain_bytes_of(&delivery));
         }
     }
 }
@@ -304,6 +304,14 @@ fn offsets(delivery: &Delivery) -> Range<Offset> {
 fn bytes_of(delivery: &Delivery) -> u64 {
     match delivery {
         Delivery::Batch { batch, .. } => cost(batch.len()),
+        Delivery::Gap(_) => cost(0),
+    }
+}
+
+/// Like [`bytes_of`], before compression. A group's throughput counts these, because its members work on plain records.
+fn plain_bytes_of(delivery: &Delivery) -> u64 {
+    match delivery {
+        Delivery::Batch { batch, .. } => cost(batch.plain_len()),
         Delivery::Gap(_) => cost(0),
     }
 }

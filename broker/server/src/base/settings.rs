@@ -191,7 +191,7 @@ settings! {
     /// Whether connections get half of memory_budget instead of 5/16. The rings of streams then get 2/16 instead of 5/16. Unset: false.
     many_connections: Option<bool> = None;
     /// Time in milliseconds after which a subscription with policy block is ended if it makes publishers wait and takes
-    /// less than 16 KiB/s.
+    /// less than 16 KiB/s. Clients report their progress about once a second, so below 5000 a faster one may be ended too.
     block_timeout_ms: Millis = Some("20000");
     /// Time in milliseconds that subscribers have to read what is stored when the broker stops.
     shutdown_drain_timeout_ms: Millis = Some("20000");

@@ -56,6 +56,9 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 /// After this time, a blocked write also counts the memory of the batches that it shares with other writes. That costs a lookup for
 /// each batch, and few writes are blocked that long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
+/// The throughput that the broker has to see of a subscription with the policy `block`. It sees progress only in whole batches, so a
+/// reader with the minimum throughput may show little more than half of that within one timeout.
+const MIN_SEEN_THROUGHPUT: u64 = MIN_BLOCKING_THROUGHPUT / 2;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
@@ -223,7 +226,7 @@ struct Subscription<'a> {
     /// The client's feature bits, which say what it unpacks itself.
     features: u64,
     progress: Arc<Progress>,
-    /// Bytes that QUIC has taken from this subscription.
+    /// Bytes that QUIC has taken from this subscription. Once a write is complete, its batches count with their plain size.
     taken: Arc<AtomicU64>,
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
     credit: Option<u64>,
@@ -376,6 +379,7 @@ impl Subscription<'_> {
             () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
         }
         self.writing = false;
+        self.taken.fetch_add(write.saved_bytes, Relaxed);
         if let Some(next) = write.next {
             self.progress.advance(next);
         }
@@ -432,7 +436,7 @@ impl Subscription<'_> {
     fn stall_timeout(&self) -> impl Future<Output = ()> + use<> {
         let attached = self.cursor.blocking().cloned();
         let taken = Arc::clone(&self.taken);
-        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_SEEN_THROUGHPUT);
         async move {
             let Some(attached) = attached else {
                 return std::future::pending().await;

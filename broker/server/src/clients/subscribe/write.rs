@@ -32,6 +32,8 @@ pub(super) struct Write {
     pub(super) deliver_bytes: u64,
     pub(super) records: u64,
     pub(super) bytes: u64,
+    /// By how many bytes the batches grow when the subscriber unpacks them.
+    pub(super) saved_bytes: u64,
     /// When the first batch with records was stored.
     pub(super) oldest: Option<Nanos>,
     /// The offset after the last delivery.
@@ -115,6 +117,7 @@ impl Write {
         self.oldest.get_or_insert_with(|| batch.append_time());
         self.records += matches.records;
         self.bytes += sent_len as u64;
+        self.saved_bytes += batch.plain_len().saturating_sub(sent_len) as u64;
         let before = joined.len();
         Deliver::encode_head(range.start, range.end, &matches.selection, sent_len, joined);
         self.deliver_bytes += (joined.len() - before + sent_len) as u64;
