@@ -12,9 +12,10 @@ use felix_client::{Delivery, GapReason, Record, Start};
 use felix_wire::{Offset, Start as WireStart};
 
 use crate::{
-    groups::workers::{Workers, member_of},
+    groups::workers::{Workers, member_of, next_job, open},
+    requests::{requester, responder},
     support::{
-        STREAM, client_of,
+        STREAM, TIMEOUT, client_of,
         compression::{
             KINDS, OlderSubscriber, assert_compressed, compressed_broker, compressible, published_bytes,
         },
@@ -148,5 +149,30 @@ async fn every_reader_gets_each_record_once_while_the_field_changes() {
         // A new publisher uses the last codec.
         publish(&client, records..records + 1, 100_000).await;
         assert!(published_bytes(&broker)[0] < stored + 1000);
+    }
+}
+
+#[tokio::test]
+async fn a_request_gets_its_reply_although_the_field_changes() {
+    let (class, _) = KINDS[0];
+    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let client = client_of(&broker).await;
+    let member = open(responder(&client)).await;
+    let requester = requester(&client, TIMEOUT).await;
+    for compression in [Compression::Zstd, Compression::None] {
+        let replying = async {
+            let job = next_job(&member).await;
+            let spec = FullStreamSpec {
+                class,
+                compression,
+                ..FullStreamSpec::default()
+            };
+            broker.put_stream(STREAM, spec).await.unwrap();
+            // These round trips give the broker time to act on the change.
+            drop(within(client.publisher(STREAM).open()).await.unwrap());
+            job.reply("4.20").unwrap();
+        };
+        let (reply, ()) = tokio::join!(within(requester.request(Record::new("beer"))), replying);
+        assert_eq!(&reply.unwrap()[..], b"4.20");
     }
 }

@@ -22,8 +22,8 @@ use bytes::BytesMut;
 use felix_core::RequestTime;
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, BatchHeader, Compression, ErrorCode, FEATURE_PACING, FEATURE_PARTITIONER, Frame, HEADER_LEN,
-    OpenPublish, Origin, PublishOpened, Refusal,
+    AckEntry, BatchHeader, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_PACING, FEATURE_PARTITIONER,
+    Frame, HEADER_LEN, OpenPublish, Origin, PublishOpened, Refusal,
 };
 use tokio::time;
 
@@ -203,6 +203,8 @@ struct Publisher {
     retention: Option<Duration>,
     /// The compression that the client was told.
     compression: Option<Compression>,
+    /// Whether the client can compress.
+    knows_codecs: bool,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -234,6 +236,7 @@ impl Publisher {
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             retention: stream.job_retention(),
             compression: stream.compression(),
+            knows_codecs: features & FEATURE_COMPRESSION != 0,
             inner,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -350,9 +353,12 @@ impl Publisher {
         {
             return Some(ended.into());
         }
-        let is_other = max_batch_bytes(&self.inner.context, &self.inner.stream) != self.max_batch_bytes
-            || self.inner.stream.job_retention() != self.retention
-            || self.inner.stream.compression() != self.compression;
+        let ShardPublisher { context, stream, .. } = &self.inner;
+        let stores_otherwise = stream.job_retention() != self.retention
+            || (self.knows_codecs && stream.compression() != self.compression);
+        // A requester would lose the replies that it waits for. Its requests stay plain, and are answered or given up soon.
+        let is_other = max_batch_bytes(context, stream) != self.max_batch_bytes
+            || (stores_otherwise && self.requests.is_none());
         is_other.then(|| {
             RequestError::new(
                 ErrorCode::StreamEnded,
