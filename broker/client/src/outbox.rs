@@ -325,6 +325,12 @@ impl Outbox {
             .is_some_and(|open| std::mem::take(&mut open.is_lingering))
     }
 
+    /// The number of the batch that lingers, or that will linger next. It rises when that batch is sealed or its linger ends.
+    pub(crate) fn filling_batch(&self) -> u64 {
+        let is_lingering = self.open.as_ref().is_some_and(|open| open.is_lingering);
+        self.completed_with_all() - u64::from(is_lingering)
+    }
+
     /// Seals the open batch if it should be sent now. Returns whether it was sealed.
     pub(crate) fn seal_due(&mut self) -> bool {
         self.is_due() && self.seal().is_ok()

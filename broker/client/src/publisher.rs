@@ -2,6 +2,7 @@
 //! full. The rest is done by the [`ShardPublisher`] of each shard.
 
 mod ids;
+mod sticky;
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
@@ -22,6 +23,7 @@ use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
 use crate::route::Route;
 use crate::shard_publisher::{Destination, PendingReply, RecordLimits, ShardPublisher};
+use sticky::StickyShard;
 
 /// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
 /// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
@@ -96,6 +98,9 @@ impl PublisherBuilder {
     ///
     /// A full batch leaves at once, and so does one that [`flush`](Publisher::flush) or [`close`](Publisher::close) waits for.
     /// No batch waits longer than a 32nd of the delivery timeout.
+    ///
+    /// Records without a key then go to one shard until its batch is full or has waited that long. Records with keys fill a batch
+    /// for each shard, and each of those has its own linger.
     #[must_use]
     pub fn linger(mut self, linger: Duration) -> Self {
         self.limits.linger = linger;
@@ -139,12 +144,16 @@ impl PublisherBuilder {
             links.waiting().add(Arc::downgrade(&waiting));
             shards.push(shard);
         }
+        let is_sticky = !self.limits.linger.is_zero() && shards.len() > 1;
+        // Otherwise publishers that send only one batch would all choose the first shard.
+        let first_shard = if is_sticky { rand::random::<u16>() } else { 0 };
         // From here on, dropping the publisher ends the tasks.
         let publisher = Publisher::new(Arc::new(Inner {
             producer,
             partitioner,
             shards,
-            next_shard: AtomicUsize::new(0),
+            next_shard: AtomicUsize::new(usize::from(first_shard)),
+            sticky: is_sticky.then(StickyShard::default),
         }));
         let mut openings = Vec::with_capacity(publisher.inner.shards.len());
         for shard in &publisher.inner.shards {
@@ -187,6 +196,8 @@ struct Inner {
     shards: Vec<Arc<ShardPublisher>>,
     /// The round-robin counter for records without a key.
     next_shard: AtomicUsize,
+    /// Set if the publisher has a linger and several shards.
+    sticky: Option<StickyShard>,
 }
 
 /// An explicit batch, which the program fills itself. It is stored atomically: all of its records or none. It must be sent by the
@@ -403,7 +414,10 @@ impl Publisher {
                 let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
                 shards.get(self.inner.partitioner.shard_of_key(key, count).0 as usize)
             }
-            _ => self.next_shard(),
+            _ => match &self.inner.sticky {
+                Some(sticky) => sticky.choose(shards, || self.next_shard()),
+                None => self.next_shard(),
+            },
         };
         shard.map(|shard| &**shard).ok_or(PublishError::Closed)
     }

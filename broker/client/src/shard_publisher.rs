@@ -194,6 +194,13 @@ impl ShardPublisher {
         self.is_unavailable.load(Ordering::Relaxed)
     }
 
+    /// See [`Outbox::filling_batch`]. `None` if the shard's leader is unavailable, or a record would have to wait or fail.
+    pub(crate) fn filling_batch(&self) -> Option<u64> {
+        let state = self.lock();
+        let accepts = !self.is_unavailable() && !state.has_waiting_senders && state.check(false).is_ok();
+        accepts.then(|| state.outbox.filling_batch())
+    }
+
     fn set_unavailable(&self, reason: Option<String>) {
         let was_unavailable = self.is_unavailable.swap(reason.is_some(), Ordering::Relaxed);
         if !was_unavailable && reason.is_some() {
