@@ -20,6 +20,7 @@ mod compacted;
 mod deliver_at;
 mod dispatch;
 mod group;
+mod leftover;
 mod load;
 mod losses;
 mod member;
@@ -51,6 +52,7 @@ pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
 pub use deliver_at::Scheduling;
 pub(crate) use group::{Context, Group};
+pub use leftover::{Leftover, Remainder};
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
@@ -380,6 +382,25 @@ impl Groups {
             group.records.compact(&group.runs, &group.schedule, group.next);
             group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
         });
+    }
+
+    /// See [`GroupAccess::take_leftovers`](crate::GroupAccess::take_leftovers).
+    pub(crate) fn take_leftovers(&mut self) -> Vec<(SubscriptionName, Leftover)> {
+        let mut all = Vec::new();
+        for (name, group) in &mut self.groups {
+            let leftovers = group
+                .records
+                .take_leftovers(true, &group.runs, &group.schedule, group.next);
+            all.extend(leftovers.into_iter().map(|leftover| (name.clone(), leftover)));
+        }
+        all
+    }
+
+    /// See [`GroupAccess::keep_remainder`](crate::GroupAccess::keep_remainder).
+    pub(crate) fn keep_remainder(&mut self, name: &SubscriptionName, remainder: Remainder) {
+        if let Some(group) = self.groups.get_mut(name) {
+            group.records.replace(remainder);
+        }
     }
 
     /// Makes the groups whose stall timeout has expired drop their cursors and batches, and returns their names.

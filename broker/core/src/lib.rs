@@ -89,9 +89,9 @@ pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED,
-    MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven, Redrive, Scheduling,
-    StallLimit,
+    GroupRefusal, GroupReport, Groups, Leftover, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
+    MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven, Redrive,
+    Remainder, Scheduling, StallLimit,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

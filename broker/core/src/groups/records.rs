@@ -8,9 +8,10 @@ use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
 
-use felix_wire::{Cutter, Offset};
+use felix_wire::Offset;
 
 use super::group::Context;
+use super::leftover::{Leftover, Remainder, count};
 use super::member::ConsumerId;
 use super::runs::Runs;
 use super::schedule::Schedule;
@@ -20,13 +21,24 @@ use crate::cursor::{CursorId, Delivery};
 use crate::history::History;
 use crate::ring::cost;
 
-/// Maximum bytes of batches that one tick compacts, because the shard is locked meanwhile.
-const COMPACTED_PER_TICK: usize = 4 << 20;
+/// Maximum plain bytes of the leftovers that are taken at a time. The shard is locked while plain ones are cut, and the compressed
+/// ones of other groups wait.
+const LEFTOVER_BYTES: usize = 4 << 20;
+
+#[derive(Clone, Debug)]
+struct Kept {
+    /// The end of the offsets for which it is kept.
+    to: Offset,
+    delivery: Delivery,
+    /// The records of the batch, or its failed ones when it was last a leftover. So a cut that has freed nothing is tried again only
+    /// for half as many.
+    records: u64,
+}
 
 #[derive(Clone, Debug, Default)]
 pub(super) struct Records {
-    /// Batches and gaps by the first offset for which they are kept, with the end of these offsets. They do not overlap.
-    kept: BTreeMap<Offset, (Offset, Delivery)>,
+    /// Batches and gaps by the first offset for which they are kept. They do not overlap.
+    kept: BTreeMap<Offset, Kept>,
     bytes: u64,
     /// On a memory stream while the group has members: its cursor, and the first offset that this has not returned.
     cursor: Option<(CursorId, Offset)>,
@@ -181,7 +193,7 @@ impl Records {
     /// Drops what overlaps `range` and is done.
     pub(super) fn prune(&mut self, range: Range<Offset>, is_done: impl Fn(Range<Offset>) -> bool) {
         let mut below = range.end;
-        while let Some((&from, &(to, _))) = self.kept.range(..below).next_back()
+        while let Some((&from, &Kept { to, .. })) = self.kept.range(..below).next_back()
             && to > range.start
         {
             if is_done(from..to) {
@@ -202,51 +214,79 @@ impl Records {
         }
     }
 
-    /// Copies failed records out of their batches, so that a few of them do not keep large batches in memory.
+    /// Copies failed records out of their plain batches.
     pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset) {
-        if runs.records() == runs.held_records() {
-            return;
+        for leftover in self.take_leftovers(false, runs, schedule, next) {
+            if let Ok(plain) = leftover.batch().to_plain()
+                && let Some(remainder) = leftover.cut(plain)
+            {
+                self.replace(remainder);
+            }
         }
-        let mut budget = COMPACTED_PER_TICK;
-        for (&from, (to, delivery)) in &mut self.kept {
-            let Delivery::Batch { batch, .. } = delivery else {
+    }
+
+    /// The compressed batches, or the plain ones, of which at most half of the records have failed and all others are acknowledged.
+    /// They stay kept.
+    pub(super) fn take_leftovers(
+        &mut self,
+        compressed: bool,
+        runs: &Runs,
+        schedule: &Schedule,
+        next: Offset,
+    ) -> Vec<Leftover> {
+        let mut leftovers = Vec::new();
+        if runs.records() == runs.held_records() {
+            return leftovers;
+        }
+        let mut bytes = 0;
+        for (&from, kept) in &mut self.kept {
+            let to = kept.to;
+            let Delivery::Batch { batch, .. } = &kept.delivery else {
                 continue;
             };
-            let parts = || runs.within(from..*to);
-            let records: u64 = parts().map(|(part, _)| part.start.distance_to(part.end)).sum();
-            if *to > next
-                || 2 * records > batch.record_count().into()
-                || parts().any(|(_, run)| run.is_held())
-                || schedule.overlaps(from..*to)
+            if batch.is_compressed() != compressed || to > next {
+                continue;
+            }
+            let failed = || runs.within(from..to).map(|(part, _)| part);
+            let records = count(failed());
+            if !(1..=kept.records / 2).contains(&records)
+                || runs.within(from..to).any(|(_, run)| run.is_held())
+                || schedule.overlaps(from..to)
             {
                 continue;
             }
-            // This runs under the shard's lock, so a compressed batch stays whole.
-            let Ok(plain) = batch.to_plain() else {
-                continue;
-            };
-            let base = batch.base_offset();
-            let mut wanted = parts().map(|(part, _)| part).peekable();
-            let cut = Cutter::new(plain).matching(from..*to, usize::MAX, |record| {
-                let offset = record.offset(base);
-                while wanted.next_if(|part| part.end <= offset).is_some() {}
-                wanted.peek().is_some_and(|part| part.contains(&offset))
+            kept.records = records;
+            leftovers.push(Leftover {
+                range: from..to,
+                failed: failed().collect(),
+                batch: batch.clone(),
             });
-            budget = budget.saturating_sub(batch.len());
-            if let Some(cut) = cut {
-                self.bytes = self.bytes - cost(batch.len()) + cost(cut.batch.len());
-                *batch = cut.batch;
+            bytes += batch.plain_len();
+            if bytes >= LEFTOVER_BYTES {
+                break;
             }
-            if budget == 0 {
-                return;
-            }
+        }
+        leftovers
+    }
+
+    /// Keeps the remainder instead of its batch, unless that was dropped since it was taken. A batch that is kept anew, as after a
+    /// redrive, may be needed for other records. It shows by its number of records.
+    pub(super) fn replace(&mut self, remainder: Remainder) {
+        let leftover = remainder.leftover;
+        if let Some(kept) = self.kept.get_mut(&leftover.range.start)
+            && kept.records == count(leftover.failed.into_iter())
+            && let Delivery::Batch { batch, .. } = &mut kept.delivery
+            && batch.bytes().as_ptr() == leftover.batch.bytes().as_ptr()
+        {
+            self.bytes = self.bytes - cost(batch.len()) + cost(remainder.batch.len());
+            *batch = remainder.batch;
         }
     }
 
     /// Drops batches, the oldest first, until `bytes` are freed. Returns how many were.
     pub(super) fn release(&mut self, bytes: u64, must_stay: impl Fn(Range<Offset>) -> bool) -> u64 {
         let mut freed = 0;
-        self.kept.retain(|&from, (to, delivery)| {
+        self.kept.retain(|&from, Kept { to, delivery, .. }| {
             let stays = freed >= bytes || matches!(delivery, Delivery::Gap(_)) || must_stay(from..*to);
             freed += if stays { 0 } else { bytes_of(delivery) };
             stays
@@ -256,7 +296,7 @@ impl Records {
     }
 
     pub(super) fn find(&self, offset: Offset) -> Option<&Delivery> {
-        let (_, (to, delivery)) = self.kept.range(..=offset).next_back()?;
+        let (_, Kept { to, delivery, .. }) = self.kept.range(..=offset).next_back()?;
         (*to > offset).then_some(delivery)
     }
 
@@ -272,16 +312,27 @@ impl Records {
         if start >= end || self.find(start).is_some() {
             return;
         }
-        match &mut delivery {
-            Delivery::Batch { to, .. } => *to = end,
-            Delivery::Gap(gap) => gap.to = Some(end),
-        }
+        let records = match &mut delivery {
+            Delivery::Batch { to, batch, .. } => {
+                *to = end;
+                u64::from(batch.record_count())
+            }
+            Delivery::Gap(gap) => {
+                gap.to = Some(end);
+                0
+            }
+        };
         self.bytes += bytes_of(&delivery);
-        self.kept.insert(start, (end, delivery));
+        let kept = Kept {
+            to: end,
+            delivery,
+            records,
+        };
+        self.kept.insert(start, kept);
     }
 
     fn remove(&mut self, from: Offset) {
-        if let Some((_, delivery)) = self.kept.remove(&from) {
+        if let Some(Kept { delivery, .. }) = self.kept.remove(&from) {
             self.bytes -= bytes_of(&delivery);
             self.stall.count(plain_bytes_of(&delivery));
         }

@@ -8,7 +8,7 @@ use core::time::Duration;
 pub struct StallLimit {
     /// The time over which its throughput is measured.
     pub timeout: Duration,
-    /// The bytes a second that it has to acknowledge.
+    /// The plain bytes a second that it has to acknowledge.
     pub min_throughput: u64,
 }
 
@@ -24,7 +24,7 @@ impl StallLimit {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Stall {
     since: Option<Duration>,
-    /// The bytes of the batches that were acknowledged since then.
+    /// The plain bytes of the batches that were acknowledged since then.
     acknowledged: u64,
 }
 

@@ -14,8 +14,8 @@ use crate::attach::Attach;
 use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
-    Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, MemberOutput,
-    MemberProgress, NotRedriven, Redrive, Scheduling, StallLimit,
+    Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, Leftover,
+    MemberOutput, MemberProgress, NotRedriven, Redrive, Remainder, Scheduling, StallLimit,
 };
 
 /// The publisher of requests.
@@ -103,11 +103,22 @@ impl GroupAccess<'_> {
         self.with_group(name, |group, context| group.redrive(redrive, context))
     }
 
-    /// Runs the timers of groups that no member polls, copies failed records out of their batches, and deletes idle groups of a memory
-    /// stream. The caller does this about once a second.
+    /// Runs the timers of groups that no member polls, copies failed records out of their plain batches, and deletes idle groups of a
+    /// memory stream. The caller does this about once a second.
     pub fn tick(&mut self) {
         self.shard
             .with_groups(self.effects, |groups, context| groups.tick(self.now, context));
+    }
+
+    /// The compressed batches that groups keep for only a few failed records. The caller takes them about once a second. It unpacks
+    /// and cuts them without the shard's lock, and passes the results to [`Self::keep_remainder`] before it takes the next ones.
+    pub fn take_leftovers(&mut self) -> Vec<(SubscriptionName, Leftover)> {
+        self.shard.control.groups.take_leftovers()
+    }
+
+    /// Lets a group keep the failed records of a leftover instead of its batch. Does nothing if it has dropped that batch meanwhile.
+    pub fn keep_remainder(&mut self, name: &SubscriptionName, remainder: Remainder) {
+        self.shard.control.groups.keep_remainder(name, remainder);
     }
 
     /// Runs the stall timeout of groups with the policy `block`, and returns those that have lost records by it. The caller does this

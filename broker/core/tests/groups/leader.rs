@@ -11,10 +11,10 @@ use felix_core::{
     PublisherId, Redrive, RequestTime, Requester, Scheduling, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
-    Batch, BatchBuilder, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason, Generation,
-    GroupKind, Header, IncomingBatch, JoinGroup, Lost, MemberCredit, MemberId, Nanos, Offset, Outcome,
-    ProducerEpoch, ProducerId, Reached, Reply, Settlement, ShardId, ShardSet, SlowPolicy, Start, StreamName,
-    Subscribe, SubscriptionName, Term,
+    Batch, BatchBuilder, Codec, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason,
+    Generation, GroupKind, Header, IncomingBatch, JoinGroup, Lost, MemberCredit, MemberId, Nanos, Offset,
+    Outcome, PlainBatch, ProducerEpoch, ProducerId, Reached, Reply, Settlement, ShardId, ShardSet,
+    SlowPolicy, Stamp, Start, StreamName, Subscribe, SubscriptionName, Term,
 };
 
 use crate::support::{INCARNATION, batch, config, origin};
@@ -250,6 +250,19 @@ impl Leader {
         let sealed = builder.seal(origin(1, self.epoch, self.sequence)).unwrap();
         let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 20).unwrap();
         self.publish_batch(batch, None).unwrap()
+    }
+
+    /// Publishes and syncs 20 records of 1000 bytes, as a compressed batch with a payload of this length. Returns its plain form.
+    pub(super) fn store_compressed(&mut self, payload_len: usize) -> PlainBatch {
+        let plain = batch(origin(1, self.epoch, self.sequence), 20, 1000);
+        let payload = vec![0; payload_len];
+        let compressed = plain.with_payload(Codec::Zstd, &[&payload[..]]).unwrap();
+        let stamp = Stamp {
+            base_offset: Offset(self.publish_batch(compressed, None).unwrap().start),
+            ..Stamp::default()
+        };
+        self.sync_to(self.shard.end());
+        plain.stamp(&stamp).into_plain().unwrap()
     }
 
     fn publish_batch(

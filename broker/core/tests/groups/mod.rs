@@ -3,6 +3,7 @@
 
 mod a_group_agrees_with_its_model;
 mod assignments_are_even_and_sticky;
+mod compressed_batches;
 mod deleted_jobs_become_gaps;
 mod deltas_skip_nothing;
 mod gaps;

@@ -146,8 +146,8 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, the reports of short memory, and
-/// the unpacker's tick.
+/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, the reports of short memory, the
+/// unpacker's tick, and the cuts of groups' compressed batches.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let context = &broker.context;
     let streams = context.catalogue.streams();
@@ -168,6 +168,15 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
             committed_offsets::write_control_state(streams, context.clock.now()).await;
         }
     };
+    // This may wait for the unpacker, which the timers of groups must not.
+    let leftovers = async {
+        loop {
+            time::sleep(TICK).await;
+            if context.memory.has_control_state() {
+                groups::cut_leftovers(context).await;
+            }
+        }
+    };
     let deletions = async {
         loop {
             if let Err(error) = context.catalogue.finish_deletions().await {
@@ -185,6 +194,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = late_hold => {}
         () = ticks => {}
         () = positions => {}
+        () = leftovers => {}
         () = deletions => {}
         () = broker.coordinator.run() => {}
         () = compaction::run(context) => {}

@@ -297,3 +297,23 @@ pub(crate) fn tick(context: &BrokerContext, limit: StallLimit) {
     }
     context.metrics.log.deferring_shards.set(deferring);
 }
+
+/// Copies failed records out of their compressed batches, in all shards of this broker. [`tick`] does that for plain batches.
+pub(crate) async fn cut_leftovers(context: &BrokerContext) {
+    let clock = &context.session_clock;
+    for stream in context.catalogue.streams().all() {
+        for (_, shard) in stream.shards() {
+            if !shard.has_groups() {
+                continue;
+            }
+            for (group, leftover) in shard.take_leftovers(clock.now()) {
+                // The unpacker logs a failure, and the member that gets the record reports it.
+                let plain = context.unpacker.unpack(leftover.batch()).await.ok();
+                if let Some(remainder) = plain.and_then(|plain| leftover.cut(plain)) {
+                    shard.keep_remainder(&group, remainder, clock.now());
+                }
+                tokio::task::yield_now().await;
+            }
+        }
+    }
+}

@@ -7,13 +7,15 @@ use crate::{
     requests::responder,
     support::{
         client_of,
-        compression::{KINDS, compressed, compressed_broker, origin, records},
+        compression::{KINDS, compressed, compressed_broker, compressible, origin, records},
         member::{RawMember, join_request},
-        metric, number_of, numbered,
+        metric, number_of, numbered, until_metric,
         wire::{greeted, open_publish, opened_by, publisher, read_frame, responses},
         within,
     },
 };
+
+const USED: &str = "felix_memory_used_bytes{share=\"rings\"}";
 
 #[tokio::test]
 async fn a_batch_is_not_unpacked_for_each_of_its_jobs() {
@@ -41,6 +43,34 @@ async fn a_batch_is_not_unpacked_for_each_of_its_jobs() {
         let unpacked = metric(&broker.metrics_text(), "felix_unpacked_bytes_total").unwrap();
         assert!((1_000_000..10_000_000).contains(&unpacked), "{unpacked}");
     }
+}
+
+#[tokio::test]
+async fn a_few_failed_jobs_do_not_keep_their_batches() {
+    let broker = compressed_broker(KINDS[0], |spec| spec.ring_bytes = 64 << 10).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut member = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    let (mut send, _acks) = publisher(&connection).await;
+    let failed = Vec::from_iter((0..16).map(|batch| 200 * batch));
+    for &first in &failed {
+        // It is stored in a little more than 25 KB.
+        let batch = records(first..first + 200, |number| compressible(number, 1000));
+        member.credit(200).await;
+        within(send.write_all(&compressed(batch, origin(7, first))))
+            .await
+            .unwrap();
+        member.jobs(200).await;
+    }
+    for &first in &failed {
+        member.settle(Outcome::Nack, first..first + 1).await;
+        member.settle(Outcome::Ack, first + 1..first + 200).await;
+    }
+    until_metric(&broker, USED, |bytes| bytes < 300_000).await;
+    member.credit(16).await;
+    let expected = Vec::from_iter(failed.iter().map(|&offset| (offset, 2)));
+    assert_eq!(member.jobs(16).await, expected);
 }
 
 #[tokio::test]

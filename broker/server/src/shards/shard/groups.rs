@@ -11,8 +11,8 @@ use std::{
 use felix_admin::state_allowance;
 use felix_core::{
     Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, Redrive, Requester, Scheduling,
-    StallLimit,
+    GroupRefusal, GroupReport, Leftover, MemberOutput, MemberProgress, NotRedriven, Redrive, Remainder,
+    Requester, Scheduling, StallLimit,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -195,6 +195,24 @@ impl ShardHandle {
             });
         }
         Vec::new()
+    }
+
+    /// See [`GroupAccess::take_leftovers`].
+    pub(crate) fn take_leftovers(&self, now: Duration) -> Vec<(SubscriptionName, Leftover)> {
+        let taken = self.with_groups(now, |groups| Ok(groups.take_leftovers()));
+        taken.unwrap_or_default()
+    }
+
+    /// See [`GroupAccess::keep_remainder`].
+    pub(crate) fn keep_remainder(&self, name: &SubscriptionName, remainder: Remainder, now: Duration) {
+        if let Ok(locked) = self.lock_served() {
+            locked.update(|backend| {
+                backend
+                    .client_access()
+                    .groups(now)
+                    .keep_remainder(name, remainder)
+            });
+        }
     }
 
     /// See [`GroupAccess::join`].

@@ -1,0 +1,51 @@
+//! Copies failed records out of their batch, so that a few of them do not keep a large batch in memory.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+
+use felix_wire::{Batch, Cutter, Offset, PlainBatch};
+
+/// A batch that a group keeps for only a few failed records.
+#[derive(Debug)]
+pub struct Leftover {
+    /// The offsets for which the group keeps the batch.
+    pub(super) range: Range<Offset>,
+    /// Those of the failed records, in their order.
+    pub(super) failed: Vec<Range<Offset>>,
+    pub(super) batch: Batch,
+}
+
+/// The failed records of a [`Leftover`] in a batch of their own, which is smaller.
+#[derive(Debug)]
+pub struct Remainder {
+    pub(super) leftover: Leftover,
+    pub(super) batch: Batch,
+}
+
+impl Leftover {
+    /// The batch as it is stored.
+    pub const fn batch(&self) -> &Batch {
+        &self.batch
+    }
+
+    /// Cuts the failed records out of the plain form of [`Self::batch`]. `None` if that would free no memory.
+    pub fn cut(self, plain: PlainBatch) -> Option<Remainder> {
+        let base = plain.base_offset();
+        let mut wanted = self.failed.iter().peekable();
+        let cut = Cutter::new(plain).matching(self.range.clone(), usize::MAX, |record| {
+            let offset = record.offset(base);
+            while wanted.next_if(|part| part.end <= offset).is_some() {}
+            wanted.peek().is_some_and(|part| part.contains(&offset))
+        })?;
+        let is_smaller = cut.batch.len() < self.batch.len();
+        is_smaller.then_some(Remainder {
+            leftover: self,
+            batch: cut.batch,
+        })
+    }
+}
+
+/// The number of offsets in these ranges.
+pub(super) fn count(parts: impl Iterator<Item = Range<Offset>>) -> u64 {
+    parts.map(|part| part.start.distance_to(part.end)).sum()
+}
