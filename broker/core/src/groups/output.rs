@@ -53,7 +53,7 @@ pub struct MemberProgress {
 }
 
 /// The result of a poll. The task writes [`Self::into_frames`], and polls again at once unless there were none.
-#[derive(Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub struct MemberOutput {
     /// The task has to read the log from this offset, and pass the result to [`GroupAccess::supply`](crate::GroupAccess::supply). There
     /// are no frames then.
@@ -84,6 +84,12 @@ impl MemberOutput {
             && self.jobs.is_empty()
             && self.fetched.is_none()
             && self.status.is_none()
+    }
+
+    /// The bytes of the whole batches that this keeps in memory.
+    pub fn batch_bytes(&self) -> u64 {
+        let jobs = self.jobs.iter().chain(self.fetched.iter().flatten());
+        jobs.map(|jobs| jobs.batch.len() as u64).sum()
     }
 
     /// The batches that the caller has to replace by their plain forms, because members get only those.

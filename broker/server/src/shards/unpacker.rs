@@ -63,10 +63,31 @@ impl Unpacker {
         if let Some(plain) = batch.to_plain().ok().or_else(|| self.cache.get(batch)) {
             return Ok(plain);
         }
-        let stored = batch.clone();
+        self.run(batch.plain_len(), self.unpacking(batch.clone())).await?
+    }
+
+    /// Like [`Self::unpack`], for the batches of one frame. They wait for a thread together, so that no plain one waits for another.
+    pub(crate) async fn unpack_all(&self, batches: Vec<Batch>) -> Result<Vec<PlainBatch>, RequestError> {
+        let needs_thread = |batch: &Batch| may_wait(batch) && self.cache.get(batch).is_none();
+        let bytes = if batches.iter().any(needs_thread) {
+            batches.iter().map(Batch::plain_len).sum()
+        } else {
+            0
+        };
+        let all = Vec::from_iter(batches.into_iter().map(|batch| self.unpacking(batch)));
+        let work = move || {
+            all.into_iter()
+                .map(|unpack| unpack())
+                .collect::<Result<Vec<PlainBatch>, RequestError>>()
+        };
+        self.run(bytes, work).await?
+    }
+
+    /// The work that unpacks a stored batch, on any thread.
+    fn unpacking(&self, stored: Batch) -> impl FnOnce() -> Result<PlainBatch, RequestError> + Send + use<> {
         let cache = Arc::clone(&self.cache);
         let unpacked_bytes = self.unpacked_bytes.clone();
-        let work = move || {
+        move || {
             // A new batch wakes all of its readers at once, so another one may have unpacked it while this one waited.
             if let Some(plain) = cache.get(&stored) {
                 return Ok(plain);
@@ -75,8 +96,7 @@ impl Unpacker {
             unpacked_bytes.inc_by(plain.len() as u64);
             cache.insert(&stored, &plain);
             Ok(plain)
-        };
-        self.run(batch.plain_len(), work).await?
+        }
     }
 
     /// Validates a publisher's batch. With `lists_keys`, the result has its keys for the shard's filters. The outer error says that

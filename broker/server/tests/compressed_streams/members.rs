@@ -1,16 +1,17 @@
 //! Members of groups get the records of compressed batches as plain jobs.
 
+use felix_broker::{Bytes, Compression, EmbeddedConfig, FullStreamSpec, embedded};
 use felix_wire::{Batch, Frame, MemberCredit, OpenRequest, Outcome, USUAL_JOBS_BYTES};
 
 use crate::{
     groups::workers::{next_job, open},
     requests::responder,
     support::{
-        client_of,
+        STREAM, client_of,
         compression::{KINDS, compressed, compressed_broker, compressible, origin, records},
         member::{RawMember, join_request},
         metric, number_of, numbered, until_metric,
-        wire::{greeted, open_publish, opened_by, publisher, read_frame, responses},
+        wire::{greeted, greeted_by, narrow, open_publish, opened_by, publisher, read_frame, responses},
         within,
     },
 };
@@ -71,6 +72,45 @@ async fn a_few_failed_jobs_do_not_keep_their_batches() {
     member.credit(16).await;
     let expected = Vec::from_iter(failed.iter().map(|&offset| (offset, 2)));
     assert_eq!(member.jobs(16).await, expected);
+}
+
+#[tokio::test]
+async fn stalled_members_hold_little_memory_and_delay_no_other() {
+    let mut config = EmbeddedConfig::default();
+    // The share `rings` has 10 MiB.
+    config.settings.memory_budget = Some(Bytes(32 << 20));
+    let broker = embedded(config).await.unwrap();
+    let spec = FullStreamSpec {
+        compression: Compression::Zstd,
+        ..FullStreamSpec::default()
+    };
+    broker.put_stream(STREAM, spec).await.unwrap();
+    let (_endpoint, narrowed, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
+    let mut stalled = Vec::new();
+    for number in 0..16 {
+        let request = join_request(&format!("stalled{number}"), 1);
+        let mut member = RawMember::join(&narrowed, request).await.unwrap();
+        member.credit(8).await;
+        stalled.push(member);
+    }
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut healthy = RawMember::join(&connection, join_request("billing", 1))
+        .await
+        .unwrap();
+    let (mut send, _acks) = publisher(&connection).await;
+    let batch = records(0..9, |number| numbered(number, 100_000));
+    within(send.write_all(&compressed(batch, origin(7, 0))))
+        .await
+        .unwrap();
+    until_metric(&broker, USED, |bytes| bytes > 3 << 20).await;
+    let expected = Vec::from_iter((0..8).map(|offset| (offset, 1)));
+    healthy.credit(8).await;
+    assert_eq!(healthy.jobs(8).await, expected);
+    for member in &mut stalled {
+        let used = metric(&broker.metrics_text(), USED).unwrap();
+        assert!(used < 7 << 20, "{used}");
+        assert_eq!(member.jobs(8).await, expected);
+    }
 }
 
 #[tokio::test]

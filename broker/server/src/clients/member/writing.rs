@@ -1,6 +1,8 @@
 //! Polls a member's group and writes the resulting frames: jobs, gaps, statuses and assignments.
 
 use std::{
+    fmt::Display,
+    future,
     sync::{
         Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -8,14 +10,14 @@ use std::{
     time::Duration,
 };
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use felix_core::MemberOutput;
 use felix_log::Read;
 use felix_quic::SendStream;
-use felix_wire::{BatchHeader, ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
+use felix_wire::{ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
 use tokio::time::{self, Instant};
 
-use super::postponing::Announcement;
+use super::{encoded::Encoded, postponing::Announcement};
 use crate::{
     base::{
         metrics::LaneCounters,
@@ -23,16 +25,18 @@ use crate::{
         shutdown::{DRAIN_INTERVAL, Phase},
         stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
     },
-    clients::{
-        connections::ConnectionState, refusal::encode, subscribe::COPIED_BELOW, write_slots::WriteQueue,
-    },
+    clients::{connections::ConnectionState, refusal::encode, write_slots::WriteQueue},
     context::BrokerContext,
-    shards::{disk_reads::Unsent, shard::Membership, streams::Stream, unpacker::may_wait},
+    shards::{shard::Membership, streams::Stream},
     subscriptions::groups,
 };
 
 /// The delay before the log is read again if it had nothing, as while damage is being repaired.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
+/// Unpacked frames are written whole while waiting writes hold no more than the budget divided by this.
+const WHOLE_FRAMES_PART: u64 = 4;
+/// Beyond that, they are written in slices of this size.
+const SLICE_BYTES: usize = 16 << 10;
 
 pub(super) struct MemberWriter<'a> {
     context: &'a BrokerContext,
@@ -157,84 +161,91 @@ impl<'a> MemberWriter<'a> {
         }
     }
 
-    /// Replaces the compressed batches by plain ones. The shard limits a frame to about a MiB of those, unless one batch is larger. So
-    /// large batches first wait for their memory, which they share with the reads of logs.
-    async fn unpack(&self, output: &mut MemberOutput) -> Result<Option<Unsent<'a>>, RequestError> {
-        let context = self.context;
-        let mut reserved = None;
-        if output.compressed_batches().any(|batch| may_wait(batch)) {
-            let bytes = output
-                .compressed_batches()
-                .map(|batch| batch.plain_len() as u64)
-                .sum();
-            reserved = Some(context.disk_reads.reserve(bytes).await);
-        }
-        for batch in Vec::from_iter(output.compressed_batches()) {
-            *batch = context.unpacker.unpack(batch).await?.into_batch();
-        }
-        Ok(reserved)
-    }
-
-    /// Cuts the records and writes all frames. Small batches are copied into one chunk, as for a subscription.
+    /// Cuts the records and writes all frames.
     async fn write_output(
         &mut self,
         send: &mut SendStream,
         mut output: MemberOutput,
     ) -> Result<(), RequestError> {
-        let mut reserved = None;
-        if output.compressed_batches().next().is_some() {
-            // Boxed, so that the tasks of other members stay small.
-            reserved = Box::pin(self.unpack(&mut output)).await?;
+        let context = self.context;
+        let is_compressed = output.compressed_batches().next().is_some();
+        // The boxes keep the tasks of other members small.
+        let (mut encoded, stored) = if is_compressed {
+            let encoded = Box::pin(Encoded::unpack(&context.unpacker, &output)).await?;
+            (encoded, Some(Box::new(output)))
+        } else {
+            (Encoded::of_plain(output), None)
+        };
+        for gap in &encoded.gaps {
+            self.count_if_deleted(*gap);
         }
-        let mut chunks = Vec::new();
-        let mut joined = BytesMut::new();
-        let mut records = 0;
-        let mut bytes = 0;
-        for frame in output.into_frames() {
-            if let Frame::Gap(gap) = frame {
-                self.count_if_deleted(gap);
-            }
-            let Frame::Jobs(jobs) = frame else {
-                frame.encode(&mut joined);
-                continue;
-            };
-            jobs.encode_head(&mut joined);
-            for entry in jobs.batches {
-                let length = entry.batch.len() as u64;
-                records += BatchHeader::peek(&entry.batch).map_or(0, |header| u64::from(header.record_count));
-                bytes += length;
-                self.sent_bytes += if jobs.isolated { 0 } else { length };
-                entry.encode_head(&mut joined);
-                if entry.batch.len() < COPIED_BELOW {
-                    joined.extend_from_slice(&entry.batch);
-                } else {
-                    chunks.extend([joined.split().freeze(), entry.batch]);
-                }
-            }
+        self.sent_bytes += encoded.credited_bytes;
+        let (records, bytes) = (encoded.records, encoded.bytes);
+        let memory = &context.memory;
+        let stored = stored.filter(|_| {
+            bytes > SLICE_BYTES as u64 && memory.held_by_writes() > memory.budget() / WHOLE_FRAMES_PART
+        });
+        match stored {
+            Some(stored) => Box::pin(self.write_in_slices(send, encoded, &stored)).await?,
+            None => self.write(send, &mut encoded.chunks).await?,
         }
-        chunks.extend((!joined.is_empty()).then(|| joined.freeze()));
-        // Only the cuts are left of the plain batches.
-        let unsent = reserved.take().map(|_| self.context.disk_reads.hold(bytes));
-        self.write_holding(send, &mut chunks, unsent).await?;
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
-            self.context.metrics.observe_delivered(records, bytes, None);
+            context.metrics.observe_delivered(records, bytes, None);
             self.counters.observe_delivered(records, bytes);
         }
         Ok(())
     }
 
-    async fn write(&mut self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
-        self.write_holding(send, chunks, None).await
-    }
-
-    /// A write with `unsent` bytes also ends the member if it holds up the reads of logs for too long.
-    async fn write_holding(
+    /// Keeps only the stored batches and one slice while QUIC blocks the write, and makes the frames again afterwards. So members that
+    /// stall hold no more memory than with plain batches, and nobody has to wait for them.
+    async fn write_in_slices(
         &mut self,
         send: &mut SendStream,
-        chunks: &mut [Bytes],
-        unsent: Option<Unsent<'_>>,
+        encoded: Encoded,
+        stored: &MemberOutput,
     ) -> Result<(), RequestError> {
+        let (context, connection) = (self.context, self.connection);
+        let taken = AtomicU64::new(0);
+        let count = |bytes: usize| {
+            taken.fetch_add(bytes as u64, Relaxed);
+        };
+        let end = encoded.total_bytes();
+        let mut kept = Some(encoded);
+        let slices = async {
+            for from in (0..end).step_by(SLICE_BYTES) {
+                let encoded = match kept.take() {
+                    Some(encoded) => encoded,
+                    None => Encoded::unpack(&context.unpacker, stored).await?,
+                };
+                let mut slice = [encoded.slice(from, SLICE_BYTES)];
+                kept = Some(encoded);
+                let free_frames = async {
+                    drop(kept.take());
+                    future::pending::<()>().await;
+                };
+                tokio::select! {
+                    biased;
+                    written = connection.write(send, &mut slice, WriteQueue::Normal, count) => {
+                        written.map_err(write_failed)?;
+                    }
+                    () = free_frames => {}
+                }
+            }
+            Ok::<(), RequestError>(())
+        };
+        // This stays set if the future is dropped, or fails between two slices.
+        self.is_mid_frame = true;
+        tokio::select! {
+            biased;
+            written = slices => written?,
+            error = self.hold(stored.batch_bytes() + SLICE_BYTES as u64, &taken) => return Err(error),
+        }
+        self.is_mid_frame = false;
+        Ok(())
+    }
+
+    async fn write(&mut self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
         let bytes = chunks.iter().map(|chunk| chunk.len() as u64).sum();
         let taken = AtomicU64::new(0);
         let count = |bytes| {
@@ -246,22 +257,26 @@ impl<'a> MemberWriter<'a> {
             biased;
             written = self.connection.write(send, chunks, WriteQueue::Normal, count) => written,
             // This is polled only if QUIC cannot take the write at once.
-            () = self.hold(bytes, &taken, unsent.is_some()) => {
-                return Err(RequestError::new(ErrorCode::Overloaded, "the member reads too slowly while memory is used up"));
-            }
+            error = self.hold(bytes, &taken) => return Err(error),
         };
         self.is_mid_frame = false;
-        written.map_err(|error| RequestError::new(ErrorCode::Overloaded, error.to_string()))
+        written.map_err(write_failed)
     }
 
-    /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
-    async fn hold(&self, bytes: u64, taken: &AtomicU64, is_unsent: bool) {
+    /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for that memory for too long.
+    async fn hold(&self, bytes: u64, taken: &AtomicU64) -> RequestError {
         let memory = &self.context.memory;
         let _held = memory.hold(bytes);
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
-        let others_wait =
-            || memory.keeps_publishers_out() || (is_unsent && self.context.disk_reads.are_held_up());
-        let poll = || (others_wait(), taken.load(Relaxed));
+        let poll = || (memory.keeps_publishers_out(), taken.load(Relaxed));
         stall_timeout.expired(poll).await;
+        RequestError::new(
+            ErrorCode::Overloaded,
+            "the member reads too slowly while memory is used up",
+        )
     }
+}
+
+fn write_failed(error: impl Display) -> RequestError {
+    RequestError::new(ErrorCode::Overloaded, error.to_string())
 }

@@ -1,0 +1,102 @@
+//! Turns the result of a member's poll into the bytes of its frames.
+
+use bytes::{Bytes, BytesMut};
+use felix_core::MemberOutput;
+use felix_wire::{BatchHeader, Frame, Gap};
+
+use crate::{
+    base::request_error::RequestError, clients::subscribe::COPIED_BELOW, shards::unpacker::Unpacker,
+};
+
+/// The frames of one poll. The same poll always gives the same bytes.
+#[derive(Default)]
+pub(super) struct Encoded {
+    pub(super) chunks: Vec<Bytes>,
+    pub(super) gaps: Vec<Gap>,
+    pub(super) records: u64,
+    /// The bytes of the batches.
+    pub(super) bytes: u64,
+    /// Those of them that use up credit.
+    pub(super) credited_bytes: u64,
+}
+
+impl Encoded {
+    /// Cuts the records out of plain batches. Small batches are copied into one chunk, as for a subscription.
+    pub(super) fn of_plain(output: MemberOutput) -> Self {
+        let mut encoded = Self::default();
+        let mut joined = BytesMut::new();
+        for frame in output.into_frames() {
+            if let Frame::Gap(gap) = frame {
+                encoded.gaps.push(gap);
+            }
+            let Frame::Jobs(jobs) = frame else {
+                frame.encode(&mut joined);
+                continue;
+            };
+            jobs.encode_head(&mut joined);
+            for entry in jobs.batches {
+                let length = entry.batch.len() as u64;
+                encoded.records +=
+                    BatchHeader::peek(&entry.batch).map_or(0, |header| u64::from(header.record_count));
+                encoded.bytes += length;
+                encoded.credited_bytes += if jobs.isolated { 0 } else { length };
+                entry.encode_head(&mut joined);
+                if entry.batch.len() < COPIED_BELOW {
+                    joined.extend_from_slice(&entry.batch);
+                } else {
+                    encoded.chunks.extend([joined.split().freeze(), entry.batch]);
+                }
+            }
+        }
+        encoded
+            .chunks
+            .extend((!joined.is_empty()).then(|| joined.freeze()));
+        encoded
+    }
+
+    /// The same for batches with any codec.
+    pub(super) async fn unpack(unpacker: &Unpacker, stored: &MemberOutput) -> Result<Self, RequestError> {
+        let mut output = stored.clone();
+        let batches = Vec::from_iter(output.compressed_batches().map(|batch| batch.clone()));
+        let unpacked = unpacker.unpack_all(batches).await?;
+        for (batch, plain) in output.compressed_batches().zip(unpacked) {
+            *batch = plain.into_batch();
+        }
+        Ok(Self::of_plain(output))
+    }
+
+    /// The bytes of all frames.
+    pub(super) fn total_bytes(&self) -> usize {
+        self.chunks.iter().map(Bytes::len).sum()
+    }
+
+    /// Up to `most` bytes from the position `from` on. They are copied, because QUIC would otherwise keep their batches in memory.
+    pub(super) fn slice(&self, mut from: usize, most: usize) -> Bytes {
+        let mut slice = BytesMut::with_capacity(most);
+        for chunk in &self.chunks {
+            let rest = chunk.get(from..).unwrap_or_default();
+            let length = rest.len().min(most - slice.len());
+            slice.extend_from_slice(&rest[..length]);
+            from = from.saturating_sub(chunk.len());
+        }
+        slice.freeze()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slices_of_any_size_add_up_to_the_chunks() {
+        let encoded = Encoded {
+            chunks: ["abc", "", "d", "efghijk"].map(Bytes::from).to_vec(),
+            ..Encoded::default()
+        };
+        for most in 1..=12 {
+            let starts = (0..encoded.total_bytes()).step_by(most);
+            let joined = Vec::from_iter(starts.flat_map(|from| encoded.slice(from, most)));
+            assert_eq!(joined, b"abcdefghijk");
+        }
+    }
+}
