@@ -1,5 +1,6 @@
 //! The plain batches that were read last. A member of a group may take a few records of a batch at a time, and thousands of filters may
-//! read the same batch. All of them share one unpacking.
+//! read the same batch. They share one unpacking as long as the batches in use fit into one generation. Beyond that, a batch may be
+//! unpacked again for each read.
 
 use std::{collections::HashMap, mem};
 
