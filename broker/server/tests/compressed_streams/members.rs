@@ -1,6 +1,6 @@
 //! Members of groups get the records of compressed batches as plain jobs.
 
-use felix_broker::{Bytes, Compression, EmbeddedConfig, FullStreamSpec, embedded};
+use felix_broker::{Compression, EmbeddedConfig, FullStreamSpec, embedded, settings::Bytes};
 use felix_wire::{Batch, Frame, MemberCredit, OpenRequest, Outcome, USUAL_JOBS_BYTES};
 
 use crate::{
@@ -48,7 +48,11 @@ async fn a_batch_is_not_unpacked_for_each_of_its_jobs() {
 
 #[tokio::test]
 async fn a_few_failed_jobs_do_not_keep_their_batches() {
-    let broker = compressed_broker(KINDS[0], |spec| spec.ring_bytes = 64 << 10).await;
+    let broker = compressed_broker(KINDS[0], |spec| {
+        spec.ring_bytes = 64 << 10;
+        spec.slow_subscriber.window_bytes = 64 << 10;
+    })
+    .await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
     let mut member = RawMember::join(&connection, join_request("billing", 1))
         .await
