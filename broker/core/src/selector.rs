@@ -8,8 +8,9 @@ use felix_wire::{Batch, Cutter, Gap, KeyFilter, Lost, Offset, PlainBatch, Record
 
 /// About how many bytes a record takes in a batch beside its key, headers and value.
 const RECORD_OVERHEAD: usize = 4;
-/// A cut of this many bytes may be longer than the compressed batch that it comes from. The subscriber may need that batch plain.
-const SMALL_CUT_BYTES: usize = 16 << 10;
+/// The longest cut of a compressed batch for a subscriber that needs that batch plain. A stalled subscriber holds its cut, and a small
+/// stored batch may hide a very long one.
+const MAX_UNPACKED_CUT_BYTES: usize = 256 << 10;
 
 /// The next item for a subscriber with a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -38,6 +39,8 @@ pub struct Matches {
 #[derive(Debug)]
 pub struct Selector {
     filter: KeyFilter,
+    /// The subscriber's feature bits, which say what it unpacks itself.
+    features: u64,
     /// The end of the last item.
     reported: Offset,
     /// No record matches from `reported` up to here.
@@ -46,9 +49,10 @@ pub struct Selector {
 
 impl Selector {
     /// A selector for a subscription whose deliveries begin at `from`.
-    pub const fn new(filter: KeyFilter, from: Offset) -> Self {
+    pub const fn new(filter: KeyFilter, from: Offset, features: u64) -> Self {
         Self {
             filter,
+            features,
             reported: from,
             next: from,
         }
@@ -74,7 +78,13 @@ impl Selector {
         out: &mut Vec<Selected>,
     ) {
         self.next = offsets.end;
-        if let Some(matches) = matches(&self.filter, stored, plain, offsets.start) {
+        // A longer cut would be more to send than the stored batch.
+        let max_cut_bytes = if stored.codec().is_known_with(self.features) {
+            stored.len()
+        } else {
+            stored.len().max(MAX_UNPACKED_CUT_BYTES)
+        };
+        if let Some(matches) = matches(&self.filter, stored, plain, offsets.start, max_cut_bytes) {
             out.push(Selected::Range(self.take_unreported(), Some(matches)));
         }
     }
@@ -115,8 +125,14 @@ impl Selector {
 }
 
 /// The records of a batch from `from` on that match. If they have half of its bytes, the batch stays as it is stored, because a copy
-/// would save little. So does a compressed batch that is smaller than its matching records.
-fn matches(filter: &KeyFilter, stored: Batch, batch: PlainBatch, from: Offset) -> Option<Matches> {
+/// would save little. It also does if they have more than `max_cut_bytes`.
+fn matches(
+    filter: &KeyFilter,
+    stored: Batch,
+    batch: PlainBatch,
+    from: Offset,
+    max_cut_bytes: usize,
+) -> Option<Matches> {
     if batch.is_control() {
         return None;
     }
@@ -138,7 +154,7 @@ fn matches(filter: &KeyFilter, stored: Batch, batch: PlainBatch, from: Offset) -
     let records = matching.len() as u64;
     let (batch, selection, is_cut) = if other_bytes == 0 {
         (stored, Selection::All, false)
-    } else if matching_bytes < other_bytes && matching_bytes <= stored.len().max(SMALL_CUT_BYTES) {
+    } else if matching_bytes < other_bytes && matching_bytes <= max_cut_bytes {
         (cut(batch, &matching)?, Selection::All, true)
     } else {
         let indices = matching.iter().map(|(index, _)| *index);

@@ -159,7 +159,7 @@ async fn open_and_serve(
             cursor.report_jumps();
         }
     }
-    let filter = open_filter(context, &shard, &cursor, started.from, request)?;
+    let filter = open_filter(context, &shard, &cursor, started.from, request, caller.features)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);

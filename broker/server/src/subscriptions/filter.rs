@@ -47,13 +47,14 @@ pub(crate) struct FilterPoll {
 }
 
 impl<'a> Filter<'a> {
-    /// Adds a filter to a cursor that has not been polled, and whose deliveries begin at `from`.
+    /// Adds a filter to a cursor that has not been polled, and whose deliveries begin at `from`. `features` are the client's.
     pub(crate) fn open(
         context: &'a BrokerContext,
         shard: &'a ShardHandle,
         cursor: &Cursor<'_>,
         from: Offset,
         filter: &KeyFilter,
+        features: u64,
     ) -> Result<Self, RequestError> {
         let permits = filter_bytes(filter)
             .saturating_sub(COVERED_BYTES)
@@ -69,7 +70,7 @@ impl<'a> Filter<'a> {
         Ok(Self {
             context,
             registered: shard.add_filter(filter.clone(), cursor.attached())??,
-            selector: Selector::new(filter.clone(), from),
+            selector: Selector::new(filter.clone(), from, features),
             is_parked: false,
             was_ever_parked: false,
             is_position_due: false,

@@ -25,8 +25,9 @@ pub(super) fn open_filter<'a>(
     cursor: &Cursor<'_>,
     from: Offset,
     request: &Subscribe,
+    features: u64,
 ) -> Result<Option<Box<Filter<'a>>>, RequestError> {
-    let open = |filter| Filter::open(context, shard, cursor, from, filter).map(Box::new);
+    let open = |filter| Filter::open(context, shard, cursor, from, filter, features).map(Box::new);
     request.filter.as_ref().map(open).transpose()
 }
 
