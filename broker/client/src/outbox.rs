@@ -325,10 +325,13 @@ impl Outbox {
             .is_some_and(|open| std::mem::take(&mut open.is_lingering))
     }
 
-    /// The number of the batch that lingers, or that will linger next. It rises when that batch is sealed or its linger ends.
-    pub(crate) fn filling_batch(&self) -> u64 {
-        let is_lingering = self.open.as_ref().is_some_and(|open| open.is_lingering);
-        self.completed_with_all() - u64::from(is_lingering)
+    /// The number of the batch that lingers, or that will linger next. It rises when that batch is sealed. `None` while the open
+    /// batch has lingered, and waits for the acks of earlier ones.
+    pub(crate) fn filling_batch(&self) -> Option<u64> {
+        match &self.open {
+            Some(open) => open.is_lingering.then(|| self.completed_with_all() - 1),
+            None => Some(self.completed_with_all()),
+        }
     }
 
     /// Seals the open batch if it should be sent now. Returns whether it was sealed.

@@ -198,7 +198,7 @@ impl ShardPublisher {
     pub(crate) fn filling_batch(&self) -> Option<u64> {
         let state = self.lock();
         let accepts = !self.is_unavailable() && !state.has_waiting_senders && state.check(false).is_ok();
-        accepts.then(|| state.outbox.filling_batch())
+        state.outbox.filling_batch().filter(|_| accepts)
     }
 
     fn set_unavailable(&self, reason: Option<String>) {

@@ -69,7 +69,13 @@ fn a_batch_lingers_from_its_first_record_on() {
     assert_eq!(outbox.deadline(TIMEOUT), Some(end));
     outbox.expire(end - Duration::from_nanos(1), TIMEOUT, || None);
     assert!(!outbox.is_due());
+    assert_eq!(outbox.filling_batch(), Some(0));
     outbox.expire(end, TIMEOUT, || None);
+    assert_eq!(
+        outbox.filling_batch(),
+        None,
+        "a stalled shard attracts no records"
+    );
     assert!(outbox.deadline(TIMEOUT) > Some(end), "the timer does not spin");
     assert!(outbox.seal_due());
     assert_eq!(outbox.sealed[0].batch.records(), 2);
