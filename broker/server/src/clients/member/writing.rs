@@ -33,10 +33,10 @@ use crate::{
 
 /// The delay before the log is read again if it had nothing, as while damage is being repaired.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// Unpacked frames are written whole while waiting writes hold no more than the budget divided by this.
-const WHOLE_FRAMES_PART: u64 = 4;
-/// Beyond that, they are written in slices of this size.
+/// While waiting writes hold much memory, unpacked frames are written in slices of this size.
 const SLICE_BYTES: usize = 16 << 10;
+/// The frames are freed when a slice has been blocked for this long. So a member on a slow link seldom has them made again.
+const FREE_FRAMES_AFTER: Duration = Duration::from_millis(50);
 
 pub(super) struct MemberWriter<'a> {
     context: &'a BrokerContext,
@@ -182,9 +182,7 @@ impl<'a> MemberWriter<'a> {
         self.sent_bytes += encoded.credited_bytes;
         let (records, bytes) = (encoded.records, encoded.bytes);
         let memory = &context.memory;
-        let stored = stored.filter(|_| {
-            bytes > SLICE_BYTES as u64 && memory.held_by_writes() > memory.budget() / WHOLE_FRAMES_PART
-        });
+        let stored = stored.filter(|_| bytes > SLICE_BYTES as u64 && memory.writes_hold_much());
         match stored {
             Some(stored) => Box::pin(self.write_in_slices(send, encoded, &stored)).await?,
             None => self.write(send, &mut encoded.chunks).await?,
@@ -221,7 +219,9 @@ impl<'a> MemberWriter<'a> {
                 let mut slice = [encoded.slice(from, SLICE_BYTES)];
                 kept = Some(encoded);
                 let free_frames = async {
-                    drop(kept.take());
+                    let held = context.memory.hold(end as u64);
+                    time::sleep(FREE_FRAMES_AFTER).await;
+                    drop((kept.take(), held));
                     future::pending::<()>().await;
                 };
                 tokio::select! {

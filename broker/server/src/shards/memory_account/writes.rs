@@ -51,6 +51,11 @@ impl MemoryAccount {
         self.0.in_writes.load(Relaxed)
     }
 
+    /// Whether waiting writes hold so much that a further one should keep little of a compressed batch's plain bytes.
+    pub(crate) fn writes_hold_much(&self) -> bool {
+        self.held_by_writes() > self.budget() / 4
+    }
+
     /// The batches that waiting writes hold, by their shards.
     pub(crate) fn written_by_shards(&self) -> WrittenByShards {
         let mut sums = HashMap::new();
