@@ -8,9 +8,6 @@ use felix_wire::{Batch, Cutter, Gap, KeyFilter, Lost, Offset, PlainBatch, Record
 
 /// About how many bytes a record takes in a batch beside its key, headers and value.
 const RECORD_OVERHEAD: usize = 4;
-/// The longest cut of a compressed batch for a subscriber that needs that batch plain. A stalled subscriber holds its cut, and a small
-/// stored batch may hide a very long one.
-const MAX_UNPACKED_CUT_BYTES: usize = 256 << 10;
 
 /// The next item for a subscriber with a filter.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -39,8 +36,6 @@ pub struct Matches {
 #[derive(Debug)]
 pub struct Selector {
     filter: KeyFilter,
-    /// The subscriber's feature bits, which say what it unpacks itself.
-    features: u64,
     /// The end of the last item.
     reported: Offset,
     /// No record matches from `reported` up to here.
@@ -49,10 +44,9 @@ pub struct Selector {
 
 impl Selector {
     /// A selector for a subscription whose deliveries begin at `from`.
-    pub const fn new(filter: KeyFilter, from: Offset, features: u64) -> Self {
+    pub const fn new(filter: KeyFilter, from: Offset) -> Self {
         Self {
             filter,
-            features,
             reported: from,
             next: from,
         }
@@ -69,21 +63,16 @@ impl Selector {
     }
 
     /// Filters the subscription's next delivery, which has these `offsets` of a batch, and appends an item to `out` if a record matches.
-    /// `plain` is the `stored` batch with its records unpacked.
+    /// `plain` is the `stored` batch with its records unpacked. Records of more than `max_cut_bytes` are not cut out of it.
     pub fn select_batch(
         &mut self,
         offsets: Range<Offset>,
         stored: Batch,
         plain: PlainBatch,
+        max_cut_bytes: usize,
         out: &mut Vec<Selected>,
     ) {
         self.next = offsets.end;
-        // A longer cut would be more to send than the stored batch.
-        let max_cut_bytes = if stored.codec().is_known_with(self.features) {
-            stored.len()
-        } else {
-            stored.len().max(MAX_UNPACKED_CUT_BYTES)
-        };
         if let Some(matches) = matches(&self.filter, stored, plain, offsets.start, max_cut_bytes) {
             out.push(Selected::Range(self.take_unreported(), Some(matches)));
         }

@@ -9,14 +9,15 @@ use felix_core::{
     Selector, Shard, Source, list_keys,
 };
 use felix_wire::{
-    Batch, BatchBuilder, Codec, FEATURE_COMPRESSION, GapReason, Incarnation, IncomingBatch, KeyFilter,
-    KeyPattern, Lost, Nanos, Offset, PlainBatch, Selection, SlowPolicy, Start,
+    Batch, BatchBuilder, Codec, GapReason, Incarnation, IncomingBatch, KeyFilter, KeyPattern, Lost, Nanos,
+    Offset, PlainBatch, Selection, SlowPolicy, Start,
 };
 use proptest::{prelude::*, sample::Index};
 
 use crate::support::{origin, shard_with_publishers};
 
 const RING_BYTES: u64 = 8 << 10;
+const MAX_CUT_BYTES: usize = 16 << 10;
 
 type Key = Option<Vec<u8>>;
 
@@ -269,7 +270,7 @@ impl World {
             patterns: patterns.to_vec(),
             id: id.unwrap(),
             cursor,
-            selector: Selector::new(filter, start, 0),
+            selector: Selector::new(filter, start),
             is_parked: false,
             position: start,
         });
@@ -302,7 +303,7 @@ impl World {
                         let plain = unpack(&batch, &self.unpacked);
                         subscriber
                             .selector
-                            .select_batch(from..to, batch, plain, &mut items);
+                            .select_batch(from..to, batch, plain, MAX_CUT_BYTES, &mut items);
                     }
                     Delivery::Gap(gap) => subscriber.selector.select_gap(gap, &mut items),
                 }
@@ -424,17 +425,11 @@ fn a_batch_is_cut_unless_half_of_it_matches() {
 }
 
 #[test]
-fn a_compressed_batch_is_cut_if_that_saves_traffic_and_takes_little_memory() {
-    for (features, matching, is_cut) in [
-        (FEATURE_COMPRESSION, 200, false),
-        (0, 200, true),
-        (0, 3000, false),
-    ] {
-        let mut world = World::new();
-        world.subscribe(&[key("a")], None, Offset::ZERO);
-        world.subscribers[0].selector =
-            Selector::new(KeyFilter::new([key("a")]).unwrap(), Offset::ZERO, features);
-        let keys = [vec!["a"; matching], vec!["b"; 4000]].concat();
+fn a_compressed_batch_is_cut_only_if_the_cut_is_small() {
+    let mut world = World::new();
+    world.subscribe(&[key("a")], None, Offset::ZERO);
+    for (matching, is_cut) in [(100, true), (200, false)] {
+        let keys = [vec!["a"; matching], vec!["b"; 1000]].concat();
         world.publish(&keys_of(&keys), Form::Compressed);
         world.sync(world.shard.end());
         let items = world.poll(0, 1);

@@ -4,7 +4,7 @@
 use std::{pin::Pin, time::Duration};
 
 use felix_core::{Delivery, Selected, Selector, Source, filter_bytes};
-use felix_wire::{ErrorCode, KeyFilter, Offset};
+use felix_wire::{Batch, ErrorCode, KeyFilter, Offset};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
@@ -23,12 +23,16 @@ const POSITIONS_PER_SECOND: usize = 1000;
 const TIMER_GRID_NANOS: u64 = 100_000_000;
 /// Bytes of a filter that the permit of its QUIC stream covers: a key or two.
 const COVERED_BYTES: u64 = 1 << 10;
+/// A cut of this size takes no more memory than a slice of its batch.
+const SMALL_CUT_BYTES: usize = 16 << 10;
 
 /// The key filter of one subscription in one shard.
 pub(crate) struct Filter<'a> {
     context: &'a BrokerContext,
     registered: RegisteredFilter<'a>,
     selector: Selector,
+    /// The client's feature bits, which say what it unpacks itself.
+    features: u64,
     /// Whether it was parked at the last poll, and has not been woken since.
     is_parked: bool,
     was_ever_parked: bool,
@@ -70,7 +74,8 @@ impl<'a> Filter<'a> {
         Ok(Self {
             context,
             registered: shard.add_filter(filter.clone(), cursor.attached())??,
-            selector: Selector::new(filter.clone(), from, features),
+            selector: Selector::new(filter.clone(), from),
+            features,
             is_parked: false,
             was_ever_parked: false,
             is_position_due: false,
@@ -143,11 +148,25 @@ impl<'a> Filter<'a> {
                 (context.memory.hold(bytes), context.disk_reads.hold(bytes))
             });
             let plain = context.unpacker.unpack(&batch).await?;
+            let max_cut_bytes = self.max_cut_bytes(&batch);
             self.selector
-                .select_batch(from..to, batch, plain, &mut polled.items);
+                .select_batch(from..to, batch, plain, max_cut_bytes, &mut polled.items);
         }
         self.selector.extend_last(&mut polled.items);
         Ok(())
+    }
+
+    /// Beyond this size, the subscriber gets the whole batch with a selection.
+    fn max_cut_bytes(&self, stored: &Batch) -> usize {
+        if stored.codec().is_known_with(self.features) {
+            // A longer cut would be more to send.
+            stored.len()
+        } else if self.context.memory.writes_hold_much() {
+            // A stalled subscriber holds all of a cut, but only a slice of the unpacked batch.
+            stored.len().max(SMALL_CUT_BYTES)
+        } else {
+            usize::MAX
+        }
     }
 
     /// Completes when a poll may have a new result. `cursor_changed` is what a subscription without a filter would wait for.

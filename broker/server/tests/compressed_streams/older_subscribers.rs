@@ -72,6 +72,23 @@ async fn batches_of_every_size_arrive_plain_with_and_without_a_filter() {
 }
 
 #[tokio::test]
+async fn a_filter_gets_only_its_records_of_a_large_batch() {
+    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    publish(&connection, &[2000], |number| compressible(number, 1000)).await;
+    let patterns = (0..3).map(|key: u64| KeyPattern::Key(key.to_string().into()));
+    let mut subscriber = OlderSubscriber::open(&connection, |request| {
+        request.start = Start::Earliest;
+        request.filter = KeyFilter::new(patterns).ok();
+    })
+    .await;
+    subscriber
+        .expect((0..2000).filter(|number| number % 10 < 3))
+        .await;
+    assert!(subscriber.received < 700_000, "{}", subscriber.received);
+}
+
+#[tokio::test]
 async fn the_credit_counts_plain_bytes() {
     const BATCH_BYTES: u64 = 101_000;
     const CREDIT: u64 = 250_000;
