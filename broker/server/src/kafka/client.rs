@@ -14,7 +14,7 @@ use super::{
         External,
         wrong_broker::{self, WrongBrokerRequests},
     },
-    fetch::CaughtUpPartitions,
+    fetch::{CaughtUpPartitions, FetchHints},
     produce::Publishers,
 };
 use crate::{
@@ -54,6 +54,7 @@ pub(super) struct Client {
     pub(super) id: String,
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
+    pub(super) fetch_hints: FetchHints,
     pub(super) wrong_broker: WrongBrokerRequests,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Cache<(Incarnation, Action), Granted>,
@@ -90,6 +91,7 @@ impl Client {
             id,
             publishers: Publishers::new(),
             caught_up: CaughtUpPartitions::default(),
+            fetch_hints: FetchHints::default(),
             wrong_broker: WrongBrokerRequests::default(),
             grants: Cache::new(OWN_GRANTS, GRANT_BYTES),
         })

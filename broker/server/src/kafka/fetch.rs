@@ -3,7 +3,13 @@
 mod caught_up;
 mod reading;
 
-use std::{future::poll_fn, pin::pin, task::Poll, time::Duration};
+use std::{
+    future::poll_fn,
+    pin::pin,
+    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    task::Poll,
+    time::Duration,
+};
 
 use felix_kafka::{
     ApiKey, ErrorCode,
@@ -31,6 +37,16 @@ const MAX_MIN_BYTES: usize = 64 << 10;
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 /// A response also takes no more than the share for rings divided by this.
 const RESPONSE_PART: u64 = 16;
+
+/// What the last requests of a connection have shown about the next one.
+#[derive(Default)]
+pub(super) struct FetchHints {
+    /// The index of the partition to read first. A request that has reserved memory leaves out the partitions after that one, and not
+    /// every client changes its order.
+    first: AtomicUsize,
+    /// The client could not take a payload with zstd. The log cannot tell those from Kafka's other codecs.
+    has_met_zstd: AtomicBool,
+}
 
 /// A partition that was found, with what the request asks of it.
 type Found = (FetchPartition, Result<Partition, ErrorCode>);
@@ -118,6 +134,8 @@ async fn gather(
             time::sleep(MAX_CROWDED_WAIT).await;
         }
     });
+    let hints = &client.fetch_hints;
+    let first = hints.first.swap(0, Relaxed).min(readings.len());
     loop {
         // Made before the round, so that no wake-up between reading and waiting is missed.
         let mut changes: Vec<_> = readings
@@ -128,7 +146,8 @@ async fn gather(
         let round = async {
             let mut bytes = readings.iter().map(Reading::bytes).sum::<usize>();
             let mut has_reserved = false;
-            for reading in readings.iter_mut() {
+            for index in (first..readings.len()).chain(0..first) {
+                let reading = &mut readings[index];
                 let before = reading.bytes();
                 let most = client.broker.disk_reads.limit_while_short();
                 let max_bytes = most.map_or(max_bytes, |most| max_bytes.min(most as usize));
@@ -141,7 +160,10 @@ async fn gather(
                     }
                 };
                 reading.read(room).await;
-                has_reserved |= reading.has_reserved();
+                if reading.has_reserved() {
+                    has_reserved = true;
+                    hints.first.store(index + 1, Relaxed);
+                }
                 bytes = bytes - before + reading.bytes();
             }
             bytes

@@ -142,9 +142,11 @@ async fn a_response_is_filled_with_compressed_bytes_from_the_log() {
     let read = || metric(&broker.metrics_text(), "felix_log_read_bytes_total").unwrap();
     assert_eq!(codecs(&mut kafka, 0, 11).await, [ZSTD; 8]);
     let all = read();
-    // An older consumer gets one batch, and no other is read for it.
+    // An older consumer gets one batch. From its second request on, no other is read for it.
     assert_eq!(codecs(&mut kafka, 0, 9).await, [0]);
-    assert!(read() - all < all / 4, "{} after {all}", read());
+    let before = read();
+    assert_eq!(codecs(&mut kafka, 0, 9).await, [0]);
+    assert!(read() - before < all / 4, "{} of {all}", read() - before);
 }
 
 #[tokio::test]
@@ -184,7 +186,7 @@ async fn stalled_consumers_of_a_large_batch_that_is_unpacked_stay_within_the_bud
 }
 
 #[tokio::test]
-async fn a_fetch_that_has_reserved_memory_reads_no_other_partition() {
+async fn a_fetch_that_has_reserved_memory_leaves_the_other_partitions_to_the_next() {
     let spec = json!({"class": "durable", "compression": "zstd", "shards": 2});
     let (_broker, mut kafka) = broker_with(spec).await;
     let mut partitions = Vec::new();
@@ -198,7 +200,7 @@ async fn a_fetch_that_has_reserved_memory_reads_no_other_partition() {
         .with_topic(topic())
         .with_partitions(partitions);
     let request = FetchRequest::default().with_topics(vec![asked]);
-    for (version, expected) in [(9, [true, false]), (10, [true, true])] {
+    for (version, expected) in [(9, [true, false]), (9, [false, true]), (10, [true, true])] {
         let fetched = kafka.call(&request, version).await.responses.remove(0).partitions;
         assert!(
             fetched

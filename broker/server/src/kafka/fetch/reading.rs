@@ -1,6 +1,6 @@
 //! Reads one partition for a Fetch, and decides what its consumer learns of offsets without records.
 
-use std::ops::Range;
+use std::{ops::Range, sync::atomic::Ordering::Relaxed};
 
 use felix_core::{Delivery, Source};
 use felix_kafka::{
@@ -142,8 +142,7 @@ impl<'a> Reading<'a> {
         let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
         let mut deliveries = Vec::new();
         let mut least_credit = 1;
-        // The log cannot tell zstd from the other codecs of Kafka.
-        let unpacks = if self.takes_zstd {
+        let unpacks = if self.takes_zstd || !self.client.fetch_hints.has_met_zstd.load(Relaxed) {
             Unpacks::AllButKafka
         } else {
             Unpacks::All
@@ -294,7 +293,11 @@ impl<'a> Reading<'a> {
     /// The producer's payload, if the consumer gets the batch as that. The records before `from` may have been deleted.
     fn payload<'b>(&self, batch: &'b Batch, from: Offset) -> Option<StoredPayload<'b>> {
         let payload = StoredPayload::of(batch)?;
-        (from <= batch.base_offset() && (self.takes_zstd || !payload.is_zstd())).then_some(payload)
+        if payload.is_zstd() && !self.takes_zstd {
+            self.client.fetch_hints.has_met_zstd.store(true, Relaxed);
+            return None;
+        }
+        (from <= batch.base_offset()).then_some(payload)
     }
 
     /// Kafka's protocol cannot tell the consumer, so the broker's log and metrics have to.
