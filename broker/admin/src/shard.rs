@@ -34,7 +34,7 @@ pub struct Shard {
     pub next_offset: u64,
     /// The size of what it keeps.
     pub bytes: u64,
-    /// What it has taken since its leader began to lead it. `None` if that is nothing, or if all of it is plain and the stream has no codec.
+    /// What it has taken since the last change of its leader or spec. `None` if that is nothing, or if all of it is plain and the stream has no codec.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub published_bytes: Option<PublishedBytes>,
     /// When its oldest record was stored: RFC 3339, UTC.

@@ -84,8 +84,7 @@ async fn the_codec_can_change_and_the_list_shows_its_ratio() {
         );
     }
     run(&broker, "streams update kept --compression off").await;
-    let (codec, ratio) = codec_and_ratio(&broker, "kept").await;
-    assert!(codec == "none" && ratio > Some(5.0), "{codec} {ratio:?}");
+    assert_eq!(codec_and_ratio(&broker, "kept").await, ("none".to_owned(), None));
     assert_eq!(values(&broker, "kept").await, lines(0..40));
     publish(&broker, "payments", 0..1).await;
     assert_eq!(

@@ -204,6 +204,8 @@ impl ShardSlot {
         }
         self.set_rate_limit(spec);
         let mut locked = self.lock();
+        // The ratio of a new codec would otherwise be lost in the count of earlier batches.
+        locked.state.published = PublishedBytes::default();
         locked.state.ring_bytes = spec.ring_bytes;
         locked
             .state

@@ -42,7 +42,7 @@ pub(super) struct State {
     /// `None` unless the shard is compacted.
     credit_signals: Option<Arc<CreditSignals>>,
     pub(super) counted: Counted,
-    /// The batches that the served term has appended for publishers.
+    /// The batches that the served term has appended for publishers since the last change of the spec.
     pub(super) published: PublishedBytes,
 }
 
