@@ -107,6 +107,11 @@ impl Error {
         self.says(&format!("unknown variant `{value}`"))
     }
 
+    /// Whether the broker has rejected an upload because it is too old to know the codec of a batch.
+    pub fn is_unknown_codec(&self) -> bool {
+        self.says("codec ") && self.says(" is not known")
+    }
+
     /// The field of a stream that the broker is too old to know, and the first release that knows it.
     pub fn unknown_stream_field(&self) -> Option<(&'static Field, Release)> {
         STREAM_FIELDS.iter().find_map(|field| {

@@ -155,7 +155,7 @@ pub async fn restore(
         admin.cancel_restore(name, Some(&restore.incarnation)).await.ok();
         let may_pass = filled.as_ref().is_err_and(Error::may_pass);
         if !(may_pass && attempts < MAX_ATTEMPTS && lacks_a_broker(cluster).await) {
-            return filled.map(|_| None);
+            return filled.map(|_| None).map_err(compression::explain);
         }
     };
     notes.extend(changes(&entry, &request.spec, is_open)?);

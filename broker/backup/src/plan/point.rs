@@ -146,11 +146,10 @@ fn between(
             ));
             return Ok(point);
         }
+        // The compressed batches of the later backup may all come after `until`.
+        shard.compressed_below = earlier.and_then(|earlier| earlier.compressed_below);
         match earlier {
-            Some(earlier) => {
-                shard.first = shard.first.min(earlier.first);
-                shard.compressed_below = shard.compressed_below.max(earlier.compressed_below);
-            }
+            Some(earlier) => shard.first = shard.first.min(earlier.first),
             None if shard.first > 0 => {
                 return Err(too_early("records of that time may have been removed"));
             }

@@ -8,6 +8,7 @@ use super::Target;
 use crate::{Error, format::manifest::Entry};
 
 const FIELD: &str = "compression";
+const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Begins the restore. If the cluster refuses the stream's codec, this removes it from the `request`, unless the backup has
 /// compressed batches.
@@ -21,9 +22,7 @@ pub(super) async fn begin(
             if !may_refuse_codec(&error) {
                 return error;
             }
-            Error::Permanent(
-                "the backup has compressed batches, which need all brokers at 0.5.0 or later; upgrade them, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)".to_owned(),
-            )
+            needs_upgrade()
         });
     }
     match target.begin(request).await {
@@ -57,6 +56,20 @@ async fn begin_compressed(target: &Target<'_>, request: &BeginRestore<Value>) ->
     target.begin(request).await
 }
 
+/// Explains why a broker of 0.4.0 has refused an upload. The part of a backup up to `--until` may or may not have compressed batches.
+pub(super) fn explain(error: Error) -> Error {
+    if matches!(&error, Error::Admin(refusal) if refusal.is_unknown_codec()) {
+        return needs_upgrade();
+    }
+    error
+}
+
+fn needs_upgrade() -> Error {
+    Error::Permanent(
+        "the backup has compressed batches, which need all brokers at 0.5.0 or later; upgrade them, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)".to_owned(),
+    )
+}
+
 fn has_codec(spec: &Value) -> bool {
     !spec[FIELD].is_null()
 }
@@ -69,14 +82,15 @@ fn may_refuse_codec(error: &Error) -> bool {
     error.is_unknown_field(FIELD) || error.code() == Some(ErrorCode::UpgradeInProgress.name())
 }
 
-/// Release 0.4.0 backs up a compressed stream plain. If a shard has thus outgrown its limit, this returns one that keeps all records.
+/// If a shard of the backup is larger than its stream's limit explains, this returns a limit that keeps all records. Release 0.4.0 backs
+/// up a compressed stream plain, and no field says which objects it has written.
 pub(super) fn raised_retention_bytes(entry: &Entry) -> Option<u64> {
-    let limit = entry.retention_bytes().filter(|_| has_codec(&entry.spec))?;
-    // Later releases set this field for each shard with records.
-    let of_0_4 = entry.shards.iter().filter(|shard| shard.first_copied.is_none());
-    let largest = of_0_4.map(|shard| shard.bytes).max()?;
+    let limit = entry.retention_bytes().filter(|_| !entry.is_compacted())?;
+    // A log exceeds its limit by up to a segment, which has an eighth of it or else the smallest size.
+    let explained = limit.saturating_add(limit / 4 + SMALLEST_SEGMENT_BYTES);
+    let largest = entry.shards.iter().map(|shard| shard.bytes).max()?;
     // The log puts a frame around each batch.
-    (largest > limit).then(|| largest.saturating_add(largest / 2))
+    (largest > explained).then(|| largest.saturating_add(largest / 2))
 }
 
 /// A note for each way in which this module can make the `spec` of a stream differ from that of its backup.
@@ -86,14 +100,14 @@ pub(super) fn changes(entry: &Entry, spec: &Value) -> Vec<String> {
         && !has_codec(spec)
     {
         notes.push(format!(
-            "it lacks its compression, which needs all brokers at 0.5.0 without held formats; once they are, set it with `streams update NAME --compression {codec}`"
+            "it lacks its compression, which needs all brokers at 0.5.0 without held formats; once they are, update the stream with `--compression {codec}`"
         ));
     }
     if let Some(bytes) = raised_retention_bytes(entry)
         && spec["retention"]["bytes"] == bytes
     {
         notes.push(format!(
-            "its retention.bytes is raised to {bytes}, because felix 0.4.0 has backed it up without compression; set that in any FelixStream too"
+            "its retention.bytes is raised to {bytes}, because the backup has more than the former limit would keep; set that in any FelixStream too"
         ));
     }
     notes
@@ -107,24 +121,19 @@ mod tests {
     use crate::format::manifest::Shard;
 
     #[test]
-    fn only_a_plain_backup_by_0_4_gets_more_retention_bytes() {
-        for (codec, bytes, first_copied, expected) in [
-            (Some("zstd"), 400, None, Some(600)),
-            (Some("zstd"), 100, None, None),
-            (Some("zstd"), 400, Some(0), None),
-            (None, 400, None, None),
-        ] {
+    fn a_backup_that_is_far_beyond_its_limit_gets_more_retention_bytes() {
+        const LIMIT: u64 = 8 << 20;
+        for (bytes, expected) in [(4 * LIMIT, Some(6 * LIMIT)), (LIMIT + LIMIT / 8, None)] {
             let entry = Entry {
-                spec: json!({ "compression": codec, "retention": { "bytes": 100 } }),
+                spec: json!({ "retention": { "bytes": LIMIT } }),
                 shards: vec![Shard {
                     bytes,
-                    first_copied,
                     ..Shard::default()
                 }],
                 ..Entry::default()
             };
             assert_eq!(raised_retention_bytes(&entry), expected);
-            let spec = json!({ "compression": codec, "retention": { "bytes": expected.unwrap_or(100) } });
+            let spec = json!({ "retention": { "bytes": expected.unwrap_or(LIMIT) } });
             assert_eq!(changes(&entry, &spec).len(), usize::from(expected.is_some()));
         }
     }

@@ -202,8 +202,12 @@ async fn held_formats_take_a_stream_without_its_codec_unless_it_has_compressed_b
     restored.noted("--compression lz4");
     assert_eq!(values(&held, "logs").await, "tiny\n");
 
+    let until = jiff::Timestamp::now();
     publish(&broker, "logs", 0..1).await;
     backups.run(&broker, "backup URL", 0).await;
+    let line = format!("restore URL logs --as earlier --until {until}");
+    backups.run(&held, &line, 0).await;
+    assert_eq!(values(&held, "earlier").await, "tiny\n");
     let refused = backups.run(&held, "restore URL logs --as copy", 1).await;
     refused.noted("compressed batches").noted("hold_formats_at");
 }
