@@ -159,7 +159,14 @@ fn payloads_that_some_consumer_cannot_read_are_not_kept() {
     let mut block = [&[0xff, 50 - 15][..], head, &[9, 0]].concat();
     block.resize(block.len() + extra / 255, 255);
     block.extend([(extra % 255) as u8, 0x10, last]);
-    let short_end = [&lz4[..7], &(block.len() as u32).to_le_bytes(), &block, &[0; 4]].concat();
+    let lz4_header = b"\x04\x22\x4d\x18\x60\x40\x82";
+    let short_end = [
+        &lz4_header[..],
+        &(block.len() as u32).to_le_bytes(),
+        &block,
+        &[0; 4],
+    ]
+    .concat();
     for (what, codec, payload) in [
         ("bytes after gzip", 1, [&gzip[..], &[0]].concat()),
         ("two members of gzip", 1, gzip.repeat(2)),

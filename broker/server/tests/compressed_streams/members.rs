@@ -58,24 +58,24 @@ async fn a_few_failed_jobs_do_not_keep_their_batches() {
         .await
         .unwrap();
     let (mut send, _acks) = publisher(&connection).await;
-    let failed = Vec::from_iter((0..16).map(|batch| 200 * batch));
+    let failed = Vec::from_iter((0..64).map(|batch| 50 * batch));
     for &first in &failed {
-        // It is stored in a little more than 25 KB.
-        let batch = records(first..first + 200, |number| compressible(number, 1000));
-        member.credit(200).await;
+        // It is stored in a little more than 6 KB.
+        let batch = records(first..first + 50, |number| compressible(number, 1000));
+        member.credit(50).await;
         within(send.write_all(&compressed(batch, origin(7, first))))
             .await
             .unwrap();
-        member.jobs(200).await;
+        member.jobs(50).await;
     }
     for &first in &failed {
         member.settle(Outcome::Nack, first..first + 1).await;
-        member.settle(Outcome::Ack, first + 1..first + 200).await;
+        member.settle(Outcome::Ack, first + 1..first + 50).await;
     }
     until_metric(&broker, USED, |bytes| bytes < 300_000).await;
-    member.credit(16).await;
+    member.credit(64).await;
     let expected = Vec::from_iter(failed.iter().map(|&offset| (offset, 2)));
-    assert_eq!(member.jobs(16).await, expected);
+    assert_eq!(member.jobs(64).await, expected);
 }
 
 #[tokio::test]
