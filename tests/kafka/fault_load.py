@@ -29,6 +29,20 @@ RECONNECT_MS = 500
 FILLER = "+" + "filler" * 200
 
 
+def keep_metadata_refreshing(producer: Any) -> None:
+    """kafka-python 3.0.13 never asks for metadata again if a broker resets the connection during such a request."""
+    metadata = producer._metadata
+    refresh = metadata._do_refresh_metadata
+
+    async def refresh_with_kafka_errors(node: object) -> None:
+        try:
+            await refresh(node)
+        except OSError as error:
+            raise kafka.errors.KafkaConnectionError(str(error)) from error
+
+    metadata._do_refresh_metadata = refresh_with_kafka_errors
+
+
 class Load:
     """Three producers, two members of a group, and a client that commits offsets and reads them back."""
 
@@ -131,6 +145,7 @@ class Load:
             delivery_timeout_ms=DELIVERY_TIMEOUT_MS,
             reconnect_backoff_max_ms=RECONNECT_MS,
         )
+        keep_metadata_refreshing(producer)
         for partition, value in self._values("kafka-python"):
             producer.send(TOPIC, value.encode(), partition=partition).add_callback(note, value).add_errback(errors.append)
             if errors:
