@@ -1,7 +1,7 @@
 //! Unpacks compressed batches: to validate those of publishers, and for readers that need the records of stored ones.
 //!
-//! Nobody keeps a plain batch while it waits for a client. So the unpacker waits only for the processor, and its memory is that of
-//! its threads and its cache.
+//! Nobody needs a plain batch while it waits for a client. So the unpacker waits only for the processor, and its memory is that of
+//! its threads, its cache, and the few results that readers may keep.
 
 mod cache;
 
@@ -11,11 +11,15 @@ use felix_compression::Limits;
 use felix_core::list_keys;
 use felix_wire::{Batch, BatchError, Codec, ErrorCode, IncomingBatch, PlainBatch, UncheckedBatch};
 use prometheus_client::metrics::counter::Counter;
-use tokio::{runtime::Handle, sync::Semaphore, task};
+use tokio::{
+    runtime::Handle,
+    sync::{Semaphore, SemaphorePermit},
+    task,
+};
 
 use crate::{
     base::{memory::Budget, request_error::RequestError},
-    shards::memory_account::MemoryAccount,
+    shards::memory_account::{HeldByWrite, MemoryAccount},
 };
 use cache::Cache;
 
@@ -27,12 +31,16 @@ const MAX_CONCURRENT: usize = 4;
 /// A publisher's task spends one of the 128 units of its turn for this many plain bytes. Reading the batches costs it next to nothing
 /// if they are full of zeros.
 const BYTES_PER_UNIT: usize = 2 << 10;
+/// The plain bytes that readers keep may take the share `rings` divided by this.
+const KEPT_PART: u64 = 8;
 
 pub(crate) struct Unpacker {
     threads: Handle,
     /// One for each plain byte of the large batches that are being unpacked.
     permits: Arc<Semaphore>,
     all_permits: usize,
+    /// One for each plain byte that a reader keeps while it waits for its client.
+    kept: Semaphore,
     cache: Arc<Cache>,
     memory: MemoryAccount,
     unpacked_bytes: Counter,
@@ -51,6 +59,7 @@ impl Unpacker {
             threads,
             permits: Arc::new(Semaphore::new(all_permits)),
             all_permits,
+            kept: Semaphore::new((budget.rings / KEPT_PART) as usize),
             cache: Arc::new(Cache::new(memory.clone())),
             memory,
             unpacked_bytes,
@@ -123,6 +132,12 @@ impl Unpacker {
             task::consume_budget().await;
         }
         checked
+    }
+
+    /// Lets a reader keep plain bytes while it waits for its client. `None` if it has to drop them, and unpack them again later.
+    pub(crate) fn try_keep(&self, bytes: usize) -> Option<(SemaphorePermit<'_>, HeldByWrite<'_>)> {
+        let permit = self.kept.try_acquire_many(u32::try_from(bytes).ok()?).ok()?;
+        Some((permit, self.memory.hold(bytes as u64)))
     }
 
     /// Frees the plain batches that nobody has read since the last call.

@@ -35,7 +35,8 @@ use crate::{
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
 /// While waiting writes hold much memory, unpacked frames are written in slices of this size.
 const SLICE_BYTES: usize = 16 << 10;
-/// The frames are freed when a slice has been blocked for this long. So a member on a slow link seldom has them made again.
+/// The frames are freed when a slice has been blocked for this long, or at once if many are kept. So a member on a slow link
+/// seldom has them made again.
 const FREE_FRAMES_AFTER: Duration = Duration::from_millis(50);
 
 pub(super) struct MemberWriter<'a> {
@@ -219,9 +220,10 @@ impl<'a> MemberWriter<'a> {
                 let mut slice = [encoded.slice(from, SLICE_BYTES)];
                 kept = Some(encoded);
                 let free_frames = async {
-                    let held = context.memory.hold(end as u64);
-                    time::sleep(FREE_FRAMES_AFTER).await;
-                    drop((kept.take(), held));
+                    if let Some(_permit) = context.unpacker.try_keep(end) {
+                        time::sleep(FREE_FRAMES_AFTER).await;
+                    }
+                    drop(kept.take());
                     future::pending::<()>().await;
                 };
                 tokio::select! {
