@@ -17,7 +17,7 @@ from results import Figure, Load, Sample
 
 CLASSES = {1: "durable", 3: "quorum"}
 BATCH_RECORDS = 64
-# About 1 MiB, which Kafka's client may choose too. Plain streams gain nothing from batches of that size.
+# About 1 MiB, which Kafka's client may choose too. Plain streams gain far less from batches of that size.
 COMPRESSED_BATCH_RECORDS = 960
 
 
