@@ -1,4 +1,7 @@
 //! Chooses an object for each offset of a range. Runs at the same time leave objects that overlap, and records win over a gap.
+//!
+//! A plain object wins over a compressed one. Release 0.4.0 does not see the compressed objects that an interrupted run has left, and
+//! copies their offsets again. Its backup has to stay one that brokers of 0.4.0 take.
 
 use std::ops::Range;
 
@@ -12,11 +15,11 @@ pub(crate) fn cover(objects: &[Object], range: Range<u64>) -> Vec<Part<'_>> {
     let mut parts = Vec::new();
     let mut at = range.start;
     let mut later = objects.iter().peekable();
-    // Among the objects that begin at `at` or before, these two reach furthest: one with records, and one for a gap.
-    let mut furthest: [Option<&Object>; 2] = [None; 2];
+    // Among the objects that begin at `at` or before, these reach furthest: a plain one, a compressed one, and a gap.
+    let mut furthest: [Option<&Object>; 3] = [None; 3];
     while at < range.end {
         while let Some(object) = later.next_if(|object| object.offsets.start <= at) {
-            let known = &mut furthest[usize::from(object.is_gap)];
+            let known = &mut furthest[rank(object)];
             if known.is_none_or(|known| known.offsets.end < object.offsets.end) {
                 *known = Some(object);
             }
@@ -37,6 +40,15 @@ pub(crate) fn cover(objects: &[Object], range: Range<u64>) -> Vec<Part<'_>> {
     parts
 }
 
+/// The lowest rank wins.
+fn rank(object: &Object) -> usize {
+    if object.is_gap {
+        2
+    } else {
+        usize::from(object.is_compressed)
+    }
+}
+
 /// The parts of `range` for which there is no object.
 pub(crate) fn lacking(objects: &[Object], range: Range<u64>) -> Vec<Range<u64>> {
     let parts = cover(objects, range).into_iter();
@@ -49,11 +61,11 @@ pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
     parts.filter_map(|(_, object)| Some(object?.bytes)).sum()
 }
 
-/// The end of the last object for `range` that has a compressed batch.
+/// The end of the last object that stands for a part of `range` and has a compressed batch.
 pub(crate) fn compressed_below(objects: &[Object], range: Range<u64>) -> Option<u64> {
-    let compressed = objects.iter().filter(|object| object.is_compressed);
-    compressed
-        .filter(|object| object.offsets.start < range.end && object.offsets.end > range.start)
+    let chosen = cover(objects, range).into_iter().filter_map(|(_, object)| object);
+    chosen
+        .filter(|object| object.is_compressed)
         .map(|object| object.offsets.end)
         .max()
 }
@@ -71,18 +83,40 @@ mod tests {
 
     use super::*;
 
+    #[test]
+    fn a_leftover_compressed_object_counts_only_where_no_plain_one_has_its_offsets() {
+        let object = |offsets, is_compressed| Object {
+            offsets,
+            is_gap: false,
+            is_compressed,
+            bytes: 1,
+        };
+        let objects = [
+            object(0..300, true),
+            object(0..100, false),
+            object(100..200, false),
+        ];
+        let plain = [(0..100, Some(&objects[1])), (100..200, Some(&objects[2]))];
+        assert_eq!(cover(&objects, 0..200), plain);
+        assert_eq!(compressed_below(&objects, 0..200), None);
+        assert_eq!(cover(&objects, 0..300)[2..], [(200..300, Some(&objects[0]))]);
+        assert_eq!(compressed_below(&objects, 0..300), Some(300));
+    }
+
     proptest! {
         #[test]
         fn each_offset_gets_the_best_that_any_object_has(
-            listed in vec((0..40_u64, 1..15_u64, any::<bool>()), 0..12),
+            listed in vec((0..40_u64, 1..15_u64, 0..3_u8), 0..12),
             (from, length) in (0..30_u64, 0..30_u64),
         ) {
-            let object = |(from, length, is_gap)| Object { offsets: from..from + length, is_gap, is_compressed: false, bytes: 0 };
+            let object = |(from, length, kind): (u64, u64, u8)| Object { offsets: from..from + length, is_gap: kind == 2, is_compressed: kind == 1, bytes: 0 };
             let mut objects = Vec::from_iter(listed.into_iter().map(object));
             objects.sort_by_key(|object| object.offsets.start);
             let mut expected = from..from + length;
             for (offsets, chosen) in cover(&objects, expected.clone()) {
                 prop_assert!(!offsets.is_empty());
+                let at_start = objects.iter().filter(|object| object.offsets.contains(&offsets.start));
+                prop_assert_eq!(chosen.map(rank), at_start.map(rank).min());
                 for offset in offsets {
                     prop_assert_eq!(Some(offset), expected.next());
                     let having = objects.iter().filter(|object| object.offsets.contains(&offset));
