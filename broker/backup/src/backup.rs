@@ -16,10 +16,7 @@ use tokio::time::{Instant, sleep};
 use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
-    format::{
-        cut::unpack,
-        manifest::{Manifest, Writer},
-    },
+    format::manifest::{Manifest, Writer},
     plan::writer::{self, DueMaintenance, ManifestAges},
 };
 use previous::PreviousBackup;
@@ -53,7 +50,7 @@ pub struct BackedUp {
 /// Makes a client get each batch as the broker stores it. A restored stream could otherwise be many times as large as its original.
 #[must_use]
 pub fn for_backups(builder: Builder) -> Builder {
-    builder.stored_batches(unpack)
+    builder.stored_batches(felix_kafka::unpack_any)
 }
 
 /// Backs up all durable and quorum streams, and deletes this cluster's expired backups. The `client` is one [`for_backups`].

@@ -23,7 +23,7 @@ pub use header::{RequestHeader, encode_response};
 pub use memory_offsets::{is_of_former_incarnation, memory_base};
 pub use records::{
     BatchLimits, Converted, GROWTH_PER_RECORD, MAX_HEADERS, NANOS_PER_MILLI, Payload, Producer, RecordBatch,
-    StoredPayload, append_batch, decompress_stored,
+    StoredPayload, append_batch, unpack_any,
 };
 pub use refusal::Refusal;
 pub use sequence::widen_sequence;

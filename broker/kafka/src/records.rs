@@ -18,7 +18,7 @@ use crate::{ErrorCode, Refusal};
 pub use fetched::{GROWTH_PER_RECORD, append_batch};
 pub use limits::BatchLimits;
 pub use packing::MAX_HEADERS;
-pub use payload::{Payload, StoredPayload, decompress_stored};
+pub use payload::{Payload, StoredPayload, unpack_any};
 pub use produced::{Converted, Producer, RecordBatch};
 
 const MAGIC: u8 = 2;

@@ -3,7 +3,7 @@
 use std::{fs, io::Write, path::Path};
 
 use felix_kafka::{
-    BatchLimits, Converted, ErrorCode, Payload, RecordBatch, StoredPayload, append_batch, decompress_stored,
+    BatchLimits, Converted, ErrorCode, Payload, RecordBatch, StoredPayload, append_batch, unpack_any,
 };
 use felix_wire::{Batch, BatchError, Codec, DELIVER_AT_HEADER, Nanos, Offset, Origin, PlainBatch, Stamp};
 use kafka_protocol::records::Record;
@@ -41,7 +41,7 @@ fn store(bytes: &[u8]) -> (Batch, PlainBatch) {
 /// Felix's readers get the converted batch. A consumer gets the producer's payload, under the header of that batch.
 fn check_kept(sent: &[u8]) {
     let (kept, plain) = store(sent);
-    assert_eq!(decompress_stored(&kept).as_ref(), Ok(&plain));
+    assert_eq!(unpack_any(&kept).as_ref(), Ok(&plain));
     let mut converted = Vec::new();
     append_batch(&mut converted, &plain, Offset::ZERO, 1000).unwrap();
     let payload = StoredPayload::of(&kept).unwrap();
@@ -245,7 +245,7 @@ fn a_stored_payload_has_to_give_the_records_of_its_header() {
     ] {
         let other = &compressed(&encode(&[record(0, value)]))[4];
         let stored = plain.with_payload(Codec::Kafka, &[&[4], &other[HEADER_LEN..]]);
-        assert_eq!(decompress_stored(&stored.unwrap()), Err(BatchError::Payload));
+        assert_eq!(unpack_any(&stored.unwrap()), Err(BatchError::Payload));
     }
 }
 
@@ -266,7 +266,7 @@ fn the_first_format_is_read() {
     let read = |name| Batch::check(fs::read(folder.join(name)).unwrap().into()).unwrap();
     for name in ["gzip", "snappy", "snappy-xerial", "lz4", "zstd"] {
         let stored = read(name);
-        let plain = decompress_stored(&stored).unwrap();
+        let plain = unpack_any(&stored).unwrap();
         assert_eq!(*plain, read("plain"), "{name}");
         let mut fetched = Vec::new();
         append_batch(&mut fetched, &plain, Offset::ZERO, 0).unwrap();

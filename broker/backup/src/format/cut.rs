@@ -2,23 +2,13 @@
 //! has only dense ones.
 
 use bytes::BytesMut;
-use felix_wire::{
-    Batch, BatchBuilder, BatchError, Codec, IncomingBatch, MAX_BATCH_BYTES, Offset, Origin, PlainBatch,
-    Record, Stamp,
-};
-
-/// The plain form of a batch with any codec.
-pub(crate) fn unpack(batch: &Batch) -> Result<PlainBatch, BatchError> {
-    match batch.codec() {
-        Codec::Kafka => felix_kafka::decompress_stored(batch),
-        Codec::None | Codec::Zstd | Codec::Lz4 => felix_compression::unpack(batch),
-    }
-}
+use felix_kafka::unpack_any;
+use felix_wire::{Batch, BatchBuilder, IncomingBatch, MAX_BATCH_BYTES, Offset, Origin, Record, Stamp};
 
 /// The records of `batch` from the offset `from` on, plain and with its stamp. `None` if one of them is malformed.
 pub(crate) fn dense_from(batch: &Batch, from: Offset) -> Option<Vec<Batch>> {
     let base = batch.base_offset();
-    let plain = unpack(batch).ok()?;
+    let plain = unpack_any(batch).ok()?;
     let records: Result<Vec<_>, _> = plain.records().collect();
     let records = records.ok()?.into_iter();
     let mut records = records.filter(|record| record.offset(base) >= from).peekable();

@@ -3,9 +3,9 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
+use felix_kafka::unpack_any;
 use felix_wire::{Batch, Offset, Packing, repack};
 
-use super::cut::unpack;
 use crate::Error;
 
 const MAGIC: &[u8] = b"FLXK\x01\0\0\0";
@@ -122,7 +122,7 @@ impl Filling {
             return Ok(());
         }
         let mut reached = self.next;
-        let plain = unpack(batch).map_err(|error| {
+        let plain = unpack_any(batch).map_err(|error| {
             Error::Permanent(format!(
                 "the batch at offset {} is damaged: {error}",
                 batch.base_offset()

@@ -119,8 +119,16 @@ impl<'a> StoredPayload<'a> {
     }
 }
 
+/// The plain form of a stored batch with any codec. This blocks.
+pub fn unpack_any(batch: &Batch) -> Result<PlainBatch, BatchError> {
+    match batch.codec() {
+        Codec::Kafka => decompress_stored(batch),
+        Codec::None | Codec::Zstd | Codec::Lz4 => felix_compression::unpack(batch),
+    }
+}
+
 /// Turns a batch with [`Codec::Kafka`] into the plain one that it stands for. Meanwhile it holds a second buffer of about that size.
-pub fn decompress_stored(batch: &Batch) -> Result<PlainBatch, BatchError> {
+fn decompress_stored(batch: &Batch) -> Result<PlainBatch, BatchError> {
     let header = batch.header();
     let payload = StoredPayload::of(batch).ok_or_else(|| BatchError::Codec(header.codec.to_wire()))?;
     let decompressed = decompress(payload.codec, payload.bytes, max_records_len(&header))

@@ -9,7 +9,8 @@ use std::sync::Arc;
 
 use felix_compression::Limits;
 use felix_core::list_keys;
-use felix_wire::{Batch, BatchError, Codec, ErrorCode, IncomingBatch, PlainBatch, UncheckedBatch};
+use felix_kafka::unpack_any;
+use felix_wire::{Batch, BatchError, ErrorCode, IncomingBatch, PlainBatch, UncheckedBatch};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{
     runtime::Handle,
@@ -183,14 +184,6 @@ impl Unpacker {
 /// Whether [`Unpacker::unpack`] may have to wait for a thread for this batch.
 pub(crate) fn may_wait(batch: &Batch) -> bool {
     batch.is_compressed() && batch.plain_len() > LARGE_BYTES
-}
-
-/// The plain form of a batch with any codec. This blocks.
-pub(super) fn unpack_any(batch: &Batch) -> Result<PlainBatch, BatchError> {
-    match batch.codec() {
-        Codec::Kafka => felix_kafka::decompress_stored(batch),
-        Codec::None | Codec::Zstd | Codec::Lz4 => felix_compression::unpack(batch),
-    }
 }
 
 /// A failure is a bug, because the leader has validated the batch, and checksums cover it since.

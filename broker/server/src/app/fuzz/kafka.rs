@@ -4,10 +4,10 @@ use bytes::{Bytes, BytesMut};
 use felix_core::{Limits, ReplicatedState, ShardConfig, StateUpdate};
 use felix_kafka::{
     ApiKey, BatchLimits, Decode, Payload, Reader, RecordBatch, RequestHeader, StoredPayload, append_batch,
-    decompress_stored,
     groups::{Groups, Now, stored},
     messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
     topic_settings::{StreamFacts, TopicSettings},
+    unpack_any,
 };
 use felix_wire::{
     Batch, BatchBuilder, Codec, Incarnation, IncomingBatch, Nanos, Offset, Origin, Reached, ShardId, Stamp,
@@ -116,7 +116,7 @@ pub(super) fn records(input: &[u8]) {
     assert_eq!(convert(&fetched).unwrap().0, plain);
     if let Payload::Kept(kept) = payload {
         let kept = Batch::check(kept.stamp(&Stamp::default()).into_bytes()).unwrap();
-        assert_eq!(decompress_stored(&kept).as_ref(), Ok(&plain));
+        assert_eq!(unpack_any(&kept).as_ref(), Ok(&plain));
         fetched.clear();
         StoredPayload::of(&kept).unwrap().append_to(&mut fetched, 0);
         assert_eq!(convert(&fetched).unwrap().0, plain);
@@ -133,7 +133,7 @@ fn stored_payload(input: &[u8]) {
     let sealed = builder.seal(Origin::default()).unwrap();
     let plain = IncomingBatch::trust(sealed.batch()[..].into()).unwrap();
     if let Some(stored) = plain.with_payload(Codec::Kafka, &[codec, payload]) {
-        decompress_stored(&stored.stamp(&Stamp::default())).ok();
+        unpack_any(&stored.stamp(&Stamp::default())).ok();
     }
 }
 

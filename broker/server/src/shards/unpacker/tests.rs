@@ -6,7 +6,7 @@ use std::{
 };
 
 use bytes::BytesMut;
-use felix_wire::{BatchBuilder, Compression, Nanos, Offset, Origin, Stamp};
+use felix_wire::{BatchBuilder, Codec, Compression, Nanos, Offset, Origin, Stamp};
 use futures::future::join_all;
 
 use super::{cache::CACHE_PART, *};

@@ -9,7 +9,7 @@ use felix_replication::{BOOTSTRAP_JUMP, RestoredLog};
 use felix_wire::{Nanos, Offset, SubscriptionName};
 
 use super::UploadError;
-use crate::shards::{slot::retention, storage::Arrival, unpacker::unpack_any};
+use crate::shards::{slot::retention, storage::Arrival};
 
 pub(super) struct Writer<'a> {
     arrival: &'a Arrival,
@@ -35,7 +35,7 @@ impl<'a> Writer<'a> {
             None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
         };
         if may_store_compressed {
-            log.allow_compressed(unpack_any);
+            log.allow_compressed(felix_kafka::unpack_any);
         }
         Ok(Self {
             arrival,
