@@ -235,6 +235,14 @@ groups:
           runbook_url: docs/src/alerts.md#felixmemoryshort
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} lacks memory for {{ $labels.kind }}{{ with $labels.stream }}, and stream {{ . }} holds the most{{ end }}'
           description: The broker refuses or delays work. Its log says how to free that memory. Follow that advice, or raise the FelixCluster's memory limit.
+      - alert: FelixConnectionsEvicted
+        expr: sum by (namespace, pod) (increase(felix_connections_evicted_total[10m])) > 0
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixconnectionsevicted
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }} has closed connections because it was about to run out of memory'
+          description: Their clients connect again. If this repeats, raise the FelixCluster's memory limit or lower its config.memoryBudgetBytes.
       # A single burst ends before the alert fires.
       - alert: FelixUdpPacketsDropped
         expr: sum by (namespace, pod) (increase(felix_udp_receive_dropped_packets_total[5m])) > 0

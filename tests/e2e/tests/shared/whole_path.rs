@@ -63,7 +63,18 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         let client = space.connect_with_token("felix").await?;
         check_alert_for_abandoned_group(&prometheus, &client).await?;
         known_load::check(&prometheus, &client).await?;
-        check_alert_for_dropped_packets(&prometheus).await?;
+        check_alert_for_counter(
+            &prometheus,
+            "FelixUdpPacketsDropped",
+            "felix_udp_receive_dropped_packets_total",
+        )
+        .await?;
+        check_alert_for_counter(
+            &prometheus,
+            "FelixConnectionsEvicted",
+            "felix_connections_evicted_total",
+        )
+        .await?;
         check_alert_for_short_memory(&prometheus).await?;
         check_alert_for_many_connections(&prometheus).await?;
         let traffic = tokio::spawn(traffic(client));
@@ -111,13 +122,13 @@ async fn check_alert_for_old_keys(prometheus: &Prometheus<'_>) -> Result<()> {
     await_alert(prometheus, ALERT, false).await
 }
 
-/// The alert would fire if the kernel dropped packets as often as the broker stores records. Real drops depend on this machine's load.
-async fn check_alert_for_dropped_packets(prometheus: &Prometheus<'_>) -> Result<()> {
-    const DROPPED: &str = "felix_udp_receive_dropped_packets_total";
-    let alert = alert_expression("FelixUdpPacketsDropped")?;
+/// The `counter` exists, and the alert would fire if it rose as often as the broker stores records. Its real value depends on this
+/// machine's load.
+async fn check_alert_for_counter(prometheus: &Prometheus<'_>, name: &str, counter: &str) -> Result<()> {
+    let alert = alert_expression(name)?;
     let query = format!(
-        "count({DROPPED}) and on () ({})",
-        alert.replace(DROPPED, "felix_publish_records_total")
+        "count({counter}) and on () ({})",
+        alert.replace(counter, "felix_publish_records_total")
     );
     poll(&query, QUICK, async || Ok(prometheus.query(&query).await?.pop()))
         .await
