@@ -16,9 +16,8 @@ from processes import RunError, output_of
 from results import Figure, Load, Sample
 
 CLASSES = {1: "durable", 3: "quorum"}
-BATCH_RECORDS = 64
-# About 1 MiB, which Kafka's client may choose too. Plain streams gain far less from batches of that size.
-COMPRESSED_BATCH_RECORDS = 960
+# About 1 MiB, which Kafka's client may choose too. Plain streams get the same, so that a ratio shows only the codec.
+BATCH_RECORDS = 960
 
 
 class Side(Protocol):
@@ -44,9 +43,8 @@ class FelixSide:
     codec: str = "none"
 
     def measure(self, brokers: int, load: Load, times: Times) -> Sample:
-        records = BATCH_RECORDS if self.codec == "none" else COMPRESSED_BATCH_RECORDS
         flags = ["--target=felix", f"--transport={self.transport}", f"--class={CLASSES[brokers]}"]
-        flags += [f"--payload={PAYLOAD_BYTES}", f"--batch={records}" if load == "throughput" else "--outstanding=1"]
+        flags += [f"--payload={PAYLOAD_BYTES}", f"--batch={BATCH_RECORDS}" if load == "throughput" else "--outstanding=1"]
         flags += [f"--warmup={times.warmup}", f"--seconds={times.window}"]
         flags += [f"--broker={self.programs}/felix-broker", f"--data-dir={self.data}"]
         if self.codec != "none":
