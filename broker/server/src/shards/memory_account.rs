@@ -1,10 +1,10 @@
 //! Counts the memory that all shards hold together, in their rings and for slow subscriptions, and reclaims some when the budget is
 //! used up.
 //!
-//! Shards free memory in this order: the state of producers that left long ago, the rings of idle streams, all rings, the state of
-//! other producers, then the windows of subscriptions that may lose records. Producers always keep a part of the budget. What is left
-//! belongs to subscriptions that must not lose anything, and to writes that QUIC cannot take yet. Publishers wait until that is free,
-//! or are refused.
+//! Shards free memory in this order: the state of producers that left long ago, what the cache of unpacked batches has borrowed, the
+//! rings of idle streams, all rings, the state of other producers, then the windows of subscriptions that may lose records. Producers
+//! always keep a part of the budget. What is left belongs to subscriptions that must not lose anything, and to writes that QUIC cannot
+//! take yet. Publishers wait until that is free, or are refused.
 //!
 //! Other state is never freed, so it has [`limits`]. A broker can still get more of it: by an upgrade, a lower budget, or shards that
 //! move to it. That excess does not count towards the budget, so state alone never keeps a publisher or a reader waiting.
@@ -48,7 +48,7 @@ const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
 /// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
 const UNSYNCED_PART: u64 = 4;
 
-/// A shard whose memory is counted here, and which can free some of it.
+/// A shard or a cache whose memory is counted here, and which can free some of it.
 pub(crate) trait Holder: Debug + Send + Sync {
     /// When a batch was last published. Rings shrink in this order.
     fn last_published(&self) -> Nanos;

@@ -61,7 +61,7 @@ impl Unpacker {
             permits: Arc::new(Semaphore::new(all_permits)),
             all_permits,
             kept: Semaphore::new((budget.rings / KEPT_PART) as usize),
-            cache: Arc::new(Cache::new(memory.clone())),
+            cache: Cache::new(memory.clone()),
             memory,
             unpacked_bytes,
         }

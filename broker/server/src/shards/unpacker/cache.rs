@@ -1,114 +1,164 @@
-//! The plain batches that were read last. A member of a group may take a few records of a batch at a time, and thousands of filters may
-//! read the same batch. They share one unpacking as long as the batches in use fit into one generation. Beyond that, a batch may be
-//! unpacked again for each read.
+//! The plain batches that were read last. A member of a group may take a few records of each shard's batch in turn, and thousands of
+//! filters may read the same batch. They share one unpacking as long as the batches in use fit into the cache.
+//!
+//! The cache always has a small part of the share `rings`. Beyond that it borrows free memory, which it gives back before any ring
+//! has to shrink.
 
-use std::{collections::HashMap, mem};
+use std::{
+    collections::{BTreeMap, HashMap},
+    sync::Arc,
+};
 
-use felix_wire::{Batch, HEADER_LEN, PlainBatch};
+use felix_wire::{Batch, HEADER_LEN, Nanos, PlainBatch};
 use parking_lot::Mutex;
 
-use crate::shards::memory_account::MemoryAccount;
+use crate::{
+    base::metrics::MemoryKind,
+    shards::memory_account::{Holder, MemoryAccount},
+};
 
-/// The cache may take what the state leaves of the share `rings`, divided by this. Without state, that holds two batches of the largest
-/// size. Nobody can reclaim the cache, so a fixed part could keep publishers out while the state is at its limit.
+/// The cache may always take what the state leaves of the share `rings`, divided by this. Without state, that holds two batches of the
+/// largest size. Nobody can reclaim this part, so a fixed one could keep publishers out while the state is at its limit.
 pub(super) const CACHE_PART: u64 = 5;
-/// Bytes that an entry takes beside its batch, in a table that may be half empty.
+/// The cache borrows only as long as the share divided by this stays free. So it never fills the account itself.
+pub(super) const FREE_PART: u64 = 4;
+/// The cache keeps this many batches, however large they are.
+const MIN_BATCHES: usize = 2;
+/// Bytes that an entry takes beside its batch, in two tables that may be half empty.
 const ENTRY_BYTES: u64 = 512;
 
 /// The header of a stored batch. It has the incarnation, the shard, the term, the offset and a checksum of the records.
 type Key = [u8; HEADER_LEN];
 
-/// A cache of two generations. A batch that is read moves into the newer one. When that is full, or at a tick, it replaces the older one.
+/// A cache that evicts the least recently used batch.
+#[derive(Debug)]
 pub(super) struct Cache {
-    generations: Mutex<Generations>,
+    entries: Mutex<Entries>,
     memory: MemoryAccount,
 }
 
-#[derive(Default)]
-struct Generations {
-    newer: Generation,
-    older: Generation,
-}
-
-#[derive(Default)]
-struct Generation {
-    batches: HashMap<Key, PlainBatch>,
+#[derive(Debug, Default)]
+struct Entries {
+    /// Each batch with the number of its last use.
+    batches: HashMap<Key, (u64, PlainBatch)>,
+    by_last_use: BTreeMap<u64, Key>,
+    uses: u64,
+    uses_at_tick: u64,
     bytes: u64,
 }
 
 impl Cache {
     /// Its batches count in `memory`.
-    pub(super) fn new(memory: MemoryAccount) -> Self {
-        Self {
-            generations: Mutex::default(),
+    pub(super) fn new(memory: MemoryAccount) -> Arc<Self> {
+        let cache = Arc::new(Self {
+            entries: Mutex::default(),
             memory,
-        }
+        });
+        cache.memory.register(Arc::<Self>::downgrade(&cache));
+        cache
     }
 
     pub(super) fn get(&self, stored: &Batch) -> Option<PlainBatch> {
         let key = key_of(stored)?;
-        self.change(|generations| {
-            if let Some(plain) = generations.newer.batches.get(key) {
-                return Some(plain.clone());
-            }
-            let plain = generations.older.remove(key)?;
-            generations.insert(*key, plain.clone(), self.generation_bytes());
-            Some(plain)
-        })
+        let mut entries = self.entries.lock();
+        let plain = entries.remove(key)?;
+        entries.insert(*key, plain.clone());
+        Some(plain)
     }
 
     pub(super) fn insert(&self, stored: &Batch, plain: &PlainBatch) {
         if let Some(key) = key_of(stored) {
-            self.change(|generations| generations.insert(*key, plain.clone(), self.generation_bytes()));
+            self.change(|entries| {
+                // Two threads may have unpacked the same batch.
+                entries.remove(key);
+                entries.insert(*key, plain.clone());
+            });
         }
     }
 
-    /// Drops the older generation.
+    /// Drops the batches that nobody has read since the last call.
     pub(super) fn age(&self) {
-        self.change(Generations::age);
+        self.change(|entries| {
+            entries.evict_while(|entries, last_use| last_use <= entries.uses_at_tick);
+            entries.uses_at_tick = entries.uses;
+            entries.batches.shrink_to_fit();
+        });
     }
 
-    /// The most bytes of a generation, unless it has only one batch.
-    fn generation_bytes(&self) -> u64 {
-        self.memory.room_beside_state() / CACHE_PART / 2
+    /// The most bytes that the cache may have now, if it has `own`.
+    fn limit(&self, own: u64) -> u64 {
+        let budget = self.memory.budget();
+        let of_others = self.memory.used().saturating_sub(own);
+        let free = (budget - budget / FREE_PART).saturating_sub(of_others);
+        free.max(self.memory.room_beside_state() / CACHE_PART)
     }
 
-    fn change<T>(&self, change: impl FnOnce(&mut Generations) -> T) -> T {
-        let mut generations = self.generations.lock();
-        let before = generations.bytes();
-        let outcome = change(&mut generations);
-        if generations.bytes() != before {
-            self.memory.change(before, generations.bytes());
+    /// Makes a change, evicts what exceeds the limit, and updates the account.
+    fn change(&self, change: impl FnOnce(&mut Entries)) {
+        let mut entries = self.entries.lock();
+        let before = entries.bytes;
+        let limit = self.limit(before);
+        change(&mut entries);
+        entries.evict_while(|entries, _| entries.bytes > limit && entries.batches.len() > MIN_BATCHES);
+        if entries.bytes != before {
+            self.memory.change(before, entries.bytes);
         }
-        outcome
     }
 }
 
-impl Generations {
-    const fn bytes(&self) -> u64 {
-        self.newer.bytes + self.older.bytes
+/// For the account, the cache is the ring that has been idle for the longest time. So it shrinks first.
+impl Holder for Cache {
+    fn last_published(&self) -> Nanos {
+        Nanos(0)
     }
 
-    fn insert(&mut self, key: Key, plain: PlainBatch, generation_bytes: u64) {
-        // Two threads may have unpacked the same batch.
-        self.newer.remove(&key);
-        if self.newer.bytes > 0 && self.newer.bytes + cost(&plain) > generation_bytes {
-            self.age();
-        }
-        self.newer.bytes += cost(&plain);
-        self.newer.batches.insert(key, plain);
+    fn bytes_beside_ring(&self) -> u64 {
+        0
     }
 
-    fn age(&mut self) {
-        self.older = mem::take(&mut self.newer);
+    fn bytes_by_kind(&self) -> [u64; MemoryKind::ALL.len()] {
+        [0; MemoryKind::ALL.len()]
     }
+
+    fn producer_bytes(&self) -> [u64; 2] {
+        [0; 2]
+    }
+
+    fn forget_producers(&self, _gone_before: Nanos, _bytes: u64, _keep: u64) {}
+
+    fn shrink_ring(&self, _bytes: u64) {
+        // The limit has fallen with the free memory.
+        self.change(|_| {});
+    }
+
+    fn release_memory(&self, _bytes: u64) {}
+
+    fn notify_backpressure(&self) {}
 }
 
-impl Generation {
+impl Entries {
+    /// Adds a batch that is not among the entries.
+    fn insert(&mut self, key: Key, plain: PlainBatch) {
+        self.uses += 1;
+        self.bytes += cost(&plain);
+        self.by_last_use.insert(self.uses, key);
+        self.batches.insert(key, (self.uses, plain));
+    }
+
     fn remove(&mut self, key: &Key) -> Option<PlainBatch> {
-        let plain = self.batches.remove(key)?;
+        let (last_use, plain) = self.batches.remove(key)?;
+        self.by_last_use.remove(&last_use);
         self.bytes -= cost(&plain);
         Some(plain)
+    }
+
+    /// Evicts the least recently used batch while `must_go` says so, given the number of that batch's last use.
+    fn evict_while(&mut self, must_go: impl Fn(&Self, u64) -> bool) {
+        while let Some((&last_use, &key)) = self.by_last_use.first_key_value()
+            && must_go(self, last_use)
+        {
+            self.remove(&key);
+        }
     }
 }
 

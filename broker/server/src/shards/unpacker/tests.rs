@@ -9,7 +9,10 @@ use bytes::BytesMut;
 use felix_wire::{BatchBuilder, Codec, Compression, Nanos, Offset, Origin, Stamp};
 use futures::future::join_all;
 
-use super::{cache::CACHE_PART, *};
+use super::{
+    cache::{CACHE_PART, FREE_PART},
+    *,
+};
 use crate::shards::memory_account::StateBytes;
 
 const BUDGET: Budget = Budget::new(64 << 20);
@@ -61,14 +64,44 @@ async fn readers_of_one_batch_share_the_work_and_idle_batches_are_freed() {
 #[tokio::test]
 async fn the_cache_stays_within_its_part_and_keeps_a_batch_that_is_read_again_and_again() {
     let unpacker = unpacker();
+    let of_others = BUDGET.rings - BUDGET.rings / FREE_PART;
+    unpacker.memory.change(0, of_others);
     let (busy, plain) = zeros(0, 100_000);
     for offset in 1..=100 {
         unpacker.unpack(&busy).await.unwrap();
         let (stored, expected) = zeros(offset, 100_000);
         assert!(unpacker.unpack(&stored).await.unwrap() == expected);
-        assert!(unpacker.memory.used() <= BUDGET.rings / CACHE_PART);
+        assert!(unpacker.memory.used() - of_others <= BUDGET.rings / CACHE_PART);
     }
     assert_eq!(unpacker.unpacked_bytes.get(), 101 * plain.len() as u64);
+}
+
+#[tokio::test]
+async fn batches_that_are_read_in_turn_are_unpacked_once() {
+    // The cache needs nearly all of its own part in the first case, and free memory in the second.
+    for (shards, of_others) in [(16, BUDGET.rings / 4 * 3), (48, 0)] {
+        let unpacker = unpacker();
+        unpacker.memory.change(0, of_others);
+        let batches = Vec::from_iter((0..shards).map(|offset| zeros(offset, 250_000).0));
+        for stored in batches.iter().cycle().take(3 * batches.len()) {
+            unpacker.unpack(stored).await.unwrap();
+        }
+        let once: usize = batches.iter().map(Batch::plain_len).sum();
+        assert_eq!(unpacker.unpacked_bytes.get(), once as u64);
+    }
+}
+
+#[tokio::test]
+async fn the_cache_borrows_only_free_memory_and_gives_it_back_to_a_publisher() {
+    let unpacker = unpacker();
+    let memory = &unpacker.memory;
+    for offset in 0..80 {
+        unpacker.unpack(&zeros(offset, 250_000).0).await.unwrap();
+        assert!(memory.used() <= BUDGET.rings - BUDGET.rings / FREE_PART);
+    }
+    memory.change(0, BUDGET.rings - BUDGET.rings / CACHE_PART);
+    assert!(memory.is_full());
+    assert!(memory.request_memory().poll());
 }
 
 #[tokio::test]
