@@ -1,7 +1,7 @@
 //! Serves one member of a consumer group on one shard. Its task has two halves that do not wait for each other: one reads the
 //! member's frames, so that heartbeats count while a write is blocked, and one writes what the group has for it.
 
-mod encoded;
+mod poll_frames;
 mod postponing;
 mod reading;
 mod writing;

@@ -17,7 +17,7 @@ use felix_quic::SendStream;
 use felix_wire::{ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
 use tokio::time::{self, Instant};
 
-use super::{encoded::Encoded, postponing::Announcement};
+use super::{poll_frames::PollFrames, postponing::Announcement};
 use crate::{
     base::{
         metrics::LaneCounters,
@@ -171,22 +171,22 @@ impl<'a> MemberWriter<'a> {
         let context = self.context;
         let is_compressed = output.compressed_batches().next().is_some();
         // The boxes keep the tasks of other members small.
-        let (mut encoded, stored) = if is_compressed {
-            let encoded = Box::pin(Encoded::unpack(&context.unpacker, &output)).await?;
-            (encoded, Some(Box::new(output)))
+        let (mut frames, stored) = if is_compressed {
+            let frames = Box::pin(PollFrames::unpack(&context.unpacker, &output)).await?;
+            (frames, Some(Box::new(output)))
         } else {
-            (Encoded::of_plain(output), None)
+            (PollFrames::of_plain(output), None)
         };
-        for gap in &encoded.gaps {
+        for gap in &frames.gaps {
             self.count_if_deleted(*gap);
         }
-        self.sent_bytes += encoded.credited_bytes;
-        let (records, bytes) = (encoded.records, encoded.bytes);
+        self.sent_bytes += frames.credited_bytes;
+        let (records, bytes) = (frames.records, frames.bytes);
         let memory = &context.memory;
         let stored = stored.filter(|_| bytes > SLICE_BYTES as u64 && memory.writes_hold_much());
         match stored {
-            Some(stored) => Box::pin(self.write_in_slices(send, encoded, &stored)).await?,
-            None => self.write(send, &mut encoded.chunks).await?,
+            Some(stored) => Box::pin(self.write_in_slices(send, frames, &stored)).await?,
+            None => self.write(send, &mut frames.chunks).await?,
         }
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
@@ -201,7 +201,7 @@ impl<'a> MemberWriter<'a> {
     async fn write_in_slices(
         &mut self,
         send: &mut SendStream,
-        encoded: Encoded,
+        frames: PollFrames,
         stored: &MemberOutput,
     ) -> Result<(), RequestError> {
         let (context, connection) = (self.context, self.connection);
@@ -209,16 +209,16 @@ impl<'a> MemberWriter<'a> {
         let count = |bytes: usize| {
             taken.fetch_add(bytes as u64, Relaxed);
         };
-        let end = encoded.total_bytes();
-        let mut kept = Some(encoded);
+        let end = frames.total_bytes();
+        let mut kept = Some(frames);
         let slices = async {
             for from in (0..end).step_by(SLICE_BYTES) {
-                let encoded = match kept.take() {
-                    Some(encoded) => encoded,
-                    None => Encoded::unpack(&context.unpacker, stored).await?,
+                let frames = match kept.take() {
+                    Some(frames) => frames,
+                    None => PollFrames::unpack(&context.unpacker, stored).await?,
                 };
-                let mut slice = [encoded.slice(from, SLICE_BYTES)];
-                kept = Some(encoded);
+                let mut slice = [frames.slice(from, SLICE_BYTES)];
+                kept = Some(frames);
                 let free_frames = async {
                     if let Some(_permit) = context.unpacker.try_keep(end) {
                         time::sleep(FREE_FRAMES_AFTER).await;

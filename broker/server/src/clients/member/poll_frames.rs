@@ -10,7 +10,7 @@ use crate::{
 
 /// The frames of one poll. The same poll always gives the same bytes.
 #[derive(Default)]
-pub(super) struct Encoded {
+pub(super) struct PollFrames {
     pub(super) chunks: Vec<Bytes>,
     pub(super) gaps: Vec<Gap>,
     pub(super) records: u64,
@@ -20,14 +20,14 @@ pub(super) struct Encoded {
     pub(super) credited_bytes: u64,
 }
 
-impl Encoded {
+impl PollFrames {
     /// Cuts the records out of plain batches. Small batches are copied into one chunk, as for a subscription.
     pub(super) fn of_plain(output: MemberOutput) -> Self {
-        let mut encoded = Self::default();
+        let mut frames = Self::default();
         let mut joined = BytesMut::new();
         for frame in output.into_frames() {
             if let Frame::Gap(gap) = frame {
-                encoded.gaps.push(gap);
+                frames.gaps.push(gap);
             }
             let Frame::Jobs(jobs) = frame else {
                 frame.encode(&mut joined);
@@ -36,22 +36,22 @@ impl Encoded {
             jobs.encode_head(&mut joined);
             for entry in jobs.batches {
                 let length = entry.batch.len() as u64;
-                encoded.records +=
+                frames.records +=
                     BatchHeader::peek(&entry.batch).map_or(0, |header| u64::from(header.record_count));
-                encoded.bytes += length;
-                encoded.credited_bytes += if jobs.isolated { 0 } else { length };
+                frames.bytes += length;
+                frames.credited_bytes += if jobs.isolated { 0 } else { length };
                 entry.encode_head(&mut joined);
                 if entry.batch.len() < COPIED_BELOW {
                     joined.extend_from_slice(&entry.batch);
                 } else {
-                    encoded.chunks.extend([joined.split().freeze(), entry.batch]);
+                    frames.chunks.extend([joined.split().freeze(), entry.batch]);
                 }
             }
         }
-        encoded
+        frames
             .chunks
             .extend((!joined.is_empty()).then(|| joined.freeze()));
-        encoded
+        frames
     }
 
     /// The same for batches with any codec.
@@ -89,13 +89,13 @@ mod tests {
 
     #[test]
     fn slices_of_any_size_add_up_to_the_chunks() {
-        let encoded = Encoded {
+        let frames = PollFrames {
             chunks: ["abc", "", "d", "efghijk"].map(Bytes::from).to_vec(),
-            ..Encoded::default()
+            ..PollFrames::default()
         };
         for most in 1..=12 {
-            let starts = (0..encoded.total_bytes()).step_by(most);
-            let joined = Vec::from_iter(starts.flat_map(|from| encoded.slice(from, most)));
+            let starts = (0..frames.total_bytes()).step_by(most);
+            let joined = Vec::from_iter(starts.flat_map(|from| frames.slice(from, most)));
             assert_eq!(joined, b"abcdefghijk");
         }
     }
