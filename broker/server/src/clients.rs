@@ -12,5 +12,6 @@ pub(crate) mod publish;
 pub(crate) mod refusal;
 mod route;
 mod route_updates;
+mod slices;
 pub(crate) mod subscribe;
 pub(crate) mod write_slots;

@@ -17,6 +17,7 @@ use std::{
 use bytes::Bytes;
 use felix_quic::{Connection, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::{
     base::{
@@ -385,6 +386,11 @@ impl ConnectionState {
             self.count_traffic(Role::Subscribe, bytes as u64);
             taken(bytes);
         })
+    }
+
+    /// The turns that the connection's [writes in slices](super::slices) take.
+    pub(super) const fn slice_turns(&self) -> &Semaphore {
+        &self.write_slots.slice_turns
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.

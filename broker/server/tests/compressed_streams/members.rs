@@ -1,7 +1,8 @@
 //! Members of groups get the records of compressed batches as plain jobs.
 
-use felix_broker::{Compression, EmbeddedConfig, FullStreamSpec, embedded, settings::Bytes};
+use felix_broker::{Compression, EmbeddedBroker, EmbeddedConfig, FullStreamSpec, embedded, settings::Bytes};
 use felix_wire::{Batch, Frame, MemberCredit, OpenRequest, Outcome, USUAL_JOBS_BYTES};
+use futures::future::join_all;
 
 use crate::{
     groups::workers::{next_job, open},
@@ -17,6 +18,19 @@ use crate::{
 };
 
 const USED: &str = "felix_memory_used_bytes{share=\"rings\"}";
+
+/// A broker whose share `rings` has 10 MiB, with a compressed stream.
+pub(super) async fn small_broker() -> EmbeddedBroker {
+    let mut config = EmbeddedConfig::default();
+    config.settings.memory_budget = Some(Bytes(32 << 20));
+    let broker = embedded(config).await.unwrap();
+    let spec = FullStreamSpec {
+        compression: Compression::Zstd,
+        ..FullStreamSpec::default()
+    };
+    broker.put_stream(STREAM, spec).await.unwrap();
+    broker
+}
 
 #[tokio::test]
 async fn a_batch_is_not_unpacked_for_each_of_its_jobs() {
@@ -80,15 +94,7 @@ async fn a_few_failed_jobs_do_not_keep_their_batches() {
 
 #[tokio::test]
 async fn stalled_members_hold_little_memory_and_delay_no_other() {
-    let mut config = EmbeddedConfig::default();
-    // The share `rings` has 10 MiB.
-    config.settings.memory_budget = Some(Bytes(32 << 20));
-    let broker = embedded(config).await.unwrap();
-    let spec = FullStreamSpec {
-        compression: Compression::Zstd,
-        ..FullStreamSpec::default()
-    };
-    broker.put_stream(STREAM, spec).await.unwrap();
+    let broker = small_broker().await;
     let (_endpoint, narrowed, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
     let mut stalled = Vec::new();
     for number in 0..16 {
@@ -115,6 +121,37 @@ async fn stalled_members_hold_little_memory_and_delay_no_other() {
         assert!(used < 7 << 20, "{used}");
         assert_eq!(member.jobs(8).await, expected);
     }
+}
+
+#[tokio::test]
+async fn members_of_one_connection_do_not_unpack_their_batches_for_each_slice() {
+    let broker = small_broker().await;
+    let (_endpoint, connection, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
+    let mut members = Vec::new();
+    for id in 1..=24 {
+        let request = join_request("billing", id);
+        members.push(RawMember::join(&connection, request).await.unwrap());
+    }
+    // One batch for each member. Together they have twice the size of the share.
+    let batches = members.len() as u64;
+    let (mut send, mut recv) = publisher(&connection).await;
+    for first in (0..batches).map(|batch| 9 * batch) {
+        let batch = records(first..first + 9, |number| numbered(number, 100_000));
+        within(send.write_all(&compressed(batch, origin(7, first))))
+            .await
+            .unwrap();
+        assert_eq!(responses(&mut recv, 1).await, [Ok(first)]);
+    }
+    let reads = members.iter_mut().map(|member| async move {
+        member.credit(9).await;
+        member.jobs(9).await
+    });
+    let mut jobs = join_all(reads).await.concat();
+    jobs.sort_unstable();
+    assert_eq!(jobs, Vec::from_iter((0..9 * batches).map(|offset| (offset, 1))));
+    // Memory gets short while the members unpack, so most do that again at their turn. A pause of the test costs one more.
+    let unpacked = metric(&broker.metrics_text(), "felix_unpacked_bytes_total").unwrap();
+    assert!(unpacked < 4 * batches * 900_000, "{unpacked}");
 }
 
 #[tokio::test]

@@ -2,8 +2,10 @@
 
 use felix_broker::{EmbeddedBroker, FullStreamSpec, StreamClass};
 use felix_wire::{KeyFilter, KeyPattern, Offset, Start};
+use futures::future::join_all;
 use quinn::Connection;
 
+use super::members::small_broker;
 use crate::support::{
     STREAM,
     compression::{KINDS, OlderSubscriber, compressed, compressed_broker, compressible, origin, records},
@@ -148,4 +150,30 @@ async fn stalled_subscribers_hold_one_slice_each_and_go_on_later() {
     for (first, subscriber) in stalled.iter_mut().step_by(7) {
         subscriber.expect(*first..*first + 4).await;
     }
+}
+
+#[tokio::test]
+async fn subscribers_of_one_connection_do_not_unpack_their_batches_for_each_slice() {
+    const BATCHES: u64 = 24;
+    let broker = small_broker().await;
+    let (_endpoint, connection, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
+    let connection = &connection;
+    // Together they have twice the size of the share `rings`.
+    publish(connection, &[9; BATCHES as usize], |number| {
+        numbered(number, 100_000)
+    })
+    .await;
+    let reads = (0..BATCHES).map(|batch| async move {
+        let first = 9 * batch;
+        let mut subscriber = OlderSubscriber::open(connection, |request| {
+            request.start = Start::Offset(Offset(first));
+            // It gets one batch.
+            request.credit = 1000;
+        })
+        .await;
+        subscriber.expect(first..first + 9).await;
+    });
+    join_all(reads).await;
+    let unpacked = metric(&broker.metrics_text(), "felix_unpacked_bytes_total").unwrap();
+    assert!(unpacked < 2 * BATCHES * 900_000, "{unpacked}");
 }

@@ -69,34 +69,4 @@ impl PollFrames {
     pub(super) fn total_bytes(&self) -> usize {
         self.chunks.iter().map(Bytes::len).sum()
     }
-
-    /// Up to `most` bytes from the position `from` on. They are copied, because QUIC would otherwise keep their batches in memory.
-    pub(super) fn slice(&self, mut from: usize, most: usize) -> Bytes {
-        let mut slice = BytesMut::with_capacity(most);
-        for chunk in &self.chunks {
-            let rest = chunk.get(from..).unwrap_or_default();
-            let length = rest.len().min(most - slice.len());
-            slice.extend_from_slice(&rest[..length]);
-            from = from.saturating_sub(chunk.len());
-        }
-        slice.freeze()
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn slices_of_any_size_add_up_to_the_chunks() {
-        let frames = PollFrames {
-            chunks: ["abc", "", "d", "efghijk"].map(Bytes::from).to_vec(),
-            ..PollFrames::default()
-        };
-        for most in 1..=12 {
-            let starts = (0..frames.total_bytes()).step_by(most);
-            let joined = Vec::from_iter(starts.flat_map(|from| frames.slice(from, most)));
-            assert_eq!(joined, b"abcdefghijk");
-        }
-    }
 }

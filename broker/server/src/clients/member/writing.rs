@@ -1,8 +1,7 @@
 //! Polls a member's group and writes the resulting frames: jobs, gaps, statuses and assignments.
 
 use std::{
-    fmt::Display,
-    future,
+    mem,
     sync::{
         Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -25,19 +24,21 @@ use crate::{
         shutdown::{DRAIN_INTERVAL, Phase},
         stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
     },
-    clients::{connections::ConnectionState, refusal::encode, write_slots::WriteQueue},
+    clients::{
+        connections::ConnectionState,
+        refusal::encode,
+        slices::{SliceWriter, write_failed},
+        write_slots::WriteQueue,
+    },
     context::BrokerContext,
-    shards::{shard::Membership, streams::Stream},
+    shards::{shard::Membership, streams::Stream, unpacker::Unpacker},
     subscriptions::groups,
 };
 
 /// The delay before the log is read again if it had nothing, as while damage is being repaired.
 const READ_RETRY_DELAY: Duration = Duration::from_millis(100);
-/// While waiting writes hold much memory, unpacked frames are written in slices of this size.
-const SLICE_BYTES: usize = 16 << 10;
-/// The frames are freed when a slice has been blocked for this long, or at once if many are kept. So a member on a slow link
-/// seldom has them made again.
-const FREE_FRAMES_AFTER: Duration = Duration::from_millis(50);
+/// While waiting writes hold much memory, unpacked jobs of more bytes than this are written in slices.
+const SLICED_ABOVE: u64 = 16 << 10;
 
 pub(super) struct MemberWriter<'a> {
     context: &'a BrokerContext,
@@ -155,10 +156,12 @@ impl<'a> MemberWriter<'a> {
     }
 
     /// A read of the log counts the gaps that it meets. The group makes those for deleted records without a read.
-    fn count_if_deleted(&self, gap: Gap) {
-        let deleted_below = self.membership.shard.deleted().below;
-        if gap.reason == GapReason::NotKept && gap.to.is_some_and(|to| to <= deleted_below) {
-            self.context.metrics.log.observe_read(&Read::Gap(gap));
+    fn count_deleted(&self, gaps: &[Gap]) {
+        for &gap in gaps {
+            let deleted_below = self.membership.shard.deleted().below;
+            if gap.reason == GapReason::NotKept && gap.to.is_some_and(|to| to <= deleted_below) {
+                self.context.metrics.log.observe_read(&Read::Gap(gap));
+            }
         }
     }
 
@@ -168,83 +171,64 @@ impl<'a> MemberWriter<'a> {
         send: &mut SendStream,
         mut output: MemberOutput,
     ) -> Result<(), RequestError> {
-        let context = self.context;
         let is_compressed = output.compressed_batches().next().is_some();
-        // The boxes keep the tasks of other members small.
-        let (mut frames, stored) = if is_compressed {
-            let frames = Box::pin(PollFrames::unpack(&context.unpacker, &output)).await?;
-            (frames, Some(Box::new(output)))
+        let frames = if is_compressed {
+            // Boxed, so that the tasks of other members stay small.
+            Box::pin(self.write_unpacking(send, output)).await?
         } else {
-            (PollFrames::of_plain(output), None)
+            let mut frames = PollFrames::of_plain(output);
+            self.count_deleted(&frames.gaps);
+            self.write(send, &mut frames.chunks).await?;
+            frames
         };
-        for gap in &frames.gaps {
-            self.count_if_deleted(*gap);
-        }
         self.sent_bytes += frames.credited_bytes;
         let (records, bytes) = (frames.records, frames.bytes);
-        let memory = &context.memory;
-        let stored = stored.filter(|_| bytes > SLICE_BYTES as u64 && memory.writes_hold_much());
-        match stored {
-            Some(stored) => Box::pin(self.write_in_slices(send, frames, &stored)).await?,
-            None => self.write(send, &mut frames.chunks).await?,
-        }
         if records > 0 {
             // A job's age says nothing about the broker's latency, because it may have waited for credit.
-            context.metrics.observe_delivered(records, bytes, None);
+            self.context.metrics.observe_delivered(records, bytes, None);
             self.counters.observe_delivered(records, bytes);
         }
         Ok(())
     }
 
-    /// Keeps only the stored batches and one slice while QUIC blocks the write, and makes the frames again afterwards. So members that
-    /// stall hold no more memory than with plain batches, and nobody has to wait for them.
-    async fn write_in_slices(
+    /// Writes the frames of a poll with compressed batches, in slices while waiting writes hold much memory. Returns their counts.
+    async fn write_unpacking(
         &mut self,
         send: &mut SendStream,
-        frames: PollFrames,
-        stored: &MemberOutput,
-    ) -> Result<(), RequestError> {
-        let (context, connection) = (self.context, self.connection);
+        stored: MemberOutput,
+    ) -> Result<PollFrames, RequestError> {
+        let context = self.context;
+        let stored_bytes = stored.batch_bytes();
         let taken = AtomicU64::new(0);
-        let count = |bytes: usize| {
-            taken.fetch_add(bytes as u64, Relaxed);
-        };
-        let end = frames.total_bytes();
-        let mut kept = Some(frames);
-        let slices = async {
-            for from in (0..end).step_by(SLICE_BYTES) {
-                let frames = match kept.take() {
-                    Some(frames) => frames,
-                    None => PollFrames::unpack(&context.unpacker, stored).await?,
-                };
-                let mut slice = [frames.slice(from, SLICE_BYTES)];
-                kept = Some(frames);
-                let free_frames = async {
-                    if let Some(_permit) = context.unpacker.try_keep(end) {
-                        time::sleep(FREE_FRAMES_AFTER).await;
-                    }
-                    drop(kept.take());
-                    future::pending::<()>().await;
-                };
-                tokio::select! {
-                    biased;
-                    written = connection.write(send, &mut slice, WriteQueue::Normal, count) => {
-                        written.map_err(write_failed)?;
-                    }
-                    () = free_frames => {}
-                }
+        let mut slices = SliceWriter::new(context, self.connection, WriteQueue::Normal, &taken);
+        // Frames that were made before their turn would have to be dropped, and made again.
+        if context.memory.writes_hold_much() {
+            tokio::select! {
+                biased;
+                () = slices.take_turn() => {}
+                error = self.hold(stored_bytes, &taken) => return Err(error),
             }
-            Ok::<(), RequestError>(())
-        };
+        }
+        let mut frames = PollFrames::unpack(&context.unpacker, &stored).await?;
+        self.count_deleted(&frames.gaps);
+        if frames.bytes <= SLICED_ABOVE || !context.memory.writes_hold_much() {
+            drop((slices, stored));
+            self.write(send, &mut frames.chunks).await?;
+            return Ok(frames);
+        }
+        let len = frames.total_bytes();
+        let chunks = mem::take(&mut frames.chunks);
+        let stored = &stored;
+        let unpack = move || plain_chunks(&context.unpacker, stored);
         // This stays set if the future is dropped, or fails between two slices.
         self.is_mid_frame = true;
         tokio::select! {
             biased;
-            written = slices => written?,
-            error = self.hold(stored.batch_bytes() + SLICE_BYTES as u64, &taken) => return Err(error),
+            written = slices.write(send, len, Some(chunks), unpack) => written?,
+            error = self.hold(stored_bytes, &taken) => return Err(error),
         }
         self.is_mid_frame = false;
-        Ok(())
+        Ok(frames)
     }
 
     async fn write(&mut self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
@@ -279,6 +263,6 @@ impl<'a> MemberWriter<'a> {
     }
 }
 
-fn write_failed(error: impl Display) -> RequestError {
-    RequestError::new(ErrorCode::Overloaded, error.to_string())
+async fn plain_chunks(unpacker: &Unpacker, stored: &MemberOutput) -> Result<Vec<Bytes>, RequestError> {
+    Ok(PollFrames::unpack(unpacker, stored).await?.chunks)
 }

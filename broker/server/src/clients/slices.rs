@@ -1,0 +1,160 @@
+//! Writes unpacked bytes in slices, for subscribers that do not know a codec and for members of groups.
+//!
+//! A write that has stalled keeps only its stored batches and one slice, and unpacks them again when it goes on. So a client that
+//! stalls holds no more memory than with plain batches, however much a batch grows.
+//!
+//! The writes of one connection take turns. They share a link, so they would finish no sooner side by side, but would need all of
+//! their plain bytes at once. A write keeps its turn until it is done or stalls. Other connections never wait for it.
+
+use std::{
+    fmt::Display,
+    future::{self, Future},
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    time::Duration,
+};
+
+use bytes::{Bytes, BytesMut};
+use felix_quic::SendStream;
+use felix_wire::ErrorCode;
+use tokio::{sync::SemaphorePermit, time};
+
+use crate::{
+    base::request_error::RequestError,
+    clients::{connections::ConnectionState, write_slots::WriteQueue},
+    context::BrokerContext,
+};
+
+/// The bytes of a slice, unless memory is short.
+const SLICE_BYTES: u64 = 256 << 10;
+/// A write has stalled when QUIC has taken nothing of it for this long.
+const STALLED_AFTER: Duration = Duration::from_millis(100);
+
+/// One write in slices.
+pub(super) struct SliceWriter<'a> {
+    context: &'a BrokerContext,
+    connection: &'a ConnectionState,
+    queue: WriteQueue,
+    /// Counts the bytes that QUIC takes.
+    taken: &'a AtomicU64,
+    turn: Option<SemaphorePermit<'a>>,
+}
+
+impl<'a> SliceWriter<'a> {
+    pub(super) const fn new(
+        context: &'a BrokerContext,
+        connection: &'a ConnectionState,
+        queue: WriteQueue,
+        taken: &'a AtomicU64,
+    ) -> Self {
+        Self {
+            context,
+            connection,
+            queue,
+            taken,
+            turn: None,
+        }
+    }
+
+    /// Waits until the write has its turn. The caller holds no plain bytes meanwhile.
+    pub(super) async fn take_turn(&mut self) {
+        if self.turn.is_none() {
+            let connection = self.connection;
+            // Acquiring fails only if the semaphore is closed, which nobody does.
+            self.turn = connection.slice_turns().acquire().await.ok();
+        }
+    }
+
+    /// Writes the `len` bytes of the chunks that each call of `unpack` makes. `unpacked` are these chunks, if the caller has them.
+    pub(super) async fn write<F: Future<Output = Result<Vec<Bytes>, RequestError>>>(
+        mut self,
+        send: &mut SendStream,
+        len: usize,
+        mut unpacked: Option<Vec<Bytes>>,
+        mut unpack: impl FnMut() -> F,
+    ) -> Result<(), RequestError> {
+        let (context, connection, queue, taken) = (self.context, self.connection, self.queue, self.taken);
+        let count = |bytes: usize| {
+            taken.fetch_add(bytes as u64, Relaxed);
+        };
+        let mut position = 0;
+        while position < len {
+            let chunks = match unpacked.take() {
+                Some(chunks) => chunks,
+                None => {
+                    self.take_turn().await;
+                    unpack().await?
+                }
+            };
+            let length = slice_bytes(context).min(len - position);
+            let mut slice = [copy_slice(&chunks, position, length)];
+            position += length;
+            unpacked = Some(chunks);
+            let _held = context.memory.hold(length as u64);
+            // This is polled only if QUIC cannot take the slice at once.
+            let release = async {
+                let permit = context.unpacker.try_keep(len);
+                if permit.is_none() {
+                    // The unpacker's cache usually has the batches for the next slice.
+                    drop(unpacked.take());
+                }
+                until_stalled(taken).await;
+                drop((unpacked.take(), permit, self.turn.take()));
+                future::pending::<()>().await;
+            };
+            tokio::select! {
+                biased;
+                written = connection.write(send, &mut slice, queue, count) => {
+                    written.map_err(write_failed)?;
+                }
+                () = release => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// The most bytes of a slice at this moment.
+pub(super) fn slice_bytes(context: &BrokerContext) -> usize {
+    context.disk_reads.limit_while_short().unwrap_or(SLICE_BYTES) as usize
+}
+
+pub(super) fn write_failed(error: impl Display) -> RequestError {
+    RequestError::new(ErrorCode::Overloaded, error.to_string())
+}
+
+async fn until_stalled(taken: &AtomicU64) {
+    loop {
+        let before = taken.load(Relaxed);
+        time::sleep(STALLED_AFTER).await;
+        if taken.load(Relaxed) == before {
+            return;
+        }
+    }
+}
+
+/// Up to `most` bytes from the position `from` on. They are copied, because QUIC would otherwise keep their batches in memory.
+fn copy_slice(chunks: &[Bytes], mut from: usize, most: usize) -> Bytes {
+    let mut slice = BytesMut::with_capacity(most);
+    for chunk in chunks {
+        let rest = chunk.get(from..).unwrap_or_default();
+        let length = rest.len().min(most - slice.len());
+        slice.extend_from_slice(&rest[..length]);
+        from = from.saturating_sub(chunk.len());
+    }
+    slice.freeze()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn slices_of_any_size_add_up_to_the_chunks() {
+        let chunks = ["abc", "", "d", "efghijk"].map(Bytes::from);
+        for most in 1..=12 {
+            let starts = (0..11).step_by(most);
+            let joined = Vec::from_iter(starts.flat_map(|from| copy_slice(&chunks, from, most)));
+            assert_eq!(joined, b"abcdefghijk");
+        }
+    }
+}
