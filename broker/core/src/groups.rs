@@ -19,8 +19,8 @@ mod clocks;
 mod compacted;
 mod deliver_at;
 mod dispatch;
+mod failed_records;
 mod group;
-mod leftover;
 mod load;
 mod losses;
 mod member;
@@ -51,8 +51,8 @@ use felix_wire::{
 pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
 pub use deliver_at::Scheduling;
+pub use failed_records::{FailedRecords, PartlyFailedBatch};
 pub(crate) use group::{Context, Group};
-pub use leftover::{Leftover, Remainder};
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
@@ -384,22 +384,22 @@ impl Groups {
         });
     }
 
-    /// See [`GroupAccess::take_leftovers`](crate::GroupAccess::take_leftovers).
-    pub(crate) fn take_leftovers(&mut self) -> Vec<(SubscriptionName, Leftover)> {
+    /// See [`GroupAccess::take_partly_failed`](crate::GroupAccess::take_partly_failed).
+    pub(crate) fn take_partly_failed(&mut self) -> Vec<(SubscriptionName, PartlyFailedBatch)> {
         let mut all = Vec::new();
         for (name, group) in &mut self.groups {
-            let leftovers = group
+            let batches = group
                 .records
-                .take_leftovers(true, &group.runs, &group.schedule, group.next);
-            all.extend(leftovers.into_iter().map(|leftover| (name.clone(), leftover)));
+                .take_partly_failed(true, &group.runs, &group.schedule, group.next);
+            all.extend(batches.into_iter().map(|whole| (name.clone(), whole)));
         }
         all
     }
 
-    /// See [`GroupAccess::keep_remainder`](crate::GroupAccess::keep_remainder).
-    pub(crate) fn keep_remainder(&mut self, name: &SubscriptionName, remainder: Remainder) {
+    /// See [`GroupAccess::keep_failed_records`](crate::GroupAccess::keep_failed_records).
+    pub(crate) fn keep_failed_records(&mut self, name: &SubscriptionName, failed: FailedRecords) {
         if let Some(group) = self.groups.get_mut(name) {
-            group.records.replace(remainder);
+            group.records.replace(failed);
         }
     }
 

@@ -88,10 +88,10 @@ pub use deletion::{Deleted, DeletionStep};
 pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
-    Consumer, ConsumerId, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, Groups, Leftover, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
-    MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven, Redrive,
-    Remainder, Scheduling, StallLimit,
+    Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits,
+    GroupLookup, GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
+    MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven,
+    PartlyFailedBatch, Redrive, Scheduling, StallLimit,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

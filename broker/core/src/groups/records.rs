@@ -10,8 +10,8 @@ use core::time::Duration;
 
 use felix_wire::Offset;
 
+use super::failed_records::{FailedRecords, PartlyFailedBatch};
 use super::group::Context;
-use super::leftover::{Leftover, Remainder, count};
 use super::member::ConsumerId;
 use super::runs::Runs;
 use super::schedule::Schedule;
@@ -21,18 +21,20 @@ use crate::cursor::{CursorId, Delivery};
 use crate::history::History;
 use crate::ring::cost;
 
-/// Maximum plain bytes of the leftovers that are taken at a time. The shard is locked while plain ones are cut, and the compressed
-/// ones of other groups wait.
-const LEFTOVER_BYTES: usize = 4 << 20;
+/// Maximum plain bytes of the partly failed batches that are taken at a time. The shard is locked while plain ones are cut, and the
+/// compressed ones of other groups wait.
+const MAX_CUT_BYTES: usize = 4 << 20;
 
 #[derive(Clone, Debug)]
 struct Kept {
     /// The end of the offsets for which it is kept.
     to: Offset,
     delivery: Delivery,
-    /// The records of the batch, or its failed ones when it was last a leftover. So a cut that has freed nothing is tried again only
-    /// for half as many.
+    /// The records of the batch, or its failed ones when it was last taken for a cut. So a cut that has freed nothing is tried again
+    /// only for half as many.
     records: u64,
+    /// The batch was taken for a cut, whose result may replace it.
+    awaits_cut: bool,
 }
 
 #[derive(Clone, Debug, Default)]
@@ -216,27 +218,27 @@ impl Records {
 
     /// Copies failed records out of their plain batches.
     pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset) {
-        for leftover in self.take_leftovers(false, runs, schedule, next) {
-            if let Ok(plain) = leftover.batch().to_plain()
-                && let Some(remainder) = leftover.cut(plain)
+        for whole in self.take_partly_failed(false, runs, schedule, next) {
+            if let Ok(plain) = whole.batch().to_plain()
+                && let Some(failed) = whole.cut(plain)
             {
-                self.replace(remainder);
+                self.replace(failed);
             }
         }
     }
 
     /// The compressed batches, or the plain ones, of which at most half of the records have failed and all others are acknowledged.
     /// They stay kept.
-    pub(super) fn take_leftovers(
+    pub(super) fn take_partly_failed(
         &mut self,
         compressed: bool,
         runs: &Runs,
         schedule: &Schedule,
         next: Offset,
-    ) -> Vec<Leftover> {
-        let mut leftovers = Vec::new();
+    ) -> Vec<PartlyFailedBatch> {
+        let mut batches = Vec::new();
         if runs.records() == runs.held_records() {
-            return leftovers;
+            return batches;
         }
         let mut bytes = 0;
         for (&from, kept) in &mut self.kept {
@@ -248,7 +250,7 @@ impl Records {
                 continue;
             }
             let failed = || runs.within(from..to).map(|(part, _)| part);
-            let records = count(failed());
+            let records: u64 = failed().map(|part| part.start.distance_to(part.end)).sum();
             if !(1..=kept.records / 2).contains(&records)
                 || runs.within(from..to).any(|(_, run)| run.is_held())
                 || schedule.overlaps(from..to)
@@ -256,30 +258,30 @@ impl Records {
                 continue;
             }
             kept.records = records;
-            leftovers.push(Leftover {
+            kept.awaits_cut = true;
+            batches.push(PartlyFailedBatch {
                 range: from..to,
                 failed: failed().collect(),
                 batch: batch.clone(),
             });
             bytes += batch.plain_len();
-            if bytes >= LEFTOVER_BYTES {
+            if bytes >= MAX_CUT_BYTES {
                 break;
             }
         }
-        leftovers
+        batches
     }
 
-    /// Keeps the remainder instead of its batch, unless that was dropped since it was taken. A batch that is kept anew, as after a
-    /// redrive, may be needed for other records. It shows by its number of records.
-    pub(super) fn replace(&mut self, remainder: Remainder) {
-        let leftover = remainder.leftover;
-        if let Some(kept) = self.kept.get_mut(&leftover.range.start)
-            && kept.records == count(leftover.failed.into_iter())
+    /// Keeps the failed records instead of their batch. A batch that was dropped and kept anew since it was taken, as by a redrive,
+    /// awaits no cut. It stays whole, because it may be needed for other records.
+    pub(super) fn replace(&mut self, failed: FailedRecords) {
+        if let Some(kept) = self.kept.get_mut(&failed.range.start)
+            && kept.awaits_cut
             && let Delivery::Batch { batch, .. } = &mut kept.delivery
-            && batch.bytes().as_ptr() == leftover.batch.bytes().as_ptr()
         {
-            self.bytes = self.bytes - cost(batch.len()) + cost(remainder.batch.len());
-            *batch = remainder.batch;
+            self.bytes = self.bytes - cost(batch.len()) + cost(failed.batch.len());
+            *batch = failed.batch;
+            kept.awaits_cut = false;
         }
     }
 
@@ -327,6 +329,7 @@ impl Records {
             to: end,
             delivery,
             records,
+            awaits_cut: false,
         };
         self.kept.insert(start, kept);
     }

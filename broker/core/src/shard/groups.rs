@@ -14,8 +14,8 @@ use crate::attach::Attach;
 use crate::cursor::Delivery;
 use crate::effect::{Effect, PublisherId};
 use crate::groups::{
-    Consumer, ConsumerId, Context, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups, Leftover,
-    MemberOutput, MemberProgress, NotRedriven, Redrive, Remainder, Scheduling, StallLimit,
+    Consumer, ConsumerId, Context, FailedRecords, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups,
+    MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, Scheduling, StallLimit,
 };
 
 /// The publisher of requests.
@@ -111,14 +111,14 @@ impl GroupAccess<'_> {
     }
 
     /// The compressed batches that groups keep for only a few failed records. The caller takes them about once a second. It unpacks
-    /// and cuts them without the shard's lock, and passes the results to [`Self::keep_remainder`] before it takes the next ones.
-    pub fn take_leftovers(&mut self) -> Vec<(SubscriptionName, Leftover)> {
-        self.shard.control.groups.take_leftovers()
+    /// and cuts them without the shard's lock, and passes the results to [`Self::keep_failed_records`] before it takes the next ones.
+    pub fn take_partly_failed(&mut self) -> Vec<(SubscriptionName, PartlyFailedBatch)> {
+        self.shard.control.groups.take_partly_failed()
     }
 
-    /// Lets a group keep the failed records of a leftover instead of its batch. Does nothing if it has dropped that batch meanwhile.
-    pub fn keep_remainder(&mut self, name: &SubscriptionName, remainder: Remainder) {
-        self.shard.control.groups.keep_remainder(name, remainder);
+    /// Lets a group keep failed records instead of their batch. Does nothing if it has dropped that batch meanwhile.
+    pub fn keep_failed_records(&mut self, name: &SubscriptionName, failed: FailedRecords) {
+        self.shard.control.groups.keep_failed_records(name, failed);
     }
 
     /// Runs the stall timeout of groups with the policy `block`, and returns those that have lost records by it. The caller does this

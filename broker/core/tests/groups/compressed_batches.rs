@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_core::{Leftover, StallLimit};
+use felix_core::{PartlyFailedBatch, StallLimit};
 use felix_wire::{GroupKind, Outcome, PlainBatch, SlowPolicy};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, name, settlement};
@@ -32,10 +32,10 @@ fn fail(leader: &mut Leader, task: &Task, payload_len: usize, failed: u32) -> Pl
     plain
 }
 
-fn take_leftover(leader: &mut Leader) -> Option<Leftover> {
-    let mut leftovers = leader.groups(|groups| groups.take_leftovers());
-    assert!(leftovers.len() <= 1);
-    leftovers.pop().map(|(_, leftover)| leftover)
+fn take_partly_failed(leader: &mut Leader) -> Option<PartlyFailedBatch> {
+    let mut batches = leader.groups(|groups| groups.take_partly_failed());
+    assert!(batches.len() <= 1);
+    batches.pop().map(|(_, whole)| whole)
 }
 
 #[test]
@@ -43,8 +43,8 @@ fn a_failed_record_is_copied_out_of_its_batch() {
     let (mut leader, mut task) = one_member(Some(SlowPolicy::Block));
     let plain = fail(&mut leader, &task, 10_000, 1);
     let before = leader.kept_bytes();
-    let remainder = take_leftover(&mut leader).unwrap().cut(plain).unwrap();
-    leader.groups(|groups| groups.keep_remainder(&name(0), remainder));
+    let failed = take_partly_failed(&mut leader).unwrap().cut(plain).unwrap();
+    leader.groups(|groups| groups.keep_failed_records(&name(0), failed));
     assert!(leader.kept_bytes() + 8000 < before, "{before}");
     leader.pass(Duration::from_secs(2));
     assert_eq!(jobs_in(&leader.run(&mut task)), [(0, 2)]);
@@ -54,10 +54,15 @@ fn a_failed_record_is_copied_out_of_its_batch() {
 fn a_cut_that_frees_nothing_is_tried_again_only_for_half_as_many_records() {
     let (mut leader, task) = one_member(Some(SlowPolicy::Block));
     let plain = fail(&mut leader, &task, 6000, 8);
-    assert!(take_leftover(&mut leader).unwrap().cut(plain.clone()).is_none());
-    assert!(take_leftover(&mut leader).is_none());
+    assert!(
+        take_partly_failed(&mut leader)
+            .unwrap()
+            .cut(plain.clone())
+            .is_none()
+    );
+    assert!(take_partly_failed(&mut leader).is_none());
     leader.settle(&task, &[settlement(Outcome::Ack, 0, 4)]).unwrap();
-    assert!(take_leftover(&mut leader).unwrap().cut(plain).is_some());
+    assert!(take_partly_failed(&mut leader).unwrap().cut(plain).is_some());
 }
 
 #[test]
@@ -65,10 +70,10 @@ fn a_batch_that_is_kept_anew_while_it_is_cut_stays_whole() {
     let (mut leader, task) = one_member(None);
     let plain = fail(&mut leader, &task, 10_000, 1);
     let acknowledged = plain.base_offset().0 + 5;
-    let remainder = take_leftover(&mut leader).unwrap().cut(plain).unwrap();
+    let failed = take_partly_failed(&mut leader).unwrap().cut(plain).unwrap();
     leader.redrive(&[acknowledged]).unwrap();
     let before = leader.kept_bytes();
-    leader.groups(|groups| groups.keep_remainder(&name(0), remainder));
+    leader.groups(|groups| groups.keep_failed_records(&name(0), failed));
     assert_eq!(leader.kept_bytes(), before);
 }
 

@@ -169,11 +169,11 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         }
     };
     // This may wait for the unpacker, which the timers of groups must not.
-    let leftovers = async {
+    let cuts = async {
         loop {
             time::sleep(TICK).await;
             if context.memory.has_control_state() {
-                groups::cut_leftovers(context).await;
+                groups::cut_failed_records(context).await;
             }
         }
     };
@@ -194,7 +194,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = late_hold => {}
         () = ticks => {}
         () = positions => {}
-        () = leftovers => {}
+        () = cuts => {}
         () = deletions => {}
         () = broker.coordinator.run() => {}
         () = compaction::run(context) => {}

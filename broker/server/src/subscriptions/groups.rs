@@ -299,18 +299,18 @@ pub(crate) fn tick(context: &BrokerContext, limit: StallLimit) {
 }
 
 /// Copies failed records out of their compressed batches, in all shards of this broker. [`tick`] does that for plain batches.
-pub(crate) async fn cut_leftovers(context: &BrokerContext) {
+pub(crate) async fn cut_failed_records(context: &BrokerContext) {
     let clock = &context.session_clock;
     for stream in context.catalogue.streams().all() {
         for (_, shard) in stream.shards() {
             if !shard.has_groups() {
                 continue;
             }
-            for (group, leftover) in shard.take_leftovers(clock.now()) {
+            for (group, whole) in shard.take_partly_failed(clock.now()) {
                 // The unpacker logs a failure, and the member that gets the record reports it.
-                let plain = context.unpacker.unpack(leftover.batch()).await.ok();
-                if let Some(remainder) = plain.and_then(|plain| leftover.cut(plain)) {
-                    shard.keep_remainder(&group, remainder, clock.now());
+                let plain = context.unpacker.unpack(whole.batch()).await.ok();
+                if let Some(failed) = plain.and_then(|plain| whole.cut(plain)) {
+                    shard.keep_failed_records(&group, failed, clock.now());
                 }
                 tokio::task::yield_now().await;
             }

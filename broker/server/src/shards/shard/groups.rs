@@ -10,9 +10,9 @@ use std::{
 
 use felix_admin::state_allowance;
 use felix_core::{
-    Consumer, ConsumerId, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits, GroupLookup,
-    GroupRefusal, GroupReport, Leftover, MemberOutput, MemberProgress, NotRedriven, Redrive, Remainder,
-    Requester, Scheduling, StallLimit,
+    Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits,
+    GroupLookup, GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch,
+    Redrive, Requester, Scheduling, StallLimit,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -197,20 +197,20 @@ impl ShardHandle {
         Vec::new()
     }
 
-    /// See [`GroupAccess::take_leftovers`].
-    pub(crate) fn take_leftovers(&self, now: Duration) -> Vec<(SubscriptionName, Leftover)> {
-        let taken = self.with_groups(now, |groups| Ok(groups.take_leftovers()));
+    /// See [`GroupAccess::take_partly_failed`].
+    pub(crate) fn take_partly_failed(&self, now: Duration) -> Vec<(SubscriptionName, PartlyFailedBatch)> {
+        let taken = self.with_groups(now, |groups| Ok(groups.take_partly_failed()));
         taken.unwrap_or_default()
     }
 
-    /// See [`GroupAccess::keep_remainder`].
-    pub(crate) fn keep_remainder(&self, name: &SubscriptionName, remainder: Remainder, now: Duration) {
+    /// See [`GroupAccess::keep_failed_records`].
+    pub(crate) fn keep_failed_records(&self, name: &SubscriptionName, failed: FailedRecords, now: Duration) {
         if let Ok(locked) = self.lock_served() {
             locked.update(|backend| {
                 backend
                     .client_access()
                     .groups(now)
-                    .keep_remainder(name, remainder)
+                    .keep_failed_records(name, failed)
             });
         }
     }

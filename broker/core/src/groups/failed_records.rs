@@ -7,7 +7,7 @@ use felix_wire::{Batch, Cutter, Offset, PlainBatch};
 
 /// A batch that a group keeps for only a few failed records.
 #[derive(Debug)]
-pub struct Leftover {
+pub struct PartlyFailedBatch {
     /// The offsets for which the group keeps the batch.
     pub(super) range: Range<Offset>,
     /// Those of the failed records, in their order.
@@ -15,21 +15,22 @@ pub struct Leftover {
     pub(super) batch: Batch,
 }
 
-/// The failed records of a [`Leftover`] in a batch of their own, which is smaller.
+/// The failed records of a [`PartlyFailedBatch`] in a batch of their own, which is smaller.
 #[derive(Debug)]
-pub struct Remainder {
-    pub(super) leftover: Leftover,
+pub struct FailedRecords {
+    /// The offsets for which the group keeps the whole batch.
+    pub(super) range: Range<Offset>,
     pub(super) batch: Batch,
 }
 
-impl Leftover {
+impl PartlyFailedBatch {
     /// The batch as it is stored.
     pub const fn batch(&self) -> &Batch {
         &self.batch
     }
 
     /// Cuts the failed records out of the plain form of [`Self::batch`]. `None` if that would free no memory.
-    pub fn cut(self, plain: PlainBatch) -> Option<Remainder> {
+    pub fn cut(self, plain: PlainBatch) -> Option<FailedRecords> {
         let base = plain.base_offset();
         let mut wanted = self.failed.iter().peekable();
         let cut = Cutter::new(plain).matching(self.range.clone(), usize::MAX, |record| {
@@ -38,14 +39,9 @@ impl Leftover {
             wanted.peek().is_some_and(|part| part.contains(&offset))
         })?;
         let is_smaller = cut.batch.len() < self.batch.len();
-        is_smaller.then_some(Remainder {
-            leftover: self,
+        is_smaller.then_some(FailedRecords {
+            range: self.range,
             batch: cut.batch,
         })
     }
-}
-
-/// The number of offsets in these ranges.
-pub(super) fn count(parts: impl Iterator<Item = Range<Offset>>) -> u64 {
-    parts.map(|part| part.start.distance_to(part.end)).sum()
 }
