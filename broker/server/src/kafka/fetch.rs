@@ -1,15 +1,10 @@
 //! Fetch: reads the partitions in turn, and waits until there are enough records or the time is up. No cursor outlives the request.
 
 mod caught_up;
+mod order;
 mod reading;
 
-use std::{
-    future::poll_fn,
-    pin::pin,
-    sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
-    task::Poll,
-    time::Duration,
-};
+use std::{future::poll_fn, pin::pin, sync::atomic::AtomicBool, task::Poll, time::Duration};
 
 use felix_kafka::{
     ApiKey, ErrorCode,
@@ -18,6 +13,8 @@ use felix_kafka::{
         fetch::{FetchPartition, FetchRequest, FetchResponse, Fetched},
     },
 };
+use felix_wire::{Incarnation, ShardId};
+use parking_lot::Mutex;
 use tokio::time::{self, Instant};
 
 use super::client::Client;
@@ -38,12 +35,14 @@ const MAX_RESPONSE_BYTES: u64 = 4 << 20;
 /// A response also takes no more than the share for rings divided by this.
 const RESPONSE_PART: u64 = 16;
 
+/// See [`Partition::key`].
+type Key = (Incarnation, ShardId);
+
 /// What the last requests of a connection have shown about the next one.
 #[derive(Default)]
 pub(super) struct FetchHints {
-    /// The index of the partition to read first. A request that has reserved memory leaves out the partitions after that one, and not
-    /// every client changes its order.
-    first: AtomicUsize,
+    /// The partition to read first; see [`order`].
+    due: Mutex<Option<Key>>,
     /// The client could not take a payload with zstd. The log cannot tell those from Kafka's other codecs.
     has_met_zstd: AtomicBool,
 }
@@ -77,7 +76,11 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
             Reading::new(client, *asked, request.takes_zstd, partition)
         })
         .collect();
-    gather(client, &mut readings, min_bytes, max_bytes, deadline).await;
+    let due = *client.fetch_hints.due.lock();
+    let indices = order::indices(&Vec::from_iter(readings.iter().map(Reading::key)), due);
+    gather(client, &mut readings, &indices, min_bytes, max_bytes, deadline).await;
+    let next_due = order::next_due(indices.iter().map(|index| readings[*index].outcome()), due);
+    *client.fetch_hints.due.lock() = next_due;
 
     let mut fetched = readings
         .into_iter()
@@ -120,9 +123,11 @@ async fn find_all(
     found
 }
 
+/// Reads the partitions in the order of `indices`.
 async fn gather(
     client: &Client,
     readings: &mut [Reading<'_>],
+    indices: &[usize],
     min_bytes: usize,
     max_bytes: usize,
     deadline: Instant,
@@ -134,8 +139,6 @@ async fn gather(
             time::sleep(MAX_CROWDED_WAIT).await;
         }
     });
-    let hints = &client.fetch_hints;
-    let first = hints.first.swap(0, Relaxed).min(readings.len());
     loop {
         // Made before the round, so that no wake-up between reading and waiting is missed.
         let mut changes: Vec<_> = readings
@@ -146,7 +149,7 @@ async fn gather(
         let round = async {
             let mut bytes = readings.iter().map(Reading::bytes).sum::<usize>();
             let mut has_reserved = false;
-            for index in (first..readings.len()).chain(0..first) {
+            for &index in indices {
                 let reading = &mut readings[index];
                 let before = reading.bytes();
                 let most = client.broker.disk_reads.limit_while_short();
@@ -160,10 +163,7 @@ async fn gather(
                     }
                 };
                 reading.read(room).await;
-                if reading.has_reserved() {
-                    has_reserved = true;
-                    hints.first.store(index + 1, Relaxed);
-                }
+                has_reserved |= reading.has_reserved();
                 bytes = bytes - before + reading.bytes();
             }
             bytes

@@ -199,8 +199,16 @@ async fn a_fetch_that_has_reserved_memory_leaves_the_other_partitions_to_the_nex
     let asked = FetchTopic::default()
         .with_topic(topic())
         .with_partitions(partitions);
-    let request = FetchRequest::default().with_topics(vec![asked]);
-    for (version, expected) in [(9, [true, false]), (9, [false, true]), (10, [true, true])] {
+    let mut request = FetchRequest::default().with_topics(vec![asked]);
+    // The third request turns the list, as librdkafka does, and so has the partition that is due at its end.
+    for (version, turn, expected) in [
+        (9, 0, [true, false]),
+        (9, 0, [false, true]),
+        (9, 1, [false, true]),
+        (9, 1, [false, true]),
+        (10, 0, [true, true]),
+    ] {
+        request.topics[0].partitions.rotate_left(turn);
         let fetched = kafka.call(&request, version).await.responses.remove(0).partitions;
         assert!(
             fetched

@@ -3,14 +3,13 @@
 
 use std::collections::VecDeque;
 
-use felix_wire::{Incarnation, ShardId};
 use parking_lot::Mutex;
+
+use super::Key;
 
 /// Maximum number of partitions that one connection remembers. They take about 1 KiB. In other partitions, only a Fetch that waits for its
 /// records is measured.
 const MAX_PARTITIONS: usize = 32;
-
-type Key = (Incarnation, ShardId);
 
 /// The partitions in which the consumer of one connection has caught up, each with the offset at which its next Fetch is expected. The most
 /// recently fetched one is last.
@@ -37,6 +36,8 @@ impl CaughtUpPartitions {
 
 #[cfg(test)]
 mod tests {
+    use felix_wire::{Incarnation, ShardId};
+
     use super::*;
 
     #[test]

@@ -11,6 +11,7 @@ use felix_log::{Conversion, Read, Unpacks, is_offset_jump};
 use felix_wire::{Batch, GapReason, Nanos, Offset, PlainBatch, Start};
 use tokio::sync::futures::Notified;
 
+use super::{Key, order::Outcome};
 use crate::{
     auth::policy::Action,
     base::request_error::RequestError,
@@ -90,6 +91,18 @@ impl<'a> Reading<'a> {
 
     pub(super) fn bytes(&self) -> usize {
         self.records.len()
+    }
+
+    pub(super) fn key(&self) -> Option<Key> {
+        self.partition.ok().map(Partition::key)
+    }
+
+    pub(super) fn outcome(&self) -> Outcome<Key> {
+        Outcome {
+            key: self.key(),
+            is_left_out: self.is_full && self.records.is_empty() && self.partition.is_ok(),
+            has_reserved: self.has_reserved(),
+        }
     }
 
     /// Whether the response should not wait for more.
