@@ -120,6 +120,10 @@ pub async fn restore(
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
     let age = now.duration_since(time).try_into().unwrap_or_default();
     let mut spec = spec(&entry, options, age)?;
+    let raised = compression::raised_retention_bytes(store, &entry, &sections).await?;
+    if let Some(bytes) = raised {
+        spec["retention"]["bytes"] = bytes.into();
+    }
     let is_open = checks_no_tokens(cluster).await?;
     if is_open && let Some(fields) = spec.as_object_mut() {
         fields.remove("access");
@@ -159,6 +163,7 @@ pub async fn restore(
         }
     };
     notes.extend(changes(&entry, &request.spec, is_open)?);
+    notes.extend(compression::changes(&entry, &request.spec, raised));
     notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
     if let Some(settings) = topic_settings
         && let Some(stream) = cluster.stream(name).await?
@@ -291,9 +296,12 @@ pub async fn earlier_notes(
         return Ok(Vec::new());
     };
     let is_open = checks_no_tokens(cluster).await?;
+    let raised = compression::raised_retention_bytes(store, &point.entry, &point.sections).await?;
+    let spec = json!(stream.spec);
+    point.notes.extend(changes(&point.entry, &spec, is_open)?);
     point
         .notes
-        .extend(changes(&point.entry, &json!(stream.spec), is_open)?);
+        .extend(compression::changes(&point.entry, &spec, raised));
     if let Some(settings) = &point.entry.topic_settings {
         point.notes.extend(topic_note(settings, &stream));
     }
@@ -348,7 +356,7 @@ fn damage_notes(damaged: impl IntoIterator<Item = u64>) -> impl Iterator<Item = 
     })
 }
 
-/// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup.
+/// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup, apart from compression.
 fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Error> {
     let backed_up = spec_of(entry)?;
     let restored = parse_spec(spec)?;
@@ -370,7 +378,6 @@ fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Er
     if is_open && entry.spec.get("access").is_some() && spec.get("access").is_none() {
         notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
     }
-    notes.extend(compression::changes(entry, spec));
     Ok(notes)
 }
 
@@ -416,9 +423,6 @@ fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value,
         return Err(Error::Permanent(format!(
             "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
         )));
-    }
-    if let Some(bytes) = compression::raised_retention_bytes(entry) {
-        spec["retention"]["bytes"] = bytes.into();
     }
     if let Some(class) = &options.class {
         spec["class"] = json!(class);

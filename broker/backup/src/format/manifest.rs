@@ -106,6 +106,10 @@ pub(crate) struct Shard {
     /// Set while an object of the backup has a compressed batch. None of them begins at this offset or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) compressed_below: Option<u64>,
+    /// Set while the backup has objects that release 0.4.0 has copied from a stream with a codec. They are plain, and so may be larger
+    /// than the log was. None of them begins at this offset or later.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) unpacked_below: Option<u64>,
 }
 
 /// The last backup of a shard before it lost its volume.
@@ -219,6 +223,10 @@ impl Entry {
 
     pub(crate) fn is_compacted(&self) -> bool {
         !self.spec["compaction"].is_null()
+    }
+
+    pub(crate) fn has_codec(&self) -> bool {
+        !self.spec["compression"].is_null()
     }
 
     pub(crate) fn has_compressed_batches(&self) -> bool {

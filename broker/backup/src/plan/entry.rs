@@ -48,7 +48,22 @@ pub(crate) fn shard(
         }
     }
     shard.compressed_below = previous.compressed_below.filter(|end| *end > shard.first);
+    shard.unpacked_below = previous.unpacked_below.filter(|end| *end > shard.first);
     shard
+}
+
+/// Marks the shards of an `entry` of release 0.4.0 in which that run may have copied compressed batches, which it gets plain.
+pub(crate) fn mark_unpacked(entry: &mut Entry, previous: Option<&Entry>) {
+    if !entry.has_codec() && !previous.is_some_and(Entry::has_codec) {
+        return;
+    }
+    for (number, shard) in entry.shards.iter_mut().enumerate() {
+        let earlier = previous.and_then(|previous| previous.copied(number));
+        let copied_from = shard.first.max(earlier.map_or(0, |earlier| earlier.end));
+        if copied_from < shard.end {
+            shard.unpacked_below = Some(shard.end);
+        }
+    }
 }
 
 /// Completes an `entry` of release 0.4.0 with what a later release would have kept of the `previous` one. Release 0.4.0 dropped the
@@ -64,6 +79,7 @@ pub(crate) fn carry_over(entry: &mut Entry, previous: &Entry) {
         let has_same_folder = entry.folder(number) == previous.folder(number);
         let own = &mut entry.shards[number];
         own.first_copied = kept.first_copied;
+        own.unpacked_below = own.unpacked_below.max(kept.unpacked_below);
         if let Some(loss) = kept.loss
             && has_same_folder
         {
@@ -200,6 +216,40 @@ mod tests {
         for (first, expected) in [(9, Some(10)), (10, None)] {
             let next = shard(&Entry::default(), first..20, Some(&compressed), at(0));
             assert_eq!(next.compressed_below, expected);
+        }
+    }
+
+    #[test]
+    fn what_0_4_has_copied_of_a_stream_with_a_codec_stays_marked_until_retention_has_removed_it() {
+        let entry = |codec: Option<&str>, end| Entry {
+            spec: json!({ "compression": codec }),
+            shards: vec![Shard {
+                end,
+                ..Shard::default()
+            }],
+            ..Entry::default()
+        };
+        // The codec and the end that each run of 0.4.0 finds, and the mark after it.
+        let mut previous: Option<Entry> = None;
+        for (codec, end, expected) in [
+            (None, 10, None),
+            (Some("zstd"), 10, None),
+            (Some("zstd"), 20, Some(20)),
+            (None, 30, Some(30)),
+            (None, 40, Some(30)),
+        ] {
+            let mut next = entry(codec, end);
+            mark_unpacked(&mut next, previous.as_ref());
+            if let Some(previous) = &previous {
+                carry_over(&mut next, previous);
+            }
+            assert_eq!(next.shards[0].unpacked_below, expected, "{end}");
+            previous = Some(next);
+        }
+        let last = previous.unwrap().shards[0];
+        for (first, expected) in [(29, Some(30)), (30, None)] {
+            let later = shard(&entry(Some("zstd"), 50), first..50, Some(&last), at(0));
+            assert_eq!(later.unpacked_below, expected);
         }
     }
 

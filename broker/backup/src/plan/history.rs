@@ -9,7 +9,10 @@ use felix_admin::StreamSpec;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::{entry::carry_over, offsets};
+use super::{
+    entry::{carry_over, mark_unpacked},
+    offsets,
+};
 use crate::{
     Error,
     format::{
@@ -85,11 +88,14 @@ impl History {
             }
         }
         for mut entry in manifest.streams {
-            if manifest.writer.is_none()
-                && let Some(known) = self.by_incarnation.get(&entry.incarnation)
-                && !known.is_ahead_of(&entry)
-            {
-                carry_over(&mut entry, &known.newest);
+            if manifest.writer.is_none() {
+                let known = self.by_incarnation.get(&entry.incarnation);
+                let known = known.filter(|known| !known.is_ahead_of(&entry));
+                let previous = known.map(|known| &known.newest);
+                mark_unpacked(&mut entry, previous);
+                if let Some(previous) = previous {
+                    carry_over(&mut entry, previous);
+                }
             }
             let order = self.by_incarnation.len();
             let known = self.by_incarnation.entry(entry.incarnation.clone());

@@ -152,6 +152,7 @@ fn prepend(entry: &mut Entry, number: usize, former: &Entry) {
     shard.end = shard.end.max(former.end);
     shard.bytes += former.bytes;
     shard.compressed_below = shard.compressed_below.max(former.compressed_below);
+    shard.unpacked_below = shard.unpacked_below.max(former.unpacked_below);
     shard.last_batch = shard.last_batch.max(former.last_batch);
     if is_copied {
         shard.loss.get_or_insert(Loss {

@@ -148,6 +148,9 @@ fn between(
         }
         // The compressed batches of the later backup may all come after `until`.
         shard.compressed_below = earlier.and_then(|earlier| earlier.compressed_below);
+        shard.unpacked_below = shard
+            .unpacked_below
+            .max(earlier.and_then(|earlier| earlier.unpacked_below));
         match earlier {
             Some(earlier) => shard.first = shard.first.min(earlier.first),
             None if shard.first > 0 => {

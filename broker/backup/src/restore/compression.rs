@@ -5,10 +5,13 @@ use felix_wire::{Compression, ErrorCode};
 use serde_json::Value;
 
 use super::Target;
-use crate::{Error, format::manifest::Entry};
+use crate::{
+    Error, Store,
+    format::manifest::Entry,
+    plan::{coverage, origins::Section},
+};
 
 const FIELD: &str = "compression";
-const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
 
 /// Begins the restore. If the cluster refuses the stream's codec, this removes it from the `request`, unless the backup has
 /// compressed batches.
@@ -82,19 +85,40 @@ fn may_refuse_codec(error: &Error) -> bool {
     error.is_unknown_field(FIELD) || error.code() == Some(ErrorCode::UpgradeInProgress.name())
 }
 
-/// If a shard of the backup is larger than its stream's limit explains, this returns a limit that keeps all records. Release 0.4.0 backs
-/// up a compressed stream plain, and no field says which objects it has written.
-pub(super) fn raised_retention_bytes(entry: &Entry) -> Option<u64> {
-    let limit = entry.retention_bytes().filter(|_| !entry.is_compacted())?;
-    // A log exceeds its limit by up to a segment, which has an eighth of it or else the smallest size.
-    let explained = limit.saturating_add(limit / 4 + SMALLEST_SEGMENT_BYTES);
-    let largest = entry.shards.iter().map(|shard| shard.bytes).max()?;
-    // The log puts a frame around each batch.
-    (largest > explained).then(|| largest.saturating_add(largest / 2))
+/// Release 0.4.0 backs up a compressed stream plain. If a shard has thus outgrown its limit, this returns one that keeps all records.
+/// It lists the objects, because the size in a manifest is an estimate.
+pub(super) async fn raised_retention_bytes(
+    store: &Store,
+    entry: &Entry,
+    sections: &[Vec<Section>],
+) -> Result<Option<u64>, Error> {
+    let Some(limit) = entry.retention_bytes() else {
+        return Ok(None);
+    };
+    let mut largest = 0_u64;
+    for (shard, sections) in entry.shards.iter().zip(sections) {
+        if shard.unpacked_below.is_none() {
+            continue;
+        }
+        let mut bytes = 0;
+        for section in sections {
+            let objects = store.objects(&section.folder).await?;
+            bytes += coverage::bytes(&objects, section.offsets.clone());
+        }
+        largest = largest.max(bytes);
+    }
+    Ok(limit_for(largest, limit))
 }
 
-/// A note for each way in which this module can make the `spec` of a stream differ from that of its backup.
-pub(super) fn changes(entry: &Entry, spec: &Value) -> Vec<String> {
+/// A higher limit, if objects with these `bytes` exceed `limit`.
+fn limit_for(bytes: u64, limit: u64) -> Option<u64> {
+    // The log puts a frame around each batch.
+    (bytes > limit).then(|| bytes.saturating_add(bytes / 2))
+}
+
+/// A note for each way in which this module can make the `spec` of a stream differ from that of its backup. `raised` is the result of
+/// [`raised_retention_bytes`].
+pub(super) fn changes(entry: &Entry, spec: &Value, raised: Option<u64>) -> Vec<String> {
     let mut notes = Vec::new();
     if let Some(codec) = entry.spec[FIELD].as_str()
         && !has_codec(spec)
@@ -103,11 +127,11 @@ pub(super) fn changes(entry: &Entry, spec: &Value) -> Vec<String> {
             "it lacks its compression, which needs all brokers at 0.5.0 without held formats; once they are, update the stream with `--compression {codec}`"
         ));
     }
-    if let Some(bytes) = raised_retention_bytes(entry)
+    if let Some(bytes) = raised
         && spec["retention"]["bytes"] == bytes
     {
         notes.push(format!(
-            "its retention.bytes is raised to {bytes}, because the backup has more than the former limit would keep; set that in any FelixStream too"
+            "its retention.bytes is raised to {bytes}, because felix 0.4.0 has backed it up without compression; set that in any FelixStream too"
         ));
     }
     notes
@@ -118,23 +142,15 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::format::manifest::Shard;
 
     #[test]
-    fn a_backup_that_is_far_beyond_its_limit_gets_more_retention_bytes() {
-        const LIMIT: u64 = 8 << 20;
-        for (bytes, expected) in [(4 * LIMIT, Some(6 * LIMIT)), (LIMIT + LIMIT / 8, None)] {
-            let entry = Entry {
-                spec: json!({ "retention": { "bytes": LIMIT } }),
-                shards: vec![Shard {
-                    bytes,
-                    ..Shard::default()
-                }],
-                ..Entry::default()
-            };
-            assert_eq!(raised_retention_bytes(&entry), expected);
-            let spec = json!({ "retention": { "bytes": expected.unwrap_or(LIMIT) } });
-            assert_eq!(changes(&entry, &spec).len(), usize::from(expected.is_some()));
+    fn unpacked_objects_get_more_retention_bytes_as_soon_as_they_exceed_the_limit() {
+        for (bytes, expected) in [(0, None), (100, None), (102, Some(153))] {
+            let raised = limit_for(bytes, 100);
+            assert_eq!(raised, expected);
+            let spec = json!({ "retention": { "bytes": raised.unwrap_or(100) } });
+            let notes = changes(&Entry::default(), &spec, raised);
+            assert_eq!(notes.len(), usize::from(expected.is_some()));
         }
     }
 }
