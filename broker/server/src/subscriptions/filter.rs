@@ -4,7 +4,7 @@
 use std::{pin::Pin, time::Duration};
 
 use felix_core::{Delivery, Selected, Selector, Source, filter_bytes};
-use felix_wire::{Batch, ErrorCode, KeyFilter, Offset};
+use felix_wire::{ErrorCode, KeyFilter, Offset};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
@@ -23,7 +23,7 @@ const POSITIONS_PER_SECOND: usize = 1000;
 const TIMER_GRID_NANOS: u64 = 100_000_000;
 /// Bytes of a filter that the permit of its QUIC stream covers: a key or two.
 const COVERED_BYTES: u64 = 1 << 10;
-/// A cut of this size takes no more memory than a slice of its batch.
+/// A cut of this size takes no more memory than any write may while memory is short.
 const SMALL_CUT_BYTES: usize = 16 << 10;
 
 /// The key filter of one subscription in one shard.
@@ -148,25 +148,17 @@ impl<'a> Filter<'a> {
                 (context.memory.hold(bytes), context.disk_reads.hold(bytes))
             });
             let plain = context.unpacker.unpack(&batch).await?;
-            let max_cut_bytes = self.max_cut_bytes(&batch);
+            let max_cut_bytes = max_cut_bytes(
+                batch.len(),
+                batch.codec().is_known_with(self.features),
+                polled.source,
+                context.memory.writes_hold_much(),
+            );
             self.selector
                 .select_batch(from..to, batch, plain, max_cut_bytes, &mut polled.items);
         }
         self.selector.extend_last(&mut polled.items);
         Ok(())
-    }
-
-    /// Beyond this size, the subscriber gets the whole batch with a selection.
-    fn max_cut_bytes(&self, stored: &Batch) -> usize {
-        if stored.codec().is_known_with(self.features) {
-            // A longer cut would be more to send.
-            stored.len()
-        } else if self.context.memory.writes_hold_much() {
-            // A stalled subscriber holds all of a cut, but only a slice of the unpacked batch.
-            stored.len().max(SMALL_CUT_BYTES)
-        } else {
-            usize::MAX
-        }
     }
 
     /// Completes when a poll may have a new result. `cursor_changed` is what a subscription without a filter would wait for.
@@ -222,5 +214,43 @@ fn batch_bytes(delivery: &Delivery) -> u64 {
     match delivery {
         Delivery::Batch { batch, .. } => batch.len() as u64,
         Delivery::Gap(_) => 0,
+    }
+}
+
+/// Beyond this size of a cut, the subscriber gets the whole batch with a selection.
+fn max_cut_bytes(
+    stored_bytes: usize,
+    is_sent_as_stored: bool,
+    source: Source,
+    writes_hold_much: bool,
+) -> usize {
+    // A longer cut would be more to send.
+    let for_traffic = if is_sent_as_stored {
+        stored_bytes
+    } else {
+        usize::MAX
+    };
+    if !writes_hold_much {
+        return for_traffic;
+    }
+    // Each stalled subscriber holds its own cut, and its own batch from the log. But they all share a batch of the ring.
+    let own_bytes = if source == Source::Log { stored_bytes } else { 0 };
+    for_traffic.min(own_bytes.max(SMALL_CUT_BYTES))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn plain_and_compressed_cuts_of_the_ring_are_small_once_writes_hold_much() {
+        const STORED: usize = 1 << 20;
+        for (is_sent_as_stored, usual) in [(true, STORED), (false, usize::MAX)] {
+            let most =
+                |source, writes_hold_much| max_cut_bytes(STORED, is_sent_as_stored, source, writes_hold_much);
+            assert_eq!([most(Source::Ring, false), most(Source::Log, false)], [usual; 2]);
+            assert_eq!(most(Source::Ring, true), SMALL_CUT_BYTES);
+            assert_eq!(most(Source::Log, true), STORED);
+        }
     }
 }

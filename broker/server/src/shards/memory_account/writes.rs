@@ -51,7 +51,8 @@ impl MemoryAccount {
         self.0.in_writes.load(Relaxed)
     }
 
-    /// Whether waiting writes hold so much that a further one should keep little of a compressed batch's plain bytes.
+    /// Whether waiting writes hold so much that a further one should keep little of its own: no long cut, and few plain bytes of a
+    /// compressed batch.
     pub(crate) fn writes_hold_much(&self) -> bool {
         self.held_by_writes() > self.budget() / 4
     }
