@@ -25,6 +25,9 @@ const TIMER_GRID_NANOS: u64 = 100_000_000;
 const COVERED_BYTES: u64 = 1 << 10;
 /// A cut of this size takes no more memory than any write may while memory is short.
 const SMALL_CUT_BYTES: usize = 16 << 10;
+/// Until memory is full, a cut may have the size of its stored batch divided by this. The whole batch would be much more to send,
+/// and much more to hold for a subscriber that stalls on it alone.
+const CUT_DIVISOR: usize = 8;
 
 /// The key filter of one subscription in one shard.
 pub(crate) struct Filter<'a> {
@@ -153,6 +156,7 @@ impl<'a> Filter<'a> {
                 batch.codec().is_known_with(self.features),
                 polled.source,
                 context.memory.writes_hold_much(),
+                context.memory.is_full(),
             );
             self.selector
                 .select_batch(from..to, batch, plain, max_cut_bytes, &mut polled.items);
@@ -223,6 +227,7 @@ fn max_cut_bytes(
     is_sent_as_stored: bool,
     source: Source,
     writes_hold_much: bool,
+    memory_is_full: bool,
 ) -> usize {
     // A longer cut would be more to send.
     let for_traffic = if is_sent_as_stored {
@@ -234,8 +239,14 @@ fn max_cut_bytes(
         return for_traffic;
     }
     // Each stalled subscriber holds its own cut, and its own batch from the log. But they all share a batch of the ring.
-    let own_bytes = if source == Source::Log { stored_bytes } else { 0 };
-    for_traffic.min(own_bytes.max(SMALL_CUT_BYTES))
+    let for_memory = if source == Source::Log {
+        stored_bytes
+    } else if memory_is_full {
+        0
+    } else {
+        stored_bytes / CUT_DIVISOR
+    };
+    for_traffic.min(for_memory.max(SMALL_CUT_BYTES))
 }
 
 #[cfg(test)]
@@ -243,14 +254,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn plain_and_compressed_cuts_of_the_ring_are_small_once_writes_hold_much() {
+    fn plain_and_compressed_cuts_of_the_ring_shrink_as_memory_gets_short() {
         const STORED: usize = 1 << 20;
         for (is_sent_as_stored, usual) in [(true, STORED), (false, usize::MAX)] {
-            let most =
-                |source, writes_hold_much| max_cut_bytes(STORED, is_sent_as_stored, source, writes_hold_much);
-            assert_eq!([most(Source::Ring, false), most(Source::Log, false)], [usual; 2]);
-            assert_eq!(most(Source::Ring, true), SMALL_CUT_BYTES);
-            assert_eq!(most(Source::Log, true), STORED);
+            let most = |writes_hold_much, memory_is_full| {
+                [Source::Ring, Source::Log].map(|source| {
+                    max_cut_bytes(
+                        STORED,
+                        is_sent_as_stored,
+                        source,
+                        writes_hold_much,
+                        memory_is_full,
+                    )
+                })
+            };
+            assert_eq!([most(false, false), most(false, true)], [[usual; 2]; 2]);
+            assert_eq!(most(true, false), [128 << 10, STORED]);
+            assert_eq!(most(true, true), [SMALL_CUT_BYTES, STORED]);
         }
     }
 }
