@@ -17,7 +17,6 @@ use std::{
 use bytes::Bytes;
 use felix_quic::{Connection, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use crate::{
     base::{
@@ -26,7 +25,10 @@ use crate::{
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
-    clients::write_slots::{WriteQueue, WriteSlots},
+    clients::{
+        slice_turns::SliceTurns,
+        write_slots::{WriteQueue, WriteSlots},
+    },
     net::lanes::Lane,
     shards::shard::WakeGroup,
 };
@@ -124,6 +126,7 @@ pub(crate) struct ConnectionState {
     in_flight: InFlight,
     own_streams: Limiter,
     write_slots: WriteSlots,
+    slice_turns: SliceTurns,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
     /// For each [`Role`].
@@ -179,6 +182,7 @@ impl Connections {
             in_flight: self.in_flight.for_connection(),
             own_streams: Limiter::new(OWN_STREAMS),
             write_slots: WriteSlots::new(),
+            slice_turns: SliceTurns::new(),
             wake_group: WakeGroup::default(),
             reads,
             traffic: Default::default(),
@@ -389,8 +393,8 @@ impl ConnectionState {
     }
 
     /// The turns that the connection's [writes in slices](super::slices) take.
-    pub(super) const fn slice_turns(&self) -> &Semaphore {
-        &self.write_slots.slice_turns
+    pub(super) const fn slice_turns(&self) -> &SliceTurns {
+        &self.slice_turns
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.

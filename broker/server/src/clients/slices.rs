@@ -3,8 +3,8 @@
 //! A write that has stalled keeps only its stored batches and one slice, and unpacks them again when it goes on. So a client that
 //! stalls holds no more memory than with plain batches, however much a batch grows.
 //!
-//! The writes of one connection take turns. They share a link, so they would finish no sooner side by side, but would need all of
-//! their plain bytes at once. A write keeps its turn until it is done or stalls. Other connections never wait for it.
+//! The large writes of one connection take turns. They share a link, so they would finish no sooner side by side, but would need all
+//! of their plain bytes at once. A write keeps its turn until it is done or stalls. Small writes and other connections never wait for it.
 
 use std::{
     fmt::Display,
@@ -16,7 +16,7 @@ use std::{
 use bytes::{Bytes, BytesMut};
 use felix_quic::SendStream;
 use felix_wire::ErrorCode;
-use tokio::{sync::SemaphorePermit, time};
+use tokio::time;
 
 use crate::{
     base::request_error::RequestError,
@@ -24,7 +24,7 @@ use crate::{
     context::BrokerContext,
 };
 
-/// The bytes of a slice, unless memory is short.
+/// The bytes of a slice, unless memory is short. A write of up to this size needs no turn.
 const SLICE_BYTES: u64 = 256 << 10;
 /// A write has stalled when QUIC has taken nothing of it for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(100);
@@ -34,9 +34,8 @@ pub(super) struct SliceWriter<'a> {
     context: &'a BrokerContext,
     connection: &'a ConnectionState,
     queue: WriteQueue,
-    /// Counts the bytes that QUIC takes.
+    /// Counts the write's progress: the bytes that QUIC takes of it, or of the writes whose turn it waits out.
     taken: &'a AtomicU64,
-    turn: Option<SemaphorePermit<'a>>,
 }
 
 impl<'a> SliceWriter<'a> {
@@ -51,39 +50,37 @@ impl<'a> SliceWriter<'a> {
             connection,
             queue,
             taken,
-            turn: None,
-        }
-    }
-
-    /// Waits until the write has its turn. The caller holds no plain bytes meanwhile.
-    pub(super) async fn take_turn(&mut self) {
-        if self.turn.is_none() {
-            let connection = self.connection;
-            // Acquiring fails only if the semaphore is closed, which nobody does.
-            self.turn = connection.slice_turns().acquire().await.ok();
         }
     }
 
     /// Writes the `len` bytes of the chunks that each call of `unpack` makes. `unpacked` are these chunks, if the caller has them.
     pub(super) async fn write<F: Future<Output = Result<Vec<Bytes>, RequestError>>>(
-        mut self,
+        self,
         send: &mut SendStream,
         len: usize,
         mut unpacked: Option<Vec<Bytes>>,
         mut unpack: impl FnMut() -> F,
     ) -> Result<(), RequestError> {
         let (context, connection, queue, taken) = (self.context, self.connection, self.queue, self.taken);
+        let turns = connection.slice_turns();
         let count = |bytes: usize| {
             taken.fetch_add(bytes as u64, Relaxed);
+            turns.record_progress(bytes as u64);
         };
+        let mut turn = None;
         let mut position = 0;
         while position < len {
+            if turn.is_none() && len as u64 > SLICE_BYTES {
+                turn = turns.try_take();
+                if turn.is_none() {
+                    // A write holds no plain bytes while it waits.
+                    drop(unpacked.take());
+                    turn = turns.take(taken).await;
+                }
+            }
             let chunks = match unpacked.take() {
                 Some(chunks) => chunks,
-                None => {
-                    self.take_turn().await;
-                    unpack().await?
-                }
+                None => unpack().await?,
             };
             let length = slice_bytes(context).min(len - position);
             let mut slice = [copy_slice(&chunks, position, length)];
@@ -98,7 +95,7 @@ impl<'a> SliceWriter<'a> {
                     drop(unpacked.take());
                 }
                 until_stalled(taken).await;
-                drop((unpacked.take(), permit, self.turn.take()));
+                drop((unpacked.take(), permit, turn.take()));
                 future::pending::<()>().await;
             };
             tokio::select! {

@@ -26,8 +26,6 @@ use tokio::{sync::Semaphore, time};
 
 /// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
 const SLOTS: usize = 4;
-/// Number of [writes in slices](super::slices) that have their turn at a time. With two, one can unpack while the other writes.
-const SLICE_TURNS: usize = 2;
 /// How long a write keeps its slot while QUIC blocks it.
 const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The same for a write with credit: longer than acknowledgements take on most paths.
@@ -42,8 +40,6 @@ pub(crate) struct WriteSlots {
     normal: Semaphore,
     /// The slots for [`WriteQueue::Stalled`].
     stalled: Semaphore,
-    /// The turns of writes in slices. Each of their slices needs a slot too.
-    pub(super) slice_turns: Semaphore,
 }
 
 /// The queue in which a write waits for a slot.
@@ -63,7 +59,6 @@ impl WriteSlots {
             credited: Semaphore::const_new(1),
             normal: Semaphore::const_new(SLOTS),
             stalled: Semaphore::const_new(SLOTS),
-            slice_turns: Semaphore::const_new(SLICE_TURNS),
         }
     }
 

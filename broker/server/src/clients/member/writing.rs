@@ -198,27 +198,19 @@ impl<'a> MemberWriter<'a> {
         stored: MemberOutput,
     ) -> Result<PollFrames, RequestError> {
         let context = self.context;
-        let stored_bytes = stored.batch_bytes();
-        let taken = AtomicU64::new(0);
-        let mut slices = SliceWriter::new(context, self.connection, WriteQueue::Normal, &taken);
-        // Frames that were made before their turn would have to be dropped, and made again.
-        if context.memory.writes_hold_much() {
-            tokio::select! {
-                biased;
-                () = slices.take_turn() => {}
-                error = self.hold(stored_bytes, &taken) => return Err(error),
-            }
-        }
         let mut frames = PollFrames::unpack(&context.unpacker, &stored).await?;
         self.count_deleted(&frames.gaps);
         if frames.bytes <= SLICED_ABOVE || !context.memory.writes_hold_much() {
-            drop((slices, stored));
+            drop(stored);
             self.write(send, &mut frames.chunks).await?;
             return Ok(frames);
         }
         let len = frames.total_bytes();
         let chunks = mem::take(&mut frames.chunks);
+        let stored_bytes = stored.batch_bytes();
         let stored = &stored;
+        let taken = AtomicU64::new(0);
+        let slices = SliceWriter::new(context, self.connection, WriteQueue::Normal, &taken);
         let unpack = move || plain_chunks(&context.unpacker, stored);
         // This stays set if the future is dropped, or fails between two slices.
         self.is_mid_frame = true;
