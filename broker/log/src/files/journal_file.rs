@@ -23,7 +23,10 @@ use crate::{
         journal::{
             FILES, MAX_LEN,
             entry::{entry_bytes, entry_header},
-            header::{self, COPY_LEN, HEADER_LEN, PROGRESS_AT, SALT_LEN, STOPPED, Salt, commit_marker},
+            header::{
+                self, COPY_LEN, HEADER_LEN, PROGRESS_AT, SALT_LEN, SECOND_COPY_AT, STOPPED, Salt,
+                commit_marker, has_lost_second_copy,
+            },
             read::read,
         },
         paths::ShardKey,
@@ -65,6 +68,7 @@ impl JournalFile {
     pub(crate) fn reset(disk: &Disk, path: PathBuf) -> io::Result<Self> {
         let length = disk.machine.info(&path)?.length.clamp(MIN_LEN, MAX_LEN);
         let file = disk.machine.open(&path, Access::Write)?;
+        repair_second_copy(&*file)?;
         let salt = write_new_salt(disk, &*file, length)?;
         file.sync()?;
         Ok(Self {
@@ -177,6 +181,16 @@ pub(crate) fn write_whole(disk: &Disk, path: &Path, batches: &[FramedBatch]) -> 
         write_entries(file, salt, HEADER_LEN as u64, batches)?;
         write_progress(file, salt, HEADER_LEN as u64 + bytes)
     })
+}
+
+/// A crash could otherwise leave a new salt beside a lost second copy of the header, which looks like damage to all entries.
+fn repair_second_copy(file: &dyn File) -> io::Result<()> {
+    let bytes = file.read_at(0, HEADER_LEN)?;
+    if bytes.len() < HEADER_LEN || !has_lost_second_copy(&bytes) {
+        return Ok(());
+    }
+    file.write_at(SECOND_COPY_AT as u64, &mut [IoSlice::new(&bytes[..COPY_LEN])])?;
+    file.sync()
 }
 
 fn write_new_salt(disk: &Disk, file: &dyn File, length: u64) -> io::Result<Salt> {

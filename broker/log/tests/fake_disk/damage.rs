@@ -3,7 +3,9 @@
 
 use std::time::Duration;
 
-use felix_log::{Finding, Import, OFFSET_JUMP, PossibleLoss, ShardState, check, check_shared_files};
+use felix_log::{
+    Finding, Import, OFFSET_JUMP, PossibleLoss, Retention, ShardState, check, check_shared_files,
+};
 use felix_wire::{HEADER_LEN, Offset};
 use memchr::memmem;
 
@@ -12,9 +14,9 @@ use crate::{
     corruption::Corruption,
     direct::is_direct_segment,
     file_system::{BLOCK, FileSystem, Loss},
-    machine::{Fault, FaultKind},
+    machine::{FakeMachine, Fault, FaultKind},
     model::FRAME,
-    scenarios::{LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
+    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, publish, read_all},
 };
 
 /// Bytes before each batch in the journal.
@@ -178,6 +180,37 @@ fn zeros_from_within_the_header_to_the_last_commit_are_not_taken_for_an_empty_jo
         broker.end(POWER_LOSS);
         let damaged = damaged_after(&mut broker, "logs/journal-0", &Corruption::Zeros(start..4096));
         assert_eq!(damaged, [[(0, OFFSET_JUMP)]], "from {start}");
+    }
+}
+
+#[test]
+fn a_crash_while_a_zeroed_copy_of_the_header_is_written_again_causes_no_gap() {
+    for (seed, syncs) in (0..20).flat_map(|seed| [(seed, 0), (seed, 1)]) {
+        let mut broker = Broker::new(FakeMachine::new(seed), SIZES);
+        broker.create(
+            1,
+            Retention {
+                age: HOUR,
+                bytes: None,
+            },
+        );
+        broker.settle();
+        assert!(publish(&broker, 0..1, SMALL));
+        broker.end(POWER_LOSS);
+        assert!(!broker.corrupt("logs/journal-0", &Corruption::Zeros(512..1024)));
+        broker.machine.state().fault = Some(Fault {
+            operation: "sync file",
+            path: "journal-0",
+            after: syncs,
+            kind: FaultKind::Crash,
+            loss: Loss::Half,
+        });
+        assert!(broker.start());
+        broker.settle();
+        broker.machine.state().fault = None;
+        broker.restart(ProcessExit::PowerLoss(Loss::Half));
+        assert_eq!(broker.shards[0].log.status().damaged, [], "seed {seed}");
+        read_all(&broker);
     }
 }
 

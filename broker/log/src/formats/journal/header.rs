@@ -14,7 +14,8 @@ pub(crate) const PROGRESS_AT: usize = 256;
 /// This value of the synced position means that the broker stopped with both files empty.
 pub(crate) const STOPPED: u64 = u64::MAX;
 /// The header is stored in two sectors, so that a torn write leaves one copy intact.
-const COPIES_AT: [usize; 2] = [0, 512];
+const COPIES_AT: [usize; 2] = [0, SECOND_COPY_AT];
+pub(crate) const SECOND_COPY_AT: usize = 512;
 /// This tag follows the salt if the entries of the file have checksums of their own.
 const ENTRY_CHECKSUMS_TAG: &[u8] = b"SEAL";
 
@@ -83,7 +84,7 @@ pub(crate) fn is_torn(file: &[u8]) -> bool {
 
 /// Whether the second copy of the header is damaged in a way that no torn write explains.
 pub(crate) fn has_lost_second_copy(file: &[u8]) -> bool {
-    let copy = &file[COPIES_AT[1]..];
+    let copy = &file[SECOND_COPY_AT..];
     Header::decode(copy).is_none() && !copy[SALT_LEN..].starts_with(ENTRY_CHECKSUMS_TAG)
 }
 
