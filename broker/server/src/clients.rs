@@ -12,7 +12,6 @@ pub(crate) mod publish;
 pub(crate) mod refusal;
 mod route;
 mod route_updates;
-mod slice_turns;
 mod slices;
 pub(crate) mod subscribe;
 pub(crate) mod write_slots;

@@ -17,6 +17,7 @@ use std::{
 use bytes::Bytes;
 use felix_quic::{Connection, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 
 use crate::{
     base::{
@@ -25,10 +26,7 @@ use crate::{
         metrics::{LaneTotals, QuicTotals},
         settings::MIN_MEMORY_BUDGET,
     },
-    clients::{
-        slice_turns::SliceTurns,
-        write_slots::{WriteQueue, WriteSlots},
-    },
+    clients::write_slots::{WriteQueue, WriteSlots},
     net::lanes::Lane,
     shards::shard::WakeGroup,
 };
@@ -126,7 +124,6 @@ pub(crate) struct ConnectionState {
     in_flight: InFlight,
     own_streams: Limiter,
     write_slots: WriteSlots,
-    slice_turns: SliceTurns,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
     /// For each [`Role`].
@@ -182,7 +179,6 @@ impl Connections {
             in_flight: self.in_flight.for_connection(),
             own_streams: Limiter::new(OWN_STREAMS),
             write_slots: WriteSlots::new(),
-            slice_turns: SliceTurns::new(),
             wake_group: WakeGroup::default(),
             reads,
             traffic: Default::default(),
@@ -392,9 +388,14 @@ impl ConnectionState {
         })
     }
 
+    /// See [`WriteSlots::share_progress`].
+    pub(super) async fn share_progress(&self, taken: &AtomicU64) {
+        self.write_slots.share_progress(taken).await;
+    }
+
     /// The turns that the connection's [writes in slices](super::slices) take.
-    pub(super) const fn slice_turns(&self) -> &SliceTurns {
-        &self.slice_turns
+    pub(super) const fn slice_turns(&self) -> &Semaphore {
+        &self.write_slots.slice_turns
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.

@@ -34,7 +34,7 @@ pub(super) struct SliceWriter<'a> {
     context: &'a BrokerContext,
     connection: &'a ConnectionState,
     queue: WriteQueue,
-    /// Counts the write's progress: the bytes that QUIC takes of it, or of the writes whose turn it waits out.
+    /// Counts the write's progress: the bytes that QUIC takes of it, or of the whole connection while it waits for its turn.
     taken: &'a AtomicU64,
 }
 
@@ -65,17 +65,20 @@ impl<'a> SliceWriter<'a> {
         let turns = connection.slice_turns();
         let count = |bytes: usize| {
             taken.fetch_add(bytes as u64, Relaxed);
-            turns.record_progress(bytes as u64);
         };
         let mut turn = None;
         let mut position = 0;
         while position < len {
             if turn.is_none() && len as u64 > SLICE_BYTES {
-                turn = turns.try_take();
+                turn = turns.try_acquire().ok();
                 if turn.is_none() {
                     // A write holds no plain bytes while it waits.
                     drop(unpacked.take());
-                    turn = turns.take(taken).await;
+                    turn = tokio::select! {
+                        // Acquiring fails only if the semaphore is closed, which nobody does.
+                        acquired = turns.acquire() => acquired.ok(),
+                        () = connection.share_progress(taken) => None,
+                    };
                 }
             }
             let chunks = match unpacked.take() {

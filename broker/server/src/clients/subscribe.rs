@@ -376,7 +376,7 @@ impl Subscription<'_> {
             biased;
             written = writing => written?,
             // This is polled only if QUIC cannot take the write at once.
-            () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
+            () = self.hold(own, shared, source, queue) => return Err(self.too_slow_error()),
         }
         self.writing = false;
         self.taken.fetch_add(write.saved_bytes, Relaxed);
@@ -409,7 +409,7 @@ impl Subscription<'_> {
     }
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
-    async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
+    async fn hold(&self, own_bytes: u64, shared: Batches, source: Source, queue: WriteQueue) {
         let memory = &self.context.memory;
         let reads = &self.context.disk_reads;
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
@@ -419,7 +419,12 @@ impl Subscription<'_> {
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
-        stall_timeout.expired(poll).await;
+        // Only the other writes of the connection can delay one with credit, and on a slow link they may do so for long.
+        let waits_for_others = queue == WriteQueue::Credited && self.cursor.blocking().is_some();
+        tokio::select! {
+            () = stall_timeout.expired(poll) => {}
+            () = self.connection.share_progress(&self.taken), if waits_for_others => {}
+        }
     }
 
     /// The error for a subscription that reads too slowly while memory is full. With the policy `block`, which loses nothing, its

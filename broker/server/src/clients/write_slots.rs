@@ -16,6 +16,7 @@
 use std::{
     future::{Future, poll_fn},
     pin::pin,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     task::Poll,
     time::Duration,
 };
@@ -26,10 +27,14 @@ use tokio::{sync::Semaphore, time};
 
 /// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
 const SLOTS: usize = 4;
+/// Number of [writes in slices](super::slices) that have their turn at a time. With two, one can unpack while the other writes.
+const SLICE_TURNS: usize = 2;
 /// How long a write keeps its slot while QUIC blocks it.
 const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The same for a write with credit: longer than acknowledgements take on most paths.
 const CREDITED_TIME_SLICE: Duration = Duration::from_millis(250);
+/// How often a write that waits for the others takes over their progress. It is far below any useful stall timeout.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
 /// The write slots of one connection.
 #[derive(Debug)]
@@ -40,6 +45,10 @@ pub(crate) struct WriteSlots {
     normal: Semaphore,
     /// The slots for [`WriteQueue::Stalled`].
     stalled: Semaphore,
+    /// The turns of writes in slices. Each of their slices needs a slot too.
+    pub(super) slice_turns: Semaphore,
+    /// The bytes that QUIC has taken of all writes.
+    progress: AtomicU64,
 }
 
 /// The queue in which a write waits for a slot.
@@ -59,6 +68,8 @@ impl WriteSlots {
             credited: Semaphore::const_new(1),
             normal: Semaphore::const_new(SLOTS),
             stalled: Semaphore::const_new(SLOTS),
+            slice_turns: Semaphore::const_new(SLICE_TURNS),
+            progress: AtomicU64::new(0),
         }
     }
 
@@ -75,10 +86,21 @@ impl WriteSlots {
         let mut rest = chunks;
         while !rest.is_empty() {
             let written = write.take(send.write_chunks(rest)).await?;
+            self.progress.fetch_add(written.bytes as u64, Relaxed);
             taken(written.bytes);
             rest = &mut rest[written.chunks..];
         }
         Ok(())
+    }
+
+    /// Lets `taken` grow as fast as the bytes of all writes, and never completes. This is for a write that waits for the others, and
+    /// not for its reader. A stall timeout then blames the client only if its whole connection is slow.
+    pub(crate) async fn share_progress(&self, taken: &AtomicU64) {
+        let (own, all) = (taken.load(Relaxed), self.progress.load(Relaxed));
+        loop {
+            time::sleep(PROGRESS_INTERVAL).await;
+            taken.fetch_max(own + (self.progress.load(Relaxed) - all), Relaxed);
+        }
     }
 
     const fn enqueue(&self, queue: WriteQueue) -> QueuedWrite<'_> {
@@ -173,6 +195,20 @@ mod tests {
             poll(pin!(stalled.take(ready(())))).is_pending(),
             "it has no slot yet"
         );
+    }
+
+    #[tokio::test]
+    async fn a_waiting_write_shares_the_progress_of_all_and_counts_its_own_once() {
+        let write_slots = WriteSlots::new();
+        write_slots.progress.store(1, Relaxed);
+        let taken = AtomicU64::new(20);
+        let mut sharing = pin!(write_slots.share_progress(&taken));
+        assert!(poll(sharing.as_mut()).is_pending());
+        write_slots.progress.fetch_add(4300, Relaxed);
+        taken.fetch_add(300, Relaxed);
+        // The timer of `sharing` began earlier, so it has expired by then.
+        assert!(time::timeout(2 * PROGRESS_INTERVAL, sharing).await.is_err());
+        assert_eq!(taken.load(Relaxed), 4320);
     }
 
     #[tokio::test]
