@@ -161,7 +161,9 @@ class History:
             latest[seen.place.shard] = seen.place.offset
 
     def check_stored_order(self, reading: Reading) -> None:
-        """The offsets of each shard follow the order in which the records were sent."""
+        """The offsets of each shard follow the order in which a single writer has sent the records."""
+        if not self.stream.has_one_writer:
+            return
         for former, later in itertools.pairwise(sorted(set(reading.records))):
             if former.place.shard == later.place.shard and former.number >= later.number:
                 raise self._broken(Promise.RECORDS, reading, f"got {former} and {later}")

@@ -37,6 +37,8 @@ class Stream:
     """Whether groups or named subscriptions store their state in it."""
     keeps_retention: bool = False
     """Whether faults have to leave its retention alone."""
+    has_one_writer: bool = True
+    """The records of several writers are stored in any order."""
 
     def has_logs(self) -> bool:
         return self.stream_class != "memory"

@@ -38,6 +38,14 @@ def test_a_lost_swapped_or_doubled_record_is_found(numbers: tuple[int, ...]) -> 
     assert broken(acknowledged(3), reading_of(*numbers)) == Promise.RECORDS
 
 
+def test_the_records_of_two_writers_may_be_stored_in_any_order() -> None:
+    for has_one_writer, expected in [(True, Promise.RECORDS), (False, None)]:
+        history = History(Stream("orders", "quorum", has_one_writer=has_one_writer))
+        for offset in (1, 0):
+            history.add(b"key", 10, at=0).place = Place(0, offset)
+        assert broken(history, reading_of(1, 0)) == expected
+
+
 def test_a_record_that_is_delivered_twice_is_found() -> None:
     reading = reading_of(0, 1)
     reading.records.append(reading.records[-1])

@@ -42,7 +42,10 @@ class Crowd(Workload):
         return cls(draw_class(chance), chance.choice([4, 10]), chance.choice([2, 12]), chance.choice([0, 20]))
 
     def streams(self) -> list[Stream]:
-        return [Stream(NAME, self.stream_class, 1, Retention(4 * MIB), keeps_retention=True), Stream(WIDE, "memory", WIDE_SHARDS)]
+        return [
+            Stream(NAME, self.stream_class, 1, Retention(4 * MIB), keeps_retention=True, has_one_writer=False),
+            Stream(WIDE, "memory", WIDE_SHARDS, has_one_writer=False),
+        ]
 
     def run(self, scene: Scene, ready: threading.Event) -> None:
         history = scene.histories[NAME]
