@@ -36,7 +36,9 @@ class Ids(Workload):
         return cls(draw_class(chance), chance.randint(1, 3), chance.choice([100, 5000]), retention)
 
     def streams(self) -> list[Stream]:
-        return [Stream(NAME, self.stream_class, self.shards, self.retention, deduplication_window=self.window, has_one_writer=False)]
+        return [
+            Stream(NAME, self.stream_class, self.shards, self.retention, deduplication_window=self.window, has_one_writer=False)
+        ]
 
     def run(self, scene: Scene, ready: threading.Event) -> None:
         history = scene.histories[NAME]
