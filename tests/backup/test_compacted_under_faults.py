@@ -22,7 +22,7 @@ from test_backups_under_faults import fault_round, restore_with_faults
 
 pytestmark = pytest.mark.long
 
-STREAM, KEYS = "prices", 2000
+STREAM, KEYS, VALUE_BYTES = "prices", 2000, 1000
 # Shard, offset, key, and the value unless it is a deletion.
 Change = tuple[int, int, str, str | None]
 
@@ -39,7 +39,7 @@ def update(brokers: Brokers, history: list[Change], stop: threading.Event, chanc
     keys = itertools.chain(range(KEYS), (int(KEYS * chance.random() ** 8) for _ in itertools.count()))
     while not stop.is_set():
         for key in itertools.islice(keys, 200):
-            value = chance.randbytes(500).hex() if chance.random() < 0.9 else None
+            value = chance.randbytes(VALUE_BYTES // 2).hex() if chance.random() < 0.9 else None
             producer.produce(STREAM, value, str(key), on_delivery=acknowledged)
         assert producer.flush(DEADLINE_SECONDS) == 0
     assert not any(errors)
@@ -54,6 +54,11 @@ def read(brokers: Brokers) -> list[Change]:
     return [(each["shard"], each["offset"], each["key"], each.get("value")) for each in tail(brokers, STREAM) if "offset" in each]
 
 
+def stored_bytes(brokers: Brokers) -> int:
+    """Reading would not tell this, because a reader may never catch up with the writer."""
+    return sum(shard["bytes"] for shard in brokers.call("GET", f"streams/{STREAM}/shards")["shards"])
+
+
 def test_the_restored_table_is_that_of_the_full_history(store: Store, tmp_path: Path) -> None:
     seed, rounds = int(os.environ.get("FELIX_SEEDS", random.randrange(1 << 32))), int(os.environ.get("FELIX_FAULTS", 3))
     print(f"FELIX_SEEDS={seed}; the brokers' logs are in {tmp_path}")
@@ -66,7 +71,7 @@ def test_the_restored_table_is_that_of_the_full_history(store: Store, tmp_path: 
         try:
             for _ in range(rounds):
                 fault_round(old, store, chance)
-            wait_for("compaction", lambda: load.done() or len(history) > 2 * len(read(old)))
+            wait_for("compaction", lambda: load.done() or len(history) * VALUE_BYTES > 2 * stored_bytes(old))
             acknowledged = list(history)
             store.run(old, "backup", "URL", "--keep=1ms")
         finally:
