@@ -12,6 +12,7 @@ from confluent_kafka.cimpl import NewTopic
 from brokers import DEADLINE_SECONDS, wait_for
 
 ANY_PARTITION = -1
+TRY_SECONDS = 10
 
 
 class Record(NamedTuple):
@@ -106,21 +107,27 @@ class Topics:
 
     def bounds(self, topic: str) -> list[tuple[int, int]]:
         """The first offset and the end of each partition."""
+        partitions = self.partitions(topic)
+        return wait_for(f"the offsets of {topic}", lambda: self._try_bounds(topic, partitions)) if partitions else []
+
+    def _try_bounds(self, topic: str, partitions: list[int]) -> list[tuple[int, int]] | None:
+        """Each try has a new consumer and a short timeout, because librdkafka does not follow a change of leader here.
+
+        If it has once seen a partition without a leader, it fails from its cache and does not ask again. If the leader dies, it
+        waits for that broker until the timeout.
+        """
         with closing(self._consumer("reader")) as consumer:
-            asked = [TopicPartition(topic, partition) for partition in self.partitions(topic)]
-            return [wait_for(f"the offsets of {topic}", lambda: watermarks(consumer, partition)) for partition in asked]  # noqa: B023
+            try:
+                asked = (TopicPartition(topic, partition) for partition in partitions)
+                found = [consumer.get_watermark_offsets(partition, timeout=TRY_SECONDS) for partition in asked]
+            except KafkaException as error:
+                print(f"no offsets of {topic} yet: {error}")
+                return None
+        return None if None in found else found
 
     def _consumer(self, group: str) -> Consumer:
         own = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False, "enable.partition.eof": True}
         return Consumer({**self.settings, **own, "fetch.wait.max.ms": 50})
-
-
-def watermarks(consumer: Consumer, partition: TopicPartition) -> tuple[int, int] | None:
-    """librdkafka does not repeat this request if the leader changes."""
-    try:
-        return consumer.get_watermark_offsets(partition, timeout=DEADLINE_SECONDS)
-    except KafkaException:
-        return None
 
 
 def to_the_end(consumer: Consumer, partitions: int) -> list[Record]:
