@@ -166,7 +166,8 @@ async fn what_quic_keeps_for_streams_that_were_open() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_last_permits_need_a_validated_address() {
     let broker = broker_of(|settings| settings.max_connections = 2, |_| {}).await;
-    let (hole, pending) = half_open(&broker, 2).await;
+    // In a burst, several first packets are queued before one of them has a permit.
+    let (hole, pending) = half_open(&broker, 16).await;
     assert_eq!(metric(&broker.metrics_text(), "felix_connections"), Some(0));
     greeted(&broker).await;
     drop((hole, pending));

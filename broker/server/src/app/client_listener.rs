@@ -81,18 +81,19 @@ impl Listener {
         }
         let handshakes = &self.broker.handshakes;
         let are_many = handshakes.count() >= handshakes.limit() / RETRY_ABOVE;
-        if (are_many
-            || self.broker.unauthenticated.is_half_full()
-            || self.broker.connections.permits.are_few())
-            && !incoming.remote_address_validated()
-        {
-            self.broker.context.metrics.observe_limit(Limit::Retry);
-            return incoming.retry();
+        if are_many && !incoming.remote_address_validated() {
+            return self.retry(incoming);
         }
         match handshakes.try_acquire() {
             Some(handshake) => queue.push((incoming, handshake), Instant::now()),
             None => self.ignore(incoming),
         }
+    }
+
+    /// Asks a client to prove its address.
+    fn retry(&self, incoming: Incoming) {
+        self.broker.context.metrics.observe_limit(Limit::Retry);
+        incoming.retry();
     }
 
     /// Drops a first packet. The client will retransmit it.
@@ -104,7 +105,14 @@ impl Listener {
     fn admit(&self, incoming: Incoming, handshake: Permit) {
         let address = incoming.remote_address().ip();
         let permits = &self.broker.connections.permits;
-        let permit = if incoming.replaces_tcp() {
+        let permit = if !incoming.remote_address_validated() {
+            // This is decided after the queue, because the packets ahead of this one may have taken permits.
+            let has_room = !self.broker.unauthenticated.is_half_full();
+            let Some(permit) = permits.try_acquire_unvalidated().filter(|_| has_room) else {
+                return self.retry(incoming);
+            };
+            Some(permit)
+        } else if incoming.replaces_tcp() {
             permits.try_acquire_replacement()
         } else {
             permits.try_acquire()

@@ -89,12 +89,6 @@ impl ConnectionPermits {
         self.quic_limit(self.quic_sockets.count().min(most))
     }
 
-    /// Whether at most a quarter of the permits is left. First packets with a forged sender must not take these.
-    pub(crate) fn are_few(&self) -> bool {
-        let few = (self.limit() / 4).max(1);
-        self.quic.count() + few >= self.present_limit()
-    }
-
     /// Whether half of the connections or of the TCP sockets are taken.
     pub(crate) fn are_half_taken(&self) -> bool {
         self.used_ratio() >= 0.5
@@ -131,6 +125,13 @@ impl ConnectionPermits {
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
         let permit = self.quic.try_acquire()?;
         (self.quic.count() <= self.present_limit()).then_some(permit)
+    }
+
+    /// Like [`Self::try_acquire`], for a first packet whose sender may be forged. It gets none of the last quarter of the permits.
+    pub(crate) fn try_acquire_unvalidated(&self) -> Option<Permit> {
+        let reserve = (self.limit() / 4).max(1);
+        let permit = self.quic.try_acquire()?;
+        (self.quic.count() + reserve <= self.present_limit()).then_some(permit)
     }
 
     /// Like [`Self::try_acquire`], for a connection over UDP that replaces one over TCP. It may use the reserve.
@@ -259,6 +260,13 @@ mod tests {
     }
 
     #[test]
+    fn unvalidated_addresses_leave_a_quarter_of_the_permits() {
+        let permits = permits(16, Budget::new(1 << 30), None);
+        let unvalidated: Vec<_> = from_fn(|| permits.try_acquire_unvalidated()).collect();
+        assert_eq!((unvalidated.len(), fill(&permits, None).len()), (12, 4));
+    }
+
+    #[test]
     fn connections_and_sockets_share_their_memory() {
         let budget = Budget::new(64 << 20);
         let permits = permits(10_000, budget, None);
@@ -276,7 +284,7 @@ mod tests {
                 );
                 let used = permits.memory_used(0);
                 assert!(share - CONNECTION_BYTES < used && used <= share);
-                assert!(permits.are_few() && permits.are_half_taken());
+                assert!(permits.try_acquire_unvalidated().is_none() && permits.are_half_taken());
             }
         }
         assert_eq!((permits.memory_used(0), permits.socket_bytes()), (0, 0));
