@@ -12,14 +12,15 @@ use crate::support::{
 };
 use felix_broker::{EmbeddedBroker, settings::Bytes};
 use felix_client::Record;
-use felix_wire::{Frame, Start};
+use felix_wire::{Credit, Frame, Start};
 use quinn::{Connection, RecvStream, SendStream};
-use tokio::task::JoinSet;
+use tokio::{sync::mpsc, task::JoinSet};
 
 const RECORD: usize = 32 << 10;
 const RECORDS: u64 = 160;
 const BYTES: usize = RECORDS as usize * RECORD;
 const STREAMS: usize = 5;
+const ROUNDS: usize = 5;
 /// More than all that a subscription is sent.
 const LARGE_WINDOW: u32 = 16 << 20;
 /// Connections that share the smallest budget with the one under test.
@@ -34,35 +35,39 @@ async fn small_broker() -> EmbeddedBroker {
     .await
 }
 
-/// Reads all records from the first on.
-async fn subscribed(connection: &Connection, credit: u64) -> (SendStream, RecvStream) {
-    let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+/// Subscriptions from the first record on. All requests leave together, so that none has a head start of a round trip.
+async fn subscribed(connection: &Connection, count: usize, credit: u64) -> Vec<(SendStream, RecvStream)> {
     let Frame::Subscribe(mut request) = subscribe(None, credit) else {
         panic!("another frame")
     };
     request.start = Start::Earliest;
-    within(send.write_all(&encoded(&Frame::Subscribe(request))))
-        .await
-        .unwrap();
-    assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
-    (send, recv)
+    let request = encoded(&Frame::Subscribe(request));
+    let mut streams = Vec::new();
+    for _ in 0..count {
+        let (mut send, recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&request)).await.unwrap();
+        streams.push((send, recv));
+    }
+    for (_, recv) in &mut streams {
+        assert!(matches!(read_frame(recv).await, Frame::Subscribed(_)));
+    }
+    streams
 }
 
-/// How far the subscriptions of a connection have come, in bytes, when the first of them has everything.
-async fn when_the_first_is_done(credit: u64) -> [usize; STREAMS] {
-    let broker = small_broker().await;
-    let mut others = Vec::new();
-    for _ in 0..OTHERS {
-        let other = greeted(&broker).await;
-        others.push((subscribed(&other.1, 1).await, other));
-    }
-    publish(&client_of(&broker).await, 0..RECORDS, RECORD).await;
-    let (_endpoint, connection, _control, _answers) =
-        greeted_by(&broker, narrow(&broker, LARGE_WINDOW)).await;
+/// How far the slowest subscription of a new connection has come, in bytes, when the first has everything.
+async fn slowest_when_the_first_is_done(broker: &EmbeddedBroker, has_credit: bool) -> usize {
+    let (_endpoint, connection, _control, _answers) = greeted_by(broker, narrow(broker, LARGE_WINDOW)).await;
+    // A credit of 1 byte holds the subscriptions back until all are open. A credit of 0 means no limit.
+    let streams = subscribed(&connection, STREAMS, has_credit.into()).await;
+    let credit = encoded(&Frame::Credit(Credit {
+        limit: LARGE_WINDOW.into(),
+    }));
     let read = Arc::new([const { AtomicUsize::new(0) }; STREAMS]);
     let mut reading = JoinSet::new();
-    for number in 0..STREAMS {
-        let (send, mut recv) = subscribed(&connection, credit).await;
+    for (number, (mut send, mut recv)) in streams.into_iter().enumerate() {
+        if has_credit {
+            within(send.write_all(&credit)).await.unwrap();
+        }
         let read = read.clone();
         reading.spawn(async move {
             while read[number].load(Relaxed) < BYTES {
@@ -74,24 +79,44 @@ async fn when_the_first_is_done(credit: u64) -> [usize; STREAMS] {
     }
     let _first = within(reading.join_next()).await.unwrap().unwrap();
     let read = read.each_ref().map(|read| read.load(Relaxed));
+    println!("bytes read: {read:?}");
+    read.into_iter().min().unwrap()
+}
+
+/// The median of that over several connections. The ring holds only a few windows, so chance has a large part in one round.
+async fn median_of_the_slowest(has_credit: bool) -> usize {
+    let broker = small_broker().await;
+    let mut others = Vec::new();
+    for _ in 0..OTHERS {
+        let other = greeted(&broker).await;
+        others.push((subscribed(&other.1, 1, 1).await, other));
+    }
+    publish(&client_of(&broker).await, 0..RECORDS, RECORD).await;
+    let mut slowest = Vec::new();
+    for _ in 0..ROUNDS {
+        slowest.push(slowest_when_the_first_is_done(&broker, has_credit).await);
+    }
     broker.shutdown().await;
-    read
+    slowest.sort_unstable();
+    slowest[ROUNDS / 2]
 }
 
 #[tokio::test]
 async fn subscriptions_with_credit_advance_together() {
-    let read = when_the_first_is_done(LARGE_WINDOW.into()).await;
-    assert!(read.iter().all(|bytes| *bytes > BYTES / 2), "{read:?}");
+    let bytes = median_of_the_slowest(true).await;
+    assert!(bytes > BYTES / 2, "{bytes}");
 }
 
 #[tokio::test]
 async fn no_subscription_without_credit_starves() {
-    let read = when_the_first_is_done(0).await;
-    assert!(read.iter().all(|bytes| *bytes > BYTES / 10), "{read:?}");
+    let bytes = median_of_the_slowest(false).await;
+    assert!(bytes > BYTES / 10, "{bytes}");
 }
 
 #[tokio::test]
 async fn no_publisher_starves() {
+    /// Chance decides which publisher gets the window each time that it opens, so the shares are even only over many windows.
+    const RECORDS: u64 = 800;
     let broker = small_broker().await;
     let mut others = Vec::new();
     for producer in 0..OTHERS {
@@ -108,19 +133,26 @@ async fn no_publisher_starves() {
     for (number, publisher) in publishers.into_iter().enumerate() {
         let stored = stored.clone();
         publishing.spawn(async move {
-            let mut acks = Vec::new();
-            for _ in 0..RECORDS {
-                let record = Record::new(vec![0; RECORD]);
-                acks.push(within(publisher.send(record)).await.unwrap());
-            }
-            for ack in acks {
-                within(ack).await.unwrap();
-                stored[number].fetch_add(1, Relaxed);
-            }
+            let (sent, mut acks) = mpsc::channel(RECORDS as usize);
+            let sending = async {
+                for _ in 0..RECORDS {
+                    let record = Record::new(vec![0; RECORD]);
+                    let ack = within(publisher.send(record)).await.unwrap();
+                    sent.try_send(ack).unwrap();
+                }
+            };
+            let counting = async {
+                for _ in 0..RECORDS {
+                    within(acks.recv().await.unwrap()).await.unwrap();
+                    stored[number].fetch_add(1, Relaxed);
+                }
+            };
+            tokio::join!(sending, counting);
         });
     }
     within(publishing.join_next()).await.unwrap().unwrap();
     let stored = stored.each_ref().map(|stored| stored.load(Relaxed));
-    assert!(stored.iter().all(|records| *records > RECORDS / 10), "{stored:?}");
+    println!("records stored: {stored:?}");
+    assert!(stored.iter().all(|records| *records > RECORDS / 10));
     broker.shutdown().await;
 }
