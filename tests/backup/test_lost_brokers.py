@@ -85,6 +85,23 @@ def test_a_restore_has_the_records_of_a_lost_volume(store: Store, tmp_path: Path
 
 
 @pytest.mark.long
+def test_the_records_of_a_lost_volume_fit_into_the_restored_stream(tmp_path: Path) -> None:
+    (tmp_path / "store").mkdir()
+    store = Store(f"file://{tmp_path}/store")
+    lines = f"{'x' * 10_000}\n" * 900
+    with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
+        brokers.create_stream("orders", {"class": "durable", "retention": {"bytes": 16 << 20}})
+        felix(brokers, "publish", "orders", given=lines)
+        store.run(brokers, "backup", "URL")
+        lose_volume(brokers, brokers.leader("orders"))
+        felix(brokers, "publish", "orders", given=lines)
+        store.run(brokers, "backup", "URL")
+        assert "retention.bytes is raised" in store.run(brokers, "restore", "URL", "orders", "--as=copy")
+        assert brokers.call("GET", "streams/copy")["stream"]["spec"]["retention"]["bytes"] > 2 * len(lines)
+        assert sum("offset" in record for record in tail(brokers, "copy")) == 1800
+
+
+@pytest.mark.long
 def test_a_volume_is_lost_between_a_restore_and_the_next_backup(tmp_path: Path) -> None:
     (tmp_path / "store").mkdir()
     store = Store(f"file://{tmp_path}/store")

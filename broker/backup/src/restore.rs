@@ -1,6 +1,7 @@
 //! Restores one stream: it begins a restore, uploads each shard, sets the offsets of Kafka's groups, and finishes.
 
 mod compression;
+mod retention;
 mod shard;
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
@@ -104,13 +105,15 @@ pub async fn restore(
     options: &RestoreOptions,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
+    let point = history.point(backups)?;
+    let raised = retention::raised_bytes(store, &point).await?;
     let Point {
         entry,
         sections,
         cut,
         time,
         mut notes,
-    } = history.point(backups)?;
+    } = point;
     let admin = &cluster.admin;
     let options = &RestoreOptions {
         until: cut,
@@ -120,7 +123,6 @@ pub async fn restore(
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
     let age = now.duration_since(time).try_into().unwrap_or_default();
     let mut spec = spec(&entry, options, age)?;
-    let raised = compression::raised_retention_bytes(store, &entry, &sections).await?;
     if let Some(bytes) = raised {
         spec["retention"]["bytes"] = bytes.into();
     }
@@ -162,8 +164,7 @@ pub async fn restore(
             return filled.map(|_| None).map_err(compression::explain);
         }
     };
-    notes.extend(changes(&entry, &request.spec, is_open)?);
-    notes.extend(compression::changes(&entry, &request.spec, raised));
+    notes.extend(changes(&entry, &request.spec, is_open, raised)?);
     notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
     if let Some(settings) = topic_settings
         && let Some(stream) = cluster.stream(name).await?
@@ -296,12 +297,9 @@ pub async fn earlier_notes(
         return Ok(Vec::new());
     };
     let is_open = checks_no_tokens(cluster).await?;
-    let raised = compression::raised_retention_bytes(store, &point.entry, &point.sections).await?;
+    let raised = retention::raised_bytes(store, &point).await?;
     let spec = json!(stream.spec);
-    point.notes.extend(changes(&point.entry, &spec, is_open)?);
-    point
-        .notes
-        .extend(compression::changes(&point.entry, &spec, raised));
+    point.notes.extend(changes(&point.entry, &spec, is_open, raised)?);
     if let Some(settings) = &point.entry.topic_settings {
         point.notes.extend(topic_note(settings, &stream));
     }
@@ -356,8 +354,13 @@ fn damage_notes(damaged: impl IntoIterator<Item = u64>) -> impl Iterator<Item = 
     })
 }
 
-/// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup, apart from compression.
-fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Error> {
+/// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup.
+fn changes(
+    entry: &Entry,
+    spec: &Value,
+    is_open: bool,
+    raised_bytes: Option<u64>,
+) -> Result<Vec<String>, Error> {
     let backed_up = spec_of(entry)?;
     let restored = parse_spec(spec)?;
     let mut notes = Vec::new();
@@ -378,6 +381,8 @@ fn changes(entry: &Entry, spec: &Value, is_open: bool) -> Result<Vec<String>, Er
     if is_open && entry.spec.get("access").is_some() && spec.get("access").is_none() {
         notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
     }
+    notes.extend(compression::note(entry, spec));
+    notes.extend(retention::note(spec, raised_bytes));
     Ok(notes)
 }
 
@@ -491,7 +496,7 @@ mod tests {
                 ..RestoreOptions::default()
             };
             let spec = spec(&entry, &options, Duration::ZERO).unwrap();
-            let notes = changes(&entry, &spec, false).unwrap();
+            let notes = changes(&entry, &spec, false, None).unwrap();
             assert_eq!(spec["retention"]["ageSeconds"], expected);
             assert_eq!(notes.len(), usize::from(expected != 100));
         }

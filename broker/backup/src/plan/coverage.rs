@@ -61,6 +61,18 @@ pub(crate) fn bytes(objects: &[Object], range: Range<u64>) -> u64 {
     parts.filter_map(|(_, object)| Some(object?.bytes)).sum()
 }
 
+/// Like [`bytes`], but an object counts only by the share of its offsets that it stands for.
+pub(crate) fn bytes_within(objects: &[Object], range: Range<u64>) -> u64 {
+    let count = |offsets: &Range<u64>| (offsets.end - offsets.start) as f64;
+    let mut bytes = 0.0;
+    for (offsets, object) in cover(objects, range) {
+        if let Some(object) = object {
+            bytes += object.bytes as f64 * count(&offsets) / count(&object.offsets);
+        }
+    }
+    bytes as u64
+}
+
 /// The end of the last object that stands for a part of `range` and has a compressed batch.
 pub(crate) fn compressed_below(objects: &[Object], range: Range<u64>) -> Option<u64> {
     let chosen = cover(objects, range).into_iter().filter_map(|(_, object)| object);

@@ -1,0 +1,105 @@
+//! Raises `retention.bytes` of a restored stream if retention would otherwise remove restored records at once.
+//!
+//! A backup can be larger than its shard ever was. It keeps the records of a lost volume beside the newer ones, and release 0.4.0 backs
+//! up a compressed stream plain.
+
+use serde_json::Value;
+
+use crate::{
+    Error, Store,
+    plan::{coverage, point::Point},
+};
+
+const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
+
+/// What a restore takes of one shard.
+#[derive(Clone, Copy, Default)]
+struct ShardSize {
+    /// The bytes of the objects, with their records outside the restored offsets.
+    at_most: u64,
+    /// An estimate without those records.
+    likely: u64,
+    /// The manifest shows a lost volume, or objects that 0.4.0 has unpacked.
+    is_known_to_grow: bool,
+}
+
+/// A limit that keeps all records, if a shard has outgrown that of its stream. This lists the objects, because the size in a manifest is
+/// an estimate.
+pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<u64>, Error> {
+    let Some(limit) = point.entry.retention_bytes() else {
+        return Ok(None);
+    };
+    let mut raised = None;
+    for (shard, sections) in point.entry.shards.iter().zip(&point.sections) {
+        let mut size = ShardSize {
+            is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
+            ..ShardSize::default()
+        };
+        for section in sections {
+            let objects = store.objects(&section.folder).await?;
+            size.at_most += coverage::bytes(&objects, section.offsets.clone());
+            size.likely += coverage::bytes_within(&objects, section.offsets.clone());
+        }
+        raised = raised.max(limit_for(size, limit, point.cut.is_some()));
+    }
+    Ok(raised)
+}
+
+/// A higher limit, if a shard needs one. The offsets of a restore that `is_between_backups` are those of both backups.
+fn limit_for(size: ShardSize, limit: u64, is_between_backups: bool) -> Option<u64> {
+    // A full log exceeds its limit by up to a segment, which has an eighth of it or else the smallest size.
+    let full_log = limit.saturating_add(limit / 4 + SMALLEST_SEGMENT_BYTES);
+    let has_outgrown = if size.is_known_to_grow {
+        size.at_most > limit
+    } else if is_between_backups {
+        size.likely / 2 > full_log
+    } else {
+        size.likely > full_log
+    };
+    // The log puts a frame around each batch.
+    has_outgrown.then(|| size.at_most.saturating_add(size.at_most / 2))
+}
+
+/// A note if the `spec` has the limit that [`raised_bytes`] has returned.
+pub(super) fn note(spec: &Value, raised: Option<u64>) -> Option<String> {
+    let bytes = raised.filter(|bytes| spec["retention"]["bytes"] == *bytes)?;
+    Some(format!(
+        "its retention.bytes is raised to {bytes}, because the former limit would remove restored records; set that in any FelixStream too"
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn a_shard_that_is_known_to_grow_gets_more_as_soon_as_it_exceeds_the_limit() {
+        for (at_most, expected) in [(0, None), (100, None), (102, Some(153))] {
+            let size = ShardSize {
+                at_most,
+                likely: 0,
+                is_known_to_grow: true,
+            };
+            let raised = limit_for(size, 100, false);
+            assert_eq!(raised, expected);
+            let spec = json!({ "retention": { "bytes": raised.unwrap_or(100) } });
+            assert_eq!(note(&spec, raised).is_some(), expected.is_some());
+        }
+    }
+
+    #[test]
+    fn any_other_shard_gets_more_if_a_full_log_does_not_explain_its_size() {
+        let raised = |mebibytes: u64, is_between_backups| {
+            let size = ShardSize {
+                at_most: 60 << 20,
+                likely: mebibytes << 20,
+                is_known_to_grow: false,
+            };
+            limit_for(size, 16 << 20, is_between_backups)
+        };
+        assert_eq!([raised(21, false), raised(22, false)], [None, Some(90 << 20)]);
+        assert_eq!([raised(42, true), raised(43, true)], [None, Some(90 << 20)]);
+    }
+}
