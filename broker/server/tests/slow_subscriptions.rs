@@ -13,7 +13,7 @@ use felix_broker::{
     settings::{Bytes, Millis},
 };
 use felix_client::{ErrorCode, GapReason, Lost, Record, SlowPolicy, Start, SubscribeError};
-use felix_wire::{Credit, Frame};
+use felix_wire::{Credit, Frame, StreamName};
 use quinn::{ReadError, ReadToEndError};
 
 const WINDOW: u64 = 256 << 10;
@@ -180,6 +180,49 @@ async fn a_subscription_that_is_ended_in_the_middle_of_a_frame_gets_a_stream_res
         }
         other => panic!("{:?}", other.map(|bytes| bytes.len())),
     }
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn a_hung_subscription_with_credit_is_ended_although_its_connection_is_busy() {
+    let broker = broker_of(
+        |settings| settings.block_timeout_ms = Millis(Duration::from_millis(600)),
+        small_ring,
+    )
+    .await;
+    broker.create_stream("busy", StreamSpec::default()).await.unwrap();
+    let config = narrow(&broker, WINDOW as u32);
+    let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
+    let open = async |frame: Frame| {
+        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&encoded(&frame))).await.unwrap();
+        assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
+        (send, recv)
+    };
+    // Its credit is far above the window of its QUIC stream.
+    let (_hung_send, mut hung) = open(subscribe(Some(SlowPolicy::Block), 8 << 20)).await;
+    let Frame::Subscribe(mut request) = subscribe(None, 0) else {
+        panic!("another frame")
+    };
+    request.stream = StreamName::new("busy").unwrap();
+    let (_busy_send, mut busy) = open(Frame::Subscribe(request)).await;
+    let client = client_of(&broker).await;
+    let publisher = within(client.publisher("busy").open()).await.unwrap();
+    let traffic = async {
+        loop {
+            let ack = within(publisher.send(Record::new(vec![0; RECORD])))
+                .await
+                .unwrap();
+            within(ack).await.unwrap();
+            read_frame(&mut busy).await;
+        }
+    };
+    tokio::select! {
+        () = publish(&client, 0..3, 2 * WINDOW as usize) => {}
+        () = traffic => {}
+    }
+    let code = within(hung.received_reset()).await.unwrap().unwrap();
+    assert_eq!(code.into_inner(), u64::from(ErrorCode::TooSlow.to_wire()));
     broker.shutdown().await;
 }
 

@@ -56,6 +56,9 @@ const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
 /// After this time, a blocked write also counts the memory of the batches that it shares with other writes. That costs a lookup for
 /// each batch, and few writes are blocked that long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
+/// For this many block timeouts, a blocked write with credit counts the progress of its whole connection. This has a limit because a
+/// client may grant more credit than its QUIC stream's window, and then hang.
+const SHARED_PROGRESS_TIMEOUTS: u32 = 4;
 /// The throughput that the broker has to see of a subscription with the policy `block`. It sees progress only in whole batches, so a
 /// reader with the minimum throughput may show little more than half of that within one timeout.
 const MIN_SEEN_THROUGHPUT: u64 = MIN_BLOCKING_THROUGHPUT / 2;
@@ -419,11 +422,18 @@ impl Subscription<'_> {
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
-        // Only the other writes of the connection can delay one with credit, and on a slow link they may do so for long.
+        // On a slow link, the other writes of the connection may delay one with credit for long.
         let waits_for_others = queue == WriteQueue::Credited && self.cursor.blocking().is_some();
+        let sharing = async {
+            let limit = self.context.block_timeout * SHARED_PROGRESS_TIMEOUTS;
+            time::timeout(limit, self.connection.share_progress(&self.taken))
+                .await
+                .ok();
+            std::future::pending().await
+        };
         tokio::select! {
             () = stall_timeout.expired(poll) => {}
-            () = self.connection.share_progress(&self.taken), if waits_for_others => {}
+            () = sharing, if waits_for_others => {}
         }
     }
 
