@@ -77,7 +77,8 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
         })
         .collect();
     let due = *client.fetch_hints.due.lock();
-    let indices = order::indices(&Vec::from_iter(readings.iter().map(Reading::key)), due);
+    let keys = Vec::from_iter(readings.iter().map(Reading::key));
+    let indices = order::indices(&keys, due, rand::random());
     gather(client, &mut readings, &indices, min_bytes, max_bytes, deadline).await;
     let next_due = order::next_due(indices.iter().map(|index| readings[*index].outcome()), due);
     *client.fetch_hints.due.lock() = next_due;
