@@ -142,6 +142,12 @@ impl Cursor {
         self.pinned.entries().bytes()
     }
 
+    /// Whether it pins a batch that is older than the shard's newest one.
+    pub(crate) fn pins_backlog(&self, history: &History) -> bool {
+        let first = self.pinned.entries().first();
+        first.is_some_and(|entry| entry.end.offset < history.tail().offset)
+    }
+
     /// The byte position of the first pinned batch.
     pub(crate) fn pinned_from(&self) -> Option<u64> {
         self.pinned.entries().first().map(|entry| entry.start.bytes)

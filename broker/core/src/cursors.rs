@@ -226,8 +226,13 @@ impl Cursors {
     }
 
     /// Makes cursors unpin `bytes`. The amount that each may keep is halved until that much is free or nothing more can be
-    /// unpinned, so the cursors that pin most lose records first.
-    pub(crate) fn release_memory(&mut self, bytes: u64, history: &History) {
+    /// unpinned, so the cursors that pin most lose records first. Only those that `may_shrink` lose any.
+    pub(crate) fn release_memory(
+        &mut self,
+        bytes: u64,
+        history: &History,
+        may_shrink: fn(&Cursor, &History) -> bool,
+    ) {
         let target = self.pinned.get().saturating_sub(bytes);
         for cursor in self.attached.values_mut() {
             cursor.trim(history);
@@ -243,7 +248,9 @@ impl Cursors {
             keep /= 2;
             for cursor in self.attached.values_mut() {
                 let worthless = held_anyway.map_or(0, |held| cursor.shared_bytes(held));
-                cursor.shrink(keep.max(worthless), history);
+                if may_shrink(cursor, history) {
+                    cursor.shrink(keep.max(worthless), history);
+                }
             }
         }
     }

@@ -455,11 +455,20 @@ impl Shard {
     /// The records that they lose are counted and reported as gaps, as under their policies. Subscriptions with the policy `block`
     /// lose nothing. Last, groups drop the batches that they keep for redelivery.
     pub fn release_memory(&mut self, bytes: u64) {
+        self.release(bytes, |_, _| true);
+    }
+
+    /// Like [`Self::release_memory`], but spares the subscriptions that lack only the newest batch. They may have had no time to read it.
+    pub fn release_backlog(&mut self, bytes: u64) {
+        self.release(bytes, Cursor::pins_backlog);
+    }
+
+    fn release(&mut self, bytes: u64, may_shrink: fn(&Cursor, &History) -> bool) {
         let target = self.held_bytes().saturating_sub(bytes);
         self.evict_beyond(0);
         let excess = self.held_bytes().saturating_sub(target);
         if excess > 0 {
-            self.cursors.release_memory(excess, &self.history);
+            self.cursors.release_memory(excess, &self.history, may_shrink);
         }
         let excess = self.held_bytes().saturating_sub(target);
         self.control.groups.release_memory(excess);

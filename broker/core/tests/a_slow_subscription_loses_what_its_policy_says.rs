@@ -159,6 +159,21 @@ fn when_memory_is_short_a_window_shrinks_no_further_than_it_must() {
 }
 
 #[test]
+fn releasing_the_backlog_spares_a_subscription_that_lacks_only_the_newest_batch() {
+    for policy in [SlowPolicy::DropNew, SlowPolicy::DropOld] {
+        let mut fixture = Fixture::new();
+        let stalled = fixture.attach(SlowPolicy::DropNew, Start::Latest);
+        fixture.publish(2);
+        let fast = fixture.attach(policy, Start::Latest);
+        fixture.publish(1);
+        fixture.shard.release_backlog(u64::MAX);
+        assert_eq!(fixture.shard.pinned_bytes(), batch_cost());
+        assert_eq!(fixture.read(fast), ["4..6"]);
+        assert_eq!(fixture.read(stalled), ["DropNew 0..6 (6)"]);
+    }
+}
+
+#[test]
 fn when_memory_is_short_a_window_that_loses_nothing_stays_as_it_is() {
     let mut fixture = Fixture::new();
     // This subscription pins more, and frees enough alone.

@@ -131,6 +131,11 @@ impl<'a> ClientAccess<'a> {
         self.shard.set_ring_bytes(ring_bytes);
     }
 
+    /// See [`Shard::release_backlog`].
+    pub fn release_backlog(self, bytes: u64) {
+        self.shard.release_backlog(bytes);
+    }
+
     /// See [`Shard::release_memory`].
     pub fn release_memory(self, bytes: u64) {
         self.shard.release_memory(bytes);

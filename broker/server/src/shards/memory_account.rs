@@ -63,6 +63,8 @@ pub(crate) trait Holder: Debug + Send + Sync {
     /// Evicts about `bytes` from the ring, which may grow again.
     fn shrink_ring(&self, bytes: u64);
     /// Frees `bytes`, also from the windows of slow subscriptions, which get a gap.
+    fn release_backlog(&self, bytes: u64);
+    /// The same, also from subscriptions that lack only the newest batch.
     fn release_memory(&self, bytes: u64);
     /// Publishers have begun to wait for memory.
     fn notify_backpressure(&self);
@@ -299,12 +301,18 @@ impl MemoryAccount {
         let is_enough = self.reclaim_until(&all, RECLAIM_TARGET, forget(long_ago))
             || self.reclaim_until(&all, RECLAIM_TARGET, |holder, bytes| holder.shrink_ring(bytes))
             || self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, forget(Nanos(u64::MAX)));
-        if !is_enough {
-            all.sort_by_cached_key(|holder| Reverse(holder.bytes_beside_ring()));
-            self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
-                holder.release_memory(bytes)
-            });
+        if is_enough {
+            return;
         }
+        let mut largest_first = all.clone();
+        largest_first.sort_by_cached_key(|holder| Reverse(holder.bytes_beside_ring()));
+        self.reclaim_until(&largest_first, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+            holder.release_backlog(bytes);
+        });
+        // The batch that has just filled the account goes last, because even a fast subscription has not read it yet.
+        self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+            holder.release_memory(bytes);
+        });
     }
 
     /// Asks one holder after the other to free the excess, until only a fraction of the budget is used. Returns whether that was

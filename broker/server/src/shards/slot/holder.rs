@@ -15,6 +15,18 @@ impl ShardSlot {
         state.count(&self.memory);
         outcome
     }
+
+    /// Also wakes the subscriptions if one of them has lost records.
+    fn free_with_gaps(&self, free: impl FnOnce(&mut State)) {
+        let has_new_gap = self.free(|state| {
+            let before = state.backend.core().dropped();
+            free(state);
+            state.backend.core().dropped() != before
+        });
+        if has_new_gap {
+            self.signals.readers.notify_waiters();
+        }
+    }
 }
 
 impl Holder for ShardSlot {
@@ -46,15 +58,12 @@ impl Holder for ShardSlot {
         self.free(|state| state.backend.forget_producers(gone_before, bytes, keep));
     }
 
+    fn release_backlog(&self, bytes: u64) {
+        self.free_with_gaps(|state| state.backend.client_access().release_backlog(bytes));
+    }
+
     fn release_memory(&self, bytes: u64) {
-        let has_new_gap = self.free(|State { backend, .. }| {
-            let before = backend.core().dropped();
-            backend.client_access().release_memory(bytes);
-            backend.core().dropped() != before
-        });
-        if has_new_gap {
-            self.signals.readers.notify_waiters();
-        }
+        self.free_with_gaps(|state| state.backend.client_access().release_memory(bytes));
     }
 
     fn last_published(&self) -> Nanos {

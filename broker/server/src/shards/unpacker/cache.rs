@@ -131,6 +131,8 @@ impl Holder for Cache {
         self.change(|_| {});
     }
 
+    fn release_backlog(&self, _bytes: u64) {}
+
     fn release_memory(&self, _bytes: u64) {}
 
     fn notify_backpressure(&self) {}
