@@ -39,7 +39,7 @@ WITH_CODECS = FIGURES | {
     f"{KAFKA_DEFAULT}, zstd": {1: (190, 3, 0), 3: (200, 4, 0)},
 }
 # Stored and fetched.
-PERCENTS = {f"{FELIX_LISTENER}, zstd": (22, 21), f"{KAFKA_DEFAULT}, zstd": (20, 20)}
+PERCENTS = {f"{FELIX}, zstd": (20, 20), f"{FELIX_LISTENER}, zstd": (22, 21), f"{KAFKA_DEFAULT}, zstd": (20, 20)}
 
 
 def made_up(figures: dict[str, dict[int, tuple[int, int, int]]] = FIGURES) -> Results:

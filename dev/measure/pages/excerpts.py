@@ -2,12 +2,14 @@
 
 import re
 
+import compressed
 import matrix
 import sweeps
 from comparisons import Comparison
 from measured import Measured, cell
 from method import NOT_MEASURED
 from overview import KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, disturbed, label, mark, summary
+from results import FELIX, Spread, ratio
 from text import amount, digits, factor, listed, paragraphs, table
 
 PLAIN_NATS = "layout2/1to1-1024/nats-plain"
@@ -28,6 +30,7 @@ def of_files(measured: Measured) -> dict[str, dict[str, str]]:
             "claim": claim(measured),
             "table": apart(speed_table(measured)),
             "latency": latency(measured),
+            "compression": compression(measured),
             "defeats": defeats(measured),
         },
         "docs/src/introduction.md": {"latency": latency(measured), "memory": memory(measured), "quorum": quorum(measured)},
@@ -86,6 +89,24 @@ def latency(measured: Measured) -> str:
         f"A single record of 1 KiB reaches the subscriber of a memory stream in {cell(row, 'p50')} at the median, "
         f"and in {cell(row, 'p99')} at p99."
     )
+
+
+def compression(measured: Measured) -> str:
+    results = measured.kafka
+    if not results:
+        return NOT_MEASURED
+    plain = results.series(FELIX, 3, compressed.RATE)
+    sentences = []
+    for codec in compressed.CODECS[FELIX]:
+        side = compressed.with_codec(FELIX, codec)
+        stored = Spread.of(list(results.series(side, 3, "stored_percent").values()))
+        gain = ratio(results.series(side, 3, compressed.RATE), plain)
+        if stored and gain:
+            sentences.append(
+                f"With `{codec}`, JSON events shrink to {stored.median:.0f} %, "
+                f"and a quorum stream has {factor(gain.median)} times its plain throughput."
+            )
+    return " ".join(sentences) or NOT_MEASURED
 
 
 def defeats(measured: Measured) -> str:

@@ -93,8 +93,9 @@ def page(measured: Measured) -> str:
         machine(measured),
         "## Summary",
         """In each row, both sides encrypt. Where Felix syncs to the disk before it acknowledges, the other side does too.
-Felix publishes batches of 64 records, and NATS gets a message for each record. The other side is measured with several
-settings, and its best result counts. A rate such as 1,000/s counts records.""",
+Beside NATS, which gets a message for each record, Felix publishes batches of 64 records. Beside Kafka, its batches have about
+1 MiB. No row uses compression. The other side is measured with several settings,
+and its best result counts. A rate such as 1,000/s counts records.""",
         comparison_table(summary(measured)) or NOT_MEASURED,
         how_to_read(measured),
         disturbed(measured.comparisons),
@@ -172,8 +173,8 @@ def defeats(measured: Measured) -> str:
         if points and "libzmq" not in name
     ]
     return paragraphs(
-        "These are all comparisons on this page whose median is on the side of NATS or Kafka:" if lost else "",
-        comparison_table(lost) or "No comparison on this page has its median on the side of NATS or Kafka.",
+        "These are all comparisons without compression whose median is on the side of NATS or Kafka:" if lost else "",
+        comparison_table(lost) or "No comparison without compression has its median on the side of NATS or Kafka.",
         paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
         libzmq(measured),
     )

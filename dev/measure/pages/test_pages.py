@@ -100,6 +100,12 @@ def test_compression_has_a_section_only_if_it_was_measured() -> None:
     assert overview.compression(Measured(SETUP, kafka=made_up())) == ""
 
 
+def test_the_readme_has_the_gain_of_each_measured_codec() -> None:
+    told = excerpts.compression(Measured(SETUP, kafka=made_up(WITH_CODECS)))
+    assert "With `zstd`, JSON events shrink to 20 %, and a quorum stream has 2.2 times its plain throughput." in told
+    assert "shrink" not in excerpts.compression(Measured(SETUP, kafka=made_up()))
+
+
 def test_three_replicas_count_against_three_writers() -> None:
     def pair(felix: float, fio: float) -> list[Line]:
         return [{"a": {"figure": felix}, "b": {"figure": fio}}]
