@@ -113,6 +113,7 @@ pub async fn restore(
         cut,
         time,
         mut notes,
+        ..
     } = point;
     let admin = &cluster.admin;
     let options = &RestoreOptions {

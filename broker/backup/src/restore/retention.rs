@@ -3,25 +3,20 @@
 //! A backup can be larger than its shard ever was. It keeps the records of a lost volume beside the newer ones, and release 0.4.0 backs
 //! up a compressed stream plain.
 
+use std::ops::Range;
+
 use serde_json::Value;
 
 use crate::{
     Error, Store,
+    format::object::Object,
     plan::{coverage, point::Point},
 };
 
 const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// What a restore takes of one shard.
-#[derive(Clone, Copy, Default)]
-struct ShardSize {
-    /// The bytes of the objects, with their records outside the restored offsets.
-    at_most: u64,
-    /// An estimate without those records.
-    likely: u64,
-    /// The manifest shows a lost volume, or objects that 0.4.0 has unpacked.
-    is_known_to_grow: bool,
-}
+/// The offsets that a restore takes from one folder, and the objects there.
+type Listed = (Range<u64>, Vec<Object>);
 
 /// A limit that keeps all records, if a shard has outgrown that of its stream. This lists the objects, because the size in a manifest is
 /// an estimate.
@@ -30,34 +25,38 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
         return Ok(None);
     };
     let mut raised = None;
-    for (shard, sections) in point.entry.shards.iter().zip(&point.sections) {
-        let mut size = ShardSize {
-            is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
-            ..ShardSize::default()
-        };
-        for section in sections {
-            let objects = store.objects(&section.folder).await?;
-            size.at_most += coverage::bytes(&objects, section.offsets.clone());
-            size.likely += coverage::bytes_within(&objects, section.offsets.clone());
+    for (number, shard) in point.entry.shards.iter().enumerate() {
+        let mut listed = Vec::new();
+        for section in &point.sections[number] {
+            listed.push((section.offsets.clone(), store.objects(&section.folder).await?));
         }
-        raised = raised.max(limit_for(size, limit, point.cut.is_some()));
+        let sizes = listed
+            .iter()
+            .map(|(offsets, objects)| coverage::bytes(objects, offsets.clone()));
+        let bytes: u64 = sizes.sum();
+        let is_known_to_grow = shard.loss.is_some() || shard.unpacked_below.is_some();
+        if bytes > limit && (is_known_to_grow || exceeds_full_log(&listed, &point.backed_up[number], limit)) {
+            // The log puts a frame around each batch.
+            raised = raised.max(Some(bytes.saturating_add(bytes / 2)));
+        }
     }
     Ok(raised)
 }
 
-/// A higher limit, if a shard needs one. The offsets of a restore that `is_between_backups` are those of both backups.
-fn limit_for(size: ShardSize, limit: u64, is_between_backups: bool) -> Option<u64> {
+/// Whether one of a shard's backups is larger than a log with this `limit` can be. The two backups around `--until` count separately,
+/// because the shard never had all of their records at once.
+fn exceeds_full_log(listed: &[Listed], backups: &[Range<u64>], limit: u64) -> bool {
     // A full log exceeds its limit by up to a segment, which has an eighth of it or else the smallest size.
     let full_log = limit.saturating_add(limit / 4 + SMALLEST_SEGMENT_BYTES);
-    let has_outgrown = if size.is_known_to_grow {
-        size.at_most > limit
-    } else if is_between_backups {
-        size.likely / 2 > full_log
-    } else {
-        size.likely > full_log
-    };
-    // The log puts a frame around each batch.
-    has_outgrown.then(|| size.at_most.saturating_add(size.at_most / 2))
+    backups.iter().any(|backup| {
+        let sizes = listed.iter().map(|(offsets, objects)| {
+            coverage::bytes_within(
+                objects,
+                backup.start.max(offsets.start)..backup.end.min(offsets.end),
+            )
+        });
+        sizes.sum::<u64>() > full_log
+    })
 }
 
 /// A note if the `spec` has the limit that [`raised_bytes`] has returned.
@@ -75,31 +74,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_shard_that_is_known_to_grow_gets_more_as_soon_as_it_exceeds_the_limit() {
-        for (at_most, expected) in [(0, None), (100, None), (102, Some(153))] {
-            let size = ShardSize {
-                at_most,
-                likely: 0,
-                is_known_to_grow: true,
-            };
-            let raised = limit_for(size, 100, false);
-            assert_eq!(raised, expected);
-            let spec = json!({ "retention": { "bytes": raised.unwrap_or(100) } });
-            assert_eq!(note(&spec, raised).is_some(), expected.is_some());
-        }
+    fn each_backup_is_compared_with_a_full_log_by_itself() {
+        // Each offset has 1 MiB.
+        let object = Object {
+            offsets: 0..100,
+            is_gap: false,
+            is_compressed: false,
+            bytes: 100 << 20,
+        };
+        let listed = [(0..100, vec![object])];
+        let exceeds = |backups: [Range<u64>; 2]| exceeds_full_log(&listed, &backups, 16 << 20);
+        assert!(!exceeds([0..21, 21..42]));
+        assert!(exceeds([0..22, 20..30]) && exceeds([0..5, 2..24]));
     }
 
     #[test]
-    fn any_other_shard_gets_more_if_a_full_log_does_not_explain_its_size() {
-        let raised = |mebibytes: u64, is_between_backups| {
-            let size = ShardSize {
-                at_most: 60 << 20,
-                likely: mebibytes << 20,
-                is_known_to_grow: false,
-            };
-            limit_for(size, 16 << 20, is_between_backups)
-        };
-        assert_eq!([raised(21, false), raised(22, false)], [None, Some(90 << 20)]);
-        assert_eq!([raised(42, true), raised(43, true)], [None, Some(90 << 20)]);
+    fn only_the_raised_limit_has_a_note() {
+        let spec = json!({ "retention": { "bytes": 153 } });
+        let has_note = [None, Some(100), Some(153)].map(|raised| note(&spec, raised).is_some());
+        assert_eq!(has_note, [false, false, true]);
     }
 }
