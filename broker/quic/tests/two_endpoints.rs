@@ -8,7 +8,7 @@ mod over_tcp;
 
 use std::net::UdpSocket;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
@@ -133,6 +133,35 @@ async fn streams_arrive_whole_on_one_thread() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn streams_arrive_whole_on_several_threads() {
     many_streams_arrive_whole().await;
+}
+
+#[tokio::test]
+async fn dozens_of_writers_share_a_small_window_evenly() {
+    const STREAMS: usize = 48;
+    const WINDOW: u32 = 10_000;
+    const ENOUGH: usize = 20 * WINDOW as usize;
+    let (near, far) = Server::start(|config| config.receive_window(WINDOW.into()))
+        .connect(endpoint(None))
+        .await;
+    let mut streams = Vec::new();
+    for _ in 0..STREAMS {
+        streams.push(stream(&near, &far).await);
+    }
+    let read = Arc::new([const { AtomicUsize::new(0) }; STREAMS]);
+    let (mut writers, mut readers) = (JoinSet::new(), JoinSet::new());
+    for (number, (send, mut recv)) in streams.into_iter().enumerate() {
+        writers.spawn(write_without_end(send));
+        let read = Arc::clone(&read);
+        readers.spawn(async move {
+            while read[number].load(Relaxed) < ENOUGH {
+                let chunk = recv.read_chunk(usize::MAX).await.unwrap().unwrap();
+                read[number].fetch_add(chunk.len(), Relaxed);
+            }
+        });
+    }
+    within(readers.join_next()).await.unwrap().unwrap();
+    let read = read.each_ref().map(|read| read.load(Relaxed));
+    assert!(read.iter().all(|bytes| *bytes > ENOUGH / 4), "{read:?}");
 }
 
 #[tokio::test]

@@ -115,7 +115,7 @@ async fn no_subscription_without_credit_starves() {
 
 #[tokio::test]
 async fn no_publisher_starves() {
-    /// Chance decides which publisher gets the window each time that it opens, so the shares are even only over many windows.
+    /// One publisher may take the whole window each time that it opens, so the shares are even only over many windows.
     const RECORDS: u64 = 800;
     let broker = small_broker().await;
     let mut others = Vec::new();

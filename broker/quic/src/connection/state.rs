@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
+use super::round_robin::RoundRobin;
 use super::writes::Writes;
 use crate::busy_poll::record_traffic;
 use crate::lock;
@@ -62,6 +63,7 @@ pub(crate) struct State {
     pub(crate) readers: FxHashMap<StreamId, Waker>,
     /// The tasks that wait for flow control credit on a stream, or for its end.
     pub(crate) writers: FxHashMap<StreamId, Waker>,
+    round_robin: RoundRobin,
 }
 
 impl Shared {
@@ -87,6 +89,7 @@ impl Shared {
                 end: None,
                 readers: FxHashMap::default(),
                 writers: FxHashMap::default(),
+                round_robin: RoundRobin::default(),
             }),
             run_queue: Arc::clone(run_queue),
             sender,
@@ -163,17 +166,17 @@ impl Shared {
 
     /// Wakes the tasks for which the protocol has events.
     pub(crate) fn wake_users(&self, state: &mut State) {
+        let mut writable = Vec::new();
         while let Some(event) = state.protocol.poll() {
             match event {
                 Event::Stream(StreamEvent::Readable { id }) => {
                     state.backlog.record_data(id);
                     wake(&mut state.readers, id);
                 }
-                Event::Stream(
-                    StreamEvent::Writable { id }
-                    | StreamEvent::Finished { id }
-                    | StreamEvent::Stopped { id, .. },
-                ) => wake(&mut state.writers, id),
+                Event::Stream(StreamEvent::Writable { id }) => writable.push(id),
+                Event::Stream(StreamEvent::Finished { id } | StreamEvent::Stopped { id, .. }) => {
+                    wake(&mut state.writers, id);
+                }
                 Event::Stream(StreamEvent::Opened { .. }) => self.changed.notify_waiters(),
                 Event::Stream(StreamEvent::Available { .. }) => self.more_streams.notify_waiters(),
                 Event::Connected => {
@@ -183,6 +186,10 @@ impl Shared {
                 Event::ConnectionLost { reason } => self.end(state, reason),
                 Event::HandshakeDataReady | Event::DatagramReceived | Event::DatagramsUnblocked => {}
             }
+        }
+        state.round_robin.order(&mut writable);
+        for id in writable {
+            wake(&mut state.writers, id);
         }
     }
 }

@@ -9,15 +9,11 @@
 //! for its whole time slice gives up its slot and moves to a separate queue, where it delays only other stalled writes. If the
 //! client has granted credit for the write, only the connection's window can block it. Such a write gets a longer time slice, and
 //! there is only one slot for them, so that all streams get equal shares.
-//!
-//! QUIC first wakes the stream that has waited for the shortest time, and that one may take the whole free window. Two streams
-//! would alternate and starve the others. So each woken stream decides at random whether it yields first.
 
 use std::{
-    future::{Future, poll_fn},
+    future::Future,
     pin::pin,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
-    task::Poll,
     time::Duration,
 };
 
@@ -128,7 +124,7 @@ impl QueuedWrite<'_> {
         };
         // Acquiring fails only if the semaphore is closed, which nobody does.
         let slot = write_slots.acquire().await.ok();
-        let mut part = pin!(in_any_order(part));
+        let mut part = pin!(part);
         tokio::select! {
             biased;
             taken = &mut part => return taken,
@@ -141,27 +137,11 @@ impl QueuedWrite<'_> {
     }
 }
 
-/// Yields to all other runnable tasks, at random on half of its wake-ups. This shuffles the order in which QUIC wakes the streams.
-async fn in_any_order<T>(part: impl Future<Output = T>) -> T {
-    let mut part = pin!(part);
-    let mut may_yield = false;
-    poll_fn(|cx| {
-        if may_yield && rand::random() {
-            may_yield = false;
-            cx.waker().wake_by_ref();
-            return Poll::Pending;
-        }
-        may_yield = true;
-        part.as_mut().poll(cx)
-    })
-    .await
-}
-
 #[cfg(test)]
 mod tests {
     use std::{
         future::{pending, ready},
-        task::{Context, Waker},
+        task::{Context, Poll, Waker},
     };
 
     use super::*;
