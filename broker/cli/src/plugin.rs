@@ -135,7 +135,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         }
         Command::UpdateStream(_) => {
             return Err(Failure::usage(
-                "the operator would undo the change; set spec.retention, spec.ringBytes, spec.deduplicationWindow or spec.publishBytesPerSecond with `kubectl edit felixstream`",
+                "the operator would undo the change; change the spec with `kubectl edit felixstream`. `kubectl explain felixstream.spec` lists its fields",
             ));
         }
         Command::LimitStream(_) => {

@@ -186,7 +186,8 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
     let message = format!(
         "no majority of the brokers is connected. The brokers that are ready serve their memory and durable shards, but no other \
          broker can become ready, and streams and rules cannot change. Bring the missing pods back with their volumes, check that \
-         the disks are mounted, and let the pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, {MANUAL}"
+         the disks are mounted, and let the pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, see \
+         \"Two of three volumes\" on the page \"Recovery\" of the manual"
     );
     Finding::no(BROKERS_CONNECTED, "NoMajority", message)
 }
