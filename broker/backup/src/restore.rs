@@ -113,7 +113,6 @@ pub async fn restore(
         cut,
         time,
         mut notes,
-        ..
     } = point;
     let admin = &cluster.admin;
     let options = &RestoreOptions {

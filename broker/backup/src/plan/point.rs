@@ -1,7 +1,5 @@
 //! Decides what a restore takes of one stream's backups: which records, positions and spec.
 
-use std::ops::Range;
-
 use jiff::Timestamp;
 
 use super::{
@@ -16,16 +14,12 @@ use crate::{
     },
 };
 
-const ALL_OFFSETS: Range<u64> = 0..u64::MAX;
-
 /// What a stream is restored to.
 #[derive(Debug)]
 pub(crate) struct Point {
     pub(crate) entry: Entry,
     /// For each shard, where its objects are.
     pub(crate) sections: Vec<Vec<Section>>,
-    /// For each shard, which offsets of its sections belong to one backup. A restore between two backups reads both.
-    pub(crate) backed_up: Vec<Vec<Range<u64>>>,
     /// Records that were appended after this time are left out.
     pub(crate) cut: Option<Timestamp>,
     /// It has all that was acknowledged before this time.
@@ -113,7 +107,6 @@ impl Point {
         Self {
             entry: entry.clone(),
             sections: Vec::new(),
-            backed_up: offsets_by_backup(None, entry),
             cut: None,
             time: entry.complete_time(),
             notes: Vec::new(),
@@ -195,19 +188,9 @@ fn between(
         time: until.min(entry.complete_time()),
         entry,
         sections: Vec::new(),
-        backed_up: offsets_by_backup(before, after),
         cut: Some(until),
         notes,
     })
-}
-
-/// The outer ends are open, because the backup of the stream's origin may be joined later.
-fn offsets_by_backup(before: Option<&Entry>, after: &Entry) -> Vec<Vec<Range<u64>>> {
-    let of_shard = |(number, later): (usize, &Shard)| match before.and_then(|before| before.copied(number)) {
-        Some(earlier) => vec![0..earlier.end, later.first..u64::MAX],
-        None => Vec::from([ALL_OFFSETS]),
-    };
-    after.shards.iter().enumerate().map(of_shard).collect()
 }
 
 #[cfg(test)]
@@ -275,13 +258,6 @@ mod tests {
             assert_eq!(entry.spec["ringBytes"], before);
         }
         assert_eq!(point(25, &entries).unwrap().entry.subscriptions["since-30"], [10]);
-    }
-
-    #[test]
-    fn it_knows_the_offsets_of_each_backup_that_it_reads() {
-        let entries = [10, 20, 30].map(entry);
-        assert_eq!(point(25, &entries).unwrap().backed_up, [[0..20, 15..u64::MAX]]);
-        assert_eq!(point(99, &entries).unwrap().backed_up, [[ALL_OFFSETS]]);
     }
 
     #[test]

@@ -1,22 +1,33 @@
 //! Raises `retention.bytes` of a restored stream if retention would otherwise remove restored records at once.
 //!
-//! A backup can be larger than its shard ever was. It keeps the records of a lost volume beside the newer ones, and release 0.4.0 backs
-//! up a compressed stream plain.
+//! A restored shard can be larger than its original ever was. A backup keeps the records of a lost volume beside the newer ones, a
+//! restore to a time joins two backups, and release 0.4.0 backs up a compressed stream plain.
 
-use std::ops::Range;
+use std::pin::pin;
 
+use futures::TryStreamExt as _;
 use serde_json::Value;
 
+use super::shard::is_after;
 use crate::{
     Error, Store,
     format::object::Object,
-    plan::{coverage, point::Point},
+    plan::{coverage, origins::Section, point::Point},
+    read::{Content, contents},
 };
 
 const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
 
-/// The offsets that a restore takes from one folder, and the objects there.
-type Listed = (Range<u64>, Vec<Object>);
+/// What a restore takes of one shard.
+#[derive(Clone, Copy, Default)]
+struct ShardSize {
+    /// The bytes of the objects, with their records outside the restored offsets.
+    at_most: u64,
+    /// An estimate without those records.
+    likely: u64,
+    /// The manifest shows a lost volume, or objects that 0.4.0 has unpacked.
+    is_known_to_grow: bool,
+}
 
 /// A limit that keeps all records, if a shard has outgrown that of its stream. This lists the objects, because the size in a manifest is
 /// an estimate.
@@ -26,37 +37,74 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
     };
     let mut raised = None;
     for (number, shard) in point.entry.shards.iter().enumerate() {
-        let mut listed = Vec::new();
+        let mut size = ShardSize {
+            is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
+            ..ShardSize::default()
+        };
         for section in &point.sections[number] {
-            listed.push((section.offsets.clone(), store.objects(&section.folder).await?));
+            let objects = store.objects(&section.folder).await?;
+            let offsets =
+                section.offsets.start..restored_end(store, point, number, section, &objects).await?;
+            size.at_most += coverage::bytes(&objects, offsets.clone());
+            size.likely += coverage::bytes_within(&objects, offsets);
         }
-        let sizes = listed
-            .iter()
-            .map(|(offsets, objects)| coverage::bytes(objects, offsets.clone()));
-        let bytes: u64 = sizes.sum();
-        let is_known_to_grow = shard.loss.is_some() || shard.unpacked_below.is_some();
-        if bytes > limit && (is_known_to_grow || exceeds_full_log(&listed, &point.backed_up[number], limit)) {
-            // The log puts a frame around each batch.
-            raised = raised.max(Some(bytes.saturating_add(bytes / 2)));
-        }
+        raised = raised.max(limit_for(size, limit));
     }
     Ok(raised)
 }
 
-/// Whether one of a shard's backups is larger than a log with this `limit` can be. The two backups around `--until` count separately,
-/// because the shard never had all of their records at once.
-fn exceeds_full_log(listed: &[Listed], backups: &[Range<u64>], limit: u64) -> bool {
+/// The offset at which the restore ends in this `section` of a shard. It reads the objects backwards, until one has an earlier batch.
+async fn restored_end(
+    store: &Store,
+    point: &Point,
+    number: usize,
+    section: &Section,
+    objects: &[Object],
+) -> Result<u64, Error> {
+    let mut end = section.offsets.end;
+    if point.cut.is_none() {
+        return Ok(end);
+    }
+    let shard = &point.entry.shards[number];
+    let Section {
+        folder, incarnation, ..
+    } = section;
+    for (offsets, _) in coverage::cover(objects, section.offsets.clone())
+        .into_iter()
+        .rev()
+    {
+        let mut parts = pin!(contents(store, folder, incarnation, number, objects, offsets));
+        let mut has_earlier_batch = false;
+        while let Some((_, content)) = parts.try_next().await? {
+            let Content::Batches(batches) = content else {
+                continue;
+            };
+            for batch in batches {
+                if is_after(point.cut, shard, &batch) {
+                    end = end.min(batch.base_offset().0);
+                } else {
+                    has_earlier_batch = true;
+                }
+            }
+        }
+        if has_earlier_batch {
+            break;
+        }
+    }
+    Ok(end)
+}
+
+/// A higher limit, if a shard needs one.
+fn limit_for(size: ShardSize, limit: u64) -> Option<u64> {
     // A full log exceeds its limit by up to a segment, which has an eighth of it or else the smallest size.
     let full_log = limit.saturating_add(limit / 4 + SMALLEST_SEGMENT_BYTES);
-    backups.iter().any(|backup| {
-        let sizes = listed.iter().map(|(offsets, objects)| {
-            coverage::bytes_within(
-                objects,
-                backup.start.max(offsets.start)..backup.end.min(offsets.end),
-            )
-        });
-        sizes.sum::<u64>() > full_log
-    })
+    let has_outgrown = if size.is_known_to_grow {
+        size.at_most > limit
+    } else {
+        size.likely > full_log
+    };
+    // The log puts a frame around each batch.
+    has_outgrown.then(|| size.at_most.saturating_add(size.at_most / 2))
 }
 
 /// A note if the `spec` has the limit that [`raised_bytes`] has returned.
@@ -74,24 +122,30 @@ mod tests {
     use super::*;
 
     #[test]
-    fn each_backup_is_compared_with_a_full_log_by_itself() {
-        // Each offset has 1 MiB.
-        let object = Object {
-            offsets: 0..100,
-            is_gap: false,
-            is_compressed: false,
-            bytes: 100 << 20,
-        };
-        let listed = [(0..100, vec![object])];
-        let exceeds = |backups: [Range<u64>; 2]| exceeds_full_log(&listed, &backups, 16 << 20);
-        assert!(!exceeds([0..21, 21..42]));
-        assert!(exceeds([0..22, 20..30]) && exceeds([0..5, 2..24]));
+    fn a_shard_that_is_known_to_grow_gets_more_as_soon_as_it_exceeds_the_limit() {
+        for (at_most, expected) in [(0, None), (100, None), (102, Some(153))] {
+            let size = ShardSize {
+                at_most,
+                likely: 0,
+                is_known_to_grow: true,
+            };
+            let raised = limit_for(size, 100);
+            assert_eq!(raised, expected);
+            let spec = json!({ "retention": { "bytes": raised.unwrap_or(100) } });
+            assert_eq!(note(&spec, raised).is_some(), expected.is_some());
+        }
     }
 
     #[test]
-    fn only_the_raised_limit_has_a_note() {
-        let spec = json!({ "retention": { "bytes": 153 } });
-        let has_note = [None, Some(100), Some(153)].map(|raised| note(&spec, raised).is_some());
-        assert_eq!(has_note, [false, false, true]);
+    fn any_other_shard_gets_more_if_a_full_log_does_not_explain_its_size() {
+        let raised = |mebibytes: u64| {
+            let size = ShardSize {
+                at_most: 60 << 20,
+                likely: mebibytes << 20,
+                is_known_to_grow: false,
+            };
+            limit_for(size, 16 << 20)
+        };
+        assert_eq!([raised(21), raised(22)], [None, Some(90 << 20)]);
     }
 }

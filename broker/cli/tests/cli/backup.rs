@@ -291,6 +291,34 @@ async fn damage_is_found_refused_skipped_or_healed() {
 }
 
 #[tokio::test]
+async fn a_restore_to_a_time_raises_the_limit_only_for_the_records_up_to_that_time() {
+    const LIMIT: u64 = 2 << 20;
+    const RECORD: usize = 300_000;
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    let spec = json!({ "class": "durable", "retention": { "bytes": LIMIT } });
+    broker.stream("full", spec).await;
+    let publish = async |records: usize| {
+        let lines = ("x".repeat(RECORD) + "\n").repeat(records);
+        broker.felix("publish full").fed(&lines).await.ends(0).await;
+        Timestamp::now()
+    };
+    publish(8).await;
+    backups.run(&broker, "backup URL", 0).await;
+    let early = publish(1).await;
+    let late = publish(5).await;
+    backups.run(&broker, "backup URL", 0).await;
+    let restored_limit = async |name: &str, until: Timestamp| {
+        let restore = format!("restore URL full --as {name} --until {until}");
+        backups.run(&broker, &restore, 0).await;
+        let shown = run(&broker, &format!("streams {name} --json")).await;
+        shown.json()[0]["spec"]["retention"]["bytes"].as_u64().unwrap()
+    };
+    assert_eq!(restored_limit("early", early).await, LIMIT);
+    assert!(restored_limit("late", late).await > 14 * RECORD as u64);
+}
+
+#[tokio::test]
 async fn retention_that_outruns_the_backup_fails_one_run_and_is_a_gap() {
     let broker = Broker::start().await;
     let backups = Backups::new();
