@@ -127,8 +127,8 @@ struct State {
     flushing: bool,
     /// Whether the task has already yielded to other tasks before sealing the open batch.
     yielded: bool,
-    /// Whether the task has already yielded before it retries a write that flow control has blocked.
-    has_stepped_back: bool,
+    /// How many more times the task yields before it retries a write that flow control has blocked.
+    steps_back: Option<u8>,
     /// Whether the publisher was dropped or closed. The task then ends once the outbox is empty.
     closing: bool,
     /// The broker's last reason for ending or refusing the publisher, if it may be opened again.
@@ -175,7 +175,7 @@ impl ShardPublisher {
                 wait_queue: Arc::new(Semaphore::new(1)),
                 flushing: false,
                 yielded: false,
-                has_stepped_back: false,
+                steps_back: None,
                 closing: false,
                 refused: None,
                 stopped: None,
@@ -515,13 +515,24 @@ impl State {
         }
     }
 
-    /// Yields once before it begins a frame, so that the tasks that are within a frame write first. Returns whether it has yielded.
+    /// Yields, so that all other tasks can write first, and returns whether it did. It yields once for the tasks that are within
+    /// a frame, and at random once more.
+    ///
+    /// When the connection's window opens again, the first to write may use all of it. QUIC wakes the waiting streams round robin, but
+    /// an acknowledgement may wake the last writer even earlier. Without the random yield, that task could win each time.
     fn step_back(&mut self, cx: &Context<'_>) -> bool {
-        self.has_stepped_back = !self.has_stepped_back && !self.outbox.unwritten().is_empty();
-        if self.has_stepped_back {
+        if self.outbox.unwritten().is_empty() {
+            self.steps_back = None;
+            return false;
+        }
+        let left = self
+            .steps_back
+            .unwrap_or_else(|| 1 + u8::from(rand::random::<bool>()));
+        self.steps_back = left.checked_sub(1);
+        if left > 0 {
             cx.waker().wake_by_ref();
         }
-        self.has_stepped_back
+        left > 0
     }
 
     /// Writes as much as flow control allows now, and leaves the rest to the task.

@@ -56,6 +56,7 @@ impl SendStream {
             let mut stream = state.protocol.send_stream(self.id);
             Poll::Ready(match stream.write_chunks(chunks) {
                 Ok(written) => {
+                    state.round_robin.record_write(self.id);
                     self.connection.shared().send_if_alone(state, written.bytes);
                     Ok(written)
                 }

@@ -1,20 +1,23 @@
 //! Busy QUIC streams of one connection get about equal shares of its throughput.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
+    },
+    time::Duration,
 };
 
 use crate::support::{
     STREAM, broker_of, client_of, publish,
-    wire::{encoded, greeted, greeted_by, narrow, publisher_of, read_frame, subscribe},
+    wire::{config, encoded, greeted, greeted_by, narrow, publisher_of, read_frame, subscribe},
     within,
 };
 use felix_broker::{EmbeddedBroker, settings::Bytes};
 use felix_client::Record;
 use felix_wire::{Credit, Frame, Start};
-use quinn::{Connection, RecvStream, SendStream};
-use tokio::{sync::mpsc, task::JoinSet};
+use quinn::{Connection, RecvStream, SendStream, TransportConfig};
+use tokio::{sync::mpsc, task::JoinSet, time};
 
 const RECORD: usize = 32 << 10;
 const RECORDS: u64 = 160;
@@ -35,13 +38,17 @@ async fn small_broker() -> EmbeddedBroker {
     .await
 }
 
-/// Subscriptions from the first record on. All requests leave together, so that none has a head start of a round trip.
-async fn subscribed(connection: &Connection, count: usize, credit: u64) -> Vec<(SendStream, RecvStream)> {
+fn from_the_first_record(credit: u64) -> Frame {
     let Frame::Subscribe(mut request) = subscribe(None, credit) else {
         panic!("another frame")
     };
     request.start = Start::Earliest;
-    let request = encoded(&Frame::Subscribe(request));
+    Frame::Subscribe(request)
+}
+
+/// Subscriptions from the first record on. All requests leave together, so that none has a head start of a round trip.
+async fn subscribed(connection: &Connection, count: usize, credit: u64) -> Vec<(SendStream, RecvStream)> {
+    let request = encoded(&from_the_first_record(credit));
     let mut streams = Vec::new();
     for _ in 0..count {
         let (mut send, recv) = within(connection.open_bi()).await.unwrap();
@@ -114,8 +121,51 @@ async fn no_subscription_without_credit_starves() {
 }
 
 #[tokio::test]
+async fn dozens_of_subscriptions_with_large_batches_share_a_slow_link() {
+    const DOZENS: usize = 24;
+    const WINDOW: u32 = 256 << 10;
+    const SHARE: usize = 512 << 10;
+    let broker = broker_of(|_| {}, |_| {}).await;
+    publish(&client_of(&broker).await, 0..8, 500_000).await;
+    let mut transport = TransportConfig::default();
+    transport.receive_window(WINDOW.into());
+    let mut config = config(broker.ca_pem());
+    config.transport_config(Arc::new(transport));
+    let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
+    let (arrived, mut link) = mpsc::channel(1);
+    let mut reading = JoinSet::new();
+    let request = encoded(&from_the_first_record(0));
+    for number in 0..DOZENS {
+        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+        within(send.write_all(&request)).await.unwrap();
+        let arrived = arrived.clone();
+        reading.spawn(async move {
+            while let Ok(Some(chunk)) = recv.read_chunk(usize::MAX, true).await {
+                arrived.send((number, chunk.bytes.len())).await.ok();
+            }
+            send
+        });
+    }
+    let mut read = [0; DOZENS];
+    let mut since_pause = 0;
+    while read.iter().sum::<usize>() < DOZENS * SHARE {
+        let (number, bytes) = within(link.recv()).await.unwrap();
+        read[number] += bytes;
+        since_pause += bytes;
+        // The pauses make the link slow, so that the broker's writes stall.
+        if since_pause >= WINDOW as usize / 2 {
+            since_pause = 0;
+            time::sleep(Duration::from_millis(20)).await;
+        }
+    }
+    assert!(read.iter().all(|bytes| *bytes > SHARE / 3), "{read:?}");
+    connection.close(0_u32.into(), b"");
+    broker.shutdown().await;
+}
+
+#[tokio::test]
 async fn no_publisher_starves() {
-    /// One publisher may take the whole window each time that it opens, so the shares are even only over many windows.
+    /// Chance decides which publisher gets the window each time that it opens, so the shares are even only over many windows.
     const RECORDS: u64 = 800;
     let broker = small_broker().await;
     let mut others = Vec::new();

@@ -63,7 +63,7 @@ pub(crate) struct State {
     pub(crate) readers: FxHashMap<StreamId, Waker>,
     /// The tasks that wait for flow control credit on a stream, or for its end.
     pub(crate) writers: FxHashMap<StreamId, Waker>,
-    round_robin: RoundRobin,
+    pub(crate) round_robin: RoundRobin,
 }
 
 impl Shared {
@@ -170,6 +170,8 @@ impl Shared {
         while let Some(event) = state.protocol.poll() {
             match event {
                 Event::Stream(StreamEvent::Readable { id }) => {
+                    // A task may read and write, and must not get ahead of the other writers because it has something to read.
+                    state.wake_writers(&mut writable);
                     state.backlog.record_data(id);
                     wake(&mut state.readers, id);
                 }
@@ -187,9 +189,15 @@ impl Shared {
                 Event::HandshakeDataReady | Event::DatagramReceived | Event::DatagramsUnblocked => {}
             }
         }
-        state.round_robin.order(&mut writable);
-        for id in writable {
-            wake(&mut state.writers, id);
+        state.wake_writers(&mut writable);
+    }
+}
+
+impl State {
+    fn wake_writers(&mut self, writable: &mut Vec<StreamId>) {
+        self.round_robin.order(writable);
+        for id in writable.drain(..) {
+            wake(&mut self.writers, id);
         }
     }
 }

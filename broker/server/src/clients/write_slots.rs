@@ -9,17 +9,21 @@
 //! for its whole time slice gives up its slot and moves to a separate queue, where it delays only other stalled writes. If the
 //! client has granted credit for the write, only the connection's window can block it. Such a write gets a longer time slice, and
 //! there is only one slot for them, so that all streams get equal shares.
+//!
+//! On a slow link all writes stall. QUIC wakes them round robin, and each then writes only a quantum, so that they get equal numbers of
+//! bytes. QUIC frees its window only when a whole chunk is acknowledged, so small chunks also make the turns frequent.
 
 use std::{
     future::Future,
+    mem,
     pin::pin,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use felix_quic::{SendStream, WriteError};
-use tokio::{sync::Semaphore, time};
+use tokio::{sync::Semaphore, task, time};
 
 /// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
 const SLOTS: usize = 4;
@@ -29,6 +33,8 @@ const SLICE_TURNS: usize = 2;
 const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The same for a write with credit: longer than acknowledgements take on most paths.
 const CREDITED_TIME_SLICE: Duration = Duration::from_millis(250);
+/// The most bytes that a stalled write gives to QUIC at a time.
+const QUANTUM_BYTES: usize = 32 << 10;
 /// How often a write that waits for the others takes over their progress. It is far below any useful stall timeout.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -81,10 +87,27 @@ impl WriteSlots {
         let mut write = self.enqueue(queue);
         let mut rest = chunks;
         while !rest.is_empty() {
-            let written = write.take(send.write_chunks(rest)).await?;
-            self.progress.fetch_add(written.bytes as u64, Relaxed);
-            taken(written.bytes);
-            rest = &mut rest[written.chunks..];
+            let is_stalled = write.queue == WriteQueue::Stalled;
+            let part = async {
+                if is_stalled {
+                    write_quantum(send, rest).await
+                } else {
+                    send.write_chunks(rest)
+                        .await
+                        .map(|written| (written.bytes, written.chunks))
+                }
+            };
+            let Some(written) = write.take(part).await else {
+                continue;
+            };
+            let (bytes, chunks) = written?;
+            self.progress.fetch_add(bytes as u64, Relaxed);
+            taken(bytes);
+            rest = &mut rest[chunks..];
+            if is_stalled {
+                // QUIC has woken the other stalled writes too, and the rest of the free window is theirs.
+                task::yield_now().await;
+            }
         }
         Ok(())
     }
@@ -114,9 +137,9 @@ struct QueuedWrite<'a> {
 }
 
 impl QueuedWrite<'_> {
-    /// Waits for a slot, then for QUIC to accept a part of the write. If the time slice ends first, the write gives up the slot and
-    /// continues to wait for QUIC.
-    async fn take<T>(&mut self, part: impl Future<Output = T>) -> T {
+    /// Waits for a slot, then for QUIC to accept a part of the write. If the time slice ends first, the write gives up the slot. A
+    /// write that was stalled already continues to wait for QUIC. Any other is stalled from now on, and gets `None`.
+    async fn take<T>(&mut self, part: impl Future<Output = T>) -> Option<T> {
         let (write_slots, length) = match self.queue {
             WriteQueue::Credited => (&self.write_slots.credited, CREDITED_TIME_SLICE),
             WriteQueue::Normal => (&self.write_slots.normal, TIME_SLICE),
@@ -127,14 +150,49 @@ impl QueuedWrite<'_> {
         let mut part = pin!(part);
         tokio::select! {
             biased;
-            taken = &mut part => return taken,
+            taken = &mut part => return Some(taken),
             // This is polled only if QUIC blocks, so other writes need no timer.
             () = async { time::sleep(length).await } => {}
         }
-        self.queue = WriteQueue::Stalled;
         drop(slot);
-        part.await
+        if self.queue == WriteQueue::Stalled {
+            return Some(part.await);
+        }
+        self.queue = WriteQueue::Stalled;
+        None
     }
+}
+
+/// Writes up to [`QUANTUM_BYTES`], and removes them from the chunks. Returns the number of these bytes, and of the chunks that are done.
+async fn write_quantum(send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(usize, usize), WriteError> {
+    let bytes = send.write_chunks(&mut quantum(chunks)).await?.bytes;
+    Ok((bytes, advance(chunks, bytes)))
+}
+
+fn quantum(chunks: &[Bytes]) -> Vec<Bytes> {
+    let mut pieces = Vec::new();
+    let mut left = QUANTUM_BYTES;
+    for chunk in chunks {
+        let length = chunk.len().min(left);
+        pieces.push(chunk.slice(..length));
+        left -= length;
+        if left == 0 {
+            break;
+        }
+    }
+    pieces
+}
+
+/// Removes bytes from the front of the chunks, and returns how many chunks at the front are empty then.
+fn advance(chunks: &mut [Bytes], mut bytes: usize) -> usize {
+    for (done, chunk) in chunks.iter_mut().enumerate() {
+        if chunk.len() > bytes {
+            chunk.advance(bytes);
+            return done;
+        }
+        bytes -= mem::take(chunk).len();
+    }
+    chunks.len()
 }
 
 #[cfg(test)]
@@ -150,6 +208,26 @@ mod tests {
         future.poll(&mut Context::from_waker(Waker::noop()))
     }
 
+    #[test]
+    fn quanta_add_up_to_the_chunks_however_much_of_each_is_written() {
+        let chunk = |length: usize| Bytes::from_iter((0..length).map(|index| (index % 251) as u8));
+        for most in [1000, QUANTUM_BYTES] {
+            let mut chunks = [0, 6, 2 * QUANTUM_BYTES + 1, 0, 6, QUANTUM_BYTES, 0].map(chunk);
+            let expected = chunks.concat();
+            let mut written = Vec::new();
+            let mut rest = &mut chunks[..];
+            while !rest.is_empty() {
+                let mut offered = quantum(rest).concat();
+                assert!(offered.len() <= QUANTUM_BYTES);
+                offered.truncate(most);
+                let done = advance(rest, offered.len());
+                written.extend(offered);
+                rest = &mut rest[done..];
+            }
+            assert!(written == expected);
+        }
+    }
+
     #[tokio::test]
     async fn stalled_writes_delay_each_other_and_nobody_else() {
         let write_slots = WriteSlots::new();
@@ -157,9 +235,7 @@ mod tests {
             .map(|_| write_slots.enqueue(WriteQueue::Normal))
             .collect();
         for write in &mut writes {
-            // This write completes only after it has given up its slot.
-            let all = write_slots.normal.acquire_many(SLOTS as u32);
-            write.take(async { drop(all.await) }).await;
+            assert_eq!(write.take(pending::<()>()).await, None);
         }
         let mut waiting: Vec<_> = writes
             .iter_mut()
@@ -201,9 +277,7 @@ mod tests {
         let mut next = pin!(next.take(ready(())));
         assert!(poll(next.as_mut()).is_pending(), "one at a time");
         assert!(poll(pin!(write_slots.enqueue(WriteQueue::Normal).take(ready(())))).is_ready());
-        tokio::select! {
-            () = blocked => {}
-            () = next => {}
-        }
+        assert_eq!(blocked.await, None);
+        assert_eq!(next.await, Some(()));
     }
 }
