@@ -106,13 +106,18 @@ pub async fn restore(
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
     let point = history.point(backups)?;
-    let raised = retention::raised_bytes(store, &point).await?;
+    let mut interrupted = pin!(interrupted);
+    let raised = tokio::select! {
+        raised = retention::raised_bytes(store, &point) => raised?,
+        () = &mut interrupted => return Ok(None),
+    };
     let Point {
         entry,
         sections,
         cut,
         time,
         mut notes,
+        ..
     } = point;
     let admin = &cluster.admin;
     let options = &RestoreOptions {
@@ -145,7 +150,6 @@ pub async fn restore(
         origin,
         topic_settings,
     };
-    let mut interrupted = pin!(interrupted);
     let mut attempts = 0;
     let uploaded = loop {
         attempts += 1;

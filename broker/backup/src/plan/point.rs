@@ -22,6 +22,8 @@ pub(crate) struct Point {
     pub(crate) sections: Vec<Vec<Section>>,
     /// Records that were appended after this time are left out.
     pub(crate) cut: Option<Timestamp>,
+    /// For each shard, the end of the last backup before the `cut`. Only the batches themselves tell how many later ones are restored.
+    pub(crate) earlier_ends: Vec<u64>,
     /// It has all that was acknowledged before this time.
     pub(crate) time: Timestamp,
     /// Where it differs from what a user may expect.
@@ -108,6 +110,7 @@ impl Point {
             entry: entry.clone(),
             sections: Vec::new(),
             cut: None,
+            earlier_ends: Vec::from_iter(entry.shards.iter().map(|shard| shard.end)),
             time: entry.complete_time(),
             notes: Vec::new(),
         }
@@ -137,9 +140,12 @@ fn between(
         ))
     };
     let mut entry = after.clone();
+    let mut earlier_ends = Vec::new();
     for (number, shard) in entry.shards.iter_mut().enumerate() {
         let earlier = before.and_then(|before| before.copied(number));
-        if shard.horizon() > earlier.map_or(0, |earlier| earlier.end) {
+        let earlier_end = earlier.map_or(0, |earlier| earlier.end);
+        earlier_ends.push(earlier_end);
+        if shard.horizon() > earlier_end {
             let mut point = Point::whole(before.ok_or_else(|| too_early("the stream is compacted"))?);
             point.notes.push(format!(
                 "compaction has merged the records from before and after {until}, so this is the last backup before that time"
@@ -189,6 +195,7 @@ fn between(
         entry,
         sections: Vec::new(),
         cut: Some(until),
+        earlier_ends,
         notes,
     })
 }

@@ -12,7 +12,7 @@ use super::shard::is_after;
 use crate::{
     Error, Store,
     format::object::Object,
-    plan::{coverage, origins::Section, point::Point},
+    plan::{coverage, point::Point},
     read::{Content, contents},
 };
 
@@ -36,62 +36,70 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
         return Ok(None);
     };
     let mut raised = None;
-    for (number, shard) in point.entry.shards.iter().enumerate() {
-        let mut size = ShardSize {
-            is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
-            ..ShardSize::default()
-        };
+    for number in 0..point.entry.shards.len() {
+        let mut objects = Vec::new();
         for section in &point.sections[number] {
-            let objects = store.objects(&section.folder).await?;
-            let offsets =
-                section.offsets.start..restored_end(store, point, number, section, &objects).await?;
-            size.at_most += coverage::bytes(&objects, offsets.clone());
-            size.likely += coverage::bytes_within(&objects, offsets);
+            objects.push(store.objects(&section.folder).await?);
+        }
+        let mut size = size_below(u64::MAX, point, number, &objects);
+        // Finding the cut reads objects, so it is worth it only if it can spare the raise.
+        if point.cut.is_some() && limit_for(size, limit).is_some() {
+            size = size_below(point.earlier_ends[number], point, number, &objects);
+            let later = bytes_up_to_cut(store, point, number, &objects).await?;
+            size.at_most += later;
+            size.likely += later;
         }
         raised = raised.max(limit_for(size, limit));
     }
     Ok(raised)
 }
 
-/// The offset at which the restore ends in this `section` of a shard. It reads the objects backwards, until one has an earlier batch.
-async fn restored_end(
+/// The size of a shard below the offset `end`, given the `objects` of each of its sections.
+fn size_below(end: u64, point: &Point, number: usize, objects: &[Vec<Object>]) -> ShardSize {
+    let shard = &point.entry.shards[number];
+    let mut size = ShardSize {
+        is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
+        ..ShardSize::default()
+    };
+    for (section, objects) in point.sections[number].iter().zip(objects) {
+        let offsets = section.offsets.start..section.offsets.end.min(end);
+        size.at_most += coverage::bytes(objects, offsets.clone());
+        size.likely += coverage::bytes_within(objects, offsets);
+    }
+    size
+}
+
+/// The bytes of the batches that a shard gets from the backup after the cut. It reads no further than the upload will.
+async fn bytes_up_to_cut(
     store: &Store,
     point: &Point,
     number: usize,
-    section: &Section,
-    objects: &[Object],
+    objects: &[Vec<Object>],
 ) -> Result<u64, Error> {
-    let mut end = section.offsets.end;
-    if point.cut.is_none() {
-        return Ok(end);
-    }
-    let shard = &point.entry.shards[number];
-    let Section {
-        folder, incarnation, ..
-    } = section;
-    for (offsets, _) in coverage::cover(objects, section.offsets.clone())
-        .into_iter()
-        .rev()
-    {
-        let mut parts = pin!(contents(store, folder, incarnation, number, objects, offsets));
-        let mut has_earlier_batch = false;
+    let mut bytes = 0;
+    for (section, objects) in point.sections[number].iter().zip(objects) {
+        let offsets = section.offsets.start.max(point.earlier_ends[number])..section.offsets.end;
+        let mut parts = pin!(contents(
+            store,
+            &section.folder,
+            &section.incarnation,
+            number,
+            objects,
+            offsets
+        ));
         while let Some((_, content)) = parts.try_next().await? {
             let Content::Batches(batches) = content else {
                 continue;
             };
             for batch in batches {
-                if is_after(point.cut, shard, &batch) {
-                    end = end.min(batch.base_offset().0);
-                } else {
-                    has_earlier_batch = true;
+                if is_after(point.cut, &point.entry.shards[number], &batch) {
+                    return Ok(bytes);
                 }
+                bytes += batch.bytes().len() as u64;
             }
         }
-        if has_earlier_batch {
-            break;
-        }
     }
-    Ok(end)
+    Ok(bytes)
 }
 
 /// A higher limit, if a shard needs one.

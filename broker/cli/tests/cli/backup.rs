@@ -309,13 +309,19 @@ async fn a_restore_to_a_time_raises_the_limit_only_for_the_records_up_to_that_ti
     let late = publish(5).await;
     backups.run(&broker, "backup URL", 0).await;
     let restored_limit = async |name: &str, until: Timestamp| {
-        let restore = format!("restore URL full --as {name} --until {until}");
+        let restore = format!("restore URL full --as {name} --until {until} --skip-damaged");
         backups.run(&broker, &restore, 0).await;
         let shown = run(&broker, &format!("streams {name} --json")).await;
         shown.json()[0]["spec"]["retention"]["bytes"].as_u64().unwrap()
     };
     assert_eq!(restored_limit("early", early).await, LIMIT);
     assert!(restored_limit("late", late).await > 14 * RECORD as u64);
+
+    // A damaged object becomes a gap, which takes no space.
+    let mut objects = backups.files("/streams/full/");
+    objects.sort();
+    fs::write(objects.last().unwrap(), vec![0; 6 * RECORD]).unwrap();
+    assert_eq!(restored_limit("damaged", late).await, LIMIT);
 }
 
 #[tokio::test]
