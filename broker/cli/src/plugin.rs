@@ -15,6 +15,7 @@ mod target;
 use std::io::{self, IsTerminal};
 
 use clap::{Args, Parser, Subcommand};
+use felix_fields::STREAM_FIELDS;
 
 use crate::{
     command::{Command, Line, Options, Request, backup::Restore},
@@ -134,9 +135,14 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
             )));
         }
         Command::UpdateStream(_) => {
-            return Err(Failure::usage(
-                "the operator would undo the change; change the spec with `kubectl edit felixstream`. `kubectl explain felixstream.spec` lists its fields",
-            ));
+            let fields = STREAM_FIELDS
+                .iter()
+                .filter(|field| field.can_change && field.flag.is_some());
+            let paths = Vec::from_iter(fields.map(|field| field.resource_path));
+            return Err(Failure::usage(format!(
+                "the operator would undo the change; with `kubectl edit felixstream`, set one of {}",
+                paths.join(", ")
+            )));
         }
         Command::LimitStream(_) => {
             return Err(Failure::usage(

@@ -89,7 +89,8 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
             .noted(words);
     }
     let in_kubernetes = broker.plugin("streams update payments --retention-age 8d");
-    in_kubernetes.ends(2).await.noted("spec.retention");
+    let refused = in_kubernetes.ends(2).await;
+    refused.noted("spec.retention.age").noted("spec.compression");
     assert_eq!(stream(&broker, "payments").await["spec"], before["spec"]);
 }
 
