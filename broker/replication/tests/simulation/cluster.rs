@@ -431,7 +431,8 @@ impl Cluster {
                 };
                 // The ack above may be an old one that the client has handed out late, before the new leader has committed anything.
                 let has_acks = shard.outcomes.acks.range(shard.end()..).next().is_none();
-                shard.is_steady() && has_acks && shard.placed.values().all(has_all)
+                let is_steady = shard.is_steady() || cluster.has_only_lost_batches(shard);
+                is_steady && has_acks && shard.placed.values().all(has_all)
             })
         });
         self.shards.iter().for_each(Shard::check_records);
@@ -439,6 +440,18 @@ impl Cluster {
         for (group, shard) in self.groups.iter().zip(&self.shards) {
             self.counts.stored_group_acks += group.check_records(shard);
         }
+    }
+
+    /// Whether a shard's only trouble is damage to batches that retention has removed from the other replicas. The replica still counts
+    /// as damaged, because after a restart it has to ask all others for those batches again.
+    fn has_only_lost_batches(&self, shard: &Shard) -> bool {
+        let broker = shard.damaged_replica.and_then(|id| shard.placed.get(&id));
+        let Some(replica) = broker.and_then(|broker| self.replica(*broker, shard.number)) else {
+            return false;
+        };
+        let log = &replica.log;
+        let has_given_up = !log.status().damaged.is_empty() && log.awaits_repair_from(Offset::ZERO).is_none();
+        has_given_up && shard.may_have_gaps && shard.placed.len() == shard.wanted.len()
     }
 
     /// No replica takes a removed record for a control batch, or its readers would get no gap.

@@ -103,6 +103,12 @@ fn run_seeds(default_seeds: u64, streams: Streams) -> Option<Counts> {
     (runs >= default_seeds).then_some(counts)
 }
 
+/// In this seed, a batch is damaged in one replica, and retention removes it from the others before the repair.
+#[test]
+fn damage_that_retention_has_made_final_holds_up_no_replica() {
+    run(12345, false, Streams::Plain, Counts::default());
+}
+
 #[test]
 fn a_seed_can_be_repeated() {
     for (seed, streams) in [(0, Streams::Compacted), (1, Streams::WithIds)] {
