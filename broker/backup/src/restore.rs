@@ -3,6 +3,7 @@
 mod compression;
 mod retention;
 mod shard;
+mod source;
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
@@ -27,6 +28,7 @@ use crate::{
     read::{Content, contents},
 };
 use shard::{ShardUpload, Uploaded, is_after};
+use source::ShardSource;
 
 /// How many shards are uploaded at once.
 const AT_ONCE: usize = 2;
@@ -318,26 +320,17 @@ pub async fn earlier_notes(
 }
 
 /// The damaged objects that the upload of this shard meets.
-async fn count_damaged(store: &Store, point: &Point, shard: usize) -> Result<u64, Error> {
+async fn count_damaged(store: &Store, point: &Point, number: usize) -> Result<u64, Error> {
+    let shard = &point.entry.shards[number];
+    let source = ShardSource::list(store, &point.sections[number], number).await?;
+    let is_late = |batch: &_| is_after(point.cut, shard, batch);
+    let mut parts = pin!(source.contents(shard.first));
     let mut count = 0;
-    for section in &point.sections[shard] {
-        let objects = store.objects(&section.folder).await?;
-
-        let mut parts = pin!(contents(
-            store,
-            &section.folder,
-            &section.incarnation,
-            shard,
-            &objects,
-            section.offsets.clone()
-        ));
-        while let Some((_, content)) = parts.try_next().await? {
-            let is_late = |batch| is_after(point.cut, &point.entry.shards[shard], batch);
-            match &content {
-                Content::Batches(batches) if batches.iter().any(is_late) => return Ok(count),
-                Content::Damaged(_) => count += 1,
-                Content::Batches(_) | Content::Gap => {}
-            }
+    while let Some((_, content)) = parts.try_next().await? {
+        match &content {
+            Content::Batches(batches) if batches.iter().any(is_late) => break,
+            Content::Damaged(_) => count += 1,
+            Content::Batches(_) | Content::Gap => {}
         }
     }
     Ok(count)

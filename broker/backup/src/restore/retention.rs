@@ -8,12 +8,11 @@ use std::pin::pin;
 use futures::TryStreamExt as _;
 use serde_json::Value;
 
-use super::shard::is_after;
+use super::{shard::is_after, source::ShardSource};
 use crate::{
     Error, Store,
-    format::object::Object,
     plan::{coverage, point::Point},
-    read::{Content, contents},
+    read::Content,
 };
 
 const SMALLEST_SEGMENT_BYTES: u64 = 1 << 20;
@@ -37,15 +36,12 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
     };
     let mut raised = None;
     for number in 0..point.entry.shards.len() {
-        let mut objects = Vec::new();
-        for section in &point.sections[number] {
-            objects.push(store.objects(&section.folder).await?);
-        }
-        let mut size = size_below(u64::MAX, point, number, &objects);
+        let source = ShardSource::list(store, &point.sections[number], number).await?;
+        let mut size = size_below(u64::MAX, point, number, &source);
         // Finding the cut reads objects, so it is worth it only if it can spare the raise.
         if point.cut.is_some() && limit_for(size, limit).is_some() {
-            size = size_below(point.earlier_ends[number], point, number, &objects);
-            let later = bytes_up_to_cut(store, point, number, &objects).await?;
+            size = size_below(point.earlier_ends[number], point, number, &source);
+            let later = bytes_up_to_cut(point, number, &source).await?;
             size.at_most += later;
             size.likely += later;
         }
@@ -54,14 +50,14 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
     Ok(raised)
 }
 
-/// The size of a shard below the offset `end`, given the `objects` of each of its sections.
-fn size_below(end: u64, point: &Point, number: usize, objects: &[Vec<Object>]) -> ShardSize {
+/// The size of a shard below the offset `end`.
+fn size_below(end: u64, point: &Point, number: usize, source: &ShardSource<'_>) -> ShardSize {
     let shard = &point.entry.shards[number];
     let mut size = ShardSize {
         is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
         ..ShardSize::default()
     };
-    for (section, objects) in point.sections[number].iter().zip(objects) {
+    for (section, objects) in &source.sections {
         let offsets = section.offsets.start..section.offsets.end.min(end);
         size.at_most += coverage::bytes(objects, offsets.clone());
         size.likely += coverage::bytes_within(objects, offsets);
@@ -70,33 +66,18 @@ fn size_below(end: u64, point: &Point, number: usize, objects: &[Vec<Object>]) -
 }
 
 /// The bytes of the batches that a shard gets from the backup after the cut. It reads no further than the upload will.
-async fn bytes_up_to_cut(
-    store: &Store,
-    point: &Point,
-    number: usize,
-    objects: &[Vec<Object>],
-) -> Result<u64, Error> {
+async fn bytes_up_to_cut(point: &Point, number: usize, source: &ShardSource<'_>) -> Result<u64, Error> {
+    let mut parts = pin!(source.contents(point.earlier_ends[number]));
     let mut bytes = 0;
-    for (section, objects) in point.sections[number].iter().zip(objects) {
-        let offsets = section.offsets.start.max(point.earlier_ends[number])..section.offsets.end;
-        let mut parts = pin!(contents(
-            store,
-            &section.folder,
-            &section.incarnation,
-            number,
-            objects,
-            offsets
-        ));
-        while let Some((_, content)) = parts.try_next().await? {
-            let Content::Batches(batches) = content else {
-                continue;
-            };
-            for batch in batches {
-                if is_after(point.cut, &point.entry.shards[number], &batch) {
-                    return Ok(bytes);
-                }
-                bytes += batch.bytes().len() as u64;
+    while let Some((_, content)) = parts.try_next().await? {
+        let Content::Batches(batches) = content else {
+            continue;
+        };
+        for batch in batches {
+            if is_after(point.cut, &point.entry.shards[number], &batch) {
+                return Ok(bytes);
             }
+            bytes += batch.bytes().len() as u64;
         }
     }
     Ok(bytes)

@@ -5,23 +5,23 @@ use std::{cell::Cell, mem, ops::Range, pin::pin};
 use bytes::Bytes;
 use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
 use felix_wire::Batch;
-use futures::{Stream, StreamExt as _, TryStreamExt as _, stream};
+use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use tokio::{
     sync::mpsc,
     time::{Instant, sleep, timeout},
 };
 
+use super::source::ShardSource;
 use crate::{
     Cluster, Error, RestoreOptions, Store,
     cluster::RETRY_PAUSE,
     format::{
         cut::dense_from,
         manifest::{Entry, Shard},
-        object::Object,
     },
     plan::{coverage, offsets, origins::Section},
-    read::{Content, contents},
+    read::Content,
 };
 
 /// Pieces are sent in chunks of about this size.
@@ -60,15 +60,12 @@ impl ShardUpload<'_> {
     /// Uploads the shard, and begins again after a broker's failure. An upload may take hours, so the timeout starts again whenever
     /// an attempt has got further than all earlier ones.
     pub(super) async fn run(&self, restore: &Restore) -> Result<Uploaded, Error> {
-        let mut objects = Vec::new();
-        for section in self.sections {
-            objects.push(self.store.objects(&section.folder).await?);
-        }
+        let source = ShardSource::list(self.store, self.sections, self.number).await?;
         let mut furthest = 0;
         let mut failing_since = None;
         loop {
             let sent_bytes = Cell::new(0);
-            let error = match self.attempt(restore, &objects, &sent_bytes).await {
+            let error = match self.attempt(restore, &source, &sent_bytes).await {
                 Err(Error::Admin(error)) if error.is_retryable() => error,
                 outcome => return outcome,
             };
@@ -86,10 +83,10 @@ impl ShardUpload<'_> {
     async fn attempt(
         &self,
         restore: &Restore,
-        objects: &[Vec<Object>],
+        source: &ShardSource<'_>,
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
-        let sections = self.sections.iter().zip(objects);
+        let sections = source.sections.iter();
         let sizes = sections.map(|(section, objects)| coverage::bytes(objects, section.offsets.clone()));
         let upload = Upload {
             first: self.entry.shards[self.number].first,
@@ -102,7 +99,7 @@ impl ShardUpload<'_> {
             upload,
             receiver
         ));
-        let mut sending = pin!(self.send(objects, sender, sent_bytes));
+        let mut sending = pin!(self.send(source, sender, sent_bytes));
         tokio::select! {
             biased;
             sent = &mut sending => {
@@ -120,7 +117,7 @@ impl ShardUpload<'_> {
     /// Sends the shard's pieces. It stops early if the request has ended, whose response then has the error.
     async fn send(
         &self,
-        objects: &[Vec<Object>],
+        source: &ShardSource<'_>,
         sender: mpsc::Sender<Bytes>,
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
@@ -135,7 +132,7 @@ impl ShardUpload<'_> {
             let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };
-        let mut contents = pin!(self.contents(objects));
+        let mut contents = pin!(source.contents(shard.first));
         let mut gap_end = None;
         let mut pieces_end = shard.first;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {
@@ -181,30 +178,6 @@ impl ShardUpload<'_> {
         Piece::End(last).encode(&mut chunk);
         flush(&mut chunk).await?;
         Ok(uploaded)
-    }
-
-    /// What the sections have, given the `objects` of each. The offsets between two sections are a gap.
-    fn contents<'a>(
-        &'a self,
-        objects: &'a [Vec<Object>],
-    ) -> impl Stream<Item = Result<(Range<u64>, Content), Error>> + 'a {
-        let mut end = self.entry.shards[self.number].first;
-        let mut parts = Vec::new();
-        for (section, objects) in self.sections.iter().zip(objects) {
-            let offsets = section.offsets.clone();
-            let gap = (end < offsets.start).then_some(Ok((end..offsets.start, Content::Gap)));
-            end = offsets.end;
-
-            parts.push(stream::iter(gap).chain(contents(
-                self.store,
-                &section.folder,
-                &section.incarnation,
-                self.number,
-                objects,
-                offsets,
-            )));
-        }
-        stream::iter(parts).flatten()
     }
 
     /// A run that begins within a batch stores the rest as a sparse one, which only the log of a compacted stream may have.
