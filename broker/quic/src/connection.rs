@@ -15,6 +15,7 @@ use tokio::sync::Notify;
 
 use crate::run_queue::Priority;
 use crate::{RecvStream, SendStream};
+pub use round_robin::QUANTUM_BYTES;
 pub(crate) use state::{Shared, State, Status};
 
 /// A connection whose handshake is under way. Dropping it closes the connection, unless a [`Connection`] is held.

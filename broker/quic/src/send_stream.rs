@@ -56,7 +56,8 @@ impl SendStream {
             let mut stream = state.protocol.send_stream(self.id);
             Poll::Ready(match stream.write_chunks(chunks) {
                 Ok(written) => {
-                    state.round_robin.record_write(self.id);
+                    let is_partial = written.chunks < chunks.len();
+                    state.round_robin.record_write(self.id, written.bytes, is_partial);
                     self.connection.shared().send_if_alone(state, written.bytes);
                     Ok(written)
                 }

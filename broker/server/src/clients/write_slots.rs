@@ -15,14 +15,13 @@
 
 use std::{
     future::Future,
-    mem,
     pin::pin,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
-use bytes::{Buf as _, Bytes};
-use felix_quic::{SendStream, WriteError};
+use bytes::Bytes;
+use felix_quic::{QUANTUM_BYTES, SendStream, WriteError};
 use tokio::{sync::Semaphore, task, time};
 
 /// Number of slots for writes without credit. With several, one stream that is blocked by its own window does not delay all others.
@@ -33,8 +32,6 @@ const SLICE_TURNS: usize = 2;
 const TIME_SLICE: Duration = Duration::from_millis(5);
 /// The same for a write with credit: longer than acknowledgements take on most paths.
 const CREDITED_TIME_SLICE: Duration = Duration::from_millis(250);
-/// The most bytes that a stalled write gives to QUIC at a time.
-const QUANTUM_BYTES: usize = 32 << 10;
 /// How often a write that waits for the others takes over their progress. It is far below any useful stall timeout.
 const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
 
@@ -86,24 +83,23 @@ impl WriteSlots {
     ) -> Result<(), WriteError> {
         let mut write = self.enqueue(queue);
         let mut rest = chunks;
+        let mut count = |bytes: usize| {
+            self.progress.fetch_add(bytes as u64, Relaxed);
+            taken(bytes);
+        };
         while !rest.is_empty() {
             let is_stalled = write.queue == WriteQueue::Stalled;
             let part = async {
                 if is_stalled {
-                    write_quantum(send, rest).await
+                    write_quantum(send, rest, &mut count).await
                 } else {
-                    send.write_chunks(rest)
-                        .await
-                        .map(|written| (written.bytes, written.chunks))
+                    write_some(send, rest, &mut count).await
                 }
             };
-            let Some(written) = write.take(part).await else {
+            let Some(done) = write.take(part).await else {
                 continue;
             };
-            let (bytes, chunks) = written?;
-            self.progress.fetch_add(bytes as u64, Relaxed);
-            taken(bytes);
-            rest = &mut rest[chunks..];
+            rest = &mut rest[done?..];
             if is_stalled {
                 // QUIC has woken the other stalled writes too, and the rest of the free window is theirs.
                 task::yield_now().await;
@@ -163,36 +159,46 @@ impl QueuedWrite<'_> {
     }
 }
 
-/// Writes up to [`QUANTUM_BYTES`], and removes them from the chunks. Returns the number of these bytes, and of the chunks that are done.
-async fn write_quantum(send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(usize, usize), WriteError> {
-    let bytes = send.write_chunks(&mut quantum(chunks)).await?.bytes;
-    Ok((bytes, advance(chunks, bytes)))
+/// Writes as much as QUIC takes at once, and removes it from the chunks. Returns the number of the chunks that are done.
+async fn write_some(
+    send: &mut SendStream,
+    chunks: &mut [Bytes],
+    taken: &mut impl FnMut(usize),
+) -> Result<usize, WriteError> {
+    let written = send.write_chunks(chunks).await?;
+    taken(written.bytes);
+    Ok(written.chunks)
 }
 
-fn quantum(chunks: &[Bytes]) -> Vec<Bytes> {
-    let mut pieces = Vec::new();
+/// Like [`write_some`], but writes a whole quantum. A write that waited for a slot within its quantum would miss the rest of its turn.
+async fn write_quantum(
+    send: &mut SendStream,
+    chunks: &mut [Bytes],
+    taken: &mut impl FnMut(usize),
+) -> Result<usize, WriteError> {
+    let (mut quantum, done) = split_quantum(chunks);
+    while !quantum.is_empty() {
+        let written = write_some(send, &mut quantum, taken).await?;
+        quantum.drain(..written);
+    }
+    Ok(done)
+}
+
+/// Removes up to [`QUANTUM_BYTES`] from the front of the chunks. Returns these bytes, and how many chunks at the front are empty then.
+fn split_quantum(chunks: &mut [Bytes]) -> (Vec<Bytes>, usize) {
+    let mut quantum = Vec::new();
     let mut left = QUANTUM_BYTES;
-    for chunk in chunks {
-        let length = chunk.len().min(left);
-        pieces.push(chunk.slice(..length));
-        left -= length;
-        if left == 0 {
-            break;
-        }
-    }
-    pieces
-}
-
-/// Removes bytes from the front of the chunks, and returns how many chunks at the front are empty then.
-fn advance(chunks: &mut [Bytes], mut bytes: usize) -> usize {
     for (done, chunk) in chunks.iter_mut().enumerate() {
-        if chunk.len() > bytes {
-            chunk.advance(bytes);
-            return done;
+        let length = chunk.len().min(left);
+        if length > 0 {
+            quantum.push(chunk.split_to(length));
+            left -= length;
         }
-        bytes -= mem::take(chunk).len();
+        if !chunk.is_empty() {
+            return (quantum, done);
+        }
     }
-    chunks.len()
+    (quantum, chunks.len())
 }
 
 #[cfg(test)]
@@ -209,23 +215,17 @@ mod tests {
     }
 
     #[test]
-    fn quanta_add_up_to_the_chunks_however_much_of_each_is_written() {
+    fn quanta_add_up_to_the_chunks() {
         let chunk = |length: usize| Bytes::from_iter((0..length).map(|index| (index % 251) as u8));
-        for most in [1000, QUANTUM_BYTES] {
-            let mut chunks = [0, 6, 2 * QUANTUM_BYTES + 1, 0, 6, QUANTUM_BYTES, 0].map(chunk);
-            let expected = chunks.concat();
-            let mut written = Vec::new();
-            let mut rest = &mut chunks[..];
-            while !rest.is_empty() {
-                let mut offered = quantum(rest).concat();
-                assert!(offered.len() <= QUANTUM_BYTES);
-                offered.truncate(most);
-                let done = advance(rest, offered.len());
-                written.extend(offered);
-                rest = &mut rest[done..];
-            }
-            assert!(written == expected);
+        let mut chunks = [0, 6, 2 * QUANTUM_BYTES - 6, 0, 7, QUANTUM_BYTES, 0].map(chunk);
+        let all = chunks.concat();
+        let mut rest = &mut chunks[..];
+        for expected in all.chunks(QUANTUM_BYTES) {
+            let (quantum, done) = split_quantum(rest);
+            assert!(quantum.concat() == expected);
+            rest = &mut rest[done..];
         }
+        assert!(rest.is_empty());
     }
 
     #[tokio::test]
