@@ -98,6 +98,11 @@ impl History {
         let now = self
             .until
             .map_or(backups.steady_time, |until| until.min(backups.steady_time));
+        // Records that were appended after the time of the restore have displaced nothing by then.
+        let at_cut = match self.until {
+            Some(until) if until < entry.time => backups.before.as_ref(),
+            Some(_) | None => Some(entry),
+        };
         let mut absent = Vec::new();
         for (number, (own, former)) in entry.shards.iter().zip(&former.shards).enumerate() {
             let has_had_them = match own.first_copied {
@@ -107,7 +112,7 @@ impl History {
             // A shard that has lost its volume begins with an epoch, until retention removes its oldest records.
             let has_removed_later_ones = (own.first >= former.end && !offsets::begins_epoch(own.first))
                 || own.first_copied.is_some_and(|first| first < own.first);
-            let is_full = entry.retention_bytes().is_some_and(|limit| own.bytes >= limit);
+            let is_full = at_cut.is_some_and(|entry| is_full(entry, number));
             if former.bytes == 0 || has_had_them || is_full || entry.has_expired(former.last_time(), now) {
                 continue;
             }
@@ -131,6 +136,12 @@ impl History {
         });
         dependents
     }
+}
+
+/// Whether the backup of a shard has reached `retention.bytes`.
+fn is_full(entry: &Entry, number: usize) -> bool {
+    let bytes = entry.shards.get(number).map_or(0, |shard| shard.bytes);
+    entry.retention_bytes().is_some_and(|limit| bytes >= limit)
 }
 
 fn section(entry: &Entry, number: usize) -> Section {

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     history::{Backups, History},
+    offsets,
     origins::{MissingReason, Section},
 };
 use crate::{
@@ -105,6 +106,14 @@ impl History {
 }
 
 impl Point {
+    /// Whether a shard may get the records of a lost volume beside newer ones. If the loss lies between the two backups around the
+    /// `cut`, no manifest says whether it came before the cut.
+    pub(crate) fn may_span_loss(&self, number: usize) -> bool {
+        let shard = &self.entry.shards[number];
+        let earlier_end = self.earlier_ends[number];
+        shard.loss.is_some() || (earlier_end > 0 && offsets::has_jumped(earlier_end, shard.end))
+    }
+
     fn whole(entry: &Entry) -> Self {
         Self {
             entry: entry.clone(),
@@ -207,6 +216,8 @@ mod tests {
     use super::*;
     use crate::format::manifest::{BatchId, FullCopy, Manifest};
 
+    const EPOCH: u64 = 1_000_000_000_000_000;
+
     fn at(second: u64) -> Timestamp {
         Timestamp::from_second(second as i64).unwrap()
     }
@@ -308,6 +319,45 @@ mod tests {
         let backups = all.find(|backups| backups.incarnation() == restored.incarnation);
         let error = format!("{:?}", history.point(backups.unwrap()).unwrap_err());
         assert!(error.contains("orders with --incarnation aaaaaaaa,"), "{error}");
+    }
+
+    #[test]
+    fn a_volume_may_have_been_lost_before_a_time_between_two_backups() {
+        let mut after_loss = entry(30);
+        after_loss.shards[0].end = EPOCH + 1;
+        let entries = [entry(10), entry(20), after_loss];
+        let spans_loss = [15, 20, 25].map(|until| point(until, &entries).unwrap().may_span_loss(0));
+        assert_eq!(spans_loss, [false, false, true]);
+    }
+
+    #[test]
+    fn a_flood_displaces_the_records_of_the_origin_only_from_its_backup_on() {
+        let mut former = entry(10);
+        former.incarnation = "a".repeat(32);
+        former.shards[0].bytes = 5;
+        let incarnation = format!("{:032x}", origin::tag(&former, former.time));
+        let [quiet, flooded] = [(20, 1), (30, 100)].map(|(time, bytes)| Entry {
+            incarnation: incarnation.clone(),
+            spec: json!({ "class": "durable", "retention": { "bytes": 100 } }),
+            shards: vec![Shard {
+                first: 2 * EPOCH,
+                first_copied: Some(2 * EPOCH),
+                end: 2 * EPOCH + bytes,
+                bytes,
+                ..Shard::default()
+            }],
+            ..entry(time)
+        });
+        for (until, first) in [(20, 5), (25, 5), (30, 2 * EPOCH)] {
+            let mut history = History::new(Some(at(until)));
+            for entry in [&former, &quiet, &flooded] {
+                history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+            }
+            let mut all = history.all().into_iter();
+            let backups = all.find(|backups| backups.incarnation() == incarnation);
+            let point = history.point(backups.unwrap()).unwrap();
+            assert_eq!(point.sections[0][0].offsets.start, first, "until {until}");
+        }
     }
 
     #[test]

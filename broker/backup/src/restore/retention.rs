@@ -54,7 +54,7 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
 fn size_below(end: u64, point: &Point, number: usize, source: &ShardSource<'_>) -> ShardSize {
     let shard = &point.entry.shards[number];
     let mut size = ShardSize {
-        is_known_to_grow: shard.loss.is_some() || shard.unpacked_below.is_some(),
+        is_known_to_grow: point.may_span_loss(number) || shard.unpacked_below.is_some(),
         ..ShardSize::default()
     };
     for (section, objects) in &source.sections {
