@@ -47,6 +47,8 @@ pub struct Backups {
     /// The earlier of the times of the last two backups. So a single run with a clock that is ahead does not move it.
     pub(super) steady_time: Timestamp,
     pub(super) newest: Entry,
+    /// The first backup that has a copy of each shard.
+    pub(super) first_whole: Option<Entry>,
     /// The last backup up to the time of the restore.
     pub(super) before: Option<Entry>,
     /// The first backup after that time that has all records up to that time, or else the newest.
@@ -108,6 +110,7 @@ impl History {
                 oldest_time: entry.time,
                 steady_time: entry.time,
                 newest: entry.clone(),
+                first_whole: None,
                 before: None,
                 after: None,
                 complete_tags: BTreeSet::new(),
@@ -246,6 +249,10 @@ impl Backups {
             } else if !self.after.as_ref().is_some_and(has_all) {
                 self.after = Some(entry.clone());
             }
+        }
+        if self.first_whole.is_none() && (0..entry.shards.len()).all(|number| entry.copied(number).is_some())
+        {
+            self.first_whole = Some(entry.clone());
         }
         self.newest = entry;
     }

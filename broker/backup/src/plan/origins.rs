@@ -126,13 +126,17 @@ impl History {
         absent
     }
 
-    /// The streams whose newest backup needs objects of these `backups`.
+    /// The streams whose backups need objects of these `backups`. A restore to an earlier time still needs the records that later
+    /// ones have displaced, so the first backup counts too.
     pub fn dependents(&self, backups: &Backups) -> Vec<&Backups> {
         let mut dependents = self.all();
         dependents.retain(|other| {
-            let sections = self.join(other, &mut other.newest.clone());
-            let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
-            inherited.any(|section| section.incarnation == backups.incarnation())
+            let mut entries = other.first_whole.iter().chain([&other.newest]);
+            entries.any(|entry| {
+                let sections = self.join(other, &mut entry.clone());
+                let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
+                inherited.any(|section| section.incarnation == backups.incarnation())
+            })
         });
         dependents
     }

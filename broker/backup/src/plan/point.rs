@@ -106,12 +106,12 @@ impl History {
 }
 
 impl Point {
-    /// Whether a shard may get the records of a lost volume beside newer ones. If the loss lies between the two backups around the
-    /// `cut`, no manifest says whether it came before the cut.
-    pub(crate) fn may_span_loss(&self, number: usize) -> bool {
+    /// Whether a shard has the records of a lost volume if it is restored up to the offset `end`. If the loss lies between the two
+    /// backups around the `cut`, only that offset says whether it came before the cut.
+    pub(crate) fn spans_loss(&self, number: usize, end: u64) -> bool {
         let shard = &self.entry.shards[number];
         let earlier_end = self.earlier_ends[number];
-        shard.loss.is_some() || (earlier_end > 0 && offsets::has_jumped(earlier_end, shard.end))
+        shard.loss.is_some() || (earlier_end > 0 && offsets::has_jumped(earlier_end, end.min(shard.end)))
     }
 
     fn whole(entry: &Entry) -> Self {
@@ -326,8 +326,9 @@ mod tests {
         let mut after_loss = entry(30);
         after_loss.shards[0].end = EPOCH + 1;
         let entries = [entry(10), entry(20), after_loss];
-        let spans_loss = [15, 20, 25].map(|until| point(until, &entries).unwrap().may_span_loss(0));
+        let spans_loss = [15, 20, 25].map(|until| point(until, &entries).unwrap().spans_loss(0, u64::MAX));
         assert_eq!(spans_loss, [false, false, true]);
+        assert!(!point(25, &entries).unwrap().spans_loss(0, 22));
     }
 
     #[test]
@@ -357,6 +358,8 @@ mod tests {
             let backups = all.find(|backups| backups.incarnation() == incarnation);
             let point = history.point(backups.unwrap()).unwrap();
             assert_eq!(point.sections[0][0].offsets.start, first, "until {until}");
+            let origin = history.origin_of(&incarnation).unwrap();
+            assert_eq!(history.dependents(origin).len(), 1, "until {until}");
         }
     }
 

@@ -41,9 +41,10 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
         // Finding the cut reads objects, so it is worth it only if it can spare the raise.
         if point.cut.is_some() && limit_for(size, limit).is_some() {
             size = size_below(point.earlier_ends[number], point, number, &source);
-            let later = bytes_up_to_cut(point, number, &source).await?;
+            let (later, end) = bytes_up_to_cut(point, number, &source).await?;
             size.at_most += later;
             size.likely += later;
+            size.is_known_to_grow |= point.spans_loss(number, end);
         }
         raised = raised.max(limit_for(size, limit));
     }
@@ -54,7 +55,7 @@ pub(super) async fn raised_bytes(store: &Store, point: &Point) -> Result<Option<
 fn size_below(end: u64, point: &Point, number: usize, source: &ShardSource<'_>) -> ShardSize {
     let shard = &point.entry.shards[number];
     let mut size = ShardSize {
-        is_known_to_grow: point.may_span_loss(number) || shard.unpacked_below.is_some(),
+        is_known_to_grow: point.spans_loss(number, end) || shard.unpacked_below.is_some(),
         ..ShardSize::default()
     };
     for (section, objects) in &source.sections {
@@ -65,9 +66,15 @@ fn size_below(end: u64, point: &Point, number: usize, source: &ShardSource<'_>) 
     size
 }
 
-/// The bytes of the batches that a shard gets from the backup after the cut. It reads no further than the upload will.
-async fn bytes_up_to_cut(point: &Point, number: usize, source: &ShardSource<'_>) -> Result<u64, Error> {
-    let mut parts = pin!(source.contents(point.earlier_ends[number]));
+/// The bytes of the batches that a shard gets from the backup after the cut, and the offset at which they end. It reads no further than
+/// the upload will.
+async fn bytes_up_to_cut(
+    point: &Point,
+    number: usize,
+    source: &ShardSource<'_>,
+) -> Result<(u64, u64), Error> {
+    let mut end = point.earlier_ends[number];
+    let mut parts = pin!(source.contents(end));
     let mut bytes = 0;
     while let Some((_, content)) = parts.try_next().await? {
         let Content::Batches(batches) = content else {
@@ -75,12 +82,13 @@ async fn bytes_up_to_cut(point: &Point, number: usize, source: &ShardSource<'_>)
         };
         for batch in batches {
             if is_after(point.cut, &point.entry.shards[number], &batch) {
-                return Ok(bytes);
+                return Ok((bytes, end));
             }
             bytes += batch.bytes().len() as u64;
+            end = batch.next_offset().0;
         }
     }
-    Ok(bytes)
+    Ok((bytes, end))
 }
 
 /// A higher limit, if a shard needs one.
