@@ -3,10 +3,10 @@
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll, Waker};
+use std::task::{Context, Waker};
 use std::time::Instant;
 
-use bytes::{Buf, Bytes, BytesMut};
+use bytes::BytesMut;
 use felix_quic::SendStream;
 use felix_wire::{Credit, FRAME_HEAD_LEN, Frame};
 
@@ -174,8 +174,6 @@ pub(crate) struct CreditLine {
     send: SendStream,
     /// A limit that is not yet sent to the broker.
     due: Option<u64>,
-    /// The rest of a frame of which QUIC has accepted only a part.
-    unsent: BytesMut,
 }
 
 impl CreditLine {
@@ -184,7 +182,6 @@ impl CreditLine {
             grant,
             send,
             due: None,
-            unsent: BytesMut::new(),
         }
     }
 
@@ -199,26 +196,16 @@ impl CreditLine {
         }
     }
 
-    /// Writes the pending credit frame, as far as QUIC accepts it now.
+    /// Writes the pending credit frame, if QUIC accepts it now.
     pub(crate) fn flush(&mut self, cx: &mut Context<'_>) {
-        while self.due.is_some() || !self.unsent.is_empty() {
-            if self.unsent.is_empty()
-                && let Some(limit) = self.due.take()
-            {
-                Frame::Credit(Credit { limit }).encode(&mut self.unsent);
-            }
-            match self
-                .send
-                .poll_write_chunks(cx, &mut [Bytes::copy_from_slice(&self.unsent)])
-            {
-                Poll::Ready(Ok(written)) => self.unsent.advance(written.bytes),
-                Poll::Ready(Err(_)) => {
-                    // The QUIC stream has ended. The reader of its receive side gets the reason.
-                    self.unsent.clear();
-                    return;
-                }
-                Poll::Pending => return,
-            }
+        let Some(limit) = self.due else {
+            return;
+        };
+        let mut frame = BytesMut::new();
+        Frame::Credit(Credit { limit }).encode(&mut frame);
+        // If the QUIC stream has ended, the reader of its receive side gets the reason.
+        if self.send.poll_write_frame(cx, &frame.freeze()).is_ready() {
+            self.due = None;
         }
     }
 }

@@ -510,13 +510,7 @@ impl Link {
             .open_bi()
             .await
             .map_err(|error| ReadEnd::Lost(error.to_string()))?;
-        let mut begun = FirstFrame {
-            stream: &mut send,
-            is_whole: false,
-        };
-        let written = begun.stream.write_chunk(encoded(first)).await;
-        begun.is_whole = written.is_ok();
-        drop(begun);
+        let written = send.write_frame(&encoded(first)).await;
         // If the broker has stopped the QUIC stream, the reason is on the receive side, which the caller reads.
         match written {
             Ok(()) | Err(felix_quic::WriteError::Stopped(_)) => Ok((send, recv)),
@@ -585,22 +579,6 @@ impl Drop for Link {
     fn drop(&mut self) {
         self.control.abort();
         self.monitoring.abort();
-    }
-}
-
-/// Resets a QUIC stream if the caller is dropped while the first frame is being written. Otherwise the stream would be finished
-/// in the middle of the frame, and the broker would close the whole connection for that.
-struct FirstFrame<'a> {
-    stream: &'a mut SendStream,
-    is_whole: bool,
-}
-
-impl Drop for FirstFrame<'_> {
-    fn drop(&mut self) {
-        if !self.is_whole {
-            // A stream that has already ended needs no reset.
-            self.stream.reset(VarInt::from_u32(0));
-        }
     }
 }
 

@@ -107,7 +107,7 @@ pub(crate) struct Outbox {
     open: Option<Open>,
     /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`].
     sealed: VecDeque<Sealed>,
-    /// The frames of the last sealed batches that are not yet written to QUIC. The first one may be partly written.
+    /// The frames of the last sealed batches that are not yet written to QUIC.
     unwritten: VecDeque<Bytes>,
     /// The size of all sealed batches before compression. With compressed sizes, batches would leave early and compress badly.
     sealed_bytes: usize,
@@ -380,38 +380,25 @@ impl Outbox {
         Ok(())
     }
 
-    /// The frames to write to QUIC now, without those that wait for a reservation. The first one may be only the rest of a frame.
-    pub(crate) fn unwritten(&mut self) -> &mut [Bytes] {
+    /// The frame to write to QUIC now. `None` if all are written, or the next batch waits for a reservation.
+    pub(crate) fn next_frame(&mut self) -> Option<&Bytes> {
         let batches = self.request_batches();
-        if self.pacing.control.is_empty() {
-            &mut self.unwritten.make_contiguous()[..batches]
-        } else {
-            self.pacing.control.make_contiguous()
+        let batch = self.unwritten.front().filter(|_| batches > 0);
+        self.pacing.control.front().or(batch)
+    }
+
+    /// Records that QUIC has accepted the [next frame](Self::next_frame).
+    pub(crate) fn written(&mut self) {
+        if self.pacing.control.pop_front().is_some() {
+            return;
         }
-    }
-
-    /// Whether a frame may be partly written to QUIC.
-    pub(crate) fn is_within_frame(&self) -> bool {
-        !self.pacing.control.is_empty() || self.is_within_batch()
-    }
-
-    fn is_within_batch(&self) -> bool {
+        self.pacing.record_batch();
+        self.has_sent = true;
         let first = self.sealed.len() - self.unwritten.len();
-        let rest = self.unwritten.front();
-        let whole = self.sealed.get(first);
-        rest.zip(whole)
-            .is_some_and(|(rest, whole)| rest.len() < whole.batch.frame().len())
-    }
-
-    /// Records that QUIC has accepted `frames` whole frames from the front of [`unwritten`](Self::unwritten).
-    pub(crate) fn written(&mut self, frames: usize) {
-        let frames = self.pacing.written(frames);
-        self.has_sent |= frames > 0;
-        let first = self.sealed.len() - self.unwritten.len();
-        for sealed in self.sealed.iter_mut().skip(first).take(frames) {
+        if let Some(sealed) = self.sealed.get_mut(first) {
             sealed.progress = sealed.progress.max(Progress::Sent);
         }
-        self.unwritten.drain(..frames.min(self.unwritten.len()));
+        self.unwritten.pop_front();
     }
 
     /// Whether no sealed batch waits for its answer. The next record may then be sent at once.
@@ -421,7 +408,7 @@ impl Outbox {
 
     /// Whether everything that was written to QUIC is answered.
     pub(crate) fn all_written_is_answered(&self) -> bool {
-        self.sealed.len() == self.unwritten.len() && !self.is_within_frame()
+        self.sealed.len() == self.unwritten.len()
     }
 
     /// Whether the outbox holds nothing.

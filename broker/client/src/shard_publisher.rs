@@ -127,8 +127,8 @@ struct State {
     flushing: bool,
     /// Whether the task has already yielded to other tasks before sealing the open batch.
     yielded: bool,
-    /// How many more times the task yields before it retries a write that flow control has blocked.
-    steps_back: Option<u8>,
+    /// Whether flow control has blocked a write since the outbox last had nothing to write.
+    is_backlogged: bool,
     /// Whether the publisher was dropped or closed. The task then ends once the outbox is empty.
     closing: bool,
     /// The broker's last reason for ending or refusing the publisher, if it may be opened again.
@@ -175,7 +175,7 @@ impl ShardPublisher {
                 wait_queue: Arc::new(Semaphore::new(1)),
                 flushing: false,
                 yielded: false,
-                steps_back: None,
+                is_backlogged: false,
                 closing: false,
                 refused: None,
                 stopped: None,
@@ -498,88 +498,56 @@ impl State {
 
     /// Writes as much as flow control allows. Then it seals the open batch if that should be sent, and writes it too.
     fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
-        // Finish a partly written batch before anything else, because the broker already holds memory for the whole batch.
-        while self.outbox.is_within_frame() {
-            if self.write_some(1, cx)?.is_pending() {
-                return Ok(());
-            }
-        }
-        if self.moving || self.step_back(cx) {
+        if self.moving {
             return Ok(());
         }
-        loop {
-            self.write(cx)?;
-            if !self.outbox.unwritten().is_empty() || !self.seal_gathered(cx) {
-                return Ok(());
-            }
-        }
-    }
-
-    /// Yields, so that all other tasks can write first, and returns whether it did. It yields once for the tasks that are within
-    /// a frame, and at random once more.
-    ///
-    /// When the connection's window opens again, the first to write may use all of it. QUIC wakes the waiting streams round robin, but
-    /// an acknowledgement may wake the last writer even earlier. Without the random yield, that task could win each time.
-    fn step_back(&mut self, cx: &Context<'_>) -> bool {
-        if self.outbox.unwritten().is_empty() {
-            self.steps_back = None;
-            return false;
-        }
-        let left = self
-            .steps_back
-            .unwrap_or_else(|| 1 + u8::from(rand::random::<bool>()));
-        self.steps_back = left.checked_sub(1);
-        if left > 0 {
-            cx.waker().wake_by_ref();
-        }
-        left > 0
+        while self.write(cx)?.is_ready() && self.seal_gathered(cx) {}
+        Ok(())
     }
 
     /// Writes as much as flow control allows now, and leaves the rest to the task.
     fn write_now(&mut self) {
-        let done = self.write(&mut Context::from_waker(Waker::noop()));
-        if done.is_err() || !self.outbox.unwritten().is_empty() {
+        let done = self.write(&Context::from_waker(Waker::noop()));
+        if !matches!(done, Ok(Poll::Ready(()))) {
             self.wake_task();
         }
     }
 
-    /// Writes as much as flow control allows. The task is woken when more can be written.
-    fn write(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
-        if self.stream.is_none() {
-            return Err(StreamEnd::Later(None));
-        }
-        while !self.moving
-            && !self.outbox.unwritten().is_empty()
-            && self.write_some(usize::MAX, cx)?.is_ready()
-        {}
-        Ok(())
-    }
-
-    /// Writes up to `frames` frames, as far as flow control allows.
-    fn write_some(&mut self, frames: usize, cx: &mut Context<'_>) -> Result<Poll<()>, StreamEnd> {
+    /// Writes frames until none is left. If it returns earlier, the task is woken when it can go on.
+    fn write(&mut self, cx: &Context<'_>) -> Result<Poll<()>, StreamEnd> {
         let Some(stream) = &mut self.stream else {
             return Err(StreamEnd::Later(None));
         };
-        let unwritten = self.outbox.unwritten();
-        let frames = frames.min(unwritten.len());
-        match stream.poll_write_chunks(cx, &mut unwritten[..frames]) {
-            Poll::Pending => Ok(Poll::Pending),
-            Poll::Ready(Ok(written)) => {
-                self.outbox.written(written.chunks);
-                Ok(Poll::Ready(()))
+        while !self.moving
+            && let Some(frame) = self.outbox.next_frame()
+        {
+            match stream.poll_write_frame(cx, frame) {
+                Poll::Ready(Ok(())) => self.outbox.written(),
+                Poll::Ready(Err(error)) => return self.write_failed(&error),
+                Poll::Pending => {
+                    self.is_backlogged = true;
+                    return Ok(Poll::Pending);
+                }
             }
-            // The last acknowledgements may still be in flight, and they say what is stored. The task leaves the QUIC stream when
-            // it has read them.
-            Poll::Ready(Err(WriteError::Stopped(code))) if code_of(code) == ErrorCode::Forbidden => {
-                Ok(Poll::Pending)
-            }
-            Poll::Ready(Err(error)) => {
-                self.stream = None;
-                Err(match error {
-                    WriteError::Stopped(code) => ended_by(code_of(code), 0),
-                    WriteError::ConnectionLost(_) | WriteError::ClosedStream => StreamEnd::Reopen,
-                })
+            // Yield after each frame. Otherwise the first task would take all of a window that opens widely.
+            if self.is_backlogged {
+                cx.waker().wake_by_ref();
+                return Ok(Poll::Pending);
             }
         }
+        self.is_backlogged = false;
+        Ok(Poll::Ready(()))
+    }
+
+    fn write_failed(&mut self, error: &WriteError) -> Result<Poll<()>, StreamEnd> {
+        let stream_end = match error {
+            // The last acknowledgements may still be in flight, and they say what is stored. The task leaves the QUIC stream when
+            // it has read them.
+            WriteError::Stopped(code) if code_of(*code) == ErrorCode::Forbidden => return Ok(Poll::Pending),
+            WriteError::Stopped(code) => ended_by(code_of(*code), 0),
+            WriteError::ConnectionLost(_) | WriteError::ClosedStream => StreamEnd::Reopen,
+        };
+        self.stream = None;
+        Err(stream_end)
     }
 }

@@ -103,20 +103,62 @@ impl SendStream {
         self.write_all_chunks(&mut [chunk]).await
     }
 
+    /// Takes a whole frame, or nothing while the stream's previous frame still waits for flow control. The connection queues what it
+    /// cannot write at once, and shares its window evenly among the queued frames. These go before all chunks, so the streams of a
+    /// connection must write either frames or chunks.
+    ///
+    /// # Errors
+    /// The peer has stopped the stream, or the connection has ended.
+    pub fn poll_write_frame(&mut self, cx: &Context<'_>, frame: &Bytes) -> Poll<Result<(), WriteError>> {
+        let shared = self.connection.shared();
+        shared.change(|state| {
+            if let Some(reason) = &state.end {
+                return Poll::Ready(Err(WriteError::ConnectionLost(reason.clone())));
+            }
+            match state.protocol.send_stream(self.id).stopped() {
+                Ok(None) => {}
+                Ok(Some(code)) => return Poll::Ready(Err(WriteError::Stopped(code))),
+                Err(_) => return Poll::Ready(Err(WriteError::ClosedStream)),
+            }
+            if state.frame_queue.contains(self.id) {
+                state.writers.insert(self.id, cx.waker().clone());
+                return Poll::Pending;
+            }
+            let written = state.write_frame(self.id, frame);
+            if written > 0 {
+                shared.send_if_alone(state, written);
+            }
+            Poll::Ready(Ok(()))
+        })
+    }
+
+    /// Waits until [`Self::poll_write_frame`] takes the frame. Nothing is written if the future is dropped.
+    ///
+    /// # Errors
+    /// The peer has stopped the stream, or the connection has ended.
+    pub async fn write_frame(&mut self, frame: &Bytes) -> Result<(), WriteError> {
+        poll_fn(|cx| self.poll_write_frame(cx, frame)).await
+    }
+
     /// Streams with a higher priority are sent first. It is 0 at first.
     pub fn set_priority(&mut self, priority: i32) {
         let mut state = self.connection.shared().lock();
         state.protocol.send_stream(self.id).set_priority(priority).ok();
     }
 
-    /// Ends the stream after what was written, unless it has ended already.
+    /// Ends the stream after what was written, unless it has ended already. A frame that is still queued is given up.
     pub fn finish(&mut self) {
         self.connection.shared().change(|state| {
             state.writers.remove(&self.id);
+            let queued = state.frame_queue.remove(self.id);
+            if state.end.is_some() {
+                return;
+            }
             let mut stream = state.protocol.send_stream(self.id);
-            if state.end.is_none()
-                && let Err(FinishError::Stopped(code)) = stream.finish()
-            {
+            if queued.is_some_and(|frame| frame.is_begun) {
+                // The peer would take a stream that is finished within a frame for a protocol violation.
+                stream.reset(VarInt::from_u32(0)).ok();
+            } else if let Err(FinishError::Stopped(code)) = stream.finish() {
                 // Only a reset frees a stream that the peer has stopped.
                 stream.reset(code).ok();
             }
@@ -125,9 +167,10 @@ impl SendStream {
 
     /// Ends the stream at once, unless it has ended already. What the peer has not read yet may be lost.
     pub fn reset(&mut self, code: VarInt) {
-        self.connection
-            .shared()
-            .change(|state| state.protocol.send_stream(self.id).reset(code).ok());
+        self.connection.shared().change(|state| {
+            state.frame_queue.remove(self.id);
+            state.protocol.send_stream(self.id).reset(code).ok();
+        });
     }
 
     /// Waits until the peer has stopped the stream or has received it up to its finish, or the connection has ended.

@@ -3,6 +3,8 @@
 
 #[path = "two_endpoints/busy_polling.rs"]
 mod busy_polling;
+#[path = "two_endpoints/frames.rs"]
+mod frames;
 #[path = "two_endpoints/migration.rs"]
 mod migration;
 #[path = "two_endpoints/over_tcp.rs"]

@@ -163,10 +163,8 @@ async fn dozens_of_subscriptions_with_large_batches_share_a_slow_link() {
     broker.shutdown().await;
 }
 
-#[tokio::test]
-async fn no_publisher_starves() {
-    /// Chance decides which publisher gets the window each time that it opens, so the shares are even only over many windows.
-    const RECORDS: u64 = 800;
+/// How many records the slowest publisher of a connection has stored when the first has stored all.
+async fn records_of_the_slowest<const PUBLISHERS: usize>(records: u64, record_bytes: usize) -> u64 {
     let broker = small_broker().await;
     let mut others = Vec::new();
     for producer in 0..OTHERS {
@@ -175,24 +173,24 @@ async fn no_publisher_starves() {
     }
     let client = client_of(&broker).await;
     let mut publishers = Vec::new();
-    for _ in 0..STREAMS {
+    for _ in 0..PUBLISHERS {
         publishers.push(within(client.publisher(STREAM).open()).await.unwrap());
     }
-    let stored = Arc::new([const { AtomicU64::new(0) }; STREAMS]);
+    let stored = Arc::new([const { AtomicU64::new(0) }; PUBLISHERS]);
     let mut publishing = JoinSet::new();
     for (number, publisher) in publishers.into_iter().enumerate() {
         let stored = stored.clone();
         publishing.spawn(async move {
-            let (sent, mut acks) = mpsc::channel(RECORDS as usize);
+            let (sent, mut acks) = mpsc::channel(records as usize);
             let sending = async {
-                for _ in 0..RECORDS {
-                    let record = Record::new(vec![0; RECORD]);
+                for _ in 0..records {
+                    let record = Record::new(vec![0; record_bytes]);
                     let ack = within(publisher.send(record)).await.unwrap();
                     sent.try_send(ack).unwrap();
                 }
             };
             let counting = async {
-                for _ in 0..RECORDS {
+                for _ in 0..records {
                     within(acks.recv().await.unwrap()).await.unwrap();
                     stored[number].fetch_add(1, Relaxed);
                 }
@@ -203,6 +201,17 @@ async fn no_publisher_starves() {
     within(publishing.join_next()).await.unwrap().unwrap();
     let stored = stored.each_ref().map(|stored| stored.load(Relaxed));
     println!("records stored: {stored:?}");
-    assert!(stored.iter().all(|records| *records > RECORDS / 10));
     broker.shutdown().await;
+    stored.into_iter().min().unwrap()
+}
+
+#[tokio::test]
+async fn no_publisher_starves() {
+    assert!(records_of_the_slowest::<STREAMS>(800, RECORD).await > 80);
+}
+
+/// This runtime polls the task first that was woken last. The Python client has the same one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn dozens_of_publishers_with_large_batches_take_turns() {
+    assert!(records_of_the_slowest::<24>(12, 500_000).await >= 4);
 }

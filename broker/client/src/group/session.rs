@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
-use felix_quic::{SendStream, VarInt};
+use felix_quic::SendStream;
 use felix_wire::{
     Batch, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
     Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
@@ -59,19 +59,8 @@ pub(super) struct Session {
 struct Joined {
     send: SendStream,
     reader: FrameReader,
-    /// The rest of the frames that are being written.
-    unwritten: Bytes,
     /// The broker has finished the stream without an error. After `leave group`, that means that the leave is stored.
     is_finished: bool,
-}
-
-impl Drop for Joined {
-    fn drop(&mut self) {
-        // The broker would take a stream that is finished within a frame for a protocol violation.
-        if !self.unwritten.is_empty() {
-            self.send.reset(VarInt::from_u32(0));
-        }
-    }
 }
 
 type Opened = (Joined, Option<OpenRoute>);
@@ -282,7 +271,6 @@ impl Session {
         let joined = Joined {
             send,
             reader,
-            unwritten: Bytes::new(),
             is_finished: false,
         };
         let leader = answer.owner.take();
@@ -317,14 +305,18 @@ impl Session {
             None => Box::pin(pending()),
         };
         let mut frames = Vec::new();
+        let mut unwritten = Bytes::new();
         let mut is_writable = true;
         loop {
-            let is_written = joined.unwritten.is_empty();
+            let is_written = unwritten.is_empty();
             tokio::select! {
                 biased;
-                written = joined.send.write_chunks(std::slice::from_mut(&mut joined.unwritten)), if !is_written && is_writable => {
+                written = joined.send.write_frame(&unwritten), if !is_written && is_writable => {
                     // The reason for a failed write is on the receive side.
                     is_writable = written.is_ok();
+                    if is_writable {
+                        unwritten = Bytes::new();
+                    }
                 }
                 () = self.shared.due(self.index()), if is_written => {
                     let now = Instant::now();
@@ -333,7 +325,7 @@ impl Session {
                     for frame in frames.drain(..) {
                         frame.encode(&mut encoded);
                     }
-                    joined.unwritten = encoded.freeze();
+                    unwritten = encoded.freeze();
                 }
                 _ = &mut change => return Ok(()),
                 frame = joined.reader.next() => {

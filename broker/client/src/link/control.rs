@@ -81,7 +81,7 @@ impl Control {
             tokio::select! {
                 request = self.queue.recv(), if self.waiting.len() < CONTROL_QUEUE => {
                     let Some(request) = request else { return };
-                    if self.send.write_chunk(encoded(&request.frame)).await.is_err() {
+                    if self.send.write_frame(&encoded(&request.frame)).await.is_err() {
                         break;
                     }
                     self.waiting.push_back(request.answer);

@@ -5,7 +5,7 @@ use felix_wire::{ErrorCode, ErrorKind};
 /// How far a sealed batch has been sent.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
 pub(super) enum Progress {
-    /// The broker cannot have stored it: it was not completely written to QUIC, or the broker has refused every attempt.
+    /// The broker cannot have stored it: it was not written to QUIC, or the broker has refused every attempt.
     Held,
     /// It was sent on the current QUIC stream.
     Sent,

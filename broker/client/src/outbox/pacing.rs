@@ -41,7 +41,7 @@ pub(super) struct Pacing {
     /// Whether the limit delays this publisher.
     pub(super) is_throttled: bool,
     reservation: Reservation,
-    /// What has to be written before the next batch: the rest of a skipped frame, and a `reserve` frame.
+    /// The `reserve` frames that have to be written before the next batch.
     pub(super) control: VecDeque<Bytes>,
 }
 
@@ -82,16 +82,11 @@ impl Pacing {
         })
     }
 
-    /// Records that QUIC has accepted whole frames, and returns how many of them are batches.
-    pub(super) fn written(&mut self, frames: usize) -> usize {
-        if !self.control.is_empty() {
-            self.control.drain(..frames.min(self.control.len()));
-            return 0;
-        }
+    /// Records that QUIC has accepted a batch.
+    pub(super) fn record_batch(&mut self) {
         if let Reservation::Granted(batches) = &mut self.reservation {
-            *batches = batches.saturating_sub(frames);
+            *batches = batches.saturating_sub(1);
         }
-        frames
     }
 }
 
@@ -123,9 +118,6 @@ impl Outbox {
     pub(crate) fn skipped(&mut self, unanswered: usize) -> Next {
         if unanswered > self.sealed.len() - self.unwritten.len() {
             return Next::Stop(refused(ErrorCode::ProtocolViolation.into()));
-        }
-        if self.is_within_batch() {
-            self.pacing.control.extend(self.unwritten.pop_front());
         }
         self.unwritten.clear();
         for sealed in self.sealed.iter_mut().skip(unanswered) {

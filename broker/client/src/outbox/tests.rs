@@ -46,8 +46,11 @@ fn stored(offset: u64) -> AckEntry {
 }
 
 fn write_all(outbox: &mut Outbox) -> Vec<Bytes> {
-    let frames = outbox.unwritten().to_vec();
-    outbox.written(frames.len());
+    let mut frames = Vec::new();
+    while let Some(frame) = outbox.next_frame() {
+        frames.push(frame.clone());
+        outbox.written();
+    }
     frames
 }
 
@@ -150,20 +153,7 @@ fn a_retry_is_the_same_bytes_in_the_same_order() {
         .map(|sealed| sealed.batch.frame().clone())
         .collect();
     assert!(matches!(outbox.opened(INCARNATION), Next::Continue));
-    assert_eq!(outbox.unwritten().to_vec(), sent);
-}
-
-#[test]
-fn a_partly_written_frame_is_sent_whole_after_a_reconnect() {
-    let mut outbox = outbox(limits());
-    let _ack = push(&mut outbox, b"abc").unwrap();
-    outbox.seal().unwrap();
-    let whole = outbox.unwritten()[0].clone();
-    assert!(!outbox.is_within_frame());
-    let _taken = outbox.unwritten()[0].split_to(5);
-    assert!(outbox.is_within_frame());
-    outbox.opened(INCARNATION);
-    assert_eq!(outbox.unwritten(), [whole]);
+    assert_eq!(write_all(&mut outbox), sent);
 }
 
 #[test]
@@ -242,7 +232,7 @@ fn sequences_behind_a_refused_batch_are_not_used_again_on_another_stream() {
     // The broker may still read what was sent on the first QUIC stream.
     outbox.opened(INCARNATION);
     assert_eq!(behind.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
-    assert!(outbox.unwritten().is_empty());
+    assert!(outbox.next_frame().is_none());
     assert_eq!(outbox.epoch(), ProducerEpoch(1), "it is opened for this one next");
     outbox.opened(INCARNATION);
     let _next = send_one(&mut outbox);
@@ -345,7 +335,7 @@ fn an_unknown_outcome_is_sent_again_under_the_same_sequence() {
     };
     assert!(matches!(outbox.answer(Err(refusal)), Next::Reopen));
     outbox.opened(INCARNATION);
-    assert_eq!(outbox.unwritten().len(), 1);
+    assert_eq!(outbox.unwritten.len(), 1);
     assert!(ack.try_take().is_none());
     assert_eq!(outbox.epoch(), ProducerEpoch(0));
 }
@@ -400,10 +390,10 @@ fn what_came_later_is_not_given_up_with_the_oldest() {
     assert_eq!(old.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(young.try_take().is_none());
     outbox.opened(INCARNATION);
-    assert_eq!(outbox.unwritten().len(), 1);
+    assert_eq!(outbox.unwritten.len(), 1);
     assert_eq!(outbox.epoch(), ProducerEpoch(0), "nothing of it was sent");
 
-    outbox.written(1);
+    outbox.written();
     assert!(outbox.expire(now + TIMEOUT * 2, TIMEOUT, || None), "it was sent");
     assert_eq!(young.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
     assert_eq!(outbox.epoch(), ProducerEpoch(1));

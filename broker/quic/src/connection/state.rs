@@ -5,11 +5,12 @@ use std::task::Waker;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt};
+use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt, WriteError};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
+use super::frame_queue::FrameQueue;
 use super::round_robin::RoundRobin;
 use super::writes::Writes;
 use crate::busy_poll::record_traffic;
@@ -64,6 +65,7 @@ pub(crate) struct State {
     /// The tasks that wait for flow control credit on a stream, or for its end.
     pub(crate) writers: FxHashMap<StreamId, Waker>,
     pub(crate) round_robin: RoundRobin,
+    pub(crate) frame_queue: FrameQueue,
 }
 
 impl Shared {
@@ -90,6 +92,7 @@ impl Shared {
                 readers: FxHashMap::default(),
                 writers: FxHashMap::default(),
                 round_robin: RoundRobin::default(),
+                frame_queue: FrameQueue::default(),
             }),
             run_queue: Arc::clone(run_queue),
             sender,
@@ -164,9 +167,10 @@ impl Shared {
         self.more_streams.notify_waiters();
     }
 
-    /// Wakes the tasks for which the protocol has events.
+    /// Wakes the tasks for which the protocol has events, and writes the queued frames that flow control now allows.
     pub(crate) fn wake_users(&self, state: &mut State) {
         let mut writable = Vec::new();
+        let mut queued = Vec::new();
         while let Some(event) = state.protocol.poll() {
             match event {
                 Event::Stream(StreamEvent::Readable { id }) => {
@@ -175,8 +179,12 @@ impl Shared {
                     state.backlog.record_data(id);
                     wake(&mut state.readers, id);
                 }
+                Event::Stream(StreamEvent::Writable { id }) if state.frame_queue.contains(id) => {
+                    queued.push(id)
+                }
                 Event::Stream(StreamEvent::Writable { id }) => writable.push(id),
                 Event::Stream(StreamEvent::Finished { id } | StreamEvent::Stopped { id, .. }) => {
+                    state.frame_queue.remove(id);
                     wake(&mut state.writers, id);
                 }
                 Event::Stream(StreamEvent::Opened { .. }) => self.changed.notify_waiters(),
@@ -190,16 +198,49 @@ impl Shared {
             }
         }
         state.wake_writers(&mut writable);
+        state.flush_frames(&queued);
     }
 }
 
 impl State {
+    /// Writes as much of a frame as flow control allows, and queues the rest. Returns the bytes that are written.
+    pub(crate) fn write_frame(&mut self, id: StreamId, frame: &Bytes) -> usize {
+        let written = write_until_blocked(&mut self.protocol, id, frame);
+        self.frame_queue.push(id, frame, written);
+        written
+    }
+
+    fn flush_frames(&mut self, writable: &[StreamId]) {
+        self.frame_queue.flush(writable, |id, rest| {
+            let written = write_until_blocked(&mut self.protocol, id, rest);
+            if written == rest.len() {
+                wake(&mut self.writers, id);
+            }
+            written
+        });
+    }
+
     fn wake_writers(&mut self, writable: &mut Vec<StreamId>) {
         self.round_robin.order(writable);
         for id in writable.drain(..) {
             wake(&mut self.writers, id);
         }
     }
+}
+
+/// Returns how many of the bytes the stream has taken. A stream that has ended discards all of them.
+fn write_until_blocked(protocol: &mut quinn_proto::Connection, id: StreamId, bytes: &Bytes) -> usize {
+    let mut stream = protocol.send_stream(id);
+    let mut rest = [bytes.clone()];
+    // quinn-proto reports a stream as writable only after it has refused a write, so a partial write is not enough.
+    while !rest[0].is_empty() {
+        match stream.write_chunks(&mut rest) {
+            Ok(_) => {}
+            Err(WriteError::Blocked) => return bytes.len() - rest[0].len(),
+            Err(WriteError::Stopped(_) | WriteError::ClosedStream) => break,
+        }
+    }
+    bytes.len()
 }
 
 fn wake(tasks: &mut FxHashMap<StreamId, Waker>, stream: StreamId) {

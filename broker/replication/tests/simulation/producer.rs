@@ -290,8 +290,11 @@ impl Producer {
 
     fn write(&mut self) {
         if let Some(stream) = &mut self.stream {
-            let frames = self.outbox.unwritten().to_vec();
-            self.outbox.written(frames.len());
+            let mut frames = Vec::new();
+            while let Some(frame) = self.outbox.next_frame() {
+                frames.push(frame.clone());
+                self.outbox.written();
+            }
             stream.unread.extend(frames);
         }
     }

@@ -1,6 +1,5 @@
 //! Tests of the outbox under a rate limit.
 
-use bytes::Buf;
 use felix_wire::{FRAME_HEAD_LEN, Frame, Reserve};
 
 use super::*;
@@ -58,32 +57,30 @@ fn skipped_batches_are_written_again_as_they_are_reserved() {
     let (mut outbox, acks, frames) = throttled();
     assert!(matches!(outbox.skipped(0), Next::Continue));
     // A quarter of a second holds two of them.
-    for batches in frames.chunks(2) {
-        assert_eq!(write_all(&mut outbox), [reservation_of(batches)]);
-        assert!(outbox.unwritten().is_empty());
-        assert!(matches!(outbox.reserved(), Next::Continue));
-        assert_eq!(write_all(&mut outbox), batches);
-    }
+    let (first, second) = frames.split_at(2);
+    assert_eq!(write_all(&mut outbox), [reservation_of(first)]);
+    assert!(matches!(outbox.reserved(), Next::Continue));
+    assert_eq!(
+        write_all(&mut outbox),
+        [first, &[reservation_of(second)]].concat()
+    );
+    assert!(matches!(outbox.reserved(), Next::Continue));
+    assert_eq!(write_all(&mut outbox), second);
     for (offset, ack) in (0..).zip(acks) {
         outbox.answer(stored(offset));
         assert_eq!(ack.try_take().unwrap().unwrap().offset, offset);
     }
-    assert!(outbox.unwritten().is_empty() && outbox.is_idle());
+    assert!(outbox.next_frame().is_none() && outbox.is_idle());
 }
 
 #[test]
-fn a_frame_that_was_begun_is_finished_before_the_reservation() {
+fn a_reservation_covers_the_skipped_batches_and_the_unwritten_ones() {
     let (mut outbox, _acks, mut frames) = throttled();
     let _last = push(&mut outbox, b"x").unwrap();
     outbox.seal().unwrap();
-    frames.push(outbox.unwritten()[0].clone());
-    outbox.unwritten()[0].advance(10);
+    frames.push(outbox.next_frame().unwrap().clone());
     outbox.skipped(2);
-    assert!(outbox.is_within_frame());
-    assert_eq!(
-        write_all(&mut outbox),
-        [frames[3].slice(10..), reservation_of(&frames[2..])]
-    );
+    assert_eq!(write_all(&mut outbox), [reservation_of(&frames[2..])]);
     // The batches before the skipped ones are answered meanwhile.
     for offset in 0..2 {
         assert!(matches!(outbox.answer(stored(offset)), Next::Continue));
@@ -105,7 +102,7 @@ fn reservations_end_with_the_throttling_and_at_an_older_broker() {
     for (takes_reservations, first) in [(true, reservation_of(&frames[..2])), (false, frames[0].clone())] {
         outbox.restart_pacing(takes_reservations);
         outbox.opened(INCARNATION);
-        assert_eq!(outbox.unwritten()[0], first);
+        assert_eq!(outbox.next_frame(), Some(&first));
     }
 }
 
