@@ -7,7 +7,7 @@ use std::task::{Context, Waker};
 use std::time::Instant;
 
 use bytes::BytesMut;
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use felix_wire::{Credit, FRAME_HEAD_LEN, Frame};
 
 /// Default for the maximum bytes that all subscriptions of one client may have unread together.
@@ -204,7 +204,10 @@ impl CreditLine {
         let mut frame = BytesMut::new();
         Frame::Credit(Credit { limit }).encode(&mut frame);
         // If the QUIC stream has ended, the reader of its receive side gets the reason.
-        if self.send.poll_write_frame(cx, &frame.freeze()).is_ready() {
+        let written = self
+            .send
+            .poll_write_frame(cx, &frame.freeze(), FrameClass::Urgent);
+        if written.is_ready() {
             self.due = None;
         }
     }

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
-use felix_quic::{SendStream, WriteError};
+use felix_quic::{FrameClass, SendStream, WriteError};
 use felix_wire::{
     BatchBuilder, Compression, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId,
     StreamName,
@@ -521,7 +521,7 @@ impl State {
         while !self.moving
             && let Some(frame) = self.outbox.next_frame()
         {
-            match stream.poll_write_frame(cx, frame) {
+            match stream.poll_write_frame(cx, frame, FrameClass::Bulk) {
                 Poll::Ready(Ok(())) => self.outbox.written(),
                 Poll::Ready(Err(error)) => return self.write_failed(&error),
                 Poll::Pending => {

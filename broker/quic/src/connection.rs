@@ -16,6 +16,7 @@ use tokio::sync::Notify;
 
 use crate::run_queue::Priority;
 use crate::{RecvStream, SendStream};
+pub use frame_queue::FrameClass;
 pub use round_robin::QUANTUM_BYTES;
 pub(crate) use state::{Shared, State, Status};
 

@@ -22,7 +22,7 @@ mod transmit;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use busy_poll::busy_poll;
-pub use connection::{Connecting, Connection, QUANTUM_BYTES};
+pub use connection::{Connecting, Connection, FrameClass, QUANTUM_BYTES};
 pub use endpoint::{Endpoint, Incoming};
 pub use quinn_proto::{
     AckFrequencyConfig, ClientConfig, ConnectError, ConnectionError, ConnectionId, ConnectionIdGenerator,

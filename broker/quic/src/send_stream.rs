@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use bytes::Bytes;
 use quinn_proto::{ConnectionError, FinishError, StreamId, VarInt, Written};
 
-use crate::Connection;
+use crate::{Connection, FrameClass};
 
 /// Why nothing more can be written.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -103,13 +103,17 @@ impl SendStream {
         self.write_all_chunks(&mut [chunk]).await
     }
 
-    /// Takes a whole frame, or nothing while the stream's previous frame still waits for flow control. The connection queues what it
-    /// cannot write at once, and shares its window evenly among the queued frames. These go before all chunks, so the streams of a
-    /// connection must write either frames or chunks.
+    /// Takes a whole frame, or nothing while the stream's queue is full. The connection queues what flow control blocks, and writes it
+    /// when the window opens. Queued frames go before all chunks, so the streams of a connection must write either frames or chunks.
     ///
     /// # Errors
     /// The peer has stopped the stream, or the connection has ended.
-    pub fn poll_write_frame(&mut self, cx: &Context<'_>, frame: &Bytes) -> Poll<Result<(), WriteError>> {
+    pub fn poll_write_frame(
+        &mut self,
+        cx: &Context<'_>,
+        frame: &Bytes,
+        class: FrameClass,
+    ) -> Poll<Result<(), WriteError>> {
         let shared = self.connection.shared();
         shared.change(|state| {
             if let Some(reason) = &state.end {
@@ -120,11 +124,11 @@ impl SendStream {
                 Ok(Some(code)) => return Poll::Ready(Err(WriteError::Stopped(code))),
                 Err(_) => return Poll::Ready(Err(WriteError::ClosedStream)),
             }
-            if state.frame_queue.contains(self.id) {
+            if state.frame_queue.is_full(self.id) {
                 state.writers.insert(self.id, cx.waker().clone());
                 return Poll::Pending;
             }
-            let written = state.write_frame(self.id, frame);
+            let written = state.write_frame(self.id, frame, class);
             if written > 0 {
                 shared.send_if_alone(state, written);
             }
@@ -132,12 +136,12 @@ impl SendStream {
         })
     }
 
-    /// Waits until [`Self::poll_write_frame`] takes the frame. Nothing is written if the future is dropped.
+    /// Waits until [`Self::poll_write_frame`] takes the frame as an urgent one. Nothing is written if the future is dropped.
     ///
     /// # Errors
     /// The peer has stopped the stream, or the connection has ended.
     pub async fn write_frame(&mut self, frame: &Bytes) -> Result<(), WriteError> {
-        poll_fn(|cx| self.poll_write_frame(cx, frame)).await
+        poll_fn(|cx| self.poll_write_frame(cx, frame, FrameClass::Urgent)).await
     }
 
     /// Streams with a higher priority are sent first. It is 0 at first.
@@ -146,16 +150,17 @@ impl SendStream {
         state.protocol.send_stream(self.id).set_priority(priority).ok();
     }
 
-    /// Ends the stream after what was written, unless it has ended already. A frame that is still queued is given up.
+    /// Ends the stream after what was written, unless it has ended already. Frames that are still queued are given up.
     pub fn finish(&mut self) {
         self.connection.shared().change(|state| {
             state.writers.remove(&self.id);
-            let queued = state.frame_queue.remove(self.id);
+            let is_within_frame = state.frame_queue.is_within_frame(self.id);
+            state.frame_queue.remove(self.id);
             if state.end.is_some() {
                 return;
             }
             let mut stream = state.protocol.send_stream(self.id);
-            if queued.is_some_and(|frame| frame.is_begun) {
+            if is_within_frame {
                 // The peer would take a stream that is finished within a frame for a protocol violation.
                 stream.reset(VarInt::from_u32(0)).ok();
             } else if let Err(FinishError::Stopped(code)) = stream.finish() {

@@ -207,11 +207,11 @@ async fn records_of_the_slowest<const PUBLISHERS: usize>(records: u64, record_by
 
 #[tokio::test]
 async fn no_publisher_starves() {
-    assert!(records_of_the_slowest::<STREAMS>(800, RECORD).await > 80);
+    assert!(records_of_the_slowest::<STREAMS>(800, RECORD).await > 400);
 }
 
 /// This runtime polls the task first that was woken last. The Python client has the same one.
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
 async fn dozens_of_publishers_with_large_batches_take_turns() {
-    assert!(records_of_the_slowest::<24>(12, 500_000).await >= 4);
+    assert!(records_of_the_slowest::<24>(12, 500_000).await >= 6);
 }

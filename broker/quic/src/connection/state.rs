@@ -10,7 +10,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
-use super::frame_queue::FrameQueue;
+use super::frame_queue::{FrameClass, FrameQueue};
 use super::round_robin::RoundRobin;
 use super::writes::Writes;
 use crate::busy_poll::record_traffic;
@@ -204,20 +204,24 @@ impl Shared {
 
 impl State {
     /// Writes as much of a frame as flow control allows, and queues the rest. Returns the bytes that are written.
-    pub(crate) fn write_frame(&mut self, id: StreamId, frame: &Bytes) -> usize {
-        let written = write_until_blocked(&mut self.protocol, id, frame);
-        self.frame_queue.push(id, frame, written);
+    pub(crate) fn write_frame(&mut self, id: StreamId, frame: &Bytes, class: FrameClass) -> usize {
+        let written = if self.frame_queue.contains(id) {
+            0
+        } else {
+            write_until_blocked(&mut self.protocol, id, frame)
+        };
+        self.frame_queue.push(id, frame, class, written);
         written
     }
 
     fn flush_frames(&mut self, writable: &[StreamId]) {
-        self.frame_queue.flush(writable, |id, rest| {
-            let written = write_until_blocked(&mut self.protocol, id, rest);
-            if written == rest.len() {
-                wake(&mut self.writers, id);
+        let write = |id, rest: &Bytes| write_until_blocked(&mut self.protocol, id, rest);
+        self.frame_queue.flush(writable, write);
+        for id in writable {
+            if !self.frame_queue.is_full(*id) {
+                wake(&mut self.writers, *id);
             }
-            written
-        });
+        }
     }
 
     fn wake_writers(&mut self, writable: &mut Vec<StreamId>) {

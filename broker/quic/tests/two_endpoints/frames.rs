@@ -3,7 +3,7 @@
 use super::*;
 
 const WINDOW: u32 = 10_000;
-static LARGE: Bytes = Bytes::from_static(&[7; 3 * WINDOW as usize]);
+static LARGE: Bytes = Bytes::from_static(&[7; 10 * WINDOW as usize]);
 
 async fn narrow_connection() -> (Connection, Connection) {
     let server = Server::start(|config| config.receive_window(WINDOW.into()));
@@ -33,6 +33,21 @@ async fn queued_frames_arrive_one_after_the_other_without_their_writers() {
     for (_, recv) in streams.iter_mut().rev() {
         read_large(recv).await;
     }
+}
+
+#[tokio::test]
+async fn a_blocked_stream_queues_many_small_frames_in_order() {
+    let (near, far) = narrow_connection().await;
+    let (mut send, mut recv) = stream(&near, &far).await;
+    let sent: Bytes = (0..WINDOW).flat_map(u32::to_le_bytes).collect();
+    for frame in sent.chunks(300) {
+        within(send.write_frame(&sent.slice_ref(frame))).await.unwrap();
+    }
+    let mut received = Vec::new();
+    while received.len() < sent.len() {
+        within(recv.read(&mut received)).await.unwrap().unwrap();
+    }
+    assert!(received == sent);
 }
 
 #[tokio::test]
