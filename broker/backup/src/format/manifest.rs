@@ -215,6 +215,16 @@ impl Entry {
         limit.or(self.default_retention_bytes)
     }
 
+    /// A copy for which [`Self::retention_bytes`] is `None`.
+    pub(crate) fn without_retention_bytes(&self) -> Self {
+        let mut entry = self.clone();
+        entry.default_retention_bytes = None;
+        if let Some(limit) = entry.spec.pointer_mut("/retention/bytes") {
+            limit.take();
+        }
+        entry
+    }
+
     /// Whether the stream's retention removes at the time `now` a record that was stored at the time `stored`.
     pub(crate) fn has_expired(&self, stored: Timestamp, now: Timestamp) -> bool {
         let age = u64::try_from(now.duration_since(stored).as_secs());

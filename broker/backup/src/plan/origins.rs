@@ -133,7 +133,8 @@ impl History {
         dependents.retain(|other| {
             let mut entries = other.first_whole.iter().chain([&other.newest]);
             entries.any(|entry| {
-                let sections = self.join(other, &mut entry.clone());
+                // A backup between these two may have a higher limit.
+                let sections = self.join(other, &mut entry.without_retention_bytes());
                 let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
                 inherited.any(|section| section.incarnation == backups.incarnation())
             })
@@ -247,6 +248,21 @@ mod tests {
             .into_iter()
             .map(|backups| history.dependents(backups).len());
         assert!(dependents.eq([2, 1, 0]));
+    }
+
+    #[test]
+    fn a_stream_needs_its_origin_if_only_a_backup_in_the_middle_is_below_its_limit() {
+        let mut history = line(&[]);
+        let mut entry = history.all()[0].newest.clone();
+        entry.incarnation = format!("{:032x}", origin::tag(&entry, entry.time));
+        for (second, limit, bytes) in [(1, 100, 100), (2, 200, 100), (3, 200, 200)] {
+            entry.time = Timestamp::from_second(second).unwrap();
+            entry.spec = json!({ "class": "durable", "retention": { "bytes": limit } });
+            entry.shards = vec![shard(2 * EPOCH..2 * EPOCH + bytes, 2 * EPOCH)];
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+        }
+        let origin = history.origin_of(&entry.incarnation).unwrap();
+        assert_eq!(history.dependents(origin).len(), 1);
     }
 
     #[test]
