@@ -20,7 +20,7 @@ mod weaker;
 
 use anyhow::{bail, ensure};
 use felix_latency::environment::{Environment, LONG_VERSION};
-use felix_logging::eprintln;
+use felix_logging::{eprintln, println};
 
 use super::shell::quoted;
 use crate::cli::TableArgs;
