@@ -1,5 +1,9 @@
 //! Frames that flow control blocks are queued, and arrive whole or end their stream.
 
+use std::future::poll_fn;
+
+use felix_quic::FrameClass;
+
 use super::*;
 
 const WINDOW: u32 = 10_000;
@@ -20,14 +24,16 @@ async fn read_large(recv: &mut RecvStream) {
 }
 
 #[tokio::test]
-async fn queued_frames_arrive_one_after_the_other_without_their_writers() {
+async fn bulk_frames_arrive_one_after_the_other_without_their_writers() {
     let (near, far) = narrow_connection().await;
     let mut streams = Vec::new();
     for _ in 0..20 {
         streams.push(stream(&near, &far).await);
     }
     for (send, _) in streams.iter_mut().rev() {
-        within(send.write_frame(&LARGE)).await.unwrap();
+        within(poll_fn(|cx| send.poll_write_frame(cx, &LARGE, FrameClass::Bulk)))
+            .await
+            .unwrap();
     }
     // In any other order, unread frames would fill the window.
     for (_, recv) in streams.iter_mut().rev() {
