@@ -180,7 +180,7 @@ impl Shared {
                     wake(&mut state.readers, id);
                 }
                 Event::Stream(StreamEvent::Writable { id }) if state.frame_queue.contains(id) => {
-                    queued.push(id)
+                    queued.push(id);
                 }
                 Event::Stream(StreamEvent::Writable { id }) => writable.push(id),
                 Event::Stream(StreamEvent::Finished { id } | StreamEvent::Stopped { id, .. }) => {
