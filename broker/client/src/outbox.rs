@@ -382,8 +382,8 @@ impl Outbox {
 
     /// The frame to write to QUIC now. `None` if all are written, or the next batch waits for a reservation.
     pub(crate) fn next_frame(&mut self) -> Option<&Bytes> {
-        let batches = self.request_batches();
-        let batch = self.unwritten.front().filter(|_| batches > 0);
+        let may_write = self.request_batch();
+        let batch = self.unwritten.front().filter(|_| may_write);
         self.pacing.control.front().or(batch)
     }
 

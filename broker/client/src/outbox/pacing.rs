@@ -159,16 +159,16 @@ impl Outbox {
         }
     }
 
-    /// How many of the unwritten batches may be written now. If that needs a reservation, it queues the frame for it.
-    pub(super) fn request_batches(&mut self) -> usize {
+    /// Whether the next batch may be written now. If that needs a reservation, it queues the frame for it.
+    pub(super) fn request_batch(&mut self) -> bool {
         match self.pacing.reservation {
-            Reservation::Unneeded => self.unwritten.len(),
+            Reservation::Unneeded => true,
             Reservation::Granted(0) if !self.unwritten.is_empty() => {
                 self.reserve();
-                0
+                false
             }
-            Reservation::Granted(batches) => batches.min(self.unwritten.len()),
-            Reservation::Requested(_) => 0,
+            Reservation::Granted(batches) => batches > 0,
+            Reservation::Requested(_) => false,
         }
     }
 

@@ -335,7 +335,7 @@ fn an_unknown_outcome_is_sent_again_under_the_same_sequence() {
     };
     assert!(matches!(outbox.answer(Err(refusal)), Next::Reopen));
     outbox.opened(INCARNATION);
-    assert_eq!(outbox.unwritten.len(), 1);
+    assert_eq!(write_all(&mut outbox).len(), 1);
     assert!(ack.try_take().is_none());
     assert_eq!(outbox.epoch(), ProducerEpoch(0));
 }
@@ -390,10 +390,9 @@ fn what_came_later_is_not_given_up_with_the_oldest() {
     assert_eq!(old.try_take().unwrap().unwrap_err().kind(), ErrorKind::Retry);
     assert!(young.try_take().is_none());
     outbox.opened(INCARNATION);
-    assert_eq!(outbox.unwritten.len(), 1);
     assert_eq!(outbox.epoch(), ProducerEpoch(0), "nothing of it was sent");
 
-    outbox.written();
+    assert_eq!(write_all(&mut outbox).len(), 1);
     assert!(outbox.expire(now + TIMEOUT * 2, TIMEOUT, || None), "it was sent");
     assert_eq!(young.try_take().unwrap().unwrap_err().kind(), ErrorKind::Unknown);
     assert_eq!(outbox.epoch(), ProducerEpoch(1));
