@@ -9,8 +9,8 @@ from pathlib import Path
 import guide
 from check import running_kafka
 from closed import closed_cluster
-from cluster import Tools
 from programs import Program, java, program, write_properties
+from real_kafka import Tools
 from topics import Record, Topics
 
 DAY_MILLIS = 86_400_000
@@ -124,7 +124,7 @@ def move_to_felix(mirror: Program, kafka: Topics, felix: Topics) -> tuple[int, i
 
 
 def test_mirror_maker_moves_topics_and_groups_there_and_back(tmp_path: Path) -> None:
-    tools = Tools(Path(os.environ["KAFKA_JAVA"]), Path(os.environ["KAFKA_BROKER_JARS"]), client=Path())
+    tools = Tools(Path(os.environ["KAFKA_JAVA"]), Path(os.environ["KAFKA_BROKER_JARS"]))
     with running_kafka(tools, tmp_path) as address, closed_cluster(tmp_path, guide.rules("rights of MirrorMaker")) as closed:
         kafka, felix = Topics({"bootstrap.servers": address}), closed.topics
         fill(kafka)

@@ -8,16 +8,14 @@ import signal
 import subprocess
 from collections.abc import Iterator
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
 from pathlib import Path
 from string import Template
 
 from go_client import Client, Window
 from plan import BROKERS, Times, Way
 from processes import RunError, output_of, started
+from real_kafka import CLUSTER_ID, Tools
 from results import Load
-
-CLUSTER_ID = "ZmVsaXgtYmVzaWRlLWthZg"
 
 JVM_FLAGS = (
     # Those of Kafka's start scripts.
@@ -30,28 +28,12 @@ JVM_FLAGS = (
 )
 
 
-@dataclass(frozen=True)
-class Tools:
-    """What the script `build` provides."""
-
-    java: Path
-    jars: Path
-    client: Path
-
-    def jvm(self, *arguments: str | Path) -> list[str | Path]:
-        # A killed JVM would leave its file of performance counters behind.
-        common = ["-XX:-UsePerfData", "-Djava.net.preferIPv4Stack=true", "-Dlog4j2.level=WARN"]
-        return [self.java, *common, "-cp", f"{self.jars}/*", *arguments]
-
-    def kafka_version(self) -> str:
-        return next(self.jars.glob("kafka-clients-*.jar")).stem.removeprefix("kafka-clients-")
-
-
 class Cluster:
     """It listens at `port` and the three that follow. If it `is_synced`, it has TLS and syncs before each ack."""
 
-    def __init__(self, tools: Tools, folder: Path, port: int, is_synced: bool, events: Path) -> None:
+    def __init__(self, tools: Tools, client: Path, folder: Path, port: int, is_synced: bool, events: Path) -> None:
         self._tools, self._folder, self._port, self._is_synced = tools, folder, port, is_synced
+        self._client_program = client
         self._events = events
         self._brokers: list[subprocess.Popen[str]] = []
 
@@ -102,7 +84,7 @@ class Cluster:
 
     def _client(self, brokers: int) -> Client:
         ca, pids = self._folder / "ca.crt" if self._is_synced else None, [broker.pid for broker in self._brokers[:brokers]]
-        return Client(self._tools.client, self._address(1), f"replicas-{brokers}", ca, pids, self._events)
+        return Client(self._client_program, self._address(1), f"replicas-{brokers}", ca, pids, self._events)
 
     def _address(self, number: int) -> str:
         """Number 0 is the controller's."""

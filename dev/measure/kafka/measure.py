@@ -17,7 +17,7 @@ from pathlib import Path
 from tempfile import TemporaryDirectory
 
 import markdown
-from cluster import Cluster, Tools
+from cluster import Cluster
 from compressed import CODECS, codecs_of, with_codec
 from go_client import Window
 from plan import (
@@ -36,6 +36,7 @@ from plan import (
     listener_form,
 )
 from processes import RunError, output_of
+from real_kafka import Tools
 from results import (
     BASELINE,
     FELIX,
@@ -205,7 +206,7 @@ def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
 
 
 def measure(options: argparse.Namespace) -> Results:
-    tools, form = Tools(options.java, options.jars, options.client), FORMS[options.form]
+    tools, form = Tools(options.java, options.jars), FORMS[options.form]
     if options.only_listener:
         form = listener_form(form)
     if options.warm_up is not None:
@@ -215,13 +216,13 @@ def measure(options: argparse.Namespace) -> Results:
         data = Path(folder).resolve()
         events = data / "events.json"
         events.write_text(output_of([options.programs / "felix-bench", "events"]))
-        clusters = {KAFKA_SYNCED: Cluster(tools, data / "synced", 9100, is_synced=True, events=events)}
+        clusters = {KAFKA_SYNCED: Cluster(tools, options.client, data / "synced", 9100, is_synced=True, events=events)}
         sides: list[Side] = []
         if not options.only_listener:
-            clusters[KAFKA_DEFAULT] = Cluster(tools, data / "default", 9200, is_synced=False, events=events)
+            clusters[KAFKA_DEFAULT] = Cluster(tools, options.client, data / "default", 9200, is_synced=False, events=events)
             sides = felix_sides(options, data)
         kafkas, notes = kafka_sides(clusters, form, data, cleanup)
-        listeners, more_notes = listener_sides(Listener(options.programs, tools.client, data, events), form)
+        listeners, more_notes = listener_sides(Listener(options.programs, options.client, data, events), form)
         return Results(setup, notes + more_notes, list(take_turns([*sides, *listeners, *kafkas], form, data)))
 
 

@@ -12,8 +12,8 @@ from tempfile import TemporaryDirectory
 
 import franz_go
 from brokers import running, wait_for
-from cluster import CLUSTER_ID, Tools
 from processes import RunError, output_of, started
+from real_kafka import CLUSTER_ID, Tools
 
 HERE = Path(__file__).parent
 HOST, PORT = "127.0.0.1", 9092
@@ -44,7 +44,7 @@ def main() -> int:
     for name in ("java", "jars", "built", "broker", "manual"):
         parser.add_argument(f"--{name}", type=Path, required=True)
     options = parser.parse_args()
-    tools = Tools(options.java, options.jars, options.built / "same")
+    tools = Tools(options.java, options.jars)
     flags = ["--kafka-plaintext", "--kafka-manage-topics", "--kafka-auto-create-topics"]
     passed = []
     with TemporaryDirectory(prefix="felix-kafka-") as name, running_kafka(tools, Path(name)) as kafka:
@@ -53,7 +53,12 @@ def main() -> int:
             with running(options.broker, Path(name) / f"felix-{count}", count, flags) as felix:
                 # The scenarios compare offsets, of which a quorum shard takes some for itself.
                 if count == 1:
-                    scenarios = [str(tools.client), f"-kafka={kafka}", f"-felix={felix.address(1)}", f"-manual={options.manual}"]
+                    scenarios = [
+                        str(options.built / "same"),
+                        f"-kafka={kafka}",
+                        f"-felix={felix.address(1)}",
+                        f"-manual={options.manual}",
+                    ]
                     passed.append(subprocess.run(scenarios, check=False).returncode == 0)
                 passed += franz_go.run_tests(options.built / "kgo.test", felix.bootstrap(), count)
     print(f"{passed.count(True)} passed, {passed.count(False)} failed")
