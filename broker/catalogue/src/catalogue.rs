@@ -53,21 +53,24 @@ const GROUPS_FORMAT: u32 = 5;
 /// [`GROUPS_FORMAT`] with authentication.
 const GROUPS_AND_AUTHENTICATION_FORMAT: u32 = 6;
 /// The format of a single broker whose document has `finalizedLevel` 4. Some documents with level 5 have it too.
-const LEVEL_FORMAT: u32 = 7;
-/// [`LEVEL_FORMAT`] with authentication.
-const LEVEL_AND_AUTHENTICATION_FORMAT: u32 = 8;
-/// The format of a single broker at level 5. Each level needs a format of its own, or the release before it would report damage.
-const LEVEL_5_FORMAT: u32 = 9;
-/// [`LEVEL_5_FORMAT`] with authentication.
-const LEVEL_5_AND_AUTHENTICATION_FORMAT: u32 = 10;
-pub(crate) const LATEST_FORMAT: u32 = LEVEL_5_AND_AUTHENTICATION_FORMAT;
-/// A document of one of these formats is damaged if it lacks `authentication`.
-pub(crate) const FORMATS_WITH_AUTHENTICATION: [u32; 4] = [
-    AUTHENTICATION_FORMAT,
-    GROUPS_AND_AUTHENTICATION_FORMAT,
-    LEVEL_AND_AUTHENTICATION_FORMAT,
-    LEVEL_5_AND_AUTHENTICATION_FORMAT,
-];
+const LEVEL_4_FORMAT: u32 = 7;
+pub(crate) const LATEST_FORMAT: u32 = level_format(Release::CURRENT, true);
+
+/// The format of a single broker that has finalized the upgrade to 0.4.0 or later. Each level has one format without authentication,
+/// and the next one with it. If a level had no formats of its own, the release before it would report damage.
+const fn level_format(release: Release, has_authentication: bool) -> u32 {
+    let format = LEVEL_4_FORMAT + 2 * (release.level() - Release::V0_4.level());
+    if has_authentication { format + 1 } else { format }
+}
+
+/// Whether a document of this format is damaged if it lacks `authentication`.
+pub(crate) fn needs_authentication(format: u32) -> bool {
+    match format {
+        AUTHENTICATION_FORMAT | GROUPS_AND_AUTHENTICATION_FORMAT => true,
+        LEVEL_4_FORMAT.. => (format - LEVEL_4_FORMAT) % 2 == 1,
+        _ => false,
+    }
+}
 
 /// The metadata of a cluster, as one versioned document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -254,14 +257,8 @@ impl Catalogue {
     fn oldest_format(&self) -> u32 {
         if self.cluster.is_some() {
             CLUSTER_FORMAT
-        } else if self.is_finalized(Release::V0_5) && self.authentication.is_some() {
-            LEVEL_5_AND_AUTHENTICATION_FORMAT
-        } else if self.is_finalized(Release::V0_5) {
-            LEVEL_5_FORMAT
-        } else if self.finalized_level.is_some() && self.authentication.is_some() {
-            LEVEL_AND_AUTHENTICATION_FORMAT
-        } else if self.finalized_level.is_some() {
-            LEVEL_FORMAT
+        } else if self.is_finalized(Release::V0_4) {
+            level_format(self.finalized_release(), self.authentication.is_some())
         } else if self.stores_groups && self.authentication.is_some() {
             GROUPS_AND_AUTHENTICATION_FORMAT
         } else if self.stores_groups {

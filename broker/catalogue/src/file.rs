@@ -12,7 +12,7 @@ use tokio::sync::watch;
 
 use crate::{
     Catalogue, Store, SwapError, SwapFuture,
-    catalogue::{CLUSTER_FORMAT, FIRST_FORMAT, FORMATS_WITH_AUTHENTICATION, LATEST_FORMAT},
+    catalogue::{CLUSTER_FORMAT, FIRST_FORMAT, LATEST_FORMAT, needs_authentication},
     reserve::{refill_reserve, with_reserve},
 };
 
@@ -225,7 +225,7 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
     }
     let catalogue: Catalogue = serde_json::from_slice(bytes).map_err(damaged)?;
     // A broker must not let every client in because a part of the file was lost.
-    if FORMATS_WITH_AUTHENTICATION.contains(&header.format) && catalogue.trust().is_none() {
+    if needs_authentication(header.format) && catalogue.trust().is_none() {
         return Err(damaged(serde::de::Error::missing_field("authentication")));
     }
     Ok(catalogue)

@@ -14,12 +14,14 @@ pub enum Release {
     V0_4,
     /// 0.5.0
     V0_5,
+    /// 0.6.0
+    V0_6,
 }
 
 impl Release {
     /// The release of this program.
-    pub const CURRENT: Self = Self::V0_5;
-    const ALL: [Self; 4] = [Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5];
+    pub const CURRENT: Self = Self::V0_6;
+    const ALL: [Self; 5] = [Self::V0_2, Self::V0_3, Self::V0_4, Self::V0_5, Self::V0_6];
 
     /// The highest feature level of a cluster that this release can take part in.
     pub const fn level(self) -> u32 {
@@ -28,6 +30,7 @@ impl Release {
             Self::V0_3 => 3,
             Self::V0_4 => 4,
             Self::V0_5 => 5,
+            Self::V0_6 => 6,
         }
     }
 
@@ -43,6 +46,7 @@ impl Release {
             Self::V0_3 => "0.3",
             Self::V0_4 => "0.4",
             Self::V0_5 => "0.5",
+            Self::V0_6 => "0.6",
         }
     }
 }
@@ -114,7 +118,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(Release::V0_2), "{text:?}");
         }
         for text in ["", "0.1.0", "0.20", "0.2.", "0.2.x", "2", "true"] {
-            let expected = "a release from 0.2.0 to 0.5.0".to_owned();
+            let expected = "a release from 0.2.0 to 0.6.0".to_owned();
             assert_eq!(text.parse::<Release>(), Err(expected), "{text:?}");
         }
     }

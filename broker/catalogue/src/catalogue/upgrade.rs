@@ -302,6 +302,18 @@ mod tests {
     }
 
     #[test]
+    fn the_formats_of_released_levels_keep_their_numbers() {
+        use crate::catalogue::{level_format, needs_authentication};
+
+        for (release, open, closed) in [(Release::V0_4, 7, 8), (Release::V0_5, 9, 10)] {
+            assert_eq!(level_format(release, false), open);
+            assert_eq!(level_format(release, true), closed);
+        }
+        let closed: Vec<u32> = (1..=10).filter(|format| needs_authentication(*format)).collect();
+        assert_eq!(closed, [3, 6, 8, 10]);
+    }
+
+    #[test]
     fn a_single_broker_keeps_the_format_when_it_gets_peers() {
         for ((release, former, _), format) in UPGRADES.into_iter().zip([5, 7]) {
             let mut catalogue = Catalogue::new("c");

@@ -130,10 +130,10 @@ fn damage_and_a_later_format_are_told_apart() {
         FileStore::read(file.parent().unwrap()),
         Err(OpenError::Damaged { .. })
     ));
-    fs::write(&file, b"{\"format\":11,\"anything\":true}").unwrap();
+    fs::write(&file, b"{\"format\":99,\"anything\":true}").unwrap();
     assert!(matches!(
         FileStore::open(directory.path(), "c1"),
-        Err(OpenError::Format { found: 11, .. })
+        Err(OpenError::Format { found: 99, .. })
     ));
 }
 

@@ -63,7 +63,16 @@ async fn released_cluster(mut cluster: TestCluster, released: &Path) -> TestClus
 }
 
 #[tokio::test]
-async fn with_held_formats_nothing_is_compressed_and_0_4_reads_all_after_the_rollback() {
+async fn with_held_formats_nothing_is_compressed() {
+    let mut cluster = TestCluster::new();
+    cluster.variables.insert(HOLD, "0.4.0");
+    let cluster = cluster.with_three_brokers().await;
+    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    stays_plain(&cluster, 0, "remove hold_formats_at", &mut Stored::new()).await;
+}
+
+#[tokio::test]
+async fn slow_test_with_held_formats_nothing_is_compressed_and_0_4_reads_all_after_the_rollback() {
     let Some(released) = broker_of(V0_4) else {
         return;
     };
@@ -84,7 +93,7 @@ async fn with_held_formats_nothing_is_compressed_and_0_4_reads_all_after_the_rol
 }
 
 #[tokio::test]
-async fn after_the_first_codec_0_4_asks_for_the_later_version() {
+async fn slow_test_after_the_first_codec_0_4_asks_for_the_later_version() {
     let Some(released) = broker_of(V0_4) else {
         return;
     };

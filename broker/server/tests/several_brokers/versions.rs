@@ -1,4 +1,6 @@
 //! Brokers of released versions and of this version work in one cluster, and open each other's volumes.
+//!
+//! `make test` builds no released broker. `dev/check/last-release` runs the tests whose names begin with `last_release_`.
 
 use std::{
     path::{Path, PathBuf},
@@ -23,12 +25,14 @@ use crate::{
 
 /// The commit of 0.1.0, of which only the client is built.
 pub(super) const V0_1: &str = "3fea839";
-/// The commit of 0.2.0. `dev/unit` names it too, and builds its broker before the tests run.
+/// The commit of 0.2.0. `dev/lib/releases.sh` names it too, so that its broker is built before the tests run.
 pub(super) const V0_2: &str = "bc39284";
 /// The same for 0.3.0.
 pub(super) const V0_3: &str = "77b9d096";
 /// The same for 0.4.0.
 pub(super) const V0_4: &str = "168aaa24";
+/// The same for 0.5.0.
+pub(super) const V0_5: &str = "70772ec7";
 /// The last commit whose broker has level 1.
 const LEVEL_1: &str = "fd9451e";
 /// Unlike the flag, this variable is ignored by 0.2.0.
@@ -193,8 +197,13 @@ async fn slow_test_with_held_formats_a_cluster_of_0_3_rolls_forward_and_back() {
 }
 
 #[tokio::test]
-async fn with_held_formats_a_cluster_of_0_4_rolls_forward_and_back() {
+async fn slow_test_with_held_formats_a_cluster_of_0_4_rolls_forward_and_back() {
     rolls_forward_and_back(V0_4, "0.4.0").await;
+}
+
+#[tokio::test]
+async fn last_release_rolls_forward_and_back_with_held_formats() {
+    rolls_forward_and_back(V0_5, "0.5.0").await;
 }
 
 async fn rolls_forward_and_back(commit: &str, version: &'static str) {
@@ -208,7 +217,8 @@ async fn rolls_forward_and_back(commit: &str, version: &'static str) {
     for broker in 0..3 {
         busy.replace(broker, &current).await;
         // Brokers replicate over TCP from 0.4.0 on.
-        let with_tcp = if commit == V0_4 { 2 } else { broker.into() };
+        let has_only_udp = [V0_2, V0_3].contains(&commit);
+        let with_tcp = if has_only_udp { broker.into() } else { 2 };
         let (over_tcp, over_udp) = [1, 2].split_at(with_tcp);
         if !busy.cluster.takes_tcp_ports {
             until_transports(&busy.cluster, 0, over_udp, over_tcp).await;
@@ -235,6 +245,11 @@ async fn slow_test_with_held_formats_0_4_and_this_version_open_what_the_other_le
     each_opens_what_the_other_left(V0_4, "0.4.0").await;
 }
 
+#[tokio::test]
+async fn last_release_and_this_version_open_what_the_other_left_after_a_kill() {
+    each_opens_what_the_other_left(V0_5, "0.5.0").await;
+}
+
 async fn each_opens_what_the_other_left(commit: &str, version: &str) {
     let Some(released) = broker_of(commit) else {
         return;
@@ -252,7 +267,7 @@ async fn each_opens_what_the_other_left(commit: &str, version: &str) {
 
 #[tokio::test]
 async fn slow_test_without_held_formats_a_cluster_rolls_forward() {
-    let Some(released) = broker_of(V0_4) else {
+    let Some(released) = broker_of(V0_5) else {
         return;
     };
     let cluster = TestCluster::new();
@@ -265,8 +280,8 @@ async fn slow_test_without_held_formats_a_cluster_rolls_forward() {
 }
 
 #[tokio::test]
-async fn shards_move_from_released_brokers_to_a_new_one_and_back() {
-    let Some(released) = broker_of(V0_4) else {
+async fn last_release_moves_shards_to_a_new_broker_and_takes_them_back() {
+    let Some(released) = broker_of(V0_5) else {
         return;
     };
     let mut cluster = TestCluster::new();
