@@ -17,7 +17,7 @@ if is_full; then tested_profile=release; else tested_profile=dev; fi
 
 # What every debug build passes to cargo. A dependency's features follow from the chosen packages and features, and from whether a
 # test is among the targets. Any other choice compiles tokio and all above it again. Targets such as --bin choose what is built.
-debug_build=(--locked --workspace --features 'felix-broker/small-pod,felix-bench/small-packets,felix-e2e/cluster')
+debug_build=(--locked --workspace)
 optimise_libraries=(--config "build.rustc-workspace-wrapper='$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/optimise-libraries'")
 debug_build+=("${optimise_libraries[@]}")
 # The quick set leaves out the benchmark's experiments. They are the workspace's only default feature, which dev/lint checks.
@@ -113,6 +113,9 @@ compile_cargo_auditable() { compile_crate "$1" cargo-auditable "$cargo_auditable
 
 # build_debug TARGET...: `wire` is the smallest test program, and is named only for the features that a test brings.
 build_debug() { (cd "$root" && cargo build --quiet "${debug_build[@]}" --test wire "$@"); }
+
+# clippy ARGUMENT...: uses a folder of its own, since cargo locks it, and tests may run meanwhile.
+clippy() { cargo clippy --target-dir "$CARGO_TARGET_DIR/clippy" --quiet --locked "$@" -- -D warnings; }
 
 # A line for each crate that cargo has finished, once where it was built for two purposes.
 finished_crates() {
