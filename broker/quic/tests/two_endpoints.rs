@@ -20,6 +20,7 @@ use felix_quic::{
     ClientConfig, Connection, ConnectionError, Endpoint, EndpointConfig, ReadError, RecvStream, SendStream,
     ServerConfig, TransportConfig, VarInt, WriteError,
 };
+use quinn_proto::RandomConnectionIdGenerator;
 use quinn_proto::congestion::{Controller, ControllerFactory};
 use tokio::task::JoinSet;
 
@@ -32,12 +33,11 @@ async fn within<T>(awaited: impl Future<Output = T>) -> T {
 }
 
 fn endpoint(server: Option<ServerConfig>) -> Endpoint {
-    Endpoint::new(
-        EndpointConfig::default(),
-        server,
-        UdpSocket::bind("127.0.0.1:0").unwrap(),
-    )
-    .unwrap()
+    // quinn-proto does not check that the connection ID in a Retry is unused, and gives the handshake's packets to the connection
+    // that has it. Its default IDs have only 24 random bits, which is too few for a test with many connections.
+    let mut config = EndpointConfig::default();
+    config.cid_generator(|| Box::new(RandomConnectionIdGenerator::new(8)));
+    Endpoint::new(config, server, UdpSocket::bind("127.0.0.1:0").unwrap()).unwrap()
 }
 
 struct Server {
