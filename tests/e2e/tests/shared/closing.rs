@@ -4,7 +4,7 @@
 use std::{cell::Cell, time::Duration};
 
 use anyhow::{Result, bail, ensure};
-use felix_client::{Client, Delivery, Record};
+use felix_client::{Client, Delivery, Record, Transport};
 use felix_e2e::{Kind, QUICK, Space, cluster, poll, round_trip, scenario, stream};
 use serde_json::json;
 
@@ -20,7 +20,9 @@ fn the_type_changes_under_load() -> Result<()> {
             .ready_cluster(&cluster("demo", &json!({})), &streams)
             .await?;
         let container = space.broker_container("demo").await?;
-        let client = space.connect_with_token("demo").await?;
+        // `auto` may begin over TCP while the Service is new, and its return to UDP would look like a reconnect.
+        let client = space.client_of("demo").await?.transport(Transport::Udp);
+        let client = space.with_token(client, "demo").await?.connect().await?;
         let read = Cell::new(0);
         tokio::select! {
             ended = load(&client, &read) => ended?,
