@@ -34,9 +34,11 @@ impl Space {
         let address = self.client_address(cluster).await?;
         let name = format!("{cluster}.{}.svc", self.name);
         let client = Client::builder(&address).ca_pem(ca.as_bytes()).server_name(&name);
-        tokio::time::timeout(QUICK, client.connect())
+        // A ready cluster does not promise that kube-proxy has its Service within the client's default timeout.
+        client
+            .connect_timeout(QUICK)
+            .connect()
             .await
-            .with_context(|| format!("no connection to {address} in {QUICK:?}"))?
             .with_context(|| format!("cannot connect to {address}"))
     }
 }

@@ -205,8 +205,10 @@ fn two_streams_that_want_one_name_have_one_owner() -> Result<()> {
             &json!({ "streamName": "orders", "ringBytes": 1 << 20, "slowSubscriber": { "windowBytes": 1 << 20 } }),
         );
         space.apply(Kind::Stream, &second).await?;
+        // If the broker answers late, the stream first has another reason until the operator tries again.
+        let name_taken = ("False", Some("NameTaken"));
         let loser = space
-            .await_condition((Kind::Stream, "second"), "Ready", ("False", None), QUICK)
+            .await_condition((Kind::Stream, "second"), "Ready", name_taken, QUICK)
             .await?;
         let owner = format!("{}/first", space.name);
         ensure!(
@@ -231,7 +233,7 @@ fn two_streams_that_want_one_name_have_one_owner() -> Result<()> {
         let operator = space.operator_pod().await?;
         space.delete_and_await(&space.api::<Pod>(), &operator).await?;
         space
-            .await_condition((Kind::Stream, "second"), "Ready", ("False", None), QUICK)
+            .await_condition((Kind::Stream, "second"), "Ready", name_taken, QUICK)
             .await?;
         space.await_ready(Kind::Stream, "first").await?;
 
