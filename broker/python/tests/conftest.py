@@ -32,7 +32,8 @@ def broker(tmp_path: Path) -> Iterator[Broker]:
 
 @pytest.fixture
 def client(broker: Broker) -> Iterator[felix.Client]:
-    with broker.client() as client:
+    # `auto` may begin over TCP with a busy broker. It would then notice a kill at once, and send no record to the dead process.
+    with broker.client(transport="udp") as client:
         yield client
 
 

@@ -82,7 +82,7 @@ def test_the_default_retention_is_shown_and_can_be_lifted(broker: Broker) -> Non
 def test_groups_show_their_lag(broker: Broker, client: felix.Client) -> None:
     admin = broker.admin()
     assert admin.groups("orders") == []
-    with client.member("orders", "billing", max_in_flight=1) as member:
+    with client.member("orders", "billing", max_in_flight=1, session_timeout=60) as member:
         for number in range(5):
             client.publisher("orders").publish(str(number))
         with member.receive():

@@ -39,7 +39,8 @@ def test_the_recipe_for_tracing_passes_the_context_on_to_jobs_and_dead_letters(b
         "baggage": "table=4",
     }
     broker.put_stream("dead", {})
-    orders, dead = client.member("orders", "billing", dead_letters="dead", max_attempts=1), client.subscribe("dead")
+    orders = client.member("orders", "billing", session_timeout=60, dead_letters="dead", max_attempts=1)
+    dead = client.subscribe("dead")
     attached = context.attach(propagate.extract(sent))
     client.publisher("orders").publish("x", headers={**names["trace_headers"](), "binary": b"\xff"})
     context.detach(attached)

@@ -40,7 +40,8 @@ def test_pipelined_records_of_a_key_keep_their_order(broker: Broker, client: fel
 def test_records_that_linger_on_a_compressed_stream_come_back(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("events", {"compression": "zstd"})
     values = [f"event {number} ".encode() * 20 for number in range(50)]
-    with client.publisher("events", linger=1) as publisher:
+    # Only closing ends this linger, however slow the machine is. A batch waits a 32nd of the delivery timeout at most.
+    with broker.client(delivery_timeout=32 * 600) as patient, patient.publisher("events", linger=600) as publisher:
         acks = [publisher.send(value) for value in values]
         with pytest.raises(felix.WaitTimeoutError):
             acks[0].result(0.01)
