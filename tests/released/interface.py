@@ -144,7 +144,9 @@ def use_function(of: Type, signature: str) -> str:
     """A function with the same signature that calls it."""
     # Long signatures are printed with one argument a line.
     signature, _, bounds = signature.replace("( ", "(").replace(", )", ")").partition(" where ")
-    parsed = re.fullmatch(r"pub (const )?(async )?fn (\w+)(?:<(.*?)>)?\((.*?)\)(?: -> ((?:[^()]|\([^()]*\))*))?", signature)
+    # The returned type has balanced parentheses, up to two deep.
+    returned = r"(?:[^()]|\((?:[^()]|\([^()]*\))*\))*"
+    parsed = re.fullmatch(rf"pub (const )?(async )?fn (\w+)(?:<(.*?)>)?\((.*?)\)(?: -> ({returned}))?", signature)
     if parsed is None:
         raise ValueError(f"{signature} is no function that this script can call")
     const, is_async, name, own_generics, arguments, given = parsed.groups()

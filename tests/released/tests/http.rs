@@ -12,6 +12,7 @@ use serde_json::Value;
 const SHOWN_WHEN_USED: &[&str] = &[
     "felix_issuer_keys_age_seconds",
     "felix_kafka_closed_connections_total",
+    "felix_kafka_decompressed_batches_total",
     "felix_kafka_errors_total",
     "felix_kafka_gaps_total",
     "felix_kafka_requests_total",

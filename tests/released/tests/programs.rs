@@ -8,6 +8,8 @@ mod broker_interface_0_2_0;
 mod broker_interface_0_3_0;
 #[path = "../0.4.0/broker_interface.rs"]
 mod broker_interface_0_4_0;
+#[path = "../0.5.0/broker_interface.rs"]
+mod broker_interface_0_5_0;
 #[path = "../0.1.0/client_interface.rs"]
 mod client_interface_0_1_0;
 #[path = "../0.2.0/client_interface.rs"]
@@ -16,6 +18,8 @@ mod client_interface_0_2_0;
 mod client_interface_0_3_0;
 #[path = "../0.4.0/client_interface.rs"]
 mod client_interface_0_4_0;
+#[path = "../0.5.0/client_interface.rs"]
+mod client_interface_0_5_0;
 #[path = "../0.1.0/program.rs"]
 mod program_0_1_0;
 #[path = "../0.2.0/program.rs"]
@@ -24,3 +28,5 @@ mod program_0_2_0;
 mod program_0_3_0;
 #[path = "../0.4.0/program.rs"]
 mod program_0_4_0;
+#[path = "../0.5.0/program.rs"]
+mod program_0_5_0;

@@ -37,6 +37,7 @@ fn responses_of_released_brokers_are_read_and_written_without_loss() {
             "authentication" => round_trip::<AuthenticationResponse>(released),
             "groups" => round_trip::<GroupList>(released),
             "limits" => round_trip::<LimitsResponse>(released),
+            "delete-records" => round_trip::<DeletedRecords>(released),
             "may-stop" => round_trip::<MayStop>(released),
             _ if has("catalogueVersion") => round_trip::<CatalogueVersion>(released),
             _ => continue,

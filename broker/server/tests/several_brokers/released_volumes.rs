@@ -2,7 +2,8 @@
 //! then.
 //!
 //! `volumes.json` lists the acknowledged records. The named subscription `billing` has committed the first half, and the second half is only in the
-//! journals. From 0.3.0 on, the group `workers` has acked the first half too, except for one record that it has nacked.
+//! journals. From 0.3.0 on, the group `workers` has acked the first half too, except for one record that it has nacked. From 0.5.0 on, the
+//! batches are compressed: those of `orders` with zstd, and those of `payments` with LZ4.
 
 use std::{fs, path::Path};
 
