@@ -59,7 +59,7 @@ async fn renew(broker: &Process, directory: &Path, last_year: i32) {
 
 async fn works_with(log: Stdio) {
     let directory = tempfile::tempdir().unwrap();
-    // A broker reports its ports only in its log, so a first one with a readable log finds free ports.
+    // A first broker, whose log tells when it serves, makes the CA that the client needs.
     let former = start(directory.path(), None).await;
     let addresses = former.addresses();
     assert!(former.terminate().await.success());

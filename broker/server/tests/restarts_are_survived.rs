@@ -1,12 +1,12 @@
 //! A broker that is killed or terminated restarts with the same identity, and its clients notice at once.
 
-use std::{fs, net::SocketAddr, path::Path};
+use std::{fs, path::Path};
 
 use crate::support::{
     STREAM,
     http::Api,
     next, next_number, number_of, numbered,
-    process::{Process, start, start_at, start_with},
+    process::{Process, own_addresses, start, start_at, start_with},
     publish,
     raw::RawClient,
     within,
@@ -76,8 +76,7 @@ async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_incarnatio
 async fn after_a_kill_clients_of_every_lane_are_reset_at_once() {
     const LANES: u8 = 4;
     let directory = tempfile::tempdir().unwrap();
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let first = start_with(directory.path(), [any; 3], &["--lanes", "4"]).await;
+    let first = start_with(directory.path(), own_addresses(), &["--lanes", "4"]).await;
     create_stream(&api(&first, directory.path())).await;
     let mut raw = Vec::new();
     let mut subscriptions = Vec::new();
@@ -121,8 +120,7 @@ async fn after_a_kill_clients_of_every_lane_are_reset_at_once() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn after_a_kill_idle_clients_are_reset_on_every_lane() {
     let directory = tempfile::tempdir().unwrap();
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let first = start_with(directory.path(), [any; 3], &["--lanes", "2"]).await;
+    let first = start_with(directory.path(), own_addresses(), &["--lanes", "2"]).await;
     create_stream(&api(&first, directory.path())).await;
     let mut silent = Vec::new();
     for lane in 0..4 {

@@ -158,8 +158,7 @@ async fn a_new_shared_group_finalizes_the_format_of_scheduled_jobs_before_its_fi
 #[tokio::test]
 async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
     let dir = tempfile::tempdir().unwrap();
-    let any_ports = [([127, 0, 0, 1], 0).into(); 3];
-    let broker = process::start_with(dir.path(), any_ports, &["--hold-formats-at=0.3"]).await;
+    let broker = process::start_with(dir.path(), process::own_addresses(), &["--hold-formats-at=0.3"]).await;
     let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
     let body = json!({ "owner": "test", "spec": { "class": "durable", "shards": 1 } });
     assert_eq!(api.call(Method::PUT, &path, Some(body)).await.0, 201);

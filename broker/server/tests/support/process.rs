@@ -6,7 +6,10 @@ use std::{
     net::SocketAddr,
     path::{Path, PathBuf},
     process::{ExitStatus, Stdio},
-    sync::{Arc, Mutex},
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU16, Ordering::Relaxed},
+    },
 };
 
 use felix_client::{Client, Transport};
@@ -65,11 +68,18 @@ pub(crate) async fn run_to_end(mut command: Command) -> (ExitStatus, String) {
     )
 }
 
-/// Starts a broker on a data directory, at the addresses of a former process or at ports of the system's choice.
+/// Three addresses that stay free while their broker restarts, unlike ports of the system's choice. The IP address is made of this
+/// process's id, and the ports are below those that the system gives to clients.
+pub(crate) fn own_addresses() -> [SocketAddr; 3] {
+    static NEXT_PORT: AtomicU16 = AtomicU16::new(20_000);
+    // An id has at most 22 bits.
+    let [_, high, middle, low] = std::process::id().to_be_bytes();
+    [(); 3].map(|()| ([127, 64 + high, middle, low], NEXT_PORT.fetch_add(1, Relaxed)).into())
+}
+
+/// Starts a broker on a data directory, at the addresses of a former process or at its [`own_addresses`].
 pub(crate) async fn start(data_dir: &Path, at: Option<&Process>) -> Process {
-    let any = SocketAddr::from(([127, 0, 0, 1], 0));
-    let addresses = at.map_or([any; 3], |former| [former.quic, former.metrics, former.admin]);
-    start_at(data_dir, addresses).await
+    start_at(data_dir, at.map_or_else(own_addresses, Process::addresses)).await
 }
 
 /// Starts a broker on a data directory at three addresses: QUIC, metrics, admin.
