@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Broker, STREAM};
+use crate::support::{Broker, SHORT_TIMEOUT, STREAM};
 use felix_client::{
     Client, ConnectError, ErrorCode, ErrorKind, MetadataError, PublishError, Record, SubscribeError,
 };
@@ -70,10 +70,9 @@ async fn an_answer_that_cannot_be_read_costs_the_connection_alone() {
 
 #[tokio::test]
 async fn nobody_there_is_a_retry_within_the_timeout() {
-    let address = {
-        let socket = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
-        socket.local_addr().unwrap()
-    };
+    // The socket stays open, or else a broker could get its port.
+    let silent = std::net::UdpSocket::bind("127.0.0.1:0").unwrap();
+    let address = silent.local_addr().unwrap();
     let broker = Broker::start(1).await;
     let error = Client::builder(&address.to_string())
         .ca_pem(&broker.ca_pem)
@@ -191,7 +190,7 @@ async fn silence_beyond_the_delivery_timeout_is_an_unknown_outcome() {
     let broker = Broker::start(1).await;
     let client = broker
         .builder()
-        .delivery_timeout(Duration::from_millis(200))
+        .delivery_timeout(SHORT_TIMEOUT)
         .connect()
         .await
         .unwrap();

@@ -5,7 +5,7 @@ use std::pin::pin;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
-use crate::support::{Broker, STREAM};
+use crate::support::{Broker, SHORT_TIMEOUT, STREAM};
 use felix_client::{ErrorKind, PublishError, Publisher, Record};
 
 /// Timeout for an event that never comes if the test fails.
@@ -44,7 +44,7 @@ async fn comes_later(shards: usize) {
 /// A publisher whose broker is gone for good, with a short delivery timeout.
 async fn without_a_broker(shards: usize) -> Publisher {
     let broker = Broker::start(shards).await;
-    let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
+    let builder = broker.builder().delivery_timeout(SHORT_TIMEOUT);
     let publisher = builder
         .connect()
         .await

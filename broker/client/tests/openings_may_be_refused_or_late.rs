@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Broker, STREAM};
+use crate::support::{Broker, SHORT_TIMEOUT, STREAM};
 use felix_client::{Client, ConnectError, ErrorCode, ErrorKind, PublishError, Record, SubscribeError};
 
 /// Timeout for an event that never comes if the test fails.
@@ -14,7 +14,7 @@ async fn within<T>(awaited: impl Future<Output = T>) -> T {
 }
 
 async fn client_with_short_timeout(broker: &Broker) -> Client {
-    let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
+    let builder = broker.builder().delivery_timeout(SHORT_TIMEOUT);
     builder.connect().await.unwrap()
 }
 

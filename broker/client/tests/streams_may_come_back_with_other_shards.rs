@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Broker, STREAM};
+use crate::support::{Broker, SHORT_TIMEOUT, STREAM};
 use felix_client::{
     Delivery, ErrorCode, ErrorKind, GapReason, PublishError, Publisher, Record, SubscribeError,
 };
@@ -115,7 +115,7 @@ async fn a_subscription_outlives_its_stream() {
 async fn a_subscription_ends_if_its_stream_or_right_does_not_come_back() {
     for code in [ErrorCode::UnknownStream, ErrorCode::Forbidden] {
         let broker = Broker::start(1).await;
-        let builder = broker.builder().delivery_timeout(Duration::from_millis(300));
+        let builder = broker.builder().delivery_timeout(SHORT_TIMEOUT);
         let client = builder.connect().await.unwrap();
         let mut subscription = client.subscribe(STREAM).open().await.unwrap();
         broker.close_to_subscribers(Some(code));

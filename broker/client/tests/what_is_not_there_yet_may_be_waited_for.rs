@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use crate::support::{Broker, STREAM};
+use crate::support::{Broker, SHORT_TIMEOUT, STREAM};
 use felix_client::{Client, ErrorCode, ErrorKind, MetadataError, Record, Start};
 
 /// Timeout for an event that never comes if the test fails.
@@ -50,7 +50,7 @@ async fn everything_comes_later_than_the_program() {
 #[tokio::test]
 async fn nobody_waits_for_longer_than_was_said() {
     let broker = Broker::start(1).await;
-    let builder = broker.builder().ready_timeout(Duration::from_millis(200));
+    let builder = broker.builder().ready_timeout(SHORT_TIMEOUT);
     let client = builder.connect().await.unwrap();
     let error = client.metadata("nothing").await.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::DoNotRetry);

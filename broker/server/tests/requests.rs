@@ -212,14 +212,16 @@ async fn a_request_whose_requester_is_gone_or_has_timed_out_is_not_handed_out() 
     assert_eq!(outcome.unwrap_err().kind(), ErrorKind::Unknown);
     until_metric(&broker, "felix_connections", |connections| connections == 1).await;
 
-    let hasty = requester(&client, Duration::from_millis(100)).await;
+    // The request has to leave the client within this time, also on a busy machine.
+    let timeout = Duration::from_secs(2);
+    let hasty = requester(&client, timeout).await;
     let error = within(hasty.request(Record::new(numbered(1, 8))))
         .await
         .unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Unknown, "{error}");
     // The broker counts the timeout from when it has stored the request.
     assert_eq!(next_number(&mut all).await, 1);
-    tokio::time::sleep(Duration::from_millis(101)).await;
+    tokio::time::sleep(timeout + Duration::from_millis(1)).await;
 
     let patient = requester(&client, TIMEOUT).await;
     let reply = async {

@@ -11,6 +11,7 @@ mod cluster;
 use std::collections::HashMap;
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex};
+use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 use felix_client::{Builder, Client};
@@ -25,6 +26,9 @@ use tokio::sync::watch;
 use cluster::{Cluster, Member};
 
 pub(crate) const STREAM: &str = "orders";
+
+/// A client's timeout that a test lets expire. It also limits the calls that have to succeed, so it outlasts a stall of a busy machine.
+pub(crate) const SHORT_TIMEOUT: Duration = Duration::from_secs(2);
 pub(crate) const MAX_RECORD_BYTES: u32 = 1 << 20;
 pub(crate) const MAX_BATCH_BYTES: u32 = 4 << 20;
 

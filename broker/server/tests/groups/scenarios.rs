@@ -77,7 +77,8 @@ async fn postponed_records_come_later_without_a_failure(client: &Client) {
 }
 
 async fn jobs_time_out_unless_extended(client: &Client) {
-    let hasty = member_of(client, "hanging").ack_timeout(Duration::from_millis(200));
+    // The extension has to reach the broker within this time, also on a busy machine.
+    let hasty = member_of(client, "hanging").ack_timeout(Duration::from_secs(2));
     let hasty = open(hasty).await;
     let other = open(member_of(client, "hanging")).await;
     publish(client, 0..2, RECORD_BYTES).await;
