@@ -3,7 +3,7 @@
 use std::{path::Path, process::Stdio, time::Duration};
 
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded, settings::Millis};
-use felix_client::{Builder, Client, Record, SlowPolicy, Subscription};
+use felix_client::{Builder, Client, Record, SlowPolicy, Subscription, Transport};
 use rustix::process::{Pid, Signal, kill_process_group};
 use serde_json::{Value, json};
 use tokio::{
@@ -42,8 +42,11 @@ impl Broker {
             .unwrap();
     }
 
+    /// Not with the transport `auto`, which on a busy machine may use TCP, and is listed twice while it returns to UDP.
     pub(crate) fn client(&self) -> Builder {
-        Client::builder(&self.0.addr().to_string()).ca_pem(self.0.ca_pem())
+        Client::builder(&self.0.addr().to_string())
+            .ca_pem(self.0.ca_pem())
+            .transport(Transport::Udp)
     }
 
     /// Makes the broker take no further batch of a stream with `allowBlock`, until the result is dropped.
