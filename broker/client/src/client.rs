@@ -161,6 +161,8 @@ impl Client {
     }
 
     /// QUIC's statistics of the latest connection to the broker at the configured address; `None` before the first connection.
+    ///
+    /// The counters begin at 0 with each connection, also if none was lost. [`reconnects`](Self::reconnects) counts the losses.
     pub fn transport_stats(&self) -> Option<TransportStats> {
         let connection = &self.links.latest()?.connection;
         let stats = connection.stats().path;
@@ -177,6 +179,12 @@ impl Client {
             congestion_events: stats.congestion_events,
             black_holes: stats.black_holes_detected,
         })
+    }
+
+    /// How often the client has lost its connection to the configured address, and has connected again. A return from TCP to UDP
+    /// does not count, and neither does a move to the broker's own address.
+    pub fn reconnects(&self) -> u64 {
+        self.links.reconnects()
     }
 
     /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.

@@ -76,6 +76,8 @@ type Connected = Result<Arc<Link>, ConnectError>;
 struct Slot {
     /// The latest connection to the configured address, which may be lost.
     link: Option<Arc<Link>>,
+    /// How often `link` was lost and established again.
+    reconnects: u64,
     /// Receives the result of the connecting task, while there is one.
     connecting: Option<watch::Receiver<Option<Connected>>>,
     failures: Failures,
@@ -199,6 +201,11 @@ impl Links {
     pub(crate) fn latest(&self) -> Option<Arc<Link>> {
         let slot = self.connector.lock();
         slot.own_of_first().or(slot.link.as_ref()).cloned()
+    }
+
+    /// How often the first link was lost and established again.
+    pub(crate) fn reconnects(&self) -> u64 {
+        self.connector.lock().reconnects
     }
 
     /// Closes all connections. Everything in flight fails, and no new connection is made.
@@ -331,6 +338,9 @@ impl Connector {
         slot.failures = Failures::default();
         slot.last_error = None;
         slot.responsive = Weak::new();
+        if slot.link.is_some() {
+            slot.reconnects += 1;
+        }
         slot.link = Some(link.clone());
         self.changed.notify_waiters();
         Ok(link)

@@ -109,6 +109,7 @@ async fn a_client_that_fell_back_returns_to_udp_without_a_loss_or_a_repeat() {
     .await;
     held.ack();
     assert_eq!(client.transport_stats().unwrap().transport, Transport::Udp);
+    assert_eq!(client.reconnects(), 0);
     within(member.close()).await.unwrap();
     client.close().await;
     broker.shutdown().await;

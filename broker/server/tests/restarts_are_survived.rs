@@ -69,6 +69,7 @@ async fn after_a_kill_streams_are_there_and_a_subscription_sees_a_new_incarnatio
         panic!("a second gap")
     };
     assert_eq!((record.offset, number_of(&record.value)), (0, 10));
+    assert_eq!(client.reconnects(), 1);
     second.kill().await;
 }
 

@@ -170,17 +170,11 @@ impl Messages {
 
 /// Returns when the client has lost its connection. It would reconnect and send its records again, which hides a restart of the broker.
 async fn until_disconnected(client: &Client, stream: &str) {
-    let sent_packets = || client.transport_stats().map_or(0, |stats| stats.sent_packets);
-    loop {
-        let before = sent_packets();
+    while client.broker().is_some() && client.reconnects() == 0 {
         // The client notices a dead broker only by packets that are not acknowledged. The response does not matter.
         let _ = tokio::join!(
             timeout(PROBE_INTERVAL, client.metadata(stream)),
             sleep(PROBE_INTERVAL)
         );
-        // A new connection counts its packets from 0.
-        if client.broker().is_none() || sent_packets() < before {
-            return;
-        }
     }
 }
