@@ -3,7 +3,7 @@
 # Debian packages.
 
 .DEFAULT_GOAL := help
-.PHONY: help try demo hello hello-pod demo-local test test-long lint check unit e2e bench figures kube-up kube-down images clean
+.PHONY: help try demo hello hello-pod demo-local test test-all test-long lint check unit e2e bench figures kube-up kube-down images clean
 
 help: ## this list
 	@awk -F ':.*## ' '/^[a-z0-9-]+:.*## /{printf "  make %-11s %s\n", $$1, $$2}' $(firstword $(MAKEFILE_LIST))
@@ -24,10 +24,13 @@ hello-pod: ## the same program in a pod
 demo-local: ## a broker in this process and the latency matrix on loopback: no Kubernetes, no root
 	@dev/demo-local
 
-test: ## the quick set of checks: lint, unit, a real disk, e2e (E2E=0 leaves out what needs root)
+test: ## the tests that need neither root nor Kubernetes
 	@dev/test
 
-test-long: ## all checks on release programs, and their long forms, which take many hours (PART=log runs one; dev/test-long --list names them)
+test-all: ## make test, then lint, the last release, the manual's examples, a real disk and Kubernetes (E2E=0 leaves out what needs root)
+	@dev/test-all
+
+test-long: ## explores new states within 90 minutes (PART=log runs one part, and PART=all adds the variants and checks of compatibility)
 	@dev/test-long $(PART)
 
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt, go vet, helm lint, the book and its links
@@ -36,7 +39,7 @@ lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt,
 check: ## the short loop: clippy and the tests that start no process, for the crates that you have changed
 	@dev/check/changed $(BASE)
 
-unit: ## the tests that need neither root nor Kubernetes
+unit: ## the Rust tests of make test
 	@dev/unit
 
 e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
@@ -45,8 +48,8 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
-figures: ## measures, and writes the manual's pages of figures in 50 quiet minutes (ARGS=--short takes 23)
-	@dev/measure/figures $(ARGS)
+figures: ## measures, and writes the manual's pages of figures in 50 quiet minutes (ARGS=--short takes 23; PART=--list names other measurements)
+	@$(if $(PART),dev/measure/parts $(PART),dev/measure/figures $(ARGS))
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)
 	@dev/kube up $(or $(NODES),3)

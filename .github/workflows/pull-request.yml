@@ -23,7 +23,7 @@ jobs:
       - uses: ./.github/actions/dependencies
         with:
           build: quick
-      - run: make test
+      - run: make test-all
   compare:
     runs-on: ubuntu-24.04
     timeout-minutes: 60

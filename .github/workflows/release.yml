@@ -38,7 +38,7 @@ jobs:
         with:
           go-version: "1.26"
           cache: false
-      - run: FULL=1 dev/unit
+      - run: FULL=1 make test
   build:
     needs: check
     strategy:

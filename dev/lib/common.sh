@@ -9,3 +9,4 @@ root=$(cd "$(dirname "${BASH_SOURCE[0]}")/../.." && pwd)
 . "$root/dev/lib/rust.sh"
 . "$root/dev/lib/python.sh"
 . "$root/dev/lib/tests.sh"
+. "$root/dev/lib/releases.sh"

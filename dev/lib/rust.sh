@@ -54,6 +54,9 @@ forget_other_checkout() {
   echo "$root" >"$last"
 }
 
+# Makes cargo optimise all crates and keep their assertions, in a folder of its own. That pays only for thousands of seeds.
+use_simulation_build() { export CARGO_TARGET_DIR=$cache/target-seeds CARGO_PROFILE_DEV_OPT_LEVEL=2; }
+
 # Installs libzmq if that is possible, and adds its feature. Needs lib/packages.sh.
 want_libzmq() {
   ! has_libzmq || return 0

@@ -18,10 +18,13 @@ run_tests() {
   case $count in 0\ *) fail "no test was run by: $*" ;; esac
 }
 
+# nextest ARGUMENT...: runs and counts Rust tests of the debug build.
+# shellcheck disable=SC2154 # from lib/rust.sh
+nextest() { run_tests cargo nextest run "${debug_build[@]}" --color never "$@"; }
+
 # test_program NAME: builds a test program, and prints its path, so that another user can run it.
 test_program() {
   local program
-  # shellcheck disable=SC2154 # from lib/rust.sh
   program=$(cargo test --quiet "${debug_build[@]}" --test "$1" --no-run --message-format json-render-diagnostics |
     sed -n 's/.*"name":"'"$1"'".*"executable":"\([^"]*\)".*/\1/p')
   [ -x "$program" ] || fail "the test program $1 was not built"

@@ -14,7 +14,7 @@ runs:
       shell: bash
       env:
         BUILD: ${{ inputs.build }}
-        FILES: ${{ hashFiles('Cargo.lock', '**/Cargo.toml', '.cargo/config.toml', 'dev/lib/rust.sh', 'dev/unit', 'dev/ci/dependencies') }}
+        FILES: ${{ hashFiles('Cargo.lock', '**/Cargo.toml', '.cargo/config.toml', 'dev/lib/rust.sh', 'dev/lib/releases.sh', 'dev/ci/dependencies') }}
       run: |
         prefix=dependencies-$BUILD-$(rustc --version --verbose | sha256sum | cut -c1-16)-
         {

@@ -1,5 +1,5 @@
 //! A million keys of 100 bytes with ten million updates, ten times as many in ten shards, and a shard of 2 GB: the size of the log, the
-//! broker's memory, the time of a late joiner, and the latency of publishers. `dev/test-long` runs it with release programs.
+//! broker's memory, the time of a late joiner, and the latency of publishers. `make figures PART=compaction` runs it.
 
 use std::{
     fs,

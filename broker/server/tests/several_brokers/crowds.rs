@@ -271,20 +271,20 @@ async fn a_thousand_get_in_and_come_back(transport: Transport) {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it needs a quiet machine; the part rates of dev/test-long runs it"]
+#[ignore = "it needs a quiet machine; make figures PART=rates runs it"]
 async fn a_thousand_over_udp() {
     a_thousand_get_in_and_come_back(Transport::Udp).await;
 }
 
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it needs a quiet machine; the part rates of dev/test-long runs it"]
+#[ignore = "it needs a quiet machine; make figures PART=rates runs it"]
 async fn a_thousand_over_tcp() {
     a_thousand_get_in_and_come_back(Transport::Tcp).await;
 }
 
 /// A broker that is slow to answer makes these clients try TCP too.
 #[tokio::test(flavor = "multi_thread")]
-#[ignore = "it needs a quiet machine; the part rates of dev/test-long runs it"]
+#[ignore = "it needs a quiet machine; make figures PART=rates runs it"]
 async fn a_thousand_with_the_default_transport() {
     a_thousand_get_in_and_come_back(Transport::Auto).await;
 }
