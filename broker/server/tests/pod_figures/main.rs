@@ -1,4 +1,4 @@
-//! Prints a table of the resource use and throughput of a small pod. Run it by hand with `dev/measure/pod-figures` on an idle machine. The table
+//! Prints a table of the resource use and throughput of a small pod. Run it with `make figures PART=small-pod` on an idle machine. The table
 //! says whether each bound holds, but nothing fails, because a busy machine would break the bounds. The tests in `small_pod` check memory
 //! and records.
 
@@ -23,6 +23,7 @@ mod idle;
 mod pod;
 mod rates;
 mod restart;
+#[allow(unused_imports, reason = "without a harness, its test function is left out")]
 #[path = "../support/mod.rs"]
 mod support;
 mod table;
