@@ -47,8 +47,9 @@ pub(crate) fn empty_all(disk: &Disk, failures: &mut Failures) -> io::Result<Vec<
     let saved_hard_states = audit.read_hard_states()?;
     if !saved_hard_states.is_empty() {
         disk.create_marker(&disk.root.join(hard_state::FILE))?;
+        disk.hard_states.merge(saved_hard_states);
+        disk.hard_states.renew_reservation(disk);
     }
-    disk.hard_states.merge(saved_hard_states);
     let mut hard_states = Vec::new();
     for name in audit.journals() {
         let contents = audit.read_journal(&name)?;

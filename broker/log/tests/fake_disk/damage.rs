@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use felix_log::{
-    Finding, Import, OFFSET_JUMP, PossibleLoss, Retention, ShardState, check, check_shared_files,
+    Finding, Import, OFFSET_JUMP, PossibleLoss, Retention, ShardState, Worker, check, check_shared_files,
 };
 use felix_wire::{HEADER_LEN, Offset};
 use memchr::memmem;
@@ -12,6 +12,7 @@ use memchr::memmem;
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
+    dice::Dice,
     direct::is_direct_segment,
     file_system::{BLOCK, FileSystem, Loss},
     machine::{FakeMachine, Fault, FaultKind},
@@ -158,6 +159,34 @@ fn damaged_after(broker: &mut Broker, path: &str, corruption: &Corruption) -> Ve
 
 fn segment(broker: &Broker, base: u64) -> String {
     format!("{ROOT}/{}/{base:020}.log", broker.shards[0].key)
+}
+
+#[test]
+fn a_full_disk_keeps_the_end_of_a_log_after_a_power_loss_took_the_reserved_space() {
+    let mut broker = broker(1, SIZES);
+    assert!(publish(&broker, 0..1, LARGE));
+    broker.tick_and_checkpoint();
+    broker.end(ProcessExit::Kill);
+    assert!(broker.start());
+    broker.settle();
+    broker.end(ProcessExit::Kill);
+    Corruption::Missing.apply(&mut broker.machine.state().files, "logs/notes.tmp");
+    assert!(broker.start());
+    broker.settle();
+
+    // Only the journal knows this end.
+    assert!(publish(&broker, 0..1, LARGE));
+    broker.tick_and_checkpoint();
+    broker.end(ProcessExit::Kill);
+    let used = broker.machine.state().files.used();
+    broker.machine.state().capacity = used;
+    // Each of these processes empties the journal, and ends before it has opened the log.
+    for _ in 0..2 {
+        assert!(broker.start());
+        assert!(broker.step(Worker::Volume, &mut Dice::new(0)));
+        assert_eq!(broker.shards[0].log.hard_state().synced_to, Offset(2));
+        broker.end(ProcessExit::Kill);
+    }
 }
 
 #[test]

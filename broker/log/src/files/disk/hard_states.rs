@@ -136,12 +136,21 @@ impl HardStates {
         disk.replace_through(TEMPORARY, &disk.root.join(FILE), |file| {
             file.write_at(0, &mut [IoSlice::new(&bytes)])
         })?;
-        // Reserve the space for the next write now. Otherwise the journal could not be emptied on a full disk, and no log could
-        // be opened.
-        let spare = disk.machine.open(&disk.root.join(TEMPORARY), Access::Create);
-        spare
-            .and_then(|spare| spare.reserve(0, 2 * bytes.len() as u64))
-            .ok();
+        reserve_next_file(disk, bytes.len()).ok();
         Ok(())
     }
+
+    /// Renews the reservation for the next file, at a start. It is not synced, so a power loss may have taken it.
+    pub(crate) fn renew_reservation(&self, disk: &Disk) {
+        let _guard = lock(&self.file);
+        let bytes = encode_file(lock(&self.state).synced.values());
+        reserve_next_file(disk, bytes.len()).ok();
+    }
+}
+
+/// Reserves the space for the successor of a file of this length. Without it, a full disk would keep replicas from opening, and would
+/// make the journal drop the ends of the other logs.
+fn reserve_next_file(disk: &Disk, length: usize) -> io::Result<()> {
+    let spare = disk.machine.open(&disk.root.join(TEMPORARY), Access::Create)?;
+    spare.reserve(0, 2 * length as u64)
 }
