@@ -265,7 +265,14 @@ impl World {
     fn apply_retention(&mut self) {
         let now = self.clusters.now();
         for stream in self.clusters.streams.borrow_mut().iter_mut() {
-            let oldest = now - Duration::from_secs(stream.retention_seconds);
+            let mut retention = stream.retention_seconds;
+            // Only backups have a deleted stream, and they know no retention that was raised after their last run.
+            if stream.is_deleted
+                && let Some((_, backed_up)) = stream.backups.last()
+            {
+                retention = retention.min(*backed_up);
+            }
+            let oldest = now - Duration::from_secs(retention);
             let mut expired = Vec::from_iter(stream.given.range(..=oldest).copied());
             expired.extend(
                 stream
