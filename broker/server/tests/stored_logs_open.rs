@@ -18,7 +18,7 @@ use std::{
 
 use crate::groups::workers::{next_job, number_and_attempt};
 use crate::support::{
-    STREAM, next, next_number, numbered, process, publish,
+    STREAM, next, next_number, numbered, process, publish, sample_clock,
     wire::{batch, greeted, publisher_again, responses},
     within,
 };
@@ -162,7 +162,7 @@ async fn ids_are_known_with_and_without_their_state_file() {
         if !has_state_file {
             remove_state_file(directory.path());
         }
-        let broker = process::start(directory.path(), None).await;
+        let broker = sample_clock::start(directory.path()).await;
         let publisher = within(broker.client().await.publisher(STREAM).open())
             .await
             .unwrap();
@@ -288,7 +288,7 @@ async fn a_restored_compacted_log_has_no_gap_between_its_records() {
         if !has_state_file {
             remove_state_file(directory.path());
         }
-        let broker = process::start(directory.path(), None).await;
+        let broker = sample_clock::start(directory.path()).await;
         let client = broker.client().await;
         let mut named = within(client.subscribe(STREAM).name("billing").open())
             .await

@@ -340,7 +340,7 @@ async fn groups_wait_while_formats_are_held() {
 #[tokio::test]
 async fn the_first_format_opens_from_its_state_file_and_from_its_batches() {
     for has_state_file in [true, false] {
-        let mut cluster = TestCluster::new();
+        let mut cluster = TestCluster::new().with_sample_clock();
         let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/kafka-groups-1");
         copy_stored_volume(&sample, &cluster.volume(0));
         for folder in fs::read_dir(cluster.volume(0).join("logs"))

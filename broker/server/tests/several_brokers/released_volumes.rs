@@ -57,7 +57,9 @@ pub(crate) fn copy_stored_volume(from: &Path, to: &Path) {
 #[tokio::test]
 async fn volumes_that_were_left_by_a_kill_open_whole() {
     for volumes in copies("volumes") {
-        let mut cluster = TestCluster::in_network(NETWORK).expect("no other test has this network");
+        let mut cluster = TestCluster::in_network(NETWORK)
+            .expect("no other test has this network")
+            .with_sample_clock();
         for broker in 0..3 {
             copy_stored_volume(&volumes.join(broker.to_string()), &cluster.volume(broker));
             cluster.start(broker).await;

@@ -13,11 +13,7 @@ use tempfile::TempDir;
 use super::{released_volumes::copy_stored_volume, test_cluster::TestCluster};
 use crate::{
     groups::workers::next_job,
-    support::{
-        STREAM, number_of,
-        process::{self, Process},
-        within,
-    },
+    support::{STREAM, number_of, process::Process, sample_clock, within},
 };
 
 const AFTER_THE_NACK: &[(u64, u32)] = &[(2, 2), (4, 1)];
@@ -37,7 +33,7 @@ async fn start_on(sample: &str, has_state_file: bool) -> (TempDir, Process) {
     {
         fs::remove_file(folder.unwrap().path().join("state")).ok();
     }
-    (directory, process::start(&volume, None).await)
+    (directory, sample_clock::start(&volume).await)
 }
 
 /// `expected` has the number and the attempt of each job.
@@ -87,7 +83,7 @@ async fn scheduled_records_open_from_the_state_file_and_from_the_log() {
 
 #[tokio::test]
 async fn the_first_format_of_a_cluster_opens() {
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().with_sample_clock();
     for broker in 0..3 {
         copy_sample(&format!("cluster-3/{broker}"), &cluster.volume(broker));
         cluster.start(broker).await;

@@ -13,7 +13,7 @@ use crate::support::{STREAM, next_number, numbered, wire, within};
 #[tokio::test]
 async fn the_first_format_opens() {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/quorum-1");
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().with_sample_clock();
     for broker in 0..3 {
         let mut printed = Vec::new();
         copy_volume(&sample.join(broker.to_string()), &cluster.volume(broker));

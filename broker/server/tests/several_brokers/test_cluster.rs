@@ -21,7 +21,7 @@ pub(crate) use crate::support::syncs::Syncs;
 use crate::support::{
     TIMEOUT, metric,
     process::{self, Process},
-    syncs,
+    sample_clock, syncs,
 };
 
 pub(crate) const PEER_NAME: &str = "peer.test.felix.internal";
@@ -63,6 +63,13 @@ impl TestCluster {
         // The networks below 127.128.0.0 are for tests that need a certain one.
         let attempts = (0..100).map(|_| Self::in_network([rand::random_range(128..255), rand::random()]));
         attempts.flatten().next().expect("a network is free")
+    }
+
+    /// For volumes of `tests/released`, whose records would have expired by today's date.
+    pub(crate) fn with_sample_clock(mut self) -> Self {
+        self.variables
+            .extend(sample_clock::variables(self.directory.path()));
+        self
     }
 
     /// The brokers get addresses that begin with 127 and these two numbers. `None` if another test has that network.

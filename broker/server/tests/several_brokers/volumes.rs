@@ -276,7 +276,7 @@ async fn sample_opens(name: &str) {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR"))
         .join("../../tests/released")
         .join(name);
-    let mut cluster = TestCluster::new();
+    let mut cluster = TestCluster::new().with_sample_clock();
     for broker in 0..3 {
         copy_volume(&sample.join(broker.to_string()), &cluster.volume(broker));
         assert!(felix_broker::check(&cluster.volume(broker), &mut Vec::new()).unwrap());

@@ -12,6 +12,7 @@ pub(crate) mod http;
 pub(crate) mod member;
 pub(crate) mod process;
 pub(crate) mod raw;
+pub(crate) mod sample_clock;
 pub(crate) mod syncs;
 pub(crate) mod tcp;
 pub(crate) mod wire;
