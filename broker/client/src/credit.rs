@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{Credit, FRAME_HEAD_LEN, Frame};
+use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, SlowPolicy};
 
 /// Default for the maximum bytes that all subscriptions of one client may have unread together.
 pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
@@ -23,6 +23,10 @@ pub(crate) const MIN_CREDIT: u64 = 64 << 10;
 /// The maximum credit in bytes, which is what one fast path can have in flight. `connect` asserts that it fits into the window of
 /// a QUIC stream.
 pub(crate) const MAX_CREDIT: u64 = 8 << 20;
+
+/// The credit of a subscription that does not know its policy and window yet. A new connection could not carry much more in the
+/// round trip that it takes to learn them.
+const PROVISIONAL_CREDIT: u64 = 8 << 10;
 
 /// The credit of a subscription that replays a log is the number of bytes that it has read, divided by this. The broker
 /// sends all that the credit allows, and a reader that seeks often would throw most of a full grant away.
@@ -52,19 +56,25 @@ impl Credits {
 
     /// Grants credit to a new subscription. Dropping the grant returns it to the budget.
     pub(crate) fn grant(self: &Arc<Self>) -> Grant {
-        self.new_grant(false)
+        self.new_grant(false, MAX_CREDIT)
     }
 
     /// Like [`Self::grant`], but the credit begins at the minimum, and grows with what is read.
     pub(crate) fn grant_for_replay(self: &Arc<Self>) -> Grant {
-        self.new_grant(true)
+        self.new_grant(true, MAX_CREDIT)
     }
 
-    fn new_grant(self: &Arc<Self>, is_replay: bool) -> Grant {
-        let granted = self.exchange(0, 0, maximum_credit(is_replay, 0));
+    /// Like [`Self::grant`], but the credit is small until [`CreditLine::adopt_policy`], because credit cannot be taken back.
+    pub(crate) fn grant_provisionally(self: &Arc<Self>) -> Grant {
+        self.new_grant(false, PROVISIONAL_CREDIT)
+    }
+
+    fn new_grant(self: &Arc<Self>, is_replay: bool, cap: u64) -> Grant {
+        let granted = self.exchange(0, 0, maximum_credit(is_replay, 0).min(cap));
         Grant {
             credits: self.clone(),
             is_replay,
+            cap,
             limit: granted,
             consumed: 0,
             granted,
@@ -80,7 +90,7 @@ impl Credits {
         let update = |all: u64| {
             let others = all.saturating_sub(old);
             let free = self.budget.saturating_sub(others);
-            new = minimum.max((free / SHARE_DIVISOR).clamp(MIN_CREDIT, maximum));
+            new = minimum.max((free / SHARE_DIVISOR).max(MIN_CREDIT).min(maximum));
             Some(others + new)
         };
         // The update cannot fail, because the closure never returns `None`. The counter guards no other data.
@@ -104,6 +114,8 @@ fn maximum_credit(is_replay: bool, consumed: u64) -> u64 {
 pub(crate) struct Grant {
     credits: Arc<Credits>,
     is_replay: bool,
+    /// The most bytes that may be unread, however much of the budget is free.
+    cap: u64,
     /// The total bytes of deliver frames that the broker may send.
     limit: u64,
     /// The total bytes that were read.
@@ -133,8 +145,28 @@ impl Grant {
         if self.consumed < self.renew_at && progress == 0 {
             return None;
         }
+        self.renew(progress)
+    }
+
+    /// Returns a new limit if the policy allows more credit. With `drop_old` the window caps the credit, because the broker
+    /// cannot drop the old records that it has already sent.
+    fn adopt_policy(&mut self, policy: Option<SlowPolicy>, window: u64) -> Option<u64> {
+        let cap = if policy == Some(SlowPolicy::DropOld) {
+            window.clamp(1, MAX_CREDIT)
+        } else {
+            MAX_CREDIT
+        };
+        if cap == self.cap {
+            return None;
+        }
+        self.cap = cap;
+        self.renew(0)
+    }
+
+    /// Takes a new share of the budget, and raises the limit by at least `progress`. Returns the limit if it has risen.
+    fn renew(&mut self, progress: u64) -> Option<u64> {
         let minimum = (self.limit + progress).saturating_sub(self.consumed);
-        let maximum = maximum_credit(self.is_replay, self.consumed);
+        let maximum = maximum_credit(self.is_replay, self.consumed).min(self.cap);
         self.granted = self.credits.exchange(self.granted, minimum, maximum);
         let before = self.limit;
         self.limit = before.max(self.consumed + self.granted);
@@ -183,6 +215,16 @@ impl CreditLine {
             send,
             due: None,
         }
+    }
+
+    pub(crate) fn stream(&self) -> &SendStream {
+        &self.send
+    }
+
+    /// Grants the credit for the policy and window that the broker has confirmed.
+    pub(crate) fn adopt_policy(&mut self, policy: Option<SlowPolicy>, window: u64) {
+        self.due = self.grant.adopt_policy(policy, window);
+        self.flush(&mut Context::from_waker(Waker::noop()));
     }
 
     /// Records that a deliver frame was read, whose batch has `plain_len` bytes when unpacked. The frame's header uses up credit
@@ -323,6 +365,32 @@ mod tests {
             consume(&mut grant, 10_000);
         }
         assert_eq!(granted(&credits), MAX_CREDIT);
+    }
+
+    #[test]
+    fn with_drop_old_no_more_than_the_window_is_unread() {
+        let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
+        for window in [1, 1000, MIN_CREDIT, 1 << 20] {
+            let mut grant = credits.grant_provisionally();
+            grant.adopt_policy(Some(SlowPolicy::DropOld), window);
+            assert_eq!(grant.limit(), window.max(PROVISIONAL_CREDIT));
+            for _ in 0..1000 {
+                consume(&mut grant, 10_000);
+                assert!((1..=window).contains(&(grant.limit() - grant.consumed)));
+            }
+        }
+    }
+
+    #[test]
+    fn other_policies_get_the_full_credit_before_anything_is_read() {
+        let credits = Arc::new(Credits::new(DEFAULT_BUDGET));
+        for policy in [None, Some(SlowPolicy::DropNew), Some(SlowPolicy::Block)] {
+            assert_eq!(
+                credits.grant_provisionally().adopt_policy(policy, 1000),
+                Some(MAX_CREDIT)
+            );
+        }
+        assert_eq!(credits.grant_for_replay().adopt_policy(None, 0), None);
     }
 
     #[test]

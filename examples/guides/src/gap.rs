@@ -1,7 +1,7 @@
 // cargo run -p guides gap
 use std::error::Error;
 
-use felix_client::{Client, Delivery, Record, SlowPolicy};
+use felix_client::{Client, Delivery, ErrorKind, Record, SlowPolicy};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -20,10 +20,10 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     publisher.close().await?;
 
     let mut received = 0;
-    while let Some(delivery) = frames.next().await? {
-        match delivery {
-            Delivery::Record(_) => received += 1,
-            Delivery::Gap(gap) => {
+    loop {
+        match frames.next().await {
+            Ok(Some(Delivery::Record(_))) => received += 1,
+            Ok(Some(Delivery::Gap(gap))) => {
                 let lost = gap.records().unwrap_or_default();
                 println!(
                     "received {received} records, then lost {lost} from offset {} on",
@@ -31,6 +31,9 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
                 );
                 break;
             }
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // such as a broker that is away
+            Err(error) => return Err(error.into()),
         }
     }
     client.close().await;

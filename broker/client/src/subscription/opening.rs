@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, Partitioner,
-    ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
+    ErrorCode, FEATURE_LAST_RECORDS, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset,
+    Owner, Partitioner, ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
 };
 
 use super::filter;
@@ -32,6 +32,8 @@ pub(super) struct SubscribeParams {
     pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
+    /// With how many of its last records each shard begins; 0 with any other start.
+    pub(super) last_records: u64,
     pub(super) until_end: bool,
     /// Whether it is an error that a shard ends before the position at which it is reopened, as it does on an older copy of its
     /// volume. Otherwise the subscription waits until the shard has reached that position.
@@ -53,11 +55,14 @@ impl SubscribeParams {
         &self.routes[shard.0 as usize]
     }
 
-    /// The first credit at a cursor. A memory stream gets all of it at once, because a subscription that lags there loses records.
+    /// The first credit at a cursor. A memory stream gets all of it as soon as its policy is known, because a subscription that
+    /// lags there loses records.
     fn grant(&self, cursor: Cursor) -> Grant {
-        let may_lag = self.named.is_some() || cursor.request().0 != Start::Latest;
+        let may_lag = self.named.is_some() || self.last_records > 0 || cursor.request().0 != Start::Latest;
         if self.has_log && may_lag {
             self.links.credits().grant_for_replay()
+        } else if !self.has_log && matches!(self.policy, None | Some(SlowPolicy::DropOld)) {
+            self.links.credits().grant_provisionally()
         } else {
             self.links.credits().grant()
         }
@@ -75,6 +80,15 @@ impl SubscribeParams {
             filter::check_feature(link)?;
         }
         let (start, incarnation) = cursor.request();
+        // Once a shard has been open, its cursor has an offset, also before the first record.
+        let last_records = if start == Start::Latest {
+            self.last_records
+        } else {
+            0
+        };
+        if last_records > 0 && link.welcome.features & FEATURE_LAST_RECORDS == 0 {
+            return Err(SubscribeError::LastRecordsUnsupported);
+        }
         let mut subscribe = Subscribe {
             stream: self.stream.clone(),
             shard,
@@ -87,6 +101,7 @@ impl SubscribeParams {
             first_horizon: cursor.requested_first_horizon(),
             horizon: cursor.later_horizon(),
             takeover_limit: Generation(0),
+            last_records,
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -162,6 +177,8 @@ pub(super) async fn open_again(
             }) => {
                 if unavailable.is_none() {
                     tracing::warn!(
+                        stream = %params.stream,
+                        shard = shard.0,
                         reason = message,
                         "the subscription waits for the leader of a shard"
                     );
@@ -243,9 +260,11 @@ async fn open_at(
         subscribed.end = Some(find_end(&link, params, shard, subscribed.incarnation).await?);
     }
     let leader = subscribed.owner.clone();
+    let mut credit = CreditLine::new(grant, send);
+    credit.adopt_policy(subscribed.policy, subscribed.window);
     let opened = Opened {
         reader,
-        credit: CreditLine::new(grant, send),
+        credit,
         subscribed,
         open_route: None,
     };
