@@ -13,6 +13,7 @@ import logging
 import os
 from collections.abc import AsyncIterator
 from contextlib import asynccontextmanager
+from dataclasses import asdict
 
 import felix
 import felix.aio
@@ -37,16 +38,24 @@ async def bill(member: felix.aio.Member, invoices: felix.aio.Publisher) -> None:
             log.exception("attempt %d has failed; the order is redelivered", job.attempt)
 
 
+async def log_changes(client: felix.aio.Client) -> None:
+    async for state in client.state_changes():  # ends when the client is closed
+        log.log(logging.INFO if state.is_healthy else logging.WARNING, "%s", state)
+
+
 @asynccontextmanager
 async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     address = os.environ.get("FELIX_ADDRESS", "localhost:5000")
     async with felix.aio.Client(address, ca_file=os.environ.get("FELIX_CA", "felix-data/tls/ca.crt")) as client:
+        app.state.client = client
         app.state.orders = await client.publisher("orders")
         member = await client.member("orders", "billing", start="earliest", on_gap=log.warning)
         app.state.worker = asyncio.create_task(bill(member, await client.publisher("invoices")))
+        watcher = asyncio.create_task(log_changes(client))
         yield
         member.stop()  # ends the worker's loop after the job in progress
         await app.state.worker
+    await watcher
 
 
 app = FastAPI(lifespan=lifespan)
@@ -55,6 +64,8 @@ app = FastAPI(lifespan=lifespan)
 @app.post("/orders", status_code=202)
 async def take_order(order: Order, request: Request) -> felix.Receipt:
     orders: felix.aio.Publisher = request.app.state.orders
+    if not request.app.state.client.state().is_connected:
+        raise HTTPException(503, "no broker is reachable")  # `publish` would wait for one
     try:
         return await orders.publish(order.model_dump_json(), key=str(order.table))
     except felix.RetryError as error:
@@ -62,7 +73,11 @@ async def take_order(order: Order, request: Request) -> felix.Receipt:
 
 
 @app.get("/health")
-async def health(request: Request) -> None:
-    """Fails once the worker has ended, for example because its group was deleted."""
+async def health(request: Request) -> felix.ClientState:
+    """Fails while a shard is unreachable, and once the worker has ended, for example because its group was deleted."""
     if request.app.state.worker.done():
         raise HTTPException(503, "the worker has ended")
+    state: felix.ClientState = request.app.state.client.state()
+    if not state.is_healthy:
+        raise HTTPException(503, asdict(state))
+    return state

@@ -14,6 +14,7 @@ use crate::group::GroupBuilder;
 use crate::link::Links;
 use crate::publisher::PublisherBuilder;
 use crate::requester::RequesterBuilder;
+use crate::state::{ClientState, StateChanges};
 use crate::subscription::SubscribeBuilder;
 use crate::table::TableBuilder;
 use crate::transport::Transport;
@@ -185,6 +186,19 @@ impl Client {
     /// does not count, and neither does a move to the broker's own address.
     pub fn reconnects(&self) -> u64 {
         self.links.reconnects()
+    }
+
+    /// Whether the client is connected, which shards it cannot reach, and its statistics. This does not wait.
+    ///
+    /// From the first call on, the client keeps its state true while it is idle too: it pings its brokers every 2 s, notices a
+    /// silent one within 9 s, and reconnects.
+    pub fn state(&self) -> ClientState {
+        ClientState::of(&self.links)
+    }
+
+    /// Yields the present [`state`](Self::state), and then each change.
+    pub fn state_changes(&self) -> StateChanges {
+        StateChanges::new(&self.links)
     }
 
     /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.

@@ -52,6 +52,7 @@ mod reopen;
 mod requester;
 mod route;
 mod shard_publisher;
+mod state;
 mod subscription;
 mod table;
 mod token;
@@ -72,6 +73,7 @@ pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendE
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
+pub use state::{ClientState, Reachability, StateChanges};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 pub use table::{Change, Changes, Table, TableBuilder};
 pub use transport::{ParseTransportError, Transport};
@@ -79,7 +81,7 @@ pub use transport::{ParseTransportError, Transport};
 /// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
 const _: () = {
     const fn is_shared<T: Send + Sync>() {}
-    is_shared::<(Client, Builder)>();
+    is_shared::<(Client, Builder, ClientState, StateChanges)>();
     is_shared::<(Publisher, PublisherBuilder, Batch, Record<'_>, Ack, IdAck)>();
     is_shared::<(Subscription, SubscribeBuilder, Position, Delivery, BatchDelivery)>();
     is_shared::<(

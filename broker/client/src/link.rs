@@ -36,6 +36,7 @@ use crate::frames::ReadEnd;
 use crate::liveness::{WaitingPublishers, monitor};
 use crate::lock::lock;
 use crate::route::RouteTable;
+use crate::state::{Observer, TrackedShards};
 use crate::token::Tokens;
 use crate::transport::Transport;
 use control::{CONTROL_QUEUE, Control, Request, Response};
@@ -53,6 +54,8 @@ const REFUSAL_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 pub(crate) struct Links {
     connector: Arc<Connector>,
     credits: Arc<Credits>,
+    shards: TrackedShards,
+    observer: Observer,
 }
 
 /// The state that the connecting task shares with the callers that wait for it.
@@ -64,6 +67,8 @@ struct Connector {
     slot: Mutex<Slot>,
     /// The publishers, which may be waiting for acknowledgements.
     waiting: WaitingPublishers,
+    /// See [`Links::ping_when_idle`].
+    pings_when_idle: Arc<AtomicBool>,
     routes: RouteTable,
     /// Notified when a connection is established or lost, or its suspicion changes.
     changed: Notify,
@@ -100,11 +105,14 @@ impl Links {
                 tokens: tokens.map(Arc::new),
                 slot: Mutex::new(Slot::default()),
                 waiting: WaitingPublishers::default(),
+                pings_when_idle: Arc::default(),
                 routes: RouteTable::default(),
                 changed: Notify::new(),
                 closed: CancellationToken::new(),
             }),
             credits: Arc::new(Credits::new(unread_bytes)),
+            shards: TrackedShards::default(),
+            observer: Observer::new(),
         }
     }
 
@@ -201,6 +209,29 @@ impl Links {
     pub(crate) fn latest(&self) -> Option<Arc<Link>> {
         let slot = self.connector.lock();
         slot.own_of_first().or(slot.link.as_ref()).cloned()
+    }
+
+    /// An established connection to any broker.
+    pub(crate) fn established(&self) -> Option<Arc<Link>> {
+        let slot = self.connector.lock();
+        slot.preferred().or_else(|| slot.usable().next()).cloned()
+    }
+
+    /// From now on, the failure detectors ping silent connections, and do not wait for the keep-alive.
+    pub(crate) fn ping_when_idle(&self) {
+        self.connector.pings_when_idle.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_closed(&self) -> bool {
+        self.connector.closed.is_cancelled()
+    }
+
+    pub(crate) fn shards(&self) -> &TrackedShards {
+        &self.shards
+    }
+
+    pub(crate) fn observer(&self) -> &Observer {
+        &self.observer
     }
 
     /// How often the first link was lost and established again.
@@ -447,7 +478,12 @@ impl Link {
             // Any response serves as a sign of life. A full queue means that enough requests are in flight.
             asking.try_send(Request::for_metadata(stream).0).ok();
         };
-        let monitoring = tokio::spawn(monitor(dialed.connection.clone(), connector.waiting.clone(), ask));
+        let monitoring = tokio::spawn(monitor(
+            dialed.connection.clone(),
+            connector.waiting.clone(),
+            connector.pings_when_idle.clone(),
+            ask,
+        ));
         Arc::new(Self {
             connection: dialed.connection,
             endpoint: dialed.endpoint,

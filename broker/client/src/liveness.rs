@@ -2,8 +2,10 @@
 //!
 //! QUIC retransmits ack-eliciting packets, with backoff, until they are acknowledged. So the detector checks QUIC's counters once
 //! a second: if such packets go out and nothing comes in, the broker is gone. Publishers may also wait for a broker while QUIC
-//! has nothing to retransmit, because all their data has arrived. The detector then sends a request itself.
+//! has nothing to retransmit, because all their data has arrived. The detector then sends a request itself. If the program
+//! watches the client's state, the detector also pings a connection on which nothing waits.
 
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
@@ -27,6 +29,9 @@ const MAX_UNANSWERED_CHECKS: u32 = 5;
 pub(crate) trait Waiting: Send + Sync {
     /// The stream for which it is waiting, if it is waiting.
     fn waits_for(&self) -> Option<StreamName>;
+
+    /// The bytes that it holds until they are acknowledged.
+    fn unacknowledged_bytes(&self) -> u64;
 }
 
 /// All publishers of a client that may be waiting for acknowledgements.
@@ -43,8 +48,15 @@ impl WaitingPublishers {
 
     /// A stream for which some publisher is waiting.
     fn any(&self) -> Option<StreamName> {
-        let all: Vec<_> = lock(&self.0).iter().filter_map(Weak::upgrade).collect();
-        all.iter().find_map(|one| one.waits_for())
+        self.all().iter().find_map(|one| one.waits_for())
+    }
+
+    pub(crate) fn unacknowledged_bytes(&self) -> u64 {
+        self.all().iter().map(|one| one.unacknowledged_bytes()).sum()
+    }
+
+    fn all(&self) -> Vec<Arc<dyn Waiting>> {
+        lock(&self.0).iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -102,19 +114,29 @@ fn ack_eliciting(stats: &ConnectionStats) -> u64 {
 }
 
 /// Closes a connection whose broker does not respond, and ends with the connection. `probe` sends a request about a stream.
-pub(crate) async fn monitor(connection: Connection, waiting: WaitingPublishers, probe: impl Fn(StreamName)) {
+pub(crate) async fn monitor(
+    connection: Connection,
+    waiting: WaitingPublishers,
+    pings_when_idle: Arc<AtomicBool>,
+    probe: impl Fn(StreamName),
+) {
     let mut detector = FailureDetector::default();
     let mut checks = interval(CHECK_INTERVAL);
     // After a pause of the whole process, do not catch up on checks: the datagrams that arrived meanwhile must be read first.
     checks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     // A full TCP socket keeps QUIC from sending, so each check that finds it full counts as a frame that needs an answer.
     let mut found_full = 0;
+    let mut pings = 0;
     while connection.close_reason().is_none() {
         checks.tick().await;
         let stats = connection.stats();
         found_full += u64::from(connection.is_socket_full());
-        match detector.check(stats.udp_rx.datagrams, ack_eliciting(&stats) + found_full) {
+        match detector.check(stats.udp_rx.datagrams, ack_eliciting(&stats) + found_full + pings) {
             Liveness::Alive => {}
+            Liveness::Idle if pings_when_idle.load(Ordering::Relaxed) => {
+                connection.ping();
+                pings += 1;
+            }
             Liveness::Idle => waiting.any().into_iter().for_each(&probe),
             Liveness::Dead => {
                 tracing::debug!(broker = %connection.remote_address(), "the broker does not answer");

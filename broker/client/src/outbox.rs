@@ -426,7 +426,7 @@ impl Outbox {
         self.completed + self.sealed.len() as u64 + u64::from(self.open.is_some())
     }
 
-    fn held_bytes(&self) -> usize {
+    pub(crate) fn held_bytes(&self) -> usize {
         self.sealed_bytes + self.open.as_ref().map_or(0, |open| open.builder.len())
     }
 }

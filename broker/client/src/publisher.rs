@@ -2,6 +2,7 @@
 //! full. The rest is done by the [`ShardPublisher`] of each shard.
 
 mod ids;
+mod state;
 mod sticky;
 
 use std::sync::Arc;
@@ -259,6 +260,12 @@ impl Publisher {
             Err(NotAccepted::Never(error)) => Err(error),
             Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_request(record, true)).await,
         }
+    }
+
+    /// Whether a shard's leader has told that the stream is compacted.
+    pub(crate) fn is_compacted(&self) -> bool {
+        let mut limits = self.inner.shards.iter().filter_map(|shard| shard.limits());
+        limits.any(|limits| limits.is_compacted)
     }
 
     /// Sends a record if that is possible without waiting.

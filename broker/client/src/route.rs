@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::sync::{Arc, Mutex, Weak};
 use std::time::Duration;
 
-use felix_wire::{Metadata, Owner, ShardId, Term};
+use felix_wire::{Metadata, Owner, ShardId, StreamName, Term};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
@@ -83,17 +83,22 @@ struct Attempts {
 }
 
 impl Route {
-    /// The routes to all shards of a stream, in their order. The client follows the stream's leaders while they exist. This is the
-    /// only constructor, so that publishers, subscriptions and members all follow a failover.
+    /// The routes to all shards of a stream, in their order. The client follows the stream's leaders while they exist. Publishers,
+    /// subscriptions and members all use this constructor, so that they follow a failover.
     pub(crate) fn to_shards(links: &Arc<Links>, metadata: &Metadata) -> Vec<Self> {
-        let route = |shard| Self {
-            links: links.clone(),
-            watched: links.routes().entry(&metadata.stream, ShardId(shard)),
-            attempts: Mutex::default(),
-        };
+        let route = |shard| Self::to_shard(links, &metadata.stream, ShardId(shard));
         let routes = (0..metadata.shards).map(route).collect();
         links.follow(metadata);
         routes
+    }
+
+    /// A route that knows what the client's other routes to this shard know.
+    pub(crate) fn to_shard(links: &Arc<Links>, stream: &StreamName, shard: ShardId) -> Self {
+        Self {
+            links: links.clone(),
+            watched: links.routes().entry(stream, shard),
+            attempts: Mutex::default(),
+        }
     }
 
     pub(crate) fn leader(&self) -> Option<Owner> {

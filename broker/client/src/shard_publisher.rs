@@ -30,6 +30,7 @@ use crate::lock::lock;
 use crate::outbox::{Limits, NotAccepted, Outbox};
 use crate::record::Record;
 use crate::route::Route;
+use crate::state::{Reopening, TrackedShard};
 pub(crate) use replies::PendingReply;
 use replies::Replies;
 use task::{StreamEnd, ended_by};
@@ -56,6 +57,7 @@ pub(crate) struct StreamLimits {
     /// The age within which a record has to be due.
     retention: Option<Duration>,
     pub(crate) deduplication_window: Option<u32>,
+    pub(crate) is_compacted: bool,
     pub(crate) compression: Option<Compression>,
 }
 
@@ -68,6 +70,7 @@ impl From<&PublishOpened> for StreamLimits {
             record_bytes: opened.max_record_bytes,
             retention: (seconds > 0).then(|| Duration::from_secs(seconds)),
             deduplication_window: (ids > 0).then_some(ids),
+            is_compacted: opened.is_compacted,
             compression: opened.compression,
         }
     }
@@ -85,8 +88,9 @@ pub(crate) struct RecordLimits {
 /// The publisher of one shard.
 pub(crate) struct ShardPublisher {
     destination: Destination,
-    links: Arc<Links>,
+    pub(crate) links: Arc<Links>,
     route: Route,
+    pub(crate) tracked: Arc<TrackedShard>,
     /// Whether `State::unavailable` is set. Senders read this without the lock.
     is_unavailable: AtomicBool,
     /// Timeout for a record's acknowledgement.
@@ -155,6 +159,9 @@ impl ShardPublisher {
         let outbox = Outbox::new(shard, producer, incarnation, limits).with_request_timeout(request_timeout);
         Self {
             route,
+            tracked: links
+                .shards()
+                .track(&destination.stream, shard, Reopening::InBackground),
             is_unavailable: AtomicBool::new(false),
             destination,
             links,
@@ -204,7 +211,8 @@ impl ShardPublisher {
     fn set_unavailable(&self, reason: Option<String>) {
         let was_unavailable = self.is_unavailable.swap(reason.is_some(), Ordering::Relaxed);
         if !was_unavailable && reason.is_some() {
-            tracing::warn!(reason, "the publisher waits for the leader of a shard");
+            let Destination { stream, shard, .. } = &self.destination;
+            tracing::warn!(%stream, shard = shard.0, reason, "the publisher waits for the leader of a shard");
         }
         self.lock().unavailable = reason;
     }
@@ -306,6 +314,9 @@ impl ShardPublisher {
     pub(crate) fn close(&self) {
         let mut state = self.lock();
         state.closing = true;
+        if state.stopped.is_some() {
+            self.tracked.set_unneeded();
+        }
         state.outbox.end_linger();
         state.wake_task();
     }
@@ -393,6 +404,10 @@ impl Waiting for ShardPublisher {
         let is_waiting = !self.lock().outbox.nothing_in_flight();
         is_waiting.then(|| self.destination.stream.clone())
     }
+
+    fn unacknowledged_bytes(&self) -> u64 {
+        self.lock().outbox.held_bytes() as u64
+    }
 }
 
 /// A guard that ends the publisher if its task ends early, with the runtime or by a panic. Otherwise the batches in the outbox
@@ -403,6 +418,10 @@ impl Drop for Task<'_> {
     fn drop(&mut self) {
         let state = self.0.lock();
         let is_done = state.stopped.is_some() || (state.closing && state.outbox.is_idle());
+        // A publisher that has failed for good reaches no shard, until the program closes it.
+        if state.closing {
+            self.0.tracked.set_unneeded();
+        }
         drop(state);
         if !is_done {
             self.0.stop(PublishError::Closed);

@@ -6,6 +6,7 @@ mod filter;
 mod named;
 mod opening;
 mod reader;
+mod state;
 
 use std::future::poll_fn;
 use std::sync::Arc;
@@ -40,12 +41,27 @@ pub enum Start {
     Offset(u64),
     /// With the records that the broker stored at this time or later.
     Time(Nanos),
+    /// With the last records of each shard: this many, or all if it has fewer. With [keys](SubscribeBuilder::key), only matching
+    /// records count. A group cannot begin there.
+    Last(u64),
+}
+
+impl Start {
+    /// See [`felix_wire::Subscribe::last_records`].
+    pub(crate) const fn last_records(self) -> u64 {
+        if let Self::Last(records) = self {
+            records
+        } else {
+            0
+        }
+    }
 }
 
 impl From<Start> for felix_wire::Start {
     fn from(start: Start) -> Self {
         match start {
-            Start::Latest => Self::Latest,
+            // The protocol has the number of records in a field of its own.
+            Start::Latest | Start::Last(_) => Self::Latest,
             Start::Earliest => Self::Earliest,
             Start::Offset(offset) => Self::Offset(Offset(offset)),
             Start::Time(time) => Self::Time(time),
@@ -130,6 +146,7 @@ impl SubscribeBuilder {
     }
 
     /// How far this subscription may fall behind before the policy acts, in bytes. The default is the stream's window.
+    /// With [`SlowPolicy::DropOld`], the client also buffers no more than this for each shard.
     #[must_use]
     pub fn window_bytes(mut self, bytes: u64) -> Self {
         self.window = bytes;
@@ -193,6 +210,7 @@ impl SubscribeBuilder {
             filter,
             policy: self.policy,
             window: self.window,
+            last_records: self.start.last_records(),
             until_end: self.until_end,
             reports_rollback: self.reports_rollback,
             delivery_timeout,
@@ -272,6 +290,9 @@ pub struct Subscription {
 impl Subscription {
     /// The next record or gap. Returns `None` after the client was closed, after a final error, or at the
     /// [end](SubscribeBuilder::until_end). Dropping the future loses nothing.
+    ///
+    /// Call it again after an error of the kind [`ErrorKind::Retry`]. For example, it returns `NotLeader` each time that a shard
+    /// has had no leader for the delivery timeout.
     pub async fn next(&mut self) -> Result<Option<Delivery>, SubscribeError> {
         poll_fn(|cx| self.poll_with(cx, Inbox::next_record)).await
     }
@@ -418,8 +439,17 @@ impl Subscription {
     /// The broker syncs committed offsets once a second. So after it has crashed, some records may be delivered again; none is
     /// skipped.
     pub async fn commit(&mut self) -> Result<(), SubscribeError> {
+        self.commit_up_to(|_| u64::MAX).await
+    }
+
+    /// Like [`commit`](Self::commit), but commits at most the offset that `limit` returns for a shard. Redrives need it.
+    #[doc(hidden)]
+    pub async fn commit_up_to(&mut self, limit: impl Fn(u32) -> u64) -> Result<(), SubscribeError> {
         let named = self.params.named.as_ref().ok_or(SubscribeError::NotNamed)?;
-        let position = |reader: &ShardReader| Some((reader.shard, reader.position()?.next));
+        let position = |reader: &ShardReader| {
+            let next = reader.position()?.next;
+            Some((reader.shard, next.min(Offset(limit(reader.shard.0)))))
+        };
         let positions = self.shards.iter().filter_map(position).collect();
         let committed = named.commit(&self.params, positions).await;
         if let Err(error) = &committed
@@ -435,6 +465,22 @@ impl Subscription {
     /// Whether a broker served each of its shards when it was last polled.
     pub(crate) fn are_all_shards_open(&self) -> bool {
         self.shards.iter().all(ShardReader::is_open)
+    }
+
+    /// The next offset of each shard; `None` while no broker serves it. A shard that is not read has nothing left to yield, and so
+    /// has the highest offset.
+    pub(crate) fn open_offsets(&self) -> Vec<Option<u64>> {
+        let mut offsets = vec![Some(u64::MAX); self.params.shards as usize];
+        for reader in &self.shards {
+            let position = reader.position().filter(|_| reader.is_open());
+            offsets[reader.shard.0 as usize] = position.map(|position| position.next.0);
+        }
+        offsets
+    }
+
+    /// The stream's partitioner and number of shards.
+    pub(crate) fn partitioning(&self) -> (felix_wire::Partitioner, u32) {
+        (self.params.partitioner, self.params.shards)
     }
 
     /// Whether the stream is a durable or a quorum stream.
@@ -514,6 +560,9 @@ impl Subscription {
 
     fn fail<T>(&mut self, error: SubscribeError) -> Result<Option<T>, SubscribeError> {
         self.ended = error.kind() == ErrorKind::DoNotRetry;
+        if self.ended {
+            self.shards.iter().for_each(|shard| shard.tracked.set_unneeded());
+        }
         if matches!(error, SubscribeError::Connect(ConnectError::Closed)) {
             Ok(None)
         } else {

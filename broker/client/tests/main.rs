@@ -3,6 +3,7 @@
 
 mod an_error_comes_before_what_is_behind_it;
 mod batches_may_linger;
+mod clients_tell_their_state;
 mod concurrent_senders_share_batches;
 mod connecting_is_tried_until_it_stands;
 mod disks_may_be_full_or_fail;
@@ -10,6 +11,7 @@ mod filters_choose_their_shards;
 mod flush_waits_for_what_was_sent_before;
 mod futures_may_be_dropped_at_any_point;
 mod large_records_take_batches_of_their_own;
+mod older_brokers_find_no_last_records;
 mod older_brokers_have_no_groups;
 mod older_brokers_know_no_ids;
 mod older_brokers_take_plain_names;

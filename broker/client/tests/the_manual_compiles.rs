@@ -75,8 +75,13 @@ async fn read(mut orders: Subscription, process: fn(Received)) -> Done {
 #[allow(dead_code, reason = "it is only compiled")]
 async fn catch_up(client: Client, handle: fn(Delivery) -> Done) -> Done {
     let mut orders = client.subscribe("orders").start(Start::Earliest).open().await?;
-    while let Some(delivery) = orders.next_until_caught_up().await? {
-        handle(delivery)?; // afterwards, `next` goes on with newer records
+    loop {
+        match orders.next_until_caught_up().await {
+            Ok(Some(delivery)) => handle(delivery)?,
+            Ok(None) => break, // from here on, `next` returns newer records
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"),
+            Err(error) => return Err(error.into()),
+        }
     }
     Ok(())
 }
@@ -85,12 +90,20 @@ async fn catch_up(client: Client, handle: fn(Delivery) -> Done) -> Done {
 async fn consume_by_name(client: Client, handle: fn(Delivery) -> Done) -> Done {
     let orders = client.subscribe("orders").name("billing");
     let mut orders = orders.start(Start::Earliest).open().await?; // the start counts only if the name is new
-    while let Some(delivery) = orders.next().await? {
-        handle(delivery)?; // your own function
+    loop {
+        match orders.next().await {
+            Ok(Some(delivery)) => handle(delivery)?, // your own function
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"),
+            Err(error) => return Err(error.into()),
+        }
         while let Some(delivery) = orders.next_buffered() {
             handle(delivery)?; // what has arrived together is committed together
         }
-        orders.commit().await?;
+        match orders.commit().await {
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // the next commit covers these records
+            other => other?,
+        }
     }
     Ok(())
 }
@@ -101,8 +114,13 @@ async fn consume(client: Client, handle: fn(Delivery) -> Done) -> Done {
         orders = orders.resume(saved);
     }
     let mut orders = orders.open().await?;
-    while let Some(delivery) = orders.next().await? {
-        handle(delivery)?; // your own function
+    loop {
+        match orders.next().await {
+            Ok(Some(delivery)) => handle(delivery)?, // your own function
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"),
+            Err(error) => return Err(error.into()),
+        }
         while let Some(delivery) = orders.next_buffered() {
             handle(delivery)?; // what has arrived together is saved together
         }

@@ -74,3 +74,14 @@ async fn by_a_client_that_waits_for_an_acknowledgement() {
     let noticed = noticed(&path, &client).await;
     assert!(noticed <= NOTICED, "{noticed:?}");
 }
+
+#[tokio::test]
+async fn by_an_idle_client_whose_state_is_watched() {
+    let broker = Broker::start(1).await;
+    let path = Path::before(broker.address, Faults::NONE, 1).unwrap();
+    let client = client_through(&path, &broker).await;
+    assert!(client.state().is_connected);
+    let noticed = noticed(&path, &client).await;
+    assert!(noticed <= NOTICED, "{noticed:?}");
+    assert!(!client.state().is_connected);
+}

@@ -10,7 +10,9 @@ use crate::errors::StreamErrors;
 use crate::member::{self, Member};
 use crate::operation::Operation;
 use crate::publisher::Publisher;
+use crate::redrive;
 use crate::requester::Requester;
+use crate::state::{self, StateChanges};
 use crate::subscription::{self, Subscription};
 use crate::table::{self, Table};
 
@@ -73,6 +75,22 @@ impl Client {
         )
     }
 
+    fn state(&self) -> PyResult<state::Fields> {
+        let (client, _) = self.0.get()?;
+        Ok(state::fields(client.state()))
+    }
+
+    fn state_changes(&self) -> PyResult<StateChanges> {
+        let (client, engine) = self.0.get()?;
+        Ok(StateChanges::new(client.state_changes(), engine))
+    }
+
+    fn redrive(&self, options: redrive::Options) -> PyResult<Operation> {
+        let (client, engine) = self.0.get()?;
+        reseed()?;
+        Ok(Operation::new(engine, redrive::run(client.clone(), options)))
+    }
+
     fn close(&self) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
         let client = client.clone();
@@ -94,15 +112,19 @@ fn opening<T: 'static, E: 'static, Wrapped>(
 where
     Wrapped: for<'py> IntoPyObject<'py> + Send + 'static,
 {
-    // A fork copies this thread's random number generator. Two processes would then draw the same ids, and the broker would take
-    // their publishers or members for one.
-    rand::rng()
-        .reseed()
-        .map_err(|error| PyOSError::new_err(error.to_string()))?;
+    reseed()?;
     let owner = engine.clone();
     let errors = StreamErrors::new(stream);
     Ok(Operation::new(engine, async move {
         let opened = open.await.map_err(|error| raise(&errors, error))?;
         Ok(wrap(opened, errors, &owner))
     }))
+}
+
+/// A fork copies this thread's random number generator. Two processes would then draw the same ids, and the broker would take
+/// their publishers or members for one.
+fn reseed() -> PyResult<()> {
+    rand::rng()
+        .reseed()
+        .map_err(|error| PyOSError::new_err(error.to_string()))
 }

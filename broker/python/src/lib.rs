@@ -16,9 +16,11 @@ mod log;
 mod member;
 mod operation;
 mod publisher;
+mod redrive;
 mod requester;
 mod session;
 mod shared;
+mod state;
 mod subscription;
 mod table;
 #[cfg(unix)]
@@ -39,6 +41,7 @@ mod _native {
         publisher::{Ack, Publisher},
         requester::Requester,
         session::{Session, TokenRequest},
+        state::StateChanges,
         subscription::Subscription,
         table::{Changes, Table},
     };

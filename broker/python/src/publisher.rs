@@ -74,6 +74,16 @@ impl Publisher {
         }))
     }
 
+    fn unreachable_shards(&self) -> PyResult<Vec<u32>> {
+        let (publisher, _) = self.0.get()?;
+        Ok(publisher.unreachable_shards())
+    }
+
+    fn unacknowledged_bytes(&self) -> PyResult<u64> {
+        let (publisher, _) = self.0.get()?;
+        Ok(publisher.unacknowledged_bytes())
+    }
+
     fn throttled(&self) -> PyResult<Option<u64>> {
         Ok(self.0.get()?.0.throttled())
     }

@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use felix_client::{Nanos, Position, SlowPolicy, Start, SubscribeBuilder, SubscribeError};
+use felix_client::{Nanos, Position, Reachability, SlowPolicy, Start, SubscribeBuilder, SubscribeError};
 use pyo3::exceptions::{PyRuntimeError, PyValueError};
 use pyo3::prelude::*;
 use tokio_util::task::AbortOnDropHandle;
@@ -37,6 +37,7 @@ impl Options {
             ("latest", None) => Start::Latest,
             ("earliest", None) => Start::Earliest,
             ("offset", Some(offset)) => Start::Offset(offset),
+            ("last", Some(records)) => Start::Last(records),
             ("time", Some(time)) => Start::Time(Nanos(time)),
             _ => {
                 return Err(wrong(
@@ -171,7 +172,7 @@ impl Drop for Commit {
 }
 
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Subscription(Local<Arc<Shared<State>>>, StreamErrors);
+pub(crate) struct Subscription(Local<Arc<Shared<State>>>, StreamErrors, Local<Reachability>);
 
 impl Subscription {
     pub(crate) fn new(
@@ -179,7 +180,9 @@ impl Subscription {
         errors: StreamErrors,
         engine: &Arc<Engine>,
     ) -> Self {
-        Self(Local::new(Shared::new(State::Open(subscription)), engine), errors)
+        let reachability = Local::new(subscription.reachability(), engine);
+        let state = Local::new(Shared::new(State::Open(subscription)), engine);
+        Self(state, errors, reachability)
     }
 }
 
@@ -227,6 +230,11 @@ impl Subscription {
         let (state, _) = self.0.get()?;
         let is_caught_up = state.read(State::is_caught_up);
         is_caught_up.map_err(|error| self.1.of_subscribe(error))
+    }
+
+    fn unreachable_shards(&self) -> PyResult<Vec<u32>> {
+        let (reachability, _) = self.2.get()?;
+        Ok(reachability.unreachable_shards())
     }
 
     fn close(&self) -> PyResult<()> {

@@ -47,6 +47,13 @@ class Broker(felix.testing.Broker):
         assert self._process is not None
         return self._process.pid
 
+    def stop(self) -> None:
+        """Shuts the broker down, so that its clients are told at once."""
+        assert self._process is not None
+        self._process.terminate()
+        self._process.wait()
+        self.kill()
+
     def request(self, method: str, path: str, body: dict[str, object] | None = None) -> bytes:
         token = self.admin_token_file.read_text().strip()
         connection = HTTPSConnection(self.admin_address, context=ssl.create_default_context(cafile=self.ca_file))

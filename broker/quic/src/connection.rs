@@ -140,6 +140,11 @@ impl Connection {
         self.shared().lock().open_streams
     }
 
+    /// Sends a packet that the peer has to acknowledge.
+    pub fn ping(&self) {
+        self.shared().change(|state| state.protocol.ping());
+    }
+
     /// The counters of the connection.
     pub fn stats(&self) -> ConnectionStats {
         self.shared().lock().protocol.stats()

@@ -30,7 +30,7 @@ pub use quinn_proto::{
     TransportConfig, VarInt, Written, crypto,
 };
 pub use recv_stream::{ReadError, RecvStream};
-pub use send_stream::{SendStream, WriteError};
+pub use send_stream::{SendStream, WeakSendStream, WriteError};
 pub use settings::{IDLE_TIMEOUT, ack_frequency, congestion_control, first_round_trip};
 
 /// Locks even a poisoned mutex, because waiting tasks still have to learn that their connection has ended.

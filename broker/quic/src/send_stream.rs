@@ -1,11 +1,13 @@
 //! The sending half of a QUIC stream.
 
 use std::future::poll_fn;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
 use quinn_proto::{ConnectionError, FinishError, StreamId, VarInt, Written};
 
+use crate::connection::Shared;
 use crate::{Connection, FrameClass};
 
 /// Why nothing more can be written.
@@ -37,6 +39,14 @@ impl SendStream {
     /// The connection of the stream.
     pub const fn connection(&self) -> &Connection {
         &self.connection
+    }
+
+    /// A handle with which another task can check the stream.
+    pub fn downgrade(&self) -> WeakSendStream {
+        WeakSendStream {
+            shared: Arc::downgrade(self.connection.shared()),
+            id: self.id,
+        }
     }
 
     /// Takes as much of the chunks as flow control allows, without a copy, and removes that part from them.
@@ -195,5 +205,23 @@ impl SendStream {
 impl Drop for SendStream {
     fn drop(&mut self) {
         self.finish();
+    }
+}
+
+/// Refers to a [`SendStream`], and keeps neither the stream nor its connection open.
+#[derive(Debug)]
+pub struct WeakSendStream {
+    shared: Weak<Shared>,
+    id: StreamId,
+}
+
+impl WeakSendStream {
+    /// Whether [`SendStream::stopped`] would return at once.
+    pub fn is_stopped(&self) -> bool {
+        let Some(shared) = self.shared.upgrade() else {
+            return true;
+        };
+        let mut state = shared.lock();
+        state.end.is_some() || state.protocol.send_stream(self.id).stopped() != Ok(None)
     }
 }

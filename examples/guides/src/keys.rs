@@ -1,7 +1,7 @@
 // cargo run -p guides keys
 use std::error::Error;
 
-use felix_client::{Client, Delivery, Start};
+use felix_client::{Client, Delivery, ErrorKind, Start};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -11,13 +11,16 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
         .await?;
     let chat = client.subscribe("chat").key("lobby").prefix("room.7.");
     let mut chat = chat.start(Start::Earliest).until_end().open().await?;
-    while let Some(delivery) = chat.next().await? {
-        match delivery {
-            Delivery::Record(record) => {
+    loop {
+        match chat.next().await {
+            Ok(Some(Delivery::Record(record))) => {
                 let key = record.key.unwrap_or_default();
                 println!("{}: {}", str::from_utf8(&key)?, str::from_utf8(&record.value)?);
             }
-            Delivery::Gap(gap) => println!("{gap}"),
+            Ok(Some(Delivery::Gap(gap))) => println!("{gap}"),
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // such as a broker that is away
+            Err(error) => return Err(error.into()),
         }
     }
     client.close().await;

@@ -8,6 +8,7 @@ mod dead_letters;
 mod delayed;
 mod gap;
 mod groups;
+mod health;
 mod ids;
 mod keys;
 mod named;
@@ -24,6 +25,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Some("delayed") => delayed::main(),
         Some("gap") => gap::main(),
         Some("groups") => groups::main(),
+        Some("health") => health::main(),
         Some("ids") => ids::main(),
         Some("keys") => keys::main(),
         Some("named") => named::main(),

@@ -1,17 +1,24 @@
 // cargo run -p guides named
 use std::error::Error;
 
-use felix_client::{Client, Delivery, Record, Start};
+use felix_client::{Client, Delivery, ErrorKind, Record, Start};
 
 async fn archive_new_invoices(client: &Client) -> Result<(), Box<dyn Error>> {
     let invoices = client.subscribe("invoices").name("archive");
     let mut invoices = invoices.start(Start::Earliest).until_end().open().await?;
-    while let Some(delivery) = invoices.next().await? {
-        match delivery {
-            Delivery::Record(record) => println!("archived {}", str::from_utf8(&record.value)?),
-            Delivery::Gap(gap) => println!("{gap}"),
+    loop {
+        match invoices.next().await {
+            Ok(Some(Delivery::Record(record))) => println!("archived {}", str::from_utf8(&record.value)?),
+            Ok(Some(Delivery::Gap(gap))) => println!("{gap}"),
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // such as a broker that is away
+            Err(error) => return Err(error.into()),
         }
-        invoices.commit().await?;
+        while let Err(error) = invoices.commit().await {
+            if error.kind() != ErrorKind::Retry {
+                return Err(error.into());
+            }
+        }
     }
     Ok(())
 }

@@ -1,7 +1,7 @@
 // cargo run -p guides subscribe
 use std::error::Error;
 
-use felix_client::{Client, Delivery, Record, Start};
+use felix_client::{Client, Delivery, ErrorKind, Record, Start};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -13,15 +13,18 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
     let publisher = client.publisher("news").open().await?;
     publisher.send(Record::new("closing time")).await?.await?;
 
-    while let Some(delivery) = news.next().await? {
-        match delivery {
-            Delivery::Record(record) => {
+    loop {
+        match news.next().await {
+            Ok(Some(Delivery::Record(record))) => {
                 println!("{} {}", record.offset, str::from_utf8(&record.value)?);
                 if record.value == "closing time" {
                     break;
                 }
             }
-            Delivery::Gap(gap) => println!("{gap}"),
+            Ok(Some(Delivery::Gap(gap))) => println!("{gap}"),
+            Ok(None) => break,
+            Err(error) if error.kind() == ErrorKind::Retry => eprintln!("{error}"), // such as a broker that is away
+            Err(error) => return Err(error.into()),
         }
     }
     client.close().await;

@@ -26,6 +26,7 @@ use crate::received::ReceivedBatch;
 use crate::record::Gap;
 use crate::reopen::{OpenFailure, ReopenBackoff, check_shard_count};
 use crate::route::{OpenRoute, Route};
+use crate::state::Reopening;
 
 /// What a member says when it joins. It is the same for every shard and every reconnect.
 pub(super) struct JoinParams {
@@ -104,6 +105,8 @@ impl Session {
 
     /// Runs until the member has left the shard, or an error is final.
     pub(super) async fn run(mut self, answered: oneshot::Sender<()>) -> Result<(), SubscribeError> {
+        let shards = self.params.links.shards();
+        let tracked = shards.track(&self.params.stream, self.shard, Reopening::InBackground);
         let mut first = self.join_first().await?;
         answered.send(()).ok();
         let mut backoff = ReopenBackoff::new(Instant::now());
@@ -115,7 +118,9 @@ impl Session {
                 None => self.join_again(pause).await?,
             };
             backoff.begin(Instant::now());
+            tracked.set_open(&joined.send);
             let served = self.serve(&mut joined, open_route).await;
+            tracked.set_lost();
             // A leave that meets a change of the leader is repeated, or the next leader would wait for this member.
             if self.shared.update(|state| state.disconnected(self.index())) && joined.is_finished {
                 return Ok(());

@@ -151,6 +151,7 @@ impl ShardPublisher {
         }
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == stream.epoch => {
+                self.tracked.set_open(&stream.send);
                 state.stream = Some(stream.send);
                 state.moving = false;
                 state.moves_when_idle = false;
@@ -218,7 +219,9 @@ impl ShardPublisher {
                     ..
                 })) if opened.is_none() && !self.is_unavailable() && self.lock().outbox.is_idle() => {
                     self.lock().forget_retention();
+                    self.tracked.set_unneeded();
                     self.until_needed().await;
+                    self.tracked.set_lost();
                     Duration::ZERO
                 }
                 StreamEnd::Later(reason) => {
@@ -239,7 +242,10 @@ impl ShardPublisher {
                 // Records fail until the cause has passed, and the publisher continues.
                 StreamEnd::Stopped(error) if opened.is_none() && may_pass(&error) => {
                     self.give_up_all(error);
-                    self.until_needed().await;
+                    tokio::select! {
+                        () = self.until_needed() => {}
+                        () = self.links.observer().until_retry() => {}
+                    }
                     refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
                 }
                 StreamEnd::Stopped(error) => {
@@ -253,6 +259,7 @@ impl ShardPublisher {
     }
 
     fn leave_stream(&self) {
+        self.tracked.set_lost();
         let mut state = self.lock();
         state.stream = None;
         state.replies.stream_ended();

@@ -23,6 +23,7 @@ use crate::inbox::{Inbox, Taken};
 use crate::position::ShardPosition;
 use crate::reopen::ReopenBackoff;
 use crate::route::OpenRoute;
+use crate::state::{Reopening, TrackedShard};
 use moving::Move;
 
 type Opening = Pin<Box<dyn Future<Output = Result<Opened, SubscribeError>> + Send + Sync>>;
@@ -49,6 +50,7 @@ pub(super) struct ShardReader {
     end: End,
     pub(super) subscribed: Option<Subscribed>,
     pub(super) inbox: Inbox,
+    pub(super) tracked: Arc<TrackedShard>,
     reopen_backoff: ReopenBackoff,
     open_route: Option<OpenRoute>,
     moving: Move,
@@ -59,6 +61,10 @@ impl ShardReader {
     pub(super) fn new(params: Arc<SubscribeParams>, shard: ShardId, cursor: Cursor) -> Self {
         let opening = Box::pin(open_once(params.clone(), shard, cursor));
         let inbox = Inbox::new(shard, params.links.unpack());
+        let tracked = params
+            .links
+            .shards()
+            .track(&params.stream, shard, Reopening::WhenRead);
         Self {
             params,
             shard,
@@ -66,6 +72,7 @@ impl ShardReader {
             end: End::NotOpened,
             subscribed: None,
             inbox,
+            tracked,
             reopen_backoff: ReopenBackoff::new(Instant::now()),
             open_route: None,
             moving: Move::None,
@@ -137,7 +144,8 @@ impl ShardReader {
 
     /// Closes the QUIC stream if the subscription stops here. Left unread, it would hold credit and could block publishers.
     fn finish_at_end(&mut self) {
-        if self.params.until_end && matches!(self.is_caught_up(), Ok(true)) {
+        if self.params.until_end && !self.is_finished() && matches!(self.is_caught_up(), Ok(true)) {
+            self.tracked.set_unneeded();
             self.state = State::Finished;
             self.moving = Move::None;
         }
@@ -150,6 +158,7 @@ impl ShardReader {
             subscribed,
             open_route,
         } = opened;
+        self.tracked.set_open(credit.stream());
         self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
         self.end.subscribed(&subscribed);
@@ -275,6 +284,7 @@ impl ShardReader {
     }
 
     fn resume_after(&mut self, pause: Duration) {
+        self.tracked.set_lost();
         let moving = std::mem::replace(&mut self.moving, Move::None);
         // Keep the successor until the next QUIC stream is open. A memory shard retains records for it, and perhaps for nothing
         // else.

@@ -20,7 +20,9 @@ from ._job import Job
 from ._member import Member
 from ._publisher import Ack, Publisher
 from ._records import Change, Gap, Receipt, Record
+from ._redrive import Redriven
 from ._requester import Requester
+from ._state import ClientState, StateChanges
 from ._streams import Group, Stream
 from ._subscription import Subscription
 from ._table import Changes, Table
@@ -31,6 +33,7 @@ __all__ = [
     "Change",
     "Changes",
     "Client",
+    "ClientState",
     "ClosedError",
     "FelixError",
     "FinalError",
@@ -44,8 +47,10 @@ __all__ = [
     "Publisher",
     "Receipt",
     "Record",
+    "Redriven",
     "Requester",
     "RetryError",
+    "StateChanges",
     "Stream",
     "Subscription",
     "Table",

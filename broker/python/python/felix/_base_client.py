@@ -97,6 +97,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         stream: str,
         *,
         start: Start = "latest",
+        last: int | None = None,
         keys: Patterns | None = None,
         prefixes: Patterns | None = None,
         name: str | None = None,
@@ -111,6 +112,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
+            last: Begins with the last records of each shard, this many, in place of `start`. Only matching keys count.
             keys: Delivers only the records with one of these keys, or of the `prefixes`. Up to 64 together; not with `name`.
             prefixes: Delivers only the records whose key begins with one of these, or is one of the `keys`.
             name: Resumes at this name's committed offsets, and ends its former subscription. The stream must be durable
@@ -120,11 +122,16 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
                 Raises `FinalError` if a compacted stream is written so much faster than it is read that it would never end.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
-            window_bytes: How far it may fall behind before the policy acts. The stream has a default.
+            window_bytes: How far it may fall behind before the policy acts. The stream has a default. With "drop_old", the
+                client also buffers no more than this for each shard.
             on_gap: Is called with each gap, in its place between the records. Without it, a gap raises `GapError`.
         """
         check.on_gap(on_gap)
         options = _subscribe_options(start, policy, window_bytes) | _filter_options(keys, prefixes)
+        if last is not None:
+            if start != "latest":
+                raise ValueError("last cannot be combined with start; leave out one of them")
+            options["start"] = ("last", check.unsigned("last", last))
         options["name"] = check.text("name", name)
         options["shard"] = None if shard is None else check.unsigned("shard", shard)
         options["resume"] = check.text("resume", resume)

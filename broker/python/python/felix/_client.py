@@ -9,6 +9,7 @@ from ._connection import ClosesOnExit, Connection
 from ._member import Member
 from ._publisher import Publisher
 from ._requester import Requester
+from ._state import ClientState, StateChanges
 from ._subscription import OnGap, Subscription
 from ._table import Table
 from ._waiting import blocking, run
@@ -16,6 +17,17 @@ from ._waiting import blocking, run
 
 class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Member, Requester], ClosesOnExit):
     """Connects to a broker. Threads may share a client; each process needs its own."""
+
+    def state(self) -> ClientState:
+        """Whether the client is connected, which shards it cannot reach, and its statistics. This does not wait.
+
+        From the first call on, an idle client pings its brokers every 2 s, notices a silent one within 9 s, and reconnects.
+        """
+        return ClientState(*self._connection.parts.client.state())
+
+    def state_changes(self) -> StateChanges:
+        """Yields the present `state`, and then each change."""
+        return StateChanges(self._connection.parts.client.state_changes())
 
     def close(self, timeout: Seconds | None = None) -> None:
         """Closes all members, then all publishers, then the connection. Loops over its subscriptions end."""

@@ -1,6 +1,6 @@
 """Publishers and the acknowledgements of their records."""
 
-from datetime import datetime, timedelta
+from datetime import datetime
 
 from . import _arguments as check
 from . import _native
@@ -23,6 +23,14 @@ class BasePublisher:
         self.stream = stream
         self._native = native
         self._lease = Lease(self, native, connection)
+
+    def unreachable_shards(self) -> list[int]:
+        """The shards that this publisher cannot reach; see `Client.state`."""
+        return self._native.unreachable_shards()
+
+    def unacknowledged_bytes(self) -> int:
+        """What this publisher holds until it is acknowledged, before compression and with the headers of its batches."""
+        return self._native.unacknowledged_bytes()
 
     def throttled(self) -> int | None:
         """The rate limit of each shard, in bytes a second, if it has delayed this publisher in the last three seconds."""
@@ -53,7 +61,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
-        deliver_at: datetime | timedelta | None = None,
+        deliver_at: datetime | Seconds | None = None,
     ) -> Receipt:
         """Sends a record and waits until it is stored. For many records, `send` is much faster."""
         return self.send(value, key=key, id=id, headers=headers, timestamp=timestamp, deliver_at=deliver_at).result()
@@ -66,7 +74,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
-        deliver_at: datetime | timedelta | None = None,
+        deliver_at: datetime | Seconds | None = None,
         timeout: Seconds | None = None,
     ) -> Ack:
         """Sends a record without waiting for its acknowledgement. A str is sent as UTF-8.

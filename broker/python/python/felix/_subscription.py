@@ -6,8 +6,8 @@ from typing import Any, TypeAlias
 from . import _arguments as check
 from . import _native
 from ._arguments import Seconds
-from ._connection import Connection
-from ._errors import ClosedError, GapError
+from ._connection import Connection, log
+from ._errors import ClosedError, GapError, RetryError
 from ._records import Gap, Record
 from ._waiting import Deadline
 
@@ -34,6 +34,9 @@ class BaseSubscription:
                 delivery = self._native.try_receive(False)
             except ClosedError:
                 return
+            except RetryError as error:
+                self._log_outage_or_raise(error)
+                continue
             if delivery is None:
                 return
             if (record := self._take(*delivery)) is not None:
@@ -47,6 +50,16 @@ class BaseSubscription:
     def is_caught_up(self) -> bool:
         """Whether all that was stored when it opened has been yielded. To wait for that, use `until_caught_up`."""
         return self._native.is_caught_up()
+
+    def unreachable_shards(self) -> list[int]:
+        """The shards that this subscription cannot reach; see `Client.state`."""
+        return self._native.unreachable_shards()
+
+    def _log_outage_or_raise(self, error: RetryError) -> None:
+        """A loop waits for a shard without a leader, as it waits for a lost connection."""
+        if error.code != "NotLeader":
+            raise error
+        log.warning("the subscription keeps waiting for the shards %s: %s", self.unreachable_shards(), str(error))
 
     def _close(self) -> None:
         if not self._connection.parts.is_inherited:
@@ -64,7 +77,10 @@ class Subscription(BaseSubscription):
     """Yields the records of a stream until it or its client is closed. `Client.subscribe` opens it."""
 
     def receive(self, timeout: Seconds | None = None) -> Record:
-        """Waits for the next record. After any error but a `FinalError`, the next call resumes at the same position."""
+        """Waits for the next record. After any error but a `FinalError`, the next call resumes at the same position.
+
+        Unlike a loop, it raises `RetryError` each time that a shard has had no leader for the delivery timeout.
+        """
         left = check.timeout(timeout)
         deadline = Deadline(left)
         while (record := self._take(*self._next_delivery(left))) is None:
@@ -80,6 +96,9 @@ class Subscription(BaseSubscription):
                 if self.is_caught_up:
                     return
                 raise
+            except RetryError as error:
+                self._log_outage_or_raise(error)
+                continue
             if (record := self._take(*delivery)) is not None:
                 yield record
 
@@ -100,6 +119,9 @@ class Subscription(BaseSubscription):
                 delivery = self._next_delivery(None)
             except ClosedError:
                 raise StopIteration from None
+            except RetryError as error:
+                self._log_outage_or_raise(error)
+                continue
             if (record := self._take(*delivery)) is not None:
                 return record
 

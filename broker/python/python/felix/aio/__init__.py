@@ -9,7 +9,20 @@ from ._member import Member
 from ._opening import Opening
 from ._publisher import Ack, Publisher
 from ._requester import Requester
+from ._state import StateChanges
 from ._subscription import Subscription
 from ._table import Changes, Table
 
-__all__ = ["Ack", "Admin", "Changes", "Client", "Member", "Opening", "Publisher", "Requester", "Subscription", "Table"]
+__all__ = [
+    "Ack",
+    "Admin",
+    "Changes",
+    "Client",
+    "Member",
+    "Opening",
+    "Publisher",
+    "Requester",
+    "StateChanges",
+    "Subscription",
+    "Table",
+]

@@ -9,6 +9,7 @@ from .._arguments import Seconds
 from .._base_client import BaseClient
 from .._connection import Connection
 from .._errors import ClosedError
+from .._state import ClientState
 from .._subscription import OnGap
 from ._closing import ClosesOnExit
 from ._loop import wait
@@ -16,6 +17,7 @@ from ._member import Member
 from ._opening import Opening
 from ._publisher import Publisher
 from ._requester import Requester
+from ._state import StateChanges
 from ._subscription import Subscription
 from ._table import Table
 from ._tokens import TokenFrom, TokenSource
@@ -45,6 +47,16 @@ class Client(
                 if not self._adopt(connection):
                     await connection.parts.close(wait, None)
         return self
+
+    def state(self) -> ClientState:
+        """The same as `felix.Client.state`. It does not wait, and may be called before `connect`."""
+        if self._connection is None:
+            return ClientState(is_connected=False, unreachable_shards={}, round_trip=None, reconnects=0, unacknowledged_bytes=0)
+        return ClientState(*self._connection.parts.client.state())
+
+    def state_changes(self) -> StateChanges:
+        """Yields the present `state` to `async for`, and then each change."""
+        return StateChanges(self._connected().parts.client.state_changes())
 
     async def close(self, timeout: Seconds | None = None) -> None:
         """Closes as `felix.Client.close` does. If it is cancelled, the connection stays open for what is in flight."""

@@ -5,7 +5,7 @@ from typing import Any
 
 from .. import _arguments as check
 from .._arguments import Seconds
-from .._errors import ClosedError
+from .._errors import ClosedError, RetryError
 from .._records import Record
 from .._subscription import BaseSubscription
 from .._waiting import Deadline
@@ -32,6 +32,9 @@ class Subscription(BaseSubscription):
                 if self.is_caught_up:
                     return
                 raise
+            except RetryError as error:
+                self._log_outage_or_raise(error)
+                continue
             if (record := self._take(*delivery)) is not None:
                 yield record
 
@@ -52,6 +55,9 @@ class Subscription(BaseSubscription):
                 delivery = await self._next_delivery(None)
             except ClosedError:
                 raise StopAsyncIteration from None
+            except RetryError as error:
+                self._log_outage_or_raise(error)
+                continue
             if (record := self._take(*delivery)) is not None:
                 return record
 

@@ -1,0 +1,153 @@
+//! Tracks whether each shard of a publisher, subscription or member is open at a broker.
+
+use std::sync::{Arc, Mutex, MutexGuard, Weak};
+use std::time::{Duration, Instant};
+
+use felix_quic::{SendStream, WeakSendStream};
+use felix_wire::{ShardId, StreamName};
+
+use crate::lock::lock;
+
+/// How long a connected client may take to open a shard before that is unreachable. A leader transfer must not fail a health check.
+const GRACE_PERIOD: Duration = Duration::from_secs(1);
+
+/// When a lost shard is opened again.
+#[derive(Clone, Copy, Eq, PartialEq)]
+pub(crate) enum Reopening {
+    /// At once, by a task.
+    InBackground,
+    /// When the program reads. Until then, only a probe shows that the shard is back.
+    WhenRead,
+}
+
+/// All shards that a client uses.
+#[derive(Default)]
+pub(crate) struct TrackedShards(Mutex<Vec<Weak<TrackedShard>>>);
+
+impl TrackedShards {
+    /// Tracks a shard that is about to be opened, until the result is dropped.
+    pub(crate) fn track(
+        &self,
+        stream: &StreamName,
+        shard: ShardId,
+        reopening: Reopening,
+    ) -> Arc<TrackedShard> {
+        let tracked = Arc::new(TrackedShard {
+            stream: stream.clone(),
+            shard,
+            reopening,
+            status: Mutex::new(Status::lost(Instant::now())),
+        });
+        let mut all = lock(&self.0);
+        if all.len() == all.capacity() {
+            all.retain(|other| other.strong_count() > 0);
+        }
+        all.push(Arc::downgrade(&tracked));
+        tracked
+    }
+
+    pub(super) fn all(&self) -> Vec<Arc<TrackedShard>> {
+        lock(&self.0).iter().filter_map(Weak::upgrade).collect()
+    }
+}
+
+/// One shard of one publisher, subscription or member.
+pub(crate) struct TrackedShard {
+    pub(super) stream: StreamName,
+    pub(super) shard: ShardId,
+    reopening: Reopening,
+    status: Mutex<Status>,
+}
+
+enum Status {
+    Open(WeakSendStream),
+    Lost { since: Instant, has_passed_probe: bool },
+    Unneeded,
+}
+
+impl Status {
+    fn lost(since: Instant) -> Self {
+        Self::Lost {
+            since,
+            has_passed_probe: false,
+        }
+    }
+
+    fn is_unreachable(&self, is_connected: bool, now: Instant) -> bool {
+        match self {
+            Self::Unneeded => false,
+            Self::Lost {
+                since,
+                has_passed_probe: false,
+            } => !is_connected || now >= *since + GRACE_PERIOD,
+            Self::Open(_) | Self::Lost { .. } => !is_connected,
+        }
+    }
+}
+
+impl TrackedShard {
+    /// A broker serves the shard on this QUIC stream.
+    pub(crate) fn set_open(&self, stream: &SendStream) {
+        *lock(&self.status) = Status::Open(stream.downgrade());
+    }
+
+    /// The shard has to be opened again. Failed attempts do not restart the grace period.
+    pub(crate) fn set_lost(&self) {
+        let mut status = lock(&self.status);
+        if !matches!(*status, Status::Lost { .. }) {
+            *status = Status::lost(Instant::now());
+        }
+    }
+
+    /// The shard is closed on purpose.
+    pub(crate) fn set_unneeded(&self) {
+        *lock(&self.status) = Status::Unneeded;
+    }
+
+    pub(super) fn record_probe(&self, has_passed: bool) {
+        if let Status::Lost { has_passed_probe, .. } = &mut *lock(&self.status) {
+            *has_passed_probe = has_passed;
+        }
+    }
+
+    pub(super) fn is_unreachable(&self, is_connected: bool, now: Instant) -> bool {
+        self.current_status(now).is_unreachable(is_connected, now)
+    }
+
+    pub(super) fn needs_probe(&self, now: Instant) -> bool {
+        self.reopening == Reopening::WhenRead && matches!(*self.current_status(now), Status::Lost { .. })
+    }
+
+    /// Asks QUIC, because a subscription that is not read does not notice the end of its stream.
+    fn current_status(&self, now: Instant) -> MutexGuard<'_, Status> {
+        let mut status = lock(&self.status);
+        if matches!(&*status, Status::Open(stream) if stream.is_stopped()) {
+            *status = Status::lost(now);
+        }
+        status
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_a_connected_client_gets_a_grace_period() {
+        let now = Instant::now();
+        let status = Status::lost(now);
+        assert!(status.is_unreachable(false, now));
+        assert!(!status.is_unreachable(true, now + GRACE_PERIOD / 2));
+        assert!(status.is_unreachable(true, now + GRACE_PERIOD));
+    }
+
+    #[test]
+    fn dropped_shards_take_no_memory() {
+        let shards = TrackedShards::default();
+        let stream = StreamName::new("orders").unwrap();
+        for _ in 0..1000 {
+            shards.track(&stream, ShardId(0), Reopening::WhenRead);
+        }
+        assert!(lock(&shards.0).len() < 10);
+    }
+}
