@@ -14,13 +14,13 @@ DEADLINE_SECONDS = 180
 FLAGS = [
     "--headless",
     "--remote-debugging-pipe",
-    # It opens only files that the test has written, and its sandbox works neither for root nor in most containers.
+    # It opens only the pages of the tests, and its sandbox works neither for root nor in most containers.
     "--no-sandbox",
     "--disable-gpu",
     "--disable-dev-shm-usage",
     "--hide-scrollbars",
     "--no-first-run",
-    # It must contact no host.
+    # It must contact no other host.
     "--disable-background-networking",
     "--disable-breakpad",
     "--disable-component-update",
@@ -30,7 +30,7 @@ FLAGS = [
     "--disable-sync",
     "--no-pings",
     "--no-proxy-server",
-    "--host-resolver-rules=MAP * ~NOTFOUND",
+    "--host-resolver-rules=MAP * ~NOTFOUND, EXCLUDE 127.0.0.1",
 ]
 
 
@@ -88,10 +88,10 @@ class Chromium:
         message, self.unread = self.unread.split(b"\0", 1)
         return json.loads(message)
 
-    def load(self, file: Path) -> None:
+    def load(self, page: Path | str) -> None:
         """Returns when this navigation, and no earlier one, has loaded."""
         self.events.clear()
-        loader = self.call("Page.navigate", url=file.as_uri())["loaderId"]
+        loader = self.call("Page.navigate", url=page.as_uri() if isinstance(page, Path) else page)["loaderId"]
         wanted = {"name": "load", "loaderId": loader}.items()
         while not any(wanted <= event.get("params", {}).items() for event in self.events):
             self.events.append(self.receive())
