@@ -84,6 +84,7 @@ async fn serve_stream(mut send: SendStream, mut recv: RecvStream, hub: Hub) -> a
                 deduplication_window: 0,
                 retention_seconds: 0,
                 compression: None,
+                is_compacted: false,
             });
             send.write_chunk(encode(&opened)).await?;
             publisher(send, recv, buffer, hub).await

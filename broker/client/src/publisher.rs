@@ -263,7 +263,8 @@ impl Publisher {
     }
 
     /// Whether a shard's leader has told that the stream is compacted.
-    pub(crate) fn is_compacted(&self) -> bool {
+    #[doc(hidden)]
+    pub fn is_compacted(&self) -> bool {
         let mut limits = self.inner.shards.iter().filter_map(|shard| shard.limits());
         limits.any(|limits| limits.is_compacted)
     }

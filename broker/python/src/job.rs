@@ -1,6 +1,6 @@
 //! A job, which any thread may settle once.
 
-use std::sync::{Arc, Mutex};
+use std::sync::{Arc, Mutex, OnceLock};
 use std::time::{Duration, UNIX_EPOCH};
 
 use felix_client::SettleError;
@@ -10,18 +10,50 @@ use crate::engine::{Engine, Local, duration};
 use crate::errors;
 use crate::shared::lock;
 
+/// How long a nacked last attempt waits for the exception that ends its `with` block. The block itself may be waiting for the dead
+/// letter, or for the member to close.
+const MAX_WAIT_FOR_REASON: Duration = Duration::from_secs(5);
+
+type Slot = Mutex<Option<felix_client::Job>>;
+
 /// The methods that settle it return `false` if it was settled before.
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Job(Local<Mutex<Option<felix_client::Job>>>);
+pub(crate) struct Job(Local<Slots>);
+
+struct Slots {
+    unsettled: Slot,
+    /// The job between `begin_nack` and `finish_nack`.
+    awaiting_reason: OnceLock<Arc<Slot>>,
+}
+
+fn nack(job: felix_client::Job, delay: Option<f64>, reason: Option<&str>) {
+    match (delay.map(duration), reason) {
+        (None, None) => job.nack(),
+        (None, Some(reason)) => job.nack_with_reason(reason),
+        (Some(delay), None) => job.nack_after(delay),
+        (Some(delay), Some(reason)) => job.nack_after_with_reason(delay, reason),
+    }
+}
+
+fn nack_if_present(slot: &Slot, reason: Option<&str>) {
+    let job = lock(slot).take();
+    if let Some(job) = job {
+        nack(job, None, reason);
+    }
+}
 
 impl Job {
     pub(crate) fn new(job: felix_client::Job, engine: &Arc<Engine>) -> Self {
-        Self(Local::new(Mutex::new(Some(job)), engine))
+        let slots = Slots {
+            unsettled: Mutex::new(Some(job)),
+            awaiting_reason: OnceLock::new(),
+        };
+        Self(Local::new(slots, engine))
     }
 
     fn settle(&self, settle: impl FnOnce(felix_client::Job)) -> PyResult<bool> {
-        let (job, engine) = self.0.get()?;
-        let job = lock(job).take();
+        let (slots, engine) = self.0.get()?;
+        let job = lock(&slots.unsettled).take();
         Ok(job.map(|job| engine.enter(|| settle(job))).is_some())
     }
 
@@ -30,8 +62,8 @@ impl Job {
         &self,
         settle: impl FnOnce(felix_client::Job) -> Result<(), SettleError>,
     ) -> PyResult<bool> {
-        let (job, engine) = self.0.get()?;
-        let mut job = lock(job);
+        let (slots, engine) = self.0.get()?;
+        let mut job = lock(&slots.unsettled);
         let Some(unsettled) = job.take() else {
             return Ok(false);
         };
@@ -50,15 +82,37 @@ impl Job {
         self.settle(felix_client::Job::ack)
     }
 
-    fn nack(&self, delay: Option<f64>) -> PyResult<bool> {
-        self.settle(|job| match delay {
-            Some(delay) => job.nack_after(duration(delay)),
-            None => job.nack(),
+    fn nack(&self, delay: Option<f64>, reason: Option<&str>) -> PyResult<bool> {
+        self.settle(|job| nack(job, delay, reason))
+    }
+
+    /// Nacks the job, but lets a dead letter wait for the reason that `finish_nack` may bring.
+    fn begin_nack(&self, delay: Option<f64>) -> PyResult<bool> {
+        let (slots, _) = self.0.get()?;
+        self.settle(|job| {
+            if !job.is_last_attempt() {
+                return nack(job, delay, None);
+            }
+            job.extend(Duration::MAX);
+            let slot = Arc::clone(slots.awaiting_reason.get_or_init(Arc::default));
+            *lock(&slot) = Some(job);
+            tokio::spawn(async move {
+                tokio::time::sleep(MAX_WAIT_FOR_REASON).await;
+                nack_if_present(&slot, None);
+            });
         })
     }
 
-    fn nack_with_reason(&self, reason: &str) -> PyResult<bool> {
-        self.settle(|job| job.nack_with_reason(reason))
+    fn finish_nack(&self, reason: Option<&str>) -> PyResult<()> {
+        let (slots, engine) = self.0.get()?;
+        if let Some(slot) = slots.awaiting_reason.get() {
+            engine.enter(|| nack_if_present(slot, reason));
+        }
+        Ok(())
+    }
+
+    fn discard(&self) -> PyResult<bool> {
+        self.settle(drop)
     }
 
     fn release(&self) -> PyResult<bool> {
@@ -76,8 +130,8 @@ impl Job {
 
     /// After an error the job is not settled.
     fn reply(&self, value: &[u8]) -> PyResult<bool> {
-        let (job, engine) = self.0.get()?;
-        let mut job = lock(job);
+        let (slots, engine) = self.0.get()?;
+        let mut job = lock(&slots.unsettled);
         let Some(request) = job.take() else {
             return Ok(false);
         };
@@ -90,8 +144,8 @@ impl Job {
     }
 
     fn extend(&self, time: f64) -> PyResult<()> {
-        let (job, engine) = self.0.get()?;
-        if let Some(job) = &*lock(job) {
+        let (slots, engine) = self.0.get()?;
+        if let Some(job) = &*lock(&slots.unsettled) {
             engine.enter(|| job.extend(duration(time)));
         }
         Ok(())

@@ -17,12 +17,12 @@ DAY = timedelta(days=1)
 def test_a_postponed_job_is_passed_and_comes_again_without_a_failure(client: felix.Client) -> None:
     with client.member("orders", "billing", session_timeout=60) as member, client.publisher("orders") as publisher:
         publisher.publish("tomorrow", deliver_at=datetime.now(timezone.utc) + DAY, headers={"trace": "7"})
-        publisher.send("tomorrow", deliver_at=DAY)
+        publisher.send("tomorrow", deliver_at=86_400)
         publisher.publish("now")
         with member.receive() as job:
             assert job.record.value == b"now"
             postponed_at = time.monotonic()
-            job.postpone(SOON)
+            job.postpone(0.5)
         with member.receive() as job:
             assert (job.record.value, job.attempt) == (b"now", 1)
             assert time.monotonic() - postponed_at > 0.4
@@ -53,10 +53,10 @@ def test_a_refusal_leaves_the_job_unsettled(client: felix.Client) -> None:
             job.postpone(DAY)
         with pytest.raises(felix.FinalError, match="open it with dead_letters"):
             job.reject("hopeless")
-        with pytest.raises(TypeError, match="until must be a datetime or a timedelta"):
-            job.postpone(60)  # type: ignore[arg-type]
-        with pytest.raises(TypeError, match="deliver_at must be a datetime or a timedelta"):
-            publisher.publish("x", deliver_at=60)  # type: ignore[arg-type]
+        with pytest.raises(TypeError, match="until must be a datetime, a timedelta or a number"):
+            job.postpone("60")  # type: ignore[arg-type]
+        with pytest.raises(ValueError, match="deliver_at counts seconds from now"):
+            publisher.publish("x", deliver_at=time.time() + 60)
         job.ack()
 
 
@@ -112,7 +112,6 @@ async def test_asyncio_gives_the_reason_too_but_no_second_letter_after_a_timeout
         )
         await publisher.publish("slow")
         late = await member.receive()
-        # This call gets the record back after its timeout, and publishes its letter.
         receiving = asyncio.create_task(member.receive())
         assert (await dead.receive()).value == b"slow"
         with pytest.raises(KeyError), late:

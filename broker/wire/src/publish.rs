@@ -77,6 +77,8 @@ pub struct PublishOpened {
     pub retention_seconds: u64,
     /// How the stream's publishers are to compress. A codec that this version does not know is read as none.
     pub compression: Option<Compression>,
+    /// Whether the stream is compacted. Leaders before 0.6.0 do not tell.
+    pub is_compacted: bool,
 }
 
 impl PublishOpened {
@@ -92,6 +94,7 @@ impl PublishOpened {
             retention_seconds: fields.trailing(Fields::u64, "retention")?,
             compression: Codec::from_wire(fields.trailing(Fields::u8, "compression")?)
                 .and_then(Codec::compression),
+            is_compacted: fields.trailing(Fields::flag, "compacted")?,
         })
     }
 
@@ -99,8 +102,8 @@ impl PublishOpened {
         out.put_u128_le(self.incarnation.0);
         out.put_u32_le(self.max_batch_bytes);
         out.put_u32_le(self.max_record_bytes);
-        let has_limits =
-            self.deduplication_window > 0 || self.retention_seconds > 0 || self.compression.is_some();
+        let has_codec = self.compression.is_some() || self.is_compacted;
+        let has_limits = self.deduplication_window > 0 || self.retention_seconds > 0 || has_codec;
         match &self.owner {
             Some(owner) => owner.encode(out),
             None if self.knows_ids || has_limits => Owner::encode_none(out),
@@ -113,8 +116,12 @@ impl PublishOpened {
             out.put_u32_le(self.deduplication_window);
             out.put_u64_le(self.retention_seconds);
         }
-        if let Some(compression) = self.compression {
-            out.put_u8(compression.codec().to_wire());
+        if has_codec {
+            let codec = self.compression.map(Compression::codec);
+            out.put_u8(codec.map_or(0, Codec::to_wire));
+        }
+        if self.is_compacted {
+            out.put_u8(1);
         }
     }
 }

@@ -167,6 +167,7 @@ fn publishing() -> impl Strategy<Value = Frame> {
                         deduplication_window,
                         retention_seconds,
                         compression,
+                        is_compacted: life % 2 == 1,
                         owner,
                     })
                 }
@@ -250,10 +251,10 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             option::of(policy()),
             any::<[u64; 2]>(),
-            any::<[Option<u64>; 3]>()
+            any::<[Option<u64>; 4]>()
         )
             .prop_map(|(stream, shard, start, life, policy, [window, credit], later)| {
-                let [first_horizon, horizon, takeover_limit] = later.map(Option::unwrap_or_default);
+                let [first_horizon, horizon, takeover_limit, last] = later.map(Option::unwrap_or_default);
                 let shard = ShardId(shard);
                 let incarnation = Incarnation(life);
                 Frame::Subscribe(Subscribe {
@@ -268,6 +269,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     first_horizon: Offset(first_horizon),
                     horizon: Offset(horizon),
                     takeover_limit: Generation(takeover_limit),
+                    last_records: if start == Start::Latest { last } else { 0 },
                 })
             }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(

@@ -141,7 +141,7 @@ impl GroupBuilder {
     /// record is redelivered for ever. Give all members of a group the same setting.
     ///
     /// The dead letter has the record's key, value, timestamp and headers. Its header `felix.dead-letter` adds a line of JSON with
-    /// `stream`, `shard`, `incarnation`, `offset`, `group`, `attempts`, and the `reason` of [`Job::reject`](crate::Job::reject).
+    /// `stream`, `shard`, `incarnation`, `offset`, `group`, `attempts`, `reason`, and the time `failed_at`.
     /// If the record has 64 headers, the name and value of the last one follow that line instead, and `displaced_name_bytes` is
     /// the length of the name.
     #[must_use]
@@ -167,6 +167,7 @@ impl GroupBuilder {
             (subscribe.name.is_some(), "group()", "name()"),
             (subscribe.shard.is_some(), "group()", "shard()"),
             (subscribe.position.is_some(), "group()", "resume()"),
+            (subscribe.start.last_records() > 0, "group()", "Start::Last"),
             (subscribe.until_end, "group()", "until_end()"),
             (self.is_responder && self.is_ordered, "responder()", "ordered()"),
         ];

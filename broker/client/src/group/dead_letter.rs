@@ -5,6 +5,7 @@ use std::sync::{Mutex, OnceLock};
 use felix_wire::{
     DEAD_LETTER_HEADER, Incarnation, MAX_RECORD_HEADERS, Reached, StreamClass, StreamName, SubscriptionName,
 };
+use jiff::Timestamp;
 use tokio::runtime::Handle;
 
 use crate::client::Client;
@@ -31,7 +32,8 @@ pub(super) struct Cause {
     /// The shard's incarnation to which the offset belongs.
     pub(super) incarnation: Incarnation,
     pub(super) attempts: u32,
-    pub(super) reason: Option<String>,
+    pub(super) reason: String,
+    pub(super) failed_at: Timestamp,
 }
 
 /// The dead-letter stream.
@@ -41,7 +43,7 @@ struct Target {
     publisher: Mutex<Publisher>,
     /// Held by the one task that opens a new publisher.
     reopening: tokio::sync::Mutex<()>,
-    /// Set once the stream was found to have a weaker class than the source.
+    /// Set once the stream was found to be compacted, or to have a weaker class than the source.
     warning: OnceLock<String>,
 }
 
@@ -84,6 +86,7 @@ impl DeadLetters {
             reopening: tokio::sync::Mutex::default(),
             warning: OnceLock::new(),
         };
+        target.warn_if_compacted();
         target.warn_if_weaker(metadata.class, &source);
         Ok(Self {
             target,
@@ -102,9 +105,10 @@ impl DeadLetters {
         let published = target.publish(source.letter(record, cause)).await;
         let shard = record.shard;
         let offset = record.offset;
+        // The stream may have been created again with other settings.
+        target.warn_if_compacted();
         match &published {
             Ok(receipt) => {
-                // The stream may have been created again with another class.
                 if receipt.reached == Reached::InMemory {
                     target.warn_if_weaker(StreamClass::Memory, source);
                 } else if receipt.reached == Reached::Synced {
@@ -122,12 +126,26 @@ impl DeadLetters {
 
 impl Target {
     /// Warns at most once.
+    fn warn(&self, warning: String) {
+        self.warning.get_or_init(|| {
+            tracing::warn!("{warning}");
+            warning
+        });
+    }
+
     fn warn_if_weaker(&self, class: StreamClass, source: &Source) {
         if let Some(warning) = source.warning(&self.stream, class) {
-            self.warning.get_or_init(|| {
-                tracing::warn!("{warning}");
-                warning
-            });
+            self.warn(warning);
+        }
+    }
+
+    fn warn_if_compacted(&self) {
+        if lock(&self.publisher).is_compacted() {
+            self.warn(format!(
+                "the dead-letter stream {} is compacted, so it keeps only the last dead letter of each key, and a job without \
+                 a key is redelivered for ever; use a dead-letter stream that is not compacted",
+                self.stream
+            ));
         }
     }
 
@@ -180,10 +198,9 @@ impl Source {
             "group": self.group.as_str(),
             "incarnation": cause.incarnation.to_string(),
             "attempts": cause.attempts,
+            "reason": shortened(&cause.reason),
+            "failed_at": format!("{:.3}", cause.failed_at),
         });
-        if let Some(reason) = cause.reason {
-            origin["reason"] = reason.into();
-        }
         let mut rest = Vec::new();
         if let Some((name, value)) = displaced {
             origin[DISPLACED_NAME_BYTES] = name.len().into();
@@ -206,7 +223,7 @@ impl Source {
 }
 
 /// As much of a reason as a dead letter takes.
-pub(super) fn shortened(reason: &str) -> String {
+fn shortened(reason: &str) -> String {
     let mut bytes = 0;
     let fits = |character: &char| {
         bytes += match character {
@@ -251,7 +268,8 @@ mod tests {
             let cause = Cause {
                 incarnation: Incarnation(u128::MAX),
                 attempts: u32::MAX,
-                reason: Some(shortened(&text.repeat(1000))),
+                reason: text.repeat(1000),
+                failed_at: Timestamp::MAX,
             };
             let displaced = format!(r#","{DISPLACED_NAME_BYTES}":255"#).len() + 1;
             let size = source.letter(&record, cause).size() + displaced;

@@ -5,14 +5,23 @@ use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
 use felix_wire::{ErrorCode, ErrorKind, GroupKind, Nanos, is_within_retention};
+use jiff::Timestamp;
 
-use super::dead_letter::{Cause, DeadLetters, shortened};
+use super::dead_letter::Cause;
 use super::deliver_at::{MAX_POSTPONEMENT, delay_within_retention, time_until};
 use super::settle_error::{self, SettleError};
 use super::shared::Shared;
 use super::state::{JobKey, Postponing, Request, Started, Verdict};
 use crate::error::debug_is_display;
 use crate::record::{self, Payload, Received};
+
+/// The reasons in dead letters for which the program has given none.
+const NACKED: &str = "the job was nacked without a reason";
+const DROPPED: &str = "the job was dropped without being settled";
+const PANICKED: &str = "the job's handler panicked";
+pub(super) const TIMED_OUT: &str = "the job exceeded its ack timeout";
+pub(super) const UNREPORTED: &str =
+    "the last attempt left no reason: its member may have crashed, or failed to publish the dead letter";
 
 /// A record that this member has to process. No method waits: the member's tasks send the outcome, and send it again after a lost
 /// connection. [`Member::close`](crate::Member::close) waits until it is stored.
@@ -75,6 +84,12 @@ impl Job {
         self.attempt
     }
 
+    /// Whether a failure of this job makes its record a [dead letter](crate::GroupBuilder::dead_letters).
+    pub fn is_last_attempt(&self) -> bool {
+        let is_last = |key| self.shared.update(|state| state.is_last_attempt(key));
+        self.key.as_ref().is_some_and(is_last)
+    }
+
     /// The time for which the publisher has [scheduled](crate::Record::deliver_at) the job, if any. A postponement does not change it.
     pub fn deliver_at(&self) -> Option<SystemTime> {
         self.record.deliver_at()
@@ -98,29 +113,38 @@ impl Job {
 
     /// Reports a failure. The record is redelivered after a delay that grows with its attempts from 1 s to 1 min.
     pub fn nack(mut self) {
-        self.settle(Verdict::Nack(None));
+        self.fail(None, NACKED);
     }
 
     /// Reports a failure like [`nack`](Self::nack). If this was the record's last attempt, its
     /// [dead letter](crate::GroupBuilder::dead_letters) gets up to 400 bytes of `reason`.
-    pub fn nack_with_reason(self, reason: &str) {
-        let is_last = |key| self.shared.update(|state| state.is_last_attempt(key));
-        match self.shared.dead_letters.clone() {
-            // After a nack, any member may publish the letter, and no other knows the reason.
-            Some(dead_letters) if self.key.as_ref().is_some_and(is_last) => {
-                self.become_dead_letter(dead_letters, Some(shortened(reason)));
-            }
-            _ => self.nack(),
-        }
+    pub fn nack_with_reason(mut self, reason: &str) {
+        self.fail(None, reason);
     }
 
     /// Reports a failure. The record is redelivered after `delay`, which may be zero. If the stream's retention would have removed it
     /// by then, it comes earlier: when it has reached nine tenths of the retention's age.
-    pub fn nack_after(mut self, mut delay: Duration) {
+    pub fn nack_after(self, delay: Duration) {
+        self.nack_after_with_reason(delay, NACKED);
+    }
+
+    /// Reports a failure with the delay of [`nack_after`](Self::nack_after), and the reason of
+    /// [`nack_with_reason`](Self::nack_with_reason).
+    pub fn nack_after_with_reason(mut self, mut delay: Duration, reason: &str) {
         if let Some(retention) = self.retention() {
             delay = delay_within_retention(delay, self.age(), retention);
         }
-        self.settle(Verdict::Nack(Some(delay)));
+        self.fail(Some(delay), reason);
+    }
+
+    /// Every failure that the program causes ends here. The last one is not nacked, because any member could then publish the dead
+    /// letter, and no other knows the reason.
+    fn fail(&mut self, delay: Option<Duration>, reason: &str) {
+        if self.is_last_attempt() {
+            self.become_dead_letter(self.attempt, reason);
+        } else {
+            self.settle(Verdict::Nack(delay));
+        }
     }
 
     /// Returns the record to the group at once. That does not count as a failure.
@@ -185,31 +209,38 @@ impl Job {
     /// letter cannot be published, the job is nacked.
     ///
     /// It fails if the member has no dead-letter stream. The job is then not settled: get it back with [`SettleError::into_job`].
-    pub fn reject(self, reason: &str) -> Result<(), SettleError> {
-        let Some(dead_letters) = self.shared.dead_letters.clone() else {
+    pub fn reject(mut self, reason: &str) -> Result<(), SettleError> {
+        if self.shared.dead_letters.is_none() {
             return Err(SettleError::new(self, settle_error::Reason::NoDeadLetters));
-        };
-        self.become_dead_letter(dead_letters, Some(shortened(reason)));
+        }
+        self.become_dead_letter(self.attempt, reason);
         Ok(())
     }
 
-    /// Publishes the record in the background. The job stays in progress meanwhile, so `max_in_flight` bounds these tasks. Without a
-    /// reason, the program has not seen this attempt.
-    pub(super) fn become_dead_letter(self, dead_letters: Arc<DeadLetters>, reason: Option<String>) {
-        // The publisher has its own timeout. A nack before its end would lead to a second dead letter.
-        self.extend(Duration::MAX);
-        let incarnation = |key| self.shared.update(|state| state.incarnation_of(key));
-        let cause = Cause {
-            incarnation: self.key.as_ref().map(incarnation).unwrap_or_default(),
-            attempts: self.attempt - u32::from(reason.is_none()),
-            reason,
+    /// Publishes the record in the background. The job stays in progress meanwhile, so `max_in_flight` bounds these tasks.
+    pub(super) fn become_dead_letter(&mut self, attempts: u32, reason: &str) {
+        let Some(dead_letters) = self.shared.dead_letters.clone() else {
+            return;
         };
+        let Some(key) = self.key.take() else { return };
+        let shared = self.shared.clone();
+        let Some(key) = shared.update(|state| state.begin_dead_letter(key)) else {
+            return;
+        };
+        let cause = Cause {
+            incarnation: shared.update(|state| state.incarnation_of(&key)),
+            attempts,
+            reason: reason.to_owned(),
+            failed_at: Timestamp::now(),
+        };
+        let record = self.record.clone();
         dead_letters.runtime.clone().spawn(async move {
-            if dead_letters.publish(&self.record, cause).await {
-                self.ack();
+            let verdict = if dead_letters.publish(&record, cause).await {
+                Verdict::Ack
             } else {
-                self.nack();
-            }
+                Verdict::Nack(None)
+            };
+            shared.update(|state| state.settle(key, verdict));
         });
     }
 
@@ -253,7 +284,14 @@ impl Job {
 
 impl Drop for Job {
     fn drop(&mut self) {
-        self.settle(Verdict::Nack(None));
+        if self.key.is_some() {
+            let reason = if std::thread::panicking() {
+                PANICKED
+            } else {
+                DROPPED
+            };
+            self.fail(None, reason);
+        }
     }
 }
 

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use super::job::Job;
+use super::job::{Job, UNREPORTED};
 use super::shared::Shared;
 use super::state::{Next, State};
 use crate::error::SubscribeError;
@@ -131,7 +131,9 @@ impl Member {
             Next::Job(started) => Some(GroupEvent::Job(Job::new(shared.clone(), started))),
             Next::Gap(gap) => Some(GroupEvent::Gap(gap)),
             Next::DeadLetter(started) => {
-                Job::new(shared.clone(), started).become_dead_letter(shared.dead_letters.clone()?, None);
+                // The program has not seen this attempt.
+                let attempts = started.attempt - 1;
+                Job::new(shared.clone(), started).become_dead_letter(attempts, UNREPORTED);
                 None
             }
             Next::End(_) => None,
@@ -158,7 +160,7 @@ impl Member {
         self.inner.shared.update(|state| state.leave());
     }
 
-    /// The warning that was logged at the opening if the dead-letter stream has a weaker class than the group's stream.
+    /// The warning that was logged at the opening if the dead-letter stream is compacted, or has a weaker class than the group's stream.
     pub fn dead_letter_warning(&self) -> Option<&str> {
         self.inner.shared.dead_letters.as_ref()?.warning()
     }

@@ -8,6 +8,7 @@ mod credit;
 mod gaps;
 mod in_progress;
 mod isolation;
+mod last_attempt;
 mod postponing;
 mod settlements;
 mod shard;
@@ -255,6 +256,9 @@ impl State {
             attempt,
             request,
         };
+        if self.settings.max_attempts == Some(attempt) {
+            self.in_progress.keep_record(&started);
+        }
         Some(match self.settings.max_attempts {
             Some(max_attempts) if attempt > max_attempts => Next::DeadLetter(started),
             _ => Next::Job(started),
@@ -268,13 +272,6 @@ impl State {
     /// The age at which a job's shard removes records; `None` if it has none, or has not told it.
     pub(super) fn retention_of(&self, key: &JobKey) -> Option<Duration> {
         self.shards[self.in_progress.lease(key).shard].retention
-    }
-
-    /// Whether a failure of this job makes its record a dead letter. For a job that has timed out, the timeout has
-    /// already counted as the failure.
-    pub(super) fn is_last_attempt(&self, key: &JobKey) -> bool {
-        self.in_progress.is_running(key)
-            && self.settings.max_attempts == Some(self.in_progress.lease(key).attempt)
     }
 
     /// The incarnation of a job's shard to which its offset belongs; 0 if the shard has a later one.

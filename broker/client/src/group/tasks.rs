@@ -8,6 +8,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::task::JoinSet;
 use tokio::time::{MissedTickBehavior, interval};
 
+use super::job::{Job, TIMED_OUT};
 use super::session::{JoinParams, Session};
 use super::shared::Shared;
 use crate::error::{ConnectError, SubscribeError};
@@ -51,6 +52,10 @@ impl Supervisor {
             tokio::select! {
                 _ = ticks.tick() => {
                     let now = Instant::now();
+                    for started in self.0.update(|state| state.time_out_last_attempts(now)) {
+                        let attempts = started.attempt;
+                        Job::new(self.0.clone(), started).become_dead_letter(attempts, TIMED_OUT);
+                    }
                     if let Some(outcome) = self.0.update(|state| state.tick(now)) {
                         break outcome;
                     }

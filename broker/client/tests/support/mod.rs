@@ -584,6 +584,7 @@ async fn publisher(
             deduplication_window: 0,
             retention_seconds: 0,
             compression: None,
+            is_compacted: false,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),

@@ -115,15 +115,29 @@ def nanoseconds(name: str, value: object) -> int:
 
 
 def later(name: str, value: object) -> int:
-    """A time or a delay from now, in nanoseconds since 1970. A number could mean either."""
+    """A time or a delay from now, in nanoseconds since 1970."""
+    return _moment(name, value, 1)
+
+
+def earlier(name: str, value: object) -> int:
+    """A time or an age, in nanoseconds since 1970."""
+    return _moment(name, value, -1)
+
+
+def _moment(name: str, value: object, direction: int) -> int:
+    if isinstance(value, (int, float)) and not isinstance(value, bool):
+        # A number of this size is a result of time.time(), and not a duration of over 31 years.
+        if not abs(value) < 1e9:
+            raise ValueError(f"{name} counts seconds from now, so it cannot be {value}; give a point in time as a datetime")
+        value = timedelta(seconds=value)
     if isinstance(value, timedelta):
-        return nanoseconds(name, time.time_ns() + value // timedelta(microseconds=1) * 1000)
+        return nanoseconds(name, time.time_ns() + direction * (value // timedelta(microseconds=1)) * 1000)
     if not isinstance(value, datetime):
-        raise TypeError(f"{name} must be a datetime or a timedelta, not {type(value).__name__}")
+        raise TypeError(f"{name} must be a datetime, a timedelta or a number of seconds, not {type(value).__name__}")
     return nanoseconds(name, value)
 
 
-def with_deliver_at(headers: Headers, deliver_at: datetime | timedelta | None) -> Headers:
+def with_deliver_at(headers: Headers, deliver_at: datetime | Seconds | None) -> Headers:
     if deliver_at is None:
         return headers
     milliseconds = -(-later("deliver_at", deliver_at) // 1_000_000)

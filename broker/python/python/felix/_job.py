@@ -1,7 +1,8 @@
 """Jobs, which are the same in both interfaces, because settling one never waits."""
 
+import sys
 from contextlib import suppress
-from datetime import datetime, timedelta
+from datetime import datetime
 from time import monotonic
 from traceback import format_exception_only
 
@@ -21,11 +22,12 @@ class Job:
     type and message become the reason in the dead letter.
     """
 
-    __slots__ = ("_lease", "_native", "attempt", "deadline", "is_request", "record")
+    __slots__ = ("_is_in_block", "_lease", "_native", "attempt", "deadline", "is_request", "record")
 
     def __init__(self, native: _native.Job, record: Record, attempt: int, time_left: float | None, lease: Lease) -> None:
         self._native = native
         self._lease = lease
+        self._is_in_block = False
         self.record = record
         self.attempt = attempt
         """1 plus the number of times that the record has failed."""
@@ -43,15 +45,27 @@ class Job:
         """Acknowledges the record, so that it is not delivered again. Closing the member waits until that is stored."""
         _require_first(self._native.ack())
 
-    def nack(self, delay: Seconds | None = None) -> None:
-        """Reports a failure. The record is redelivered after `delay`, or after one that grows from 1 s to 1 min."""
-        _require_first(self._native.nack(None if delay is None else check.seconds("delay", delay)))
+    def nack(self, delay: Seconds | None = None, *, reason: str | BaseException | None = None) -> None:
+        """Reports a failure. The record is redelivered after `delay`, or after one that grows from 1 s to 1 min.
+
+        After the last attempt, the dead letter gets up to 400 bytes of `reason`. The default is the exception that is being
+        handled, or else the one that ends the block of `with job` within the next 5 s.
+        """
+        seconds = None if delay is None else check.seconds("delay", delay)
+        if reason is None:
+            reason = sys.exc_info()[1]
+        if reason is not None:
+            _require_first(self._native.nack(seconds, _reason_text(reason)))
+        elif self._is_in_block:
+            _require_first(self._native.begin_nack(seconds))
+        else:
+            _require_first(self._native.nack(seconds, None))
 
     def release(self) -> None:
         """Returns the record to the group at once. That does not count as a failure."""
         _require_first(self._native.release())
 
-    def postpone(self, until: datetime | timedelta) -> None:
+    def postpone(self, until: datetime | Seconds) -> None:
         """Returns the record to the group until a time, or for a delay, of at most 49 days. That does not count as a failure.
 
         The time has to come before the record reaches the stream's `retention_age`.
@@ -60,11 +74,9 @@ class Job:
         """
         _require_first(self._native.postpone(check.later("until", until)))
 
-    def reject(self, reason: str) -> None:
+    def reject(self, reason: str | BaseException) -> None:
         """Makes the record a dead letter at once, with up to 400 bytes of `reason`. If this raises, the job is not settled."""
-        if not isinstance(reason, str):
-            raise TypeError(f"reason must be str, not {type(reason).__name__}")
-        _require_first(self._native.reject(_encodable(reason)))
+        _require_first(self._native.reject(_reason_text(reason)))
 
     def reply(self, value: Data) -> None:
         """Sends `value` to the requester, and acknowledges the request. If this raises, the job is not settled."""
@@ -75,20 +87,20 @@ class Job:
         self._native.extend(check.seconds("time", time))
 
     def __enter__(self) -> "Job":
+        self._is_in_block = True
         return self
 
     def __exit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
+        self._is_in_block = False
+        reason = None if error is None else _reason_text(error)
         # The child of a fork leaves the job to its parent.
         with suppress(ForkError):
-            if kind is None:
-                self._native.ack()
-            elif error is None:
-                self._native.nack(None)
-            else:
-                self._native.nack_with_reason(_encodable("".join(format_exception_only(error)).strip()))
+            has_settled = self._native.ack() if kind is None else self._native.nack(None, reason)
+            if not has_settled:
+                self._native.finish_nack(reason)
 
     async def __aenter__(self) -> "Job":
-        return self
+        return self.__enter__()
 
     async def __aexit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
         self.__exit__(kind, error)
@@ -96,16 +108,20 @@ class Job:
     def __del__(self) -> None:
         # This runs before the lease is dropped, which may close the client and would wait for this job.
         with suppress(ForkError):
-            if self._native.nack(None):
-                log.warning("%s was dropped and is redelivered; use `with job:`, or call ack() or nack()", repr(self))
+            if self._native.discard():
+                log.warning("%s was dropped, which counts as a failure; use `with job:`, or call ack() or nack()", repr(self))
 
     def __repr__(self) -> str:
         return f"<felix.Job of shard {self.record.shard}, offset {self.record.offset}, attempt {self.attempt}>"
 
 
-def _encodable(text: str) -> str:
-    """Escapes lone surrogates, which UTF-8 does not have."""
-    return text.encode(errors="backslashreplace").decode()
+def _reason_text(reason: object) -> str:
+    if isinstance(reason, BaseException):
+        reason = "".join(format_exception_only(reason)).strip()
+    if not isinstance(reason, str):
+        raise TypeError(f"reason must be str or an exception, not {type(reason).__name__}")
+    # UTF-8 has no lone surrogates.
+    return reason.encode(errors="backslashreplace").decode()
 
 
 def _require_first(has_settled: bool) -> None:

@@ -136,6 +136,7 @@ async fn open_and_serve(
         deduplication_window: publisher.inner.stream.spec().deduplication_window.unwrap_or(0),
         retention_seconds: publisher.retention.map_or(0, |age| age.as_secs()),
         compression: publisher.compression,
+        is_compacted: publisher.inner.stream.is_compacted(),
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()

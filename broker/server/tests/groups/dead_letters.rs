@@ -61,6 +61,7 @@ async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
         let incarnation = client.metadata(STREAM).await.unwrap().incarnation.to_string();
         let expected = json!({
             "stream": STREAM, "shard": 0, "incarnation": incarnation, "offset": offset, "group": "billing", "attempts": 2,
+            "reason": "the job was nacked without a reason", "failed_at": origin["failed_at"].as_str().unwrap(),
         });
         assert_eq!(origin, expected);
         assert_eq!(

@@ -112,7 +112,8 @@ def _publish_opened(body: Fields) -> Values:
     values |= nonzero("deduplication window", 0 if body.is_at_end() else body.u32())
     values |= nonzero("retention in seconds", 0 if body.is_at_end() else body.u64())
     codec = 0 if body.is_at_end() else body.u8()
-    return values | nonzero("codec", codec if codec in CODECS else 0)
+    values |= nonzero("codec", codec if codec in CODECS else 0)
+    return values | nonzero("compacted", 0 if body.is_at_end() else bounded(body.u8(), 0, 1, "compacted"))
 
 
 def _publish(body: Fields) -> Values:
@@ -164,6 +165,7 @@ def _subscribe(body: Fields) -> Values:
         | _offset_or_nothing(body, "first horizon")
         | _offset_or_nothing(body, "horizon")
         | _offset_or_nothing(body, "takeover limit")
+        | _offset_or_nothing(body, "last records")
     )
 
 

@@ -48,6 +48,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         deduplication_window: 0,
         retention_seconds: 0,
         compression: Some(Compression::Lz4),
+        is_compacted: false,
     };
     vec![
         ("publish-opened-codec", Frame::PublishOpened(opened)),

@@ -221,6 +221,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 deduplication_window: 0,
                 retention_seconds: 0,
                 compression: None,
+                is_compacted: false,
             }),
         ),
         ("publish", Frame::Publish(sealed(false).slice(FRAME_HEAD_LEN..))),
@@ -359,6 +360,13 @@ fn named() -> Vec<(&'static str, Frame)> {
     vec![
         ("subscribe-named", Frame::SubscribeNamed(subscribe)),
         ("subscribe-takeover", Frame::SubscribeNamed(takeover)),
+        (
+            "subscribe-last",
+            Frame::Subscribe(Subscribe {
+                last_records: 10,
+                ..Subscribe::new(stream(), ShardId(2), Start::Latest)
+            }),
+        ),
         ("subscribed-named", Frame::SubscribedNamed(subscribed)),
         ("commit", Frame::Commit(commit)),
         ("committed", Frame::Committed),
@@ -392,6 +400,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         deduplication_window: 0,
         retention_seconds: 0,
         compression: None,
+        is_compacted: false,
     };
     let subscribed = Subscribed {
         incarnation: LIFE,

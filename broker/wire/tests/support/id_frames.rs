@@ -47,6 +47,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         deduplication_window: 0,
         retention_seconds: 0,
         compression: None,
+        is_compacted: false,
     };
     let with_limits = PublishOpened {
         deduplication_window: 50_000,

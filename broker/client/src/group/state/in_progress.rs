@@ -1,6 +1,11 @@
-//! [`InProgress`]: the jobs that the program has begun and not settled, with their deadlines. A job costs no allocation.
+//! [`InProgress`]: the jobs that the program has begun and not settled, with their deadlines. Only a last attempt costs an allocation.
 
 use std::time::Instant;
+
+use felix_wire::Nanos;
+
+use super::Started;
+use crate::record::Received;
 
 /// Identifies a job until it is settled. It cannot be copied, so each job is settled once.
 #[derive(Debug)]
@@ -23,6 +28,8 @@ struct Slot {
     is_running: bool,
     /// `None` if that is too far away for the clock.
     deadline: Option<Instant>,
+    /// The record of a running last attempt, and when it was stored. A timeout needs it for the dead letter.
+    kept: Option<Box<(Received, Nanos)>>,
 }
 
 /// The jobs that the program holds. One that has timed out keeps its slot for a late ack, but no longer counts.
@@ -50,6 +57,7 @@ impl InProgress {
             lease,
             is_running: true,
             deadline,
+            kept: None,
         };
         let Some(index) = self.free.pop() else {
             self.slots.push(slot);
@@ -82,12 +90,40 @@ impl InProgress {
     /// Returns whether the job was running.
     fn stop(&mut self, index: usize) -> bool {
         let slot = &mut self.slots[index];
+        slot.kept = None;
         let was_running = std::mem::take(&mut slot.is_running);
         if was_running {
             self.running -= 1;
             self.isolated -= usize::from(slot.lease.is_isolated);
         }
         was_running
+    }
+
+    pub(super) fn keep_record(&mut self, job: &Started) {
+        self.slots[job.key.0].kept = Some(Box::new((job.record.clone(), job.stored_at)));
+    }
+
+    /// Times out the overdue jobs whose records are kept, and moves their leases to new jobs without a deadline.
+    pub(super) fn take_over_overdue(&mut self, now: Instant) -> Vec<Started> {
+        let mut jobs = Vec::new();
+        for index in 0..self.slots.len() {
+            let slot = &mut self.slots[index];
+            if slot.deadline.is_some_and(|deadline| deadline <= now)
+                && let Some(kept) = slot.kept.take()
+            {
+                let (record, stored_at) = *kept;
+                let lease = slot.lease;
+                self.stop(index);
+                jobs.push(Started {
+                    key: self.insert(lease, None),
+                    record,
+                    stored_at,
+                    attempt: lease.attempt,
+                    request: None,
+                });
+            }
+        }
+        jobs
     }
 
     /// Returns the jobs that time out now.

@@ -1,7 +1,7 @@
 """Publishers and the acknowledgements of their records, for asyncio."""
 
 from collections.abc import Generator
-from datetime import datetime, timedelta
+from datetime import datetime
 from typing import Any
 
 from .. import _arguments as check
@@ -37,7 +37,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
-        deliver_at: datetime | timedelta | None = None,
+        deliver_at: datetime | Seconds | None = None,
     ) -> Receipt:
         """Sends a record and waits until it is stored. For many records of one task, `send` is much faster.
 
@@ -55,7 +55,7 @@ class Publisher(BasePublisher, ClosesOnExit):
         id: Data | None = None,
         headers: Headers = (),
         timestamp: datetime | int | None = None,
-        deliver_at: datetime | timedelta | None = None,
+        deliver_at: datetime | Seconds | None = None,
         timeout: Seconds | None = None,
     ) -> Ack:
         """Sends a record as `felix.Publisher.send` does. If it is cancelled, the record is not sent."""
