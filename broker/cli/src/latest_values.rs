@@ -33,6 +33,7 @@ pub(crate) async fn run(
             json: options.json,
             unwritten: Vec::new(),
             noted_gaps: Vec::new(),
+            noted_warning: None,
             was_following: true,
         };
         printer.run(&table, stop).await
@@ -63,13 +64,14 @@ struct Printer<'a> {
     json: bool,
     unwritten: Vec<u8>,
     noted_gaps: Vec<Gap>,
+    noted_warning: Option<String>,
     was_following: bool,
 }
 
 impl Printer<'_> {
     async fn run(&mut self, table: &Table, stop: &Stop) -> Result<(), Failure> {
         let (entries, changes) = table.watch()?;
-        self.note_gaps(table);
+        self.note_warnings(table);
         if !self.flags.follow {
             table.close();
             if let Some(key) = &self.flags.key
@@ -103,7 +105,7 @@ impl Printer<'_> {
             let waited = stop
                 .guard(async { Ok(timeout(POLL_INTERVAL, changes.next()).await) })
                 .await?;
-            self.note_gaps(table);
+            self.note_warnings(table);
             let Ok(next) = waited else {
                 self.note_following(table);
                 continue;
@@ -125,13 +127,20 @@ impl Printer<'_> {
         }
     }
 
-    /// Reports the damaged records that the table lacks, each range once.
-    fn note_gaps(&mut self, table: &Table) {
+    /// Reports the damaged records that the table lacks, and keys that are in two shards, each once.
+    fn note_warnings(&mut self, table: &Table) {
         let gaps = table.gaps();
         for gap in gaps.iter().filter(|gap| !self.noted_gaps.contains(gap)) {
             output::note(&format::gap(gap));
         }
         self.noted_gaps = gaps;
+        let warning = table.partitioner_warning();
+        if warning != self.noted_warning
+            && let Some(warning) = &warning
+        {
+            output::note(&warning.replace("raise max_bytes", "raise --max-bytes"));
+        }
+        self.noted_warning = warning;
     }
 
     /// Reports when the table stops following its stream, and when it follows again.

@@ -2,6 +2,7 @@
 
 mod changes;
 mod entries;
+mod key_shards;
 mod recovery;
 mod state;
 mod task;
@@ -15,7 +16,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::client::Client;
 use crate::error::TableError;
 use crate::lock::lock;
-use crate::record::Gap;
+use crate::record::{Gap, IdReceipt};
 use crate::subscription::{Start, SubscribeBuilder};
 pub use changes::Changes;
 pub use entries::Change;
@@ -83,11 +84,13 @@ impl TableBuilder {
             max_bytes: self.max_bytes,
         };
         let built = source.build(Phase::Opening).await?;
+        let mut state = State::new(built.entries, built.gaps, self.max_queued_bytes);
+        state.set_warning(built.reading.keys.warning());
         let shared = Arc::new(Shared {
-            state: Mutex::new(State::new(built.entries, built.gaps, self.max_queued_bytes)),
+            state: Mutex::new(state),
             changed: Notify::new(),
         });
-        let task = Arc::new(task::spawn(source, built.subscription, shared.clone()));
+        let task = Arc::new(task::spawn(source, built.reading, shared.clone()));
         Ok(Table { shared, task })
     }
 }
@@ -145,6 +148,20 @@ impl Table {
         Ok(self.shared.lock().entries()?.get(key.as_ref()))
     }
 
+    /// Waits until the table has applied the record of a [`Receipt`](crate::Receipt) or an [`IdReceipt`] from its stream. Reads then
+    /// return that record's value, or a later one. This waits through outages and rebuilds; drop the future to give up.
+    pub async fn wait_for(&self, receipt: impl Into<IdReceipt>) -> Result<(), TableError> {
+        let IdReceipt { shard, offset, .. } = receipt.into();
+        loop {
+            // The future is created before the state is read, so that it sees a change that comes right afterwards.
+            let changed = self.shared.changed.notified();
+            if self.shared.lock().has_applied(shard, offset)? {
+                return Ok(());
+            }
+            changed.await;
+        }
+    }
+
     /// The number of keys.
     pub fn len(&self) -> Result<usize, TableError> {
         Ok(self.shared.lock().entries()?.len())
@@ -190,6 +207,12 @@ impl Table {
     /// record was among them are missing, or have an older value. Usually there is none.
     pub fn gaps(&self) -> Vec<Gap> {
         self.shared.lock().gaps().to_vec()
+    }
+
+    /// The warning that was logged if producers with different partitioners have written one key to two shards. The table takes
+    /// such a key from the shard that the stream's partitioner chooses, although the other may have a later value.
+    pub fn partitioner_warning(&self) -> Option<String> {
+        self.shared.lock().warning().map(str::to_owned)
     }
 
     /// Stops following the stream and frees the values, for all clones. Its [`Changes`] end after those that are queued.

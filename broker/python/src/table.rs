@@ -1,8 +1,8 @@
-//! A table and its changes. The Rust client's task keeps it current, so nothing here waits but the reading of a change.
+//! A table and its changes. The Rust client's task keeps it current, so no lookup waits.
 
 use std::sync::Arc;
 
-use felix_client::{TableBuilder, TableError};
+use felix_client::{Reached, Receipt, TableBuilder, TableError};
 use pyo3::prelude::*;
 use pyo3::types::{PyBytes, PyDict, PyTuple};
 
@@ -55,6 +55,29 @@ impl Table {
     fn get<'py>(&self, py: Python<'py>, key: &[u8]) -> PyResult<Option<Bound<'py, PyBytes>>> {
         let value = self.read(|table| table.get(key))?;
         Ok(value.map(|value| PyBytes::new(py, &value)))
+    }
+
+    fn wait_for(&self, shard: u32, offset: u64) -> PyResult<Operation> {
+        let (table, engine) = self.0.get()?;
+        let table = table.clone();
+        let errors = self.1.clone();
+        // Python's receipts do not tell the durability, and the table does not ask for it.
+        let reached = Reached::Synced;
+        Ok(Operation::new(engine, async move {
+            let waited = table
+                .wait_for(Receipt {
+                    shard,
+                    offset,
+                    reached,
+                })
+                .await;
+            waited.map_err(|error| errors.of_table(error))
+        }))
+    }
+
+    fn partitioner_warning(&self) -> PyResult<Option<String>> {
+        let (table, _) = self.0.get()?;
+        Ok(table.partitioner_warning())
     }
 
     fn count(&self) -> PyResult<usize> {

@@ -107,3 +107,29 @@ async def test_asyncio_has_the_same_table(broker: Broker) -> None:
         assert await waiting == Change(b"wine", b"7", None, after_gap=False)
         await client.close()
         assert [change async for change in changes] == []
+
+
+def test_a_program_reads_its_own_writes(broker: Broker, client: felix.Client) -> None:
+    create_menu(broker)
+    publisher, menu = client.publisher("menu"), client.table("menu")
+    for price in range(50):
+        menu.wait_for(publisher.publish(str(price), key="tea"))
+        assert int(menu["tea"]) == price
+    menu.wait_for(publisher.send_deletion("tea").result())
+    assert "tea" not in menu
+    with pytest.raises(felix.WaitTimeoutError):
+        menu.wait_for(felix.Receipt(0, 10_000), timeout=0)
+    with pytest.raises(felix.FinalError, match="receipt is of shard 3"):
+        menu.wait_for(felix.Receipt(3, 0))
+    when_waiting(menu.close)
+    with pytest.raises(felix.ClosedError):
+        menu.wait_for(felix.Receipt(0, 10_000))
+
+
+async def test_a_wait_ends_also_for_a_key_that_the_table_leaves_out(broker: Broker) -> None:
+    create_menu(broker)
+    async with broker.aio_client() as client:
+        publisher, menu = await client.publisher("menu"), await client.table("menu", keys="tea")
+        for receipt in [await publisher.publish("3", key=key) for key in ["tea", *"abcdefgh"]]:
+            await menu.wait_for(receipt)
+        assert menu.snapshot() == {b"tea": b"3"}

@@ -45,6 +45,14 @@ pub enum TableError {
         /// The gap of the last attempt.
         last: Gap,
     },
+    /// The receipt that was given to [`wait_for`](crate::Table::wait_for) is of another stream. The table itself goes on.
+    #[error(
+        "the receipt is of shard {shard}, which the table's stream does not have; give a receipt of that stream"
+    )]
+    ForeignReceipt {
+        /// The receipt's shard.
+        shard: u32,
+    },
     /// The table or its client was closed, or the runtime on which it was opened has ended.
     #[error("the table or its client is closed")]
     Closed,
@@ -59,6 +67,7 @@ impl TableError {
             Self::NotCompacted { .. }
             | Self::TooLarge { .. }
             | Self::ChangesOverflowed { .. }
+            | Self::ForeignReceipt { .. }
             | Self::Closed => ErrorKind::DoNotRetry,
         }
     }

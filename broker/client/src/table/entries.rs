@@ -7,7 +7,7 @@ use bytes::Bytes;
 use crate::error::TableError;
 
 /// What an entry or a queued change takes beside its key and values: its place in the tree or queue, and its allocations.
-const OVERHEAD_BYTES: u64 = 200;
+pub(super) const OVERHEAD_BYTES: u64 = 200;
 
 /// A key of a [`Table`](crate::Table) has got another value, or was deleted.
 #[derive(Clone, Debug, Eq, PartialEq)]

@@ -17,6 +17,10 @@ pub(super) struct State {
     gaps: Vec<Gap>,
     is_rebuilding: bool,
     are_all_shards_open: bool,
+    /// The offset below which the entries have each shard's records; `None` while the shard is not open, because its stream may
+    /// have been created again. It is empty until the table follows its stream.
+    offsets: Vec<Option<u64>>,
+    warning: Option<String>,
     queues: BTreeMap<QueueId, Queue>,
     next_queue: u64,
     max_queued_bytes: u64,
@@ -82,6 +86,8 @@ impl State {
             gaps,
             is_rebuilding: false,
             are_all_shards_open: true,
+            offsets: Vec::new(),
+            warning: None,
             queues: BTreeMap::new(),
             next_queue: 0,
             max_queued_bytes,
@@ -108,6 +114,30 @@ impl State {
         self.are_all_shards_open = are_open;
     }
 
+    pub(super) fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
+    }
+
+    pub(super) fn set_warning(&mut self, warning: Option<&str>) {
+        if self.warning() != warning {
+            self.warning = warning.map(str::to_owned);
+        }
+    }
+
+    pub(super) fn set_offsets(&mut self, offsets: Vec<Option<u64>>) {
+        self.offsets = offsets;
+    }
+
+    /// Whether the entries are known to reflect the record at this offset.
+    pub(super) fn has_applied(&self, shard: u32, offset: u64) -> Result<bool, TableError> {
+        self.entries()?;
+        match self.offsets.get(shard as usize) {
+            Some(next) => Ok(next.is_some_and(|next| next > offset)),
+            None if self.offsets.is_empty() || self.offsets.contains(&None) => Ok(false),
+            None => Err(TableError::ForeignReceipt { shard }),
+        }
+    }
+
     /// Applies a record; see [`Entries::apply`]. An error ends the table at once, so that nobody sees a part of a batch.
     pub(super) fn apply(&mut self, key: &[u8], value: Option<&[u8]>) -> Result<(), TableError> {
         let entries = self.entries.as_mut().map_err(|error| error.clone())?;
@@ -122,6 +152,7 @@ impl State {
 
     pub(super) fn begin_rebuild(&mut self) {
         self.is_rebuilding = true;
+        self.offsets.clear();
     }
 
     /// Replaces all entries, and reports the differences.
@@ -250,6 +281,17 @@ mod tests {
             prop_assert_eq!(&state.entries()?.to_vec(), &expected);
             prop_assert_eq!(Vec::from_iter(copy), expected);
         }
+    }
+
+    #[test]
+    fn offsets_count_only_while_their_shard_is_followed() {
+        let mut state = State::new(entries([]), Vec::new(), 1000);
+        state.set_offsets(vec![Some(5), None]);
+        let applied =
+            [(0, 4), (0, 5), (1, 0)].map(|(shard, offset)| state.has_applied(shard, offset).unwrap());
+        assert_eq!(applied, [true, false, false]);
+        state.begin_rebuild();
+        assert!(!state.has_applied(0, 4).unwrap());
     }
 
     #[test]

@@ -8,7 +8,8 @@ use tokio::time::sleep;
 use tokio_util::task::AbortOnDropHandle;
 
 use super::Shared;
-use super::entries::Entries;
+use super::entries::{Entries, OVERHEAD_BYTES};
+use super::key_shards::KeyShards;
 use super::recovery::{self, Next, Phase};
 use crate::backoff::Backoff;
 use crate::error::{SubscribeError, TableError};
@@ -29,7 +30,13 @@ pub(super) struct Source {
 pub(super) struct CaughtUpTable {
     pub(super) entries: Entries,
     pub(super) gaps: Vec<Gap>,
-    pub(super) subscription: Subscription,
+    pub(super) reading: Reading,
+}
+
+/// One reading of the stream from its start.
+pub(super) struct Reading {
+    subscription: Subscription,
+    pub(super) keys: KeyShards,
 }
 
 /// Why the table stops reading a subscription.
@@ -47,6 +54,8 @@ impl<E: Into<TableError>> From<E> for StopReason {
 impl Source {
     /// Reads the stream from its start, until one reading is complete.
     pub(super) async fn build(&self, phase: Phase) -> Result<CaughtUpTable, TableError> {
+        // Otherwise `is_following` would stay true until the next keep-alive finds a dead broker.
+        self.subscribe.client.links().ping_when_idle();
         let mut pauses = Backoff::default();
         loop {
             match self.build_once(phase, pauses.failures().saturating_add(1)).await {
@@ -68,10 +77,14 @@ impl Source {
         check_compacted(&subscription)?;
         let mut entries = Entries::new(self.max_bytes);
         let mut gaps = Vec::new();
+        let (partitioner, shards) = subscription.partitioning();
+        let mut keys = KeyShards::new(partitioner, shards, self.max_bytes / OVERHEAD_BYTES);
         loop {
             match subscription.next_batch_until_caught_up().await {
                 Ok(Some(BatchDelivery::Batch(batch))) => {
-                    for_each_record(&batch, |key, value| entries.apply(key, value).map(drop))?;
+                    self.for_each_record(&batch, &mut keys, |key, value| {
+                        entries.apply(key, value).map(drop)
+                    })?;
                 }
                 Ok(Some(BatchDelivery::Gap(gap))) => {
                     self.handle_gap(phase, gap, attempt)?;
@@ -83,7 +96,7 @@ impl Source {
                     return Ok(CaughtUpTable {
                         entries,
                         gaps,
-                        subscription,
+                        reading: Reading { subscription, keys },
                     });
                 }
                 Ok(None) => return Err(TableError::Closed.into()),
@@ -94,44 +107,78 @@ impl Source {
     }
 
     /// Keeps the table current, and returns why it has ended.
-    async fn keep_current(&self, mut subscription: Subscription, shared: &Shared) -> TableError {
+    async fn keep_current(&self, mut reading: Reading, shared: &Shared) -> TableError {
         loop {
-            match self.follow(&mut subscription, shared).await {
+            match self.follow(&mut reading, shared).await {
                 Ok(()) => consume_budget().await,
                 Err(StopReason::Failed(error)) => return error,
                 Err(StopReason::StartOver) => {
                     // Left unread, the former subscription would hold its credit.
-                    drop(subscription);
+                    drop(reading);
                     shared.lock().begin_rebuild();
                     let built = match self.build(Phase::Rebuilding).await {
                         Ok(built) => built,
                         Err(error) => return error,
                     };
-                    shared.update(|state| state.finish_rebuild(built.entries, built.gaps));
-                    subscription = built.subscription;
+                    reading = built.reading;
+                    shared.update(|state| {
+                        state.finish_rebuild(built.entries, built.gaps);
+                        state.set_warning(reading.keys.warning());
+                    });
                 }
             }
         }
     }
 
     /// Handles the next delivery. The records of a batch are applied under one lock, so readers see all of them or none.
-    async fn follow(&self, subscription: &mut Subscription, shared: &Shared) -> Result<(), StopReason> {
+    async fn follow(&self, reading: &mut Reading, shared: &Shared) -> Result<(), StopReason> {
+        let Reading { subscription, keys } = reading;
         // A subscription opens its shards again without an error, so only its state shows that one is missing.
         let next = poll_fn(|cx| {
             let polled = subscription.poll_next_batch(cx);
             shared
                 .lock()
                 .set_all_shards_open(subscription.are_all_shards_open());
+            // Offsets also advance without a batch, past the keys that the table leaves out.
+            if polled.is_pending() {
+                shared.update(|state| state.set_offsets(subscription.open_offsets()));
+            }
             polled
         });
         match next.await {
-            Ok(Some(BatchDelivery::Batch(batch))) => {
-                Ok(shared.update(|state| for_each_record(&batch, |key, value| state.apply(key, value)))?)
-            }
+            Ok(Some(BatchDelivery::Batch(batch))) => shared.update(|state| {
+                self.for_each_record(&batch, keys, |key, value| state.apply(key, value))?;
+                state.set_warning(keys.warning());
+                state.set_offsets(subscription.open_offsets());
+                Ok(())
+            }),
             Ok(Some(BatchDelivery::Gap(gap))) => self.handle_gap(Phase::Following, gap, 1),
             Ok(None) => Err(TableError::Closed.into()),
             Err(error) => self.handle_error(Phase::Following, error, 1),
         }
+    }
+
+    /// Calls `apply` with the key and value of each record whose shard counts for its key. A deletion has no value.
+    fn for_each_record(
+        &self,
+        batch: &ReceivedBatch,
+        keys: &mut KeyShards,
+        mut apply: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), TableError>,
+    ) -> Result<(), TableError> {
+        let has_warned = keys.warning().is_some();
+        for record in batch.records() {
+            let record = record?;
+            let key = record.key.ok_or(TableError::NotCompacted {
+                reason: "this one has a record without a key",
+            })?;
+            if keys.admit(key, record.shard) {
+                apply(key, (!record.deletes).then_some(record.value))?;
+            }
+        }
+        if !has_warned && let Some(warning) = keys.warning() {
+            tracing::warn!(stream = self.subscribe.stream, "{warning}");
+        }
+        Ok(())
     }
 
     fn handle_gap(&self, phase: Phase, gap: Gap, attempt: u32) -> Result<(), StopReason> {
@@ -168,7 +215,7 @@ impl Source {
     }
 }
 
-/// Brokers do not tell clients whether a stream is compacted. But the shards of a compacted stream always begin at offset 0, and
+/// Brokers do not tell subscribers whether a stream is compacted. But the shards of a compacted stream always begin at offset 0, and
 /// another stream gives the right table too as long as they do.
 fn check_compacted(subscription: &Subscription) -> Result<(), TableError> {
     let reason = if !subscription.has_log() {
@@ -181,21 +228,6 @@ fn check_compacted(subscription: &Subscription) -> Result<(), TableError> {
     Err(TableError::NotCompacted { reason })
 }
 
-/// Calls `apply` with the key and value of each record. A deletion has no value.
-fn for_each_record(
-    batch: &ReceivedBatch,
-    mut apply: impl FnMut(&[u8], Option<&[u8]>) -> Result<(), TableError>,
-) -> Result<(), TableError> {
-    for record in batch.records() {
-        let record = record?;
-        let key = record.key.ok_or(TableError::NotCompacted {
-            reason: "this one has a record without a key",
-        })?;
-        apply(key, (!record.deletes).then_some(record.value))?;
-    }
-    Ok(())
-}
-
 /// Ends the table when its task is dropped, as it is with its runtime.
 struct EndsOnDrop(Arc<Shared>);
 
@@ -205,16 +237,12 @@ impl Drop for EndsOnDrop {
     }
 }
 
-pub(super) fn spawn(
-    mut source: Source,
-    subscription: Subscription,
-    shared: Arc<Shared>,
-) -> AbortOnDropHandle<()> {
+pub(super) fn spawn(mut source: Source, reading: Reading, shared: Arc<Shared>) -> AbortOnDropHandle<()> {
     // A rebuild waits as long for a stream that is being created again as an open subscription does.
     source.subscribe.client = source.subscribe.client.waiting_until_delivery_timeout();
     let shared = EndsOnDrop(shared);
     AbortOnDropHandle::new(tokio::spawn(async move {
-        let reason = source.keep_current(subscription, &shared.0).await;
+        let reason = source.keep_current(reading, &shared.0).await;
         if !matches!(reason, TableError::Closed) {
             tracing::warn!(stream = source.subscribe.stream, %reason, "the table has ended");
         }

@@ -1,19 +1,20 @@
 """Tables: the latest value of each key of a compacted stream, and their changes."""
 
 from collections.abc import ItemsView, Iterator, KeysView, Mapping, ValuesView
-from typing import TypeVar, overload
+from typing import Any, TypeVar, overload
 
 from . import _arguments as check
 from . import _native
 from ._arguments import Data, Seconds
 from ._connection import Connection
 from ._errors import ClosedError
-from ._records import Change, Gap
+from ._records import Change, Gap, Receipt
 
 T = TypeVar("T")
 
 
-class BaseTable(Mapping[bytes, bytes]):
+# A Mapping has one type for the keys that it takes and yields. A table takes `str` too, so its methods name their own types.
+class BaseTable(Mapping[Any, bytes]):
     def __init__(self, stream: str, native: _native.Table, connection: Connection) -> None:
         self.stream = stream
         self._native = native
@@ -61,6 +62,16 @@ class BaseTable(Mapping[bytes, bytes]):
     def gaps(self) -> list[Gap]:
         """The first 100 ranges of records that damage has destroyed. Their keys may be missing, or have an older value."""
         return [Gap(*fields) for fields in self._native.gaps()]
+
+    @property
+    def partitioner_warning(self) -> str | None:
+        """The warning that was logged if producers have written one key to two shards. Values may then be outdated."""
+        return self._native.partitioner_warning()
+
+    def _applied(self, receipt: Receipt) -> _native.Operation[None]:
+        if not isinstance(receipt, Receipt):
+            raise TypeError(f"receipt must be a felix.Receipt, not {type(receipt).__name__}; publish and Ack.result give one")
+        return self._native.wait_for(receipt.shard, receipt.offset)
 
     def __getitem__(self, key: Data) -> bytes:
         value = self.get(key)
@@ -126,6 +137,10 @@ class Table(BaseTable):
 
     Keys may be given as `str`. Once the table has ended, each read raises the reason.
     """
+
+    def wait_for(self, receipt: Receipt, timeout: Seconds | None = None) -> None:
+        """Waits until the table has applied a record of its stream. Reads then return that record's value, or a later one."""
+        self._applied(receipt).wait(check.timeout(timeout))
 
     def changes(self) -> Changes:
         """The changes from now on. Each call has a queue of its own."""

@@ -5,12 +5,13 @@ use std::{
     time::{Duration, Instant},
 };
 
+use felix_client::{Receipt, Record};
 use serde_json::{Value, json};
 
-use super::client::{Kafka, batch, plaintext};
+use super::client::{Kafka, batch, broker_with, plaintext};
 use crate::{
     authentication::setup::{put_stream, start},
-    support::{metric, number_of, within},
+    support::{STREAM, client_of, metric, number_of, within},
 };
 
 const EARLIEST: i64 = -2;
@@ -141,4 +142,32 @@ async fn slow_test_a_deletion_outlasts_its_value_in_a_quiet_shard() {
     })
     .await;
     assert!(served_at.elapsed() >= Duration::from_secs(3));
+}
+
+#[tokio::test]
+async fn a_table_warns_of_a_key_in_two_shards_and_keeps_it_deleted() {
+    let spec = json!({"class": "durable", "compaction": {}, "shards": 4, "partitioner": "kafka"});
+    let (broker, mut kafka) = broker_with(spec).await;
+    let client = client_of(&broker).await;
+    let running = within(client.table(STREAM).open()).await.unwrap();
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let ack = within(publisher.send(Record::deletion("tea"))).await.unwrap();
+    let deletion = within(ack).await.unwrap();
+    within(running.wait_for(deletion)).await.unwrap();
+    assert_eq!(running.partitioner_warning(), None);
+
+    let shard = (deletion.shard + 1) % 4;
+    kafka.partition = shard.try_into().unwrap();
+    let offset = produce(&mut kafka, "tea", Some(3), 8).await.try_into().unwrap();
+    within(running.wait_for(Receipt {
+        shard,
+        offset,
+        ..deletion
+    }))
+    .await
+    .unwrap();
+    for table in [running, within(client.table(STREAM).open()).await.unwrap()] {
+        assert_eq!(table.get("tea").unwrap(), None);
+        assert!(table.partitioner_warning().unwrap().contains("murmur2_random"));
+    }
 }

@@ -3,7 +3,7 @@
 from .. import _arguments as check
 from .._arguments import Seconds
 from .._errors import ClosedError
-from .._records import Change
+from .._records import Change, Receipt
 from .._table import BaseChanges, BaseTable
 from ._loop import checkpoint, wait
 
@@ -42,6 +42,10 @@ class Changes(BaseChanges):
 
 class Table(BaseTable):
     """Like `felix.Table`. Its values are in memory, so reading them needs no `await`. `Client.table` opens it."""
+
+    async def wait_for(self, receipt: Receipt, timeout: Seconds | None = None) -> None:
+        """Waits until the table has applied a record of its stream. Reads then return that record's value, or a later one."""
+        await wait(self._applied(receipt), check.timeout(timeout))
 
     def changes(self) -> Changes:
         """The changes from now on. Each call has a queue of its own."""

@@ -1,0 +1,142 @@
+//! [`KeyShards`]: decides which shard counts for a key that producers have written to several. It is pure.
+//!
+//! Records of different shards have no order. So the shards have a fixed precedence, and all tables get the same values in whatever
+//! order the shards arrive.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hasher};
+
+use felix_wire::Partitioner;
+
+/// How much of a key a warning shows.
+const MAX_SHOWN_BYTES: usize = 100;
+
+const REMEDY: &str = "The stream's partitioner is kafka (murmur2, as in Java), while librdkafka's default is \
+    consistent_random (CRC32). Give all producers the same one, such as partitioner=murmur2_random in librdkafka, and publish \
+    the affected keys again";
+
+pub(super) struct KeyShards {
+    partitioner: Partitioner,
+    shards: u32,
+    /// The shard that counts, by the hash of the key. Deleted keys stay, or a value in another shard would bring them back.
+    chosen: BTreeMap<u64, u32>,
+    max_keys: u64,
+    has_misplaced_keys: bool,
+    warning: Option<String>,
+}
+
+impl KeyShards {
+    pub(super) fn new(partitioner: Partitioner, shards: u32, max_keys: u64) -> Self {
+        Self {
+            partitioner,
+            shards,
+            chosen: BTreeMap::new(),
+            max_keys,
+            has_misplaced_keys: false,
+            warning: None,
+        }
+    }
+
+    /// The first reason to doubt the table's values.
+    pub(super) fn warning(&self) -> Option<&str> {
+        self.warning.as_deref()
+    }
+
+    /// Notes a record, and returns whether the table is to apply it. The partitioner's shard comes first, and then the lowest.
+    pub(super) fn admit(&mut self, key: &[u8], shard: u32) -> bool {
+        // Only Kafka's producers choose a key's shard themselves, and other streams refuse their keys.
+        if self.partitioner != Partitioner::Kafka || self.shards == 1 {
+            return true;
+        }
+        let expected = self.partitioner.shard_of_key(key, self.shards).0;
+        self.has_misplaced_keys |= shard != expected;
+        let mut hasher = DefaultHasher::new();
+        hasher.write(key);
+        let hash = hasher.finish();
+
+        let Some(chosen) = self.chosen.get_mut(&hash) else {
+            self.add(hash, shard);
+            return true;
+        };
+        if *chosen == shard {
+            return true;
+        }
+        let former = *chosen;
+        if shard == expected || (former != expected && shard < former) {
+            *chosen = shard;
+        }
+        self.warning.get_or_insert_with(|| {
+            let key = String::from_utf8_lossy(&key[..key.len().min(MAX_SHOWN_BYTES)]);
+            format!(
+                "the key {key:?} is in shards {former} and {shard}, because its producers use different partitioners. The table \
+                 takes it from shard {chosen}, so this value and others may be outdated. {REMEDY}"
+            )
+        });
+        *chosen == shard
+    }
+
+    fn add(&mut self, hash: u64, shard: u32) {
+        if (self.chosen.len() as u64) < self.max_keys {
+            self.chosen.insert(hash, shard);
+        } else if self.has_misplaced_keys {
+            self.warning.get_or_insert_with(|| {
+                format!(
+                    "some keys are not in the shard that the stream's partitioner chooses, and the table has seen too many keys \
+                     to check whether one is in two shards; raise max_bytes. {REMEDY}"
+                )
+            });
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const SHARDS: u32 = 4;
+
+    /// The shard that lies this far after the partitioner's.
+    fn shard(key: &[u8], distance: u32) -> u32 {
+        (Partitioner::Kafka.shard_of_key(key, SHARDS).0 + distance) % SHARDS
+    }
+
+    /// The shard of the last record that is applied, and whether there is a warning.
+    fn outcome(arrivals: &[u32]) -> (Option<u32>, bool) {
+        let mut keys = KeyShards::new(Partitioner::Kafka, SHARDS, 10);
+        let mut applied = arrivals.to_vec();
+        applied.retain(|shard| keys.admit(b"tea", *shard));
+        (applied.pop(), keys.warning().is_some())
+    }
+
+    #[test]
+    fn the_order_in_which_shards_arrive_does_not_matter() {
+        let [expected, one, other] = [0, 1, 2].map(|distance| shard(b"tea", distance));
+        for arrivals in [
+            [expected, one, other],
+            [one, expected, other],
+            [other, one, expected],
+        ] {
+            assert_eq!(outcome(&arrivals), (Some(expected), true));
+        }
+        for arrivals in [[one, other], [other, one]] {
+            assert_eq!(outcome(&arrivals), (Some(one.min(other)), true));
+        }
+    }
+
+    #[test]
+    fn producers_may_agree_on_another_partitioner() {
+        let other = shard(b"tea", 1);
+        assert_eq!(outcome(&[other, other]), (Some(other), false));
+    }
+
+    #[test]
+    fn beyond_its_limit_it_warns_of_any_misplaced_key() {
+        let mut keys = KeyShards::new(Partitioner::Kafka, SHARDS, 2);
+        for key in [b"a", b"b", b"c"] {
+            assert!(keys.admit(key, shard(key, 0)));
+        }
+        assert_eq!((keys.chosen.len(), keys.warning()), (2, None));
+        keys.admit(b"c", shard(b"c", 1));
+        assert!(keys.warning().unwrap().contains("raise max_bytes"));
+    }
+}
