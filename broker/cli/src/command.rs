@@ -8,6 +8,7 @@ mod delete_records;
 mod limits;
 mod line;
 mod policies;
+mod redrive;
 mod requests;
 mod settings;
 mod table;
@@ -26,6 +27,7 @@ use crate::{exit::Failure, publish::LineSet};
 pub(crate) use delete_records::DeleteRecords;
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
+pub(crate) use redrive::Redrive;
 pub(crate) use requests::{Reply, SendRequest};
 pub(crate) use settings::Settings;
 pub(crate) use table::ShowTable;
@@ -105,7 +107,7 @@ pub(crate) struct Publish {
     /// Give this key to each record that has no key of its own
     #[arg(long, short)]
     pub(crate) key: Option<OsString>,
-    /// Split each record at the first DELIMITER into key and value; \t is a tab
+    /// Split each record at the first DELIMITER into key and value; \t is a tab, and \x01 the byte 1
     #[arg(long, short = 'K', value_name = "DELIMITER", value_parser = values::delimiter)]
     pub(crate) key_delimiter: Option<String>,
     /// Add a header to each record; may be repeated
@@ -137,6 +139,10 @@ pub(crate) struct Publish {
     /// Read the records in the format that `tail --json` prints. Each record may also have an id
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter"])]
     pub(crate) from_json: bool,
+    /// Delete keys of a compacted stream: that of --key, or each VALUE, or each line of standard input
+    #[arg(long, conflicts_with_all = ["raw", "key_delimiter", "from_json"])]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) delete: bool,
 }
 
 #[derive(Args, Debug, Deserialize, Serialize)]
@@ -149,12 +155,16 @@ pub(crate) struct Tail {
     /// [default: latest; with --exit, earliest]
     #[arg(long, short = 'o', value_name = "START", value_parser = values::origin, allow_negative_numbers = true)]
     pub(crate) from: Option<Origin>,
-    /// Resume this named subscription at its committed offsets, and commit the printed records. --from applies only if the name is new
+    /// Begin with the last records of each shard, this many. With --key or --prefix, only matching records count
+    #[arg(long, value_name = "RECORDS", conflicts_with_all = ["from", "group"])]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last: Option<u64>,
+    /// Resume this named subscription at its committed offsets, and commit the printed records. --from and --last apply only if the name is new
     #[arg(long, value_parser = values::subscription)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// Read only this shard, counted from 0
-    #[arg(long, value_name = "NUMBER", conflicts_with = "name")]
+    #[arg(long, alias = "partition", value_name = "NUMBER", conflicts_with = "name")]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shard: Option<u32>,
     /// Print only the records with this key; may be repeated
@@ -287,20 +297,6 @@ pub(crate) struct ResetGroup {
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,
-}
-
-#[derive(Args, Debug, Deserialize, Serialize)]
-#[serde(deny_unknown_fields)]
-pub(crate) struct Redrive {
-    /// Name of the stream
-    #[arg(value_parser = values::stream)]
-    pub(crate) stream: String,
-    /// Name of the group
-    #[arg(value_parser = values::subscription)]
-    pub(crate) name: String,
-    /// The stream that has the group's dead letters
-    #[arg(long, value_name = "STREAM", value_parser = values::stream)]
-    pub(crate) dead_letters: String,
 }
 
 #[derive(Args, Debug, Deserialize, Serialize)]

@@ -13,7 +13,7 @@ use crate::operation::Operation;
 /// The arguments of `felix.Admin`, for one broker.
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
-struct Options {
+pub(crate) struct Options {
     address: String,
     server_name: String,
     ca_pem: Vec<u8>,
@@ -22,12 +22,25 @@ struct Options {
     request_timeout: f64,
 }
 
+impl Options {
+    pub(crate) fn config(&self) -> Config<'_> {
+        Config {
+            address: &self.address,
+            server_name: &self.server_name,
+            ca_pem: &self.ca_pem,
+            token: &self.token,
+            connect_timeout: duration(self.connect_timeout),
+            request_timeout: duration(self.request_timeout),
+        }
+    }
+}
+
 #[pyclass(frozen, module = "felix._native")]
 pub(crate) struct Admin(Local<Client>);
 
 /// Whether a request whose response is lost may have had an effect.
 #[derive(Clone, Copy, PartialEq)]
-enum Access {
+pub(crate) enum Access {
     Read,
     Write,
 }
@@ -36,14 +49,7 @@ enum Access {
 impl Admin {
     #[new]
     fn new(options: Options) -> PyResult<Self> {
-        let client = Client::new(Config {
-            address: &options.address,
-            server_name: &options.server_name,
-            ca_pem: &options.ca_pem,
-            token: &options.token,
-            connect_timeout: duration(options.connect_timeout),
-            request_timeout: duration(options.request_timeout),
-        });
+        let client = Client::new(options.config());
         let client = client.map_err(|error| exception(&error, Access::Read))?;
         Ok(Self(Local::new(client, &Engine::start(Dispatch::none())?)))
     }
@@ -121,7 +127,7 @@ impl Admin {
     }
 }
 
-fn exception(error: &Error, access: Access) -> PyErr {
+pub(crate) fn exception(error: &Error, access: Access) -> PyErr {
     let message = match error {
         Error::Config { setting, .. } => {
             return PyValueError::new_err(match setting {

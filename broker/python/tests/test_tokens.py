@@ -44,6 +44,21 @@ def test_an_admin_gives_rights_and_keeps_them(broker: Broker) -> None:
         client.publisher("payments").publish("x")
 
 
+def test_the_right_to_read_dead_letters_is_enough_to_redrive_some(broker: Broker) -> None:
+    admin = broker.admin()
+    broker.put_stream("dead", ALLOWED | {"class": "durable"})
+    with broker.client(token_from=token) as client:
+        with client.member("orders", "billing", session_timeout=60, dead_letters="dead", max_attempts=1) as member:
+            for key in "ab":
+                client.publisher("orders").publish("x", key=key)
+                member.receive().nack()
+        _, last = client.subscribe("dead", start="earliest", until_end=True)
+        for readers, expected in [("shop/*", 1), ("shop/checkout", 0)]:
+            admin.update_stream("dead", access=[{"serviceAccount": readers, "may": ["subscribe"]}])
+            assert admin.redrive("orders", "billing", dead_letters="dead", client=client, keys=last.key).redriven == expected
+            assert admin.stream("dead.redriven").access == [{"serviceAccount": readers, "may": ["publish", "subscribe"]}]
+
+
 def test_a_token_comes_from_a_file(broker: Broker) -> None:
     path = broker.folder / "token"
     with pytest.raises(felix.RetryError, match="/token cannot be used"):

@@ -105,7 +105,7 @@ async fn a_redrive_that_is_killed_and_repeated_loses_no_letter() {
 }
 
 #[tokio::test]
-async fn a_letter_whose_record_is_gone_is_named_and_left() {
+async fn a_letter_whose_record_is_gone_is_reported_until_it_is_published_again() {
     let (broker, client) = start().await;
     broker.felix("publish payments a").ends(0).await;
     reject(join(&client, "payments", "billing").await, 1).await;
@@ -122,12 +122,58 @@ async fn a_letter_whose_record_is_gone_is_named_and_left() {
         .ends(0)
         .await;
 
-    let ended = broker.felix(&format!("{REDRIVE} --json")).ends(1).await;
-    let json = ended
-        .noted("payments no longer has its record")
-        .noted("0.3.0")
-        .json();
-    assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(0), &json!(2)));
+    broker.felix("publish payments e").ends(0).await;
+    reject(join(&client, "payments", "billing").await, 1).await;
+
+    for redriven in [1, 0] {
+        let ended = broker.felix(&format!("{REDRIVE} --json")).ends(1).await;
+        let json = ended
+            .noted("payments no longer has its record")
+            .noted("0.3.0")
+            .json();
+        assert_eq!([&json[0]["redriven"], &json[0]["left"]], [redriven, 2]);
+    }
+    for republished in [2, 0] {
+        let json = broker
+            .felix(&format!("{REDRIVE} --republish --json"))
+            .ends(0)
+            .await
+            .json();
+        assert_eq!([&json[0]["redriven"], &json[0]["republished"]], [0, republished]);
+    }
+    let jobs = broker.felix("tail payments -g billing -c 3").ends(0).await.text;
+    assert_eq!(BTreeSet::from_iter(jobs.lines()), ["a", "e", "old"].into());
+}
+
+#[tokio::test]
+async fn letters_that_are_not_chosen_wait_and_chosen_ones_go_back_once() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        broker.stream("dead", json!({ "class": "durable" })).await;
+        let client = in_time(broker.client().connect()).await.unwrap();
+        broker
+            .felix("publish payments -K = a=1 b=2 c=3 d=4 e=5")
+            .ends(0)
+            .await;
+        reject(join(&client, "payments", "billing").await, 5).await;
+        for (flags, expected) in [
+            ("--key c --reason timeout", [0, 5]),
+            ("--key c --reason account", [1, 4]),
+            ("--key c", [0, 4]),
+            ("--key e --discard", [0, 3]),
+            ("--until 1h", [0, 3]),
+            ("--offset 900,1000-2000", [0, 3]),
+            ("--since 1h --offset 0-900", [3, 0]),
+            ("--shard 0", [0, 0]),
+        ] {
+            let json = run(&broker, &format!("{REDRIVE} --json {flags}"))
+                .ends(0)
+                .await
+                .json();
+            assert_eq!([&json[0]["redriven"], &json[0]["notChosen"]], expected, "{flags}");
+        }
+        assert_eq!(broker.felix("table dead.redriven").ends(0).await.text, "");
+    }
 }
 
 #[tokio::test]
@@ -160,7 +206,14 @@ async fn a_compacted_stream_hands_back_what_it_has_kept_and_names_the_rest() {
     assert_eq!((&json[0]["redriven"], &json[0]["left"]), (&json!(1), &json!(1)));
     let job = next_job(&join(&client, "prices", "board").await).await;
     assert_eq!(&job.record().value[..], b"7");
-    let line = "groups redrive prices board --dead-letters prices";
+    let line = "groups redrive prices board --dead-letters dead --republish";
+    broker
+        .felix(line)
+        .ends(1)
+        .await
+        .noted("would replace a later value");
+    let _member = join(&client, "payments", "billing").await;
+    let line = "groups redrive payments billing --dead-letters prices";
     broker.felix(line).ends(1).await.noted("that is not compacted");
 }
 
@@ -182,7 +235,21 @@ async fn mistakes_name_the_remedy() {
     let _shared = join(&client, "payments", "billing").await;
     let ordered = client.subscribe("payments").group("ledger").ordered();
     let _ordered = in_time(ordered.open()).await.unwrap();
+    broker.stream("other", json!({ "class": "durable" })).await;
+    broker.felix("publish other a").ends(0).await;
     for (line, code, words) in [
+        (
+            "payments billing --dead-letters payments",
+            2,
+            "stream of the jobs",
+        ),
+        ("payments billing --dead-letters other", 1, "no record of other"),
+        ("payments billing --dead-letters dead", 0, "has no dead letter"),
+        (
+            "payments billing --dead-letters dead --offset 1",
+            2,
+            "give the shard",
+        ),
         ("payments billing", 2, "--dead-letters"),
         ("payments nobody --dead-letters dead", 1, "has no group nobody"),
         ("payments ledger --dead-letters dead", 1, "only a shared group"),
@@ -192,6 +259,8 @@ async fn mistakes_name_the_remedy() {
         let line = format!("groups redrive {line}");
         broker.felix(&line).ends(code).await.noted(words);
     }
+    let left_behind = broker.felix("subscriptions").ends(0).await.text;
+    assert!(!left_behind.contains("redrive."), "{left_behind}");
     let line = "publish orders a --deliver-at tomorrow";
     broker.felix(line).ends(2).await.noted("write a delay");
 }

@@ -2,7 +2,10 @@
 
 from typing import TYPE_CHECKING
 
+from . import _redrive
 from ._base_admin import Attempt, BaseAdmin
+from ._client import Client
+from ._redrive import Redriven, RedriveOptions
 from ._streams import Group, Stream, StreamChanges, StreamSettings
 from ._waiting import blocking, run
 
@@ -36,6 +39,29 @@ class Admin(BaseAdmin):
     def groups(self, stream: str) -> list[Group]:
         """The consumer groups of a stream with their lag, ordered by name."""
         return run(self._call_on(blocking, stream, lambda attempt: attempt.groups(stream)))
+
+    def redrive(
+        self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"
+    ) -> Redriven:
+        """Hands a group's dead letters back to it, except those that an earlier redrive has done. Check `left` in the result.
+
+        If it raises or is interrupted, some may be done. Call it again for the others.
+
+        Args:
+            dead_letters: The stream that has the dead letters.
+            client: Reads them, so it needs the right to subscribe to that stream.
+            shard: Takes only the letters in this shard of that stream.
+            offsets: Takes only the letters at these offsets of that stream. With several shards, give `shard` too.
+            keys: Takes only the letters with one of these keys.
+            reason: Takes only the letters whose reason contains this text.
+            since: Takes only the jobs that failed since this time, or within this age.
+            until: Takes only the jobs that failed before this time, or longer ago than this age.
+            republish: Publishes a job again if its original record is gone. All readers of the stream then get it.
+            discard: Delivers nothing, and lets later redrives skip these letters.
+        """
+        if not isinstance(client, Client):
+            raise TypeError(f"client must be a felix.Client, not {client!r}")
+        return run(self._redrive(blocking, client._connection, _redrive.encode(stream, group, dead_letters, options)))
 
     def __repr__(self) -> str:
         return f"<felix.Admin of {self.address}>"

@@ -11,7 +11,9 @@ from typing import TypeVar
 from . import _arguments as check
 from . import _native, _streams, _turns
 from ._arguments import Seconds
+from ._connection import Connection, log
 from ._errors import FelixError, FinalError, RetryError, UnknownOutcomeError
+from ._redrive import Redriven
 from ._streams import Group, Json, Stream
 from ._turns import Turns
 from ._waiting import Wait, blocking
@@ -143,6 +145,14 @@ class BaseAdmin:
         encoded = _streams.encode(changes, is_new=False)
         return await self._change(wait, name, lambda attempt: attempt.update(name, encoded))
 
+    async def _redrive(self, wait: Wait, connection: Connection, options: dict[str, object]) -> Redriven:
+        brokers = [self._options(address.strip(), self._timeout) for address in self.address.split(",")]
+        operation = connection.parts.client.redrive(options | {"brokers": brokers, "timeout": self._timeout})
+        result = Redriven(**await wait(operation, None))
+        if result.left or result.gaps:
+            log.warning("the redrive has left %d dead letters and met %d gaps; %s", result.left, result.gaps, result.notes[0])
+        return result
+
     async def _change(self, wait: Wait, stream: str, call: Callable[[Attempt], Awaitable[T]]) -> T:
         """A call that takes turns with the other changes that this process makes."""
         shared_turns = _turns.of_threads if wait is blocking else _turns.of_tasks
@@ -189,7 +199,10 @@ class BaseAdmin:
             longest = min(2 * longest, LONGEST_PAUSE)
 
     def _native(self, address: str, timeout: float) -> _native.Admin:
-        options = {
+        return _native.Admin(self._options(address, timeout))
+
+    def _options(self, address: str, timeout: float) -> dict[str, object]:
+        return {
             "address": address,
             "server_name": self._server_name or address.rsplit(":", 1)[0].strip("[]"),
             "ca_pem": self._ca_pem if self._ca_file is None else _read("ca_file", self._ca_file),
@@ -197,7 +210,6 @@ class BaseAdmin:
             "connect_timeout": CONNECT_TIMEOUT,
             "request_timeout": timeout,
         }
-        return _native.Admin(options)
 
 
 def _weight(error: FelixError) -> tuple[bool, bool]:

@@ -2,8 +2,11 @@
 
 from typing import TYPE_CHECKING
 
+from .. import _redrive
 from .._base_admin import Attempt, BaseAdmin
+from .._redrive import Redriven, RedriveOptions
 from .._streams import Group, Stream, StreamChanges, StreamSettings
+from ._client import Client
 from ._loop import wait
 
 if TYPE_CHECKING:
@@ -36,6 +39,14 @@ class Admin(BaseAdmin):
     async def groups(self, stream: str) -> list[Group]:
         """The consumer groups of a stream with their lag, ordered by name."""
         return await self._call_on(wait, stream, lambda attempt: attempt.groups(stream))
+
+    async def redrive(
+        self, stream: str, group: str, *, dead_letters: str, client: Client, **options: "Unpack[RedriveOptions]"
+    ) -> Redriven:
+        """Hands a group's dead letters back to it, as `felix.Admin.redrive` does."""
+        if not isinstance(client, Client):
+            raise TypeError(f"client must be a felix.aio.Client, not {client!r}")
+        return await self._redrive(wait, client._connected(), _redrive.encode(stream, group, dead_letters, options))
 
     def __repr__(self) -> str:
         return f"<felix.aio.Admin of {self.address}>"

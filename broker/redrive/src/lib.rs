@@ -1,0 +1,107 @@
+//! Hands dead letters back to the group that has failed them, for `felix groups redrive` and for Python.
+//!
+//! A letter names its record, and the broker makes that due again in the one group. `progress` remembers which letters are done. It
+//! is stored only after the broker has stored their redrive, so a run that is killed repeats letters, but skips none.
+
+mod checks;
+mod choice;
+mod delivery;
+mod error;
+mod letter;
+mod progress;
+mod progress_stream;
+mod run;
+
+use std::time::Duration;
+
+use felix_client::{Client, Gap};
+use tokio::time::{Instant, sleep};
+use twox_hash::XxHash64;
+
+pub use choice::Choice;
+pub use error::Error;
+
+/// The pause before a request to the admin API is repeated.
+const RETRY_PAUSE: Duration = Duration::from_millis(250);
+
+/// A redrive, which [`run`](Self::run) carries out.
+#[derive(Debug)]
+pub struct Redrive {
+    /// Reads the dead letters.
+    pub client: Client,
+    /// The admin API of the same cluster.
+    pub api: felix_admin::Client,
+    /// The stream of the jobs.
+    pub stream: String,
+    /// The group that has failed them.
+    pub group: String,
+    /// The stream of the dead letters.
+    pub dead_letters: String,
+    /// Which letters to take.
+    pub choice: Choice,
+    /// What to do with them.
+    pub action: Action,
+    /// For how long a request to the admin API is retried without progress.
+    pub timeout: Duration,
+}
+
+/// What a redrive does with the chosen letters.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub enum Action {
+    /// Hands their original records back to the group.
+    HandBack,
+    /// Does the same, and publishes a job again if its original record is gone.
+    HandBackOrRepublish,
+    /// Marks them as done, and delivers nothing.
+    Discard,
+}
+
+/// What a run has done so far.
+#[derive(Clone, Copy, Debug, Default, Eq, PartialEq)]
+pub struct Counts {
+    /// Records that the group has got back.
+    pub redriven: u64,
+    /// Jobs that were published again.
+    pub republished: u64,
+    /// Letters that were discarded.
+    pub discarded: u64,
+    /// Chosen letters that could not be handed back. The next run tries them again.
+    pub left: u64,
+    /// Letters that the choice has left for a later run.
+    pub not_chosen: u64,
+    /// Gaps among the letters.
+    pub gaps: u64,
+}
+
+/// What the user should be told during a run.
+#[derive(Debug)]
+pub enum Note {
+    /// The dead-letter stream has lost records.
+    Gap(Gap),
+    /// A sentence, such as why a letter is left.
+    Text(String),
+}
+
+impl Redrive {
+    /// The name under which the progress is stored. Each group has its own, because several may share a dead-letter stream.
+    fn progress_name(&self) -> String {
+        let Self { stream, group, .. } = self;
+        let hash = XxHash64::oneshot(0, format!("{stream}/{group}").as_bytes());
+        format!("redrive.{group:.38}.{hash:016x}")
+    }
+
+    /// Repeats a request to the admin API through a failover.
+    async fn retried<T, F>(&self, request: impl Fn() -> F) -> Result<T, felix_admin::Error>
+    where
+        F: Future<Output = Result<T, felix_admin::Error>>,
+    {
+        let began = Instant::now();
+        loop {
+            match request().await {
+                Err(error) if error.is_retryable() && began.elapsed() < self.timeout => {}
+                result => return result,
+            }
+            sleep(RETRY_PAUSE).await;
+        }
+    }
+}
