@@ -16,16 +16,18 @@ const MAX_COUNTED_BYTES: u64 = 256 << 10;
 /// A count makes at most this many reads of this size.
 const MAX_COUNT_READS: usize = 32;
 const COUNT_READ_BYTES: usize = 16 << 10;
+/// The search for the oldest record makes at most this many reads of that size.
+const MAX_TIME_READS: usize = 256;
 
 /// The shards of this broker.
 pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList {
     let mut shards = Vec::new();
     for (number, shard) in stream.shards() {
         let deleted_below = shard.deleted().below;
-        let oldest = oldest_time(broker, &shard, deleted_below)
+        let status = shard.status();
+        let oldest = oldest_time(broker, &shard, status.offsets.clone())
             .await
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());
-        let status = shard.status();
         let records = count_records(broker, &shard, status.offsets.clone(), status.bytes).await;
         let published = shard.published_bytes();
         let has_ratio =
@@ -59,16 +61,48 @@ fn describe_ranges(ranges: &[Range<Offset>]) -> Vec<OffsetRange> {
 
 /// The append time of the oldest record. `None` if there is none, or if the disk fails: that is when the rest of the response is needed
 /// most.
-async fn oldest_time(broker: &BrokerContext, shard: &ShardHandle, deleted_below: Offset) -> Option<Nanos> {
+async fn oldest_time(broker: &BrokerContext, shard: &ShardHandle, offsets: Range<Offset>) -> Option<Nanos> {
     let Some(log) = shard.disk_log() else {
         return shard.oldest_time_in_ring();
     };
     let mut reader = Reader::new(Arc::clone(log));
-    broker
-        .disk_reads
-        .run_blocking(move || reader.first_time_from(deleted_below))
-        .await
-        .ok()?
+    // The records that only the snapshot has are at least as old as any batch of the log.
+    let is_in_snapshot = offsets.start < log.first_offset()
+        && shard.snapshot().ok().flatten().is_some_and(|snapshot| {
+            let first_part = snapshot.offsets_of_parts().next();
+            first_part.is_some_and(|part| part.start < log.first_offset())
+        });
+    let found = broker.disk_reads.run_blocking(move || {
+        if is_in_snapshot {
+            reader.first_time_from(offsets.start)
+        } else {
+            first_record_time(&mut reader, offsets)
+        }
+    });
+    found.await.ok()?
+}
+
+/// Passes the control batches before the first record. If they take too many reads, the last one that was read stands for it.
+fn first_record_time(reader: &mut Reader, mut offsets: Range<Offset>) -> io::Result<Option<Nanos>> {
+    let mut time = None;
+    for _ in 0..MAX_TIME_READS {
+        if offsets.is_empty() {
+            return Ok(None);
+        }
+        match reader.read(offsets.start, COUNT_READ_BYTES)? {
+            Read::Batches(batches) => {
+                for batch in batches.iter().filter(|batch| batch.base_offset() < offsets.end) {
+                    time = Some(batch.append_time());
+                    if !batch.is_control() {
+                        return Ok(time);
+                    }
+                    offsets.start = batch.next_offset();
+                }
+            }
+            Read::Gap(gap) => offsets.start = gap.to.unwrap_or(offsets.end),
+        }
+    }
+    Ok(time)
 }
 
 /// The number of records at these offsets of a log of `bytes`, if a few reads can tell. Elections, groups and named subscriptions take
