@@ -513,6 +513,11 @@ pub enum SubscribeError {
     /// The broker's version does not support keys and prefixes.
     #[error("the broker does not support key filters; upgrade it, or subscribe without keys and prefixes")]
     FiltersUnsupported,
+    /// The broker's version does not support [`Start::Last`](crate::Start::Last).
+    #[error(
+        "the broker cannot start at the last records; upgrade it to 0.6.0, or start at a time or an offset"
+    )]
+    LastRecordsUnsupported,
     /// The version of a shard's leader does not tell where the shard ends.
     #[error(
         "the broker does not tell when a subscription is caught up; upgrade it to 0.4.0, or subscribe with until_end"
@@ -558,6 +563,7 @@ impl SubscribeError {
             | Self::Filter(_)
             | Self::KeysInOtherShards { .. }
             | Self::FiltersUnsupported
+            | Self::LastRecordsUnsupported
             | Self::CaughtUpUnsupported
             | Self::CannotCatchUp { .. }
             | Self::NotNamed

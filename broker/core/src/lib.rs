@@ -51,6 +51,7 @@ extern crate alloc;
 
 mod acks;
 mod attach;
+mod backward_search;
 mod compaction;
 mod control;
 mod cursor;
@@ -77,6 +78,7 @@ mod table;
 mod timestamp_index;
 
 pub use attach::{Attach, AttachError};
+pub use backward_search::{BackwardSearch, SearchStep};
 pub use compaction::{
     Backlog, LogStartOffsets, PART_KEY, PART_OVERHEAD_BYTES, PartialSnapshot, Plan, PublishCredit, Round,
     RoundFailure, RoundSettings, Snapshot, SnapshotCursor, UnfinishedSnapshot, cut_history, empty_delivery,
@@ -89,9 +91,9 @@ pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits,
-    GroupLookup, GroupRefusal, GroupReport, Groups, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
+    GroupLookup, GroupRefusal, GroupReport, Groups, JobRun, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
     MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven,
-    PartlyFailedBatch, Redrive, Scheduling, StallLimit,
+    PartlyFailedBatch, Redrive, ScheduledJobs, Scheduling, StallLimit, UnfinishedJobs,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

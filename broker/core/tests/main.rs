@@ -16,4 +16,5 @@ mod ids_are_stored_once;
 mod memory_is_freed;
 mod no_record_is_allocated_for;
 mod support;
+mod the_last_records_are_found;
 mod times_never_go_back;

@@ -68,3 +68,12 @@ async def test_asyncio_has_the_same(broker: Broker, client: felix.Client) -> Non
         publish(client, "orders", range(20, 21))
         assert [int(record.value) async for record in ending] == list(range(20))
         assert (ending.is_caught_up, live.is_caught_up, (await live.receive()).value) == (True, True, b"20")
+
+
+def test_a_subscription_begins_with_the_last_records_of_each_shard(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("payments", {"class": "durable", "shards": 2})
+    publish(client, "payments", range(100))
+    assert sorted(record.shard for record in client.subscribe("payments", last=2, until_end=True)) == [0, 0, 1, 1]
+    assert [record.value for record in client.subscribe("payments", last=2, keys=["3"], until_end=True)] == [b"83", b"93"]
+    with pytest.raises(ValueError, match="last cannot be combined with start"):
+        client.subscribe("payments", last=2, start="earliest")

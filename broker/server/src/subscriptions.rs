@@ -7,6 +7,7 @@ pub(crate) mod disasters;
 pub(crate) mod filter;
 pub(crate) mod group_admin;
 pub(crate) mod groups;
+pub(crate) mod last_records;
 pub(crate) mod log_cursor;
 pub(crate) mod name_recovery;
 pub(crate) mod named;

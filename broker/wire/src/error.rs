@@ -178,6 +178,8 @@ errors! {
     RequestsNotAllowed = 0x023a;
     /// A broker of the cluster is too old for this feature, or formats are held; finish the upgrade.
     UpgradeInProgress = 0x023b;
+    /// The last records lie too far back in the shard; ask for fewer, or start at a time or an offset.
+    SearchTooLong = 0x023c;
 
     /// The shard does not remember the producer, which has sent before: an earlier try may have been stored.
     UnknownProducer = 0x0301;

@@ -105,7 +105,7 @@ impl JoinGroup {
             session_timeout_ms: fields.u32("session timeout")?,
             resumes: fields.flag("resumes")?,
             assigned: ShardSet::decode(&mut fields)?,
-            subscribe: Subscribe::decode_unfiltered(fields.rest())?,
+            subscribe: Subscribe::decode_for_group(fields.rest())?,
         })
     }
 

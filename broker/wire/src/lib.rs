@@ -109,6 +109,7 @@ pub use shard_set::ShardSet;
 pub use snapshot::Snapshot;
 pub use sparse::SparseBuilder;
 pub use subscribe::{
-    Credit, Deliver, Gap, GapReason, Lost, Selection, SlowPolicy, Start, Subscribe, Subscribed,
+    Credit, Deliver, FEATURE_LAST_RECORDS, Gap, GapReason, Lost, Selection, SlowPolicy, Start, Subscribe,
+    Subscribed,
 };
 pub use token::{FEATURE_RENEWAL, RenewToken};

@@ -3,13 +3,16 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Fields, put_optional_u64, put_text, put_varint, read_varint};
-use crate::filter::{FilterError, KeyFilter};
+use crate::filter::{FEATURE_FILTERS, FilterError, KeyFilter};
 use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::ids::{Incarnation, Nanos, Offset, ShardId};
 use crate::limits::MAX_BATCH_RECORDS;
 use crate::name::StreamName;
 use crate::named::Generation;
 use crate::route::Owner;
+
+/// The feature bit of [`Subscribe::last_records`].
+pub const FEATURE_LAST_RECORDS: u64 = 1 << 13;
 
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,7 +85,7 @@ pub struct Subscribe {
     /// How many bytes of deliver frames the broker may send before it is given more by [`Credit`]; 0 for no limit but
     /// QUIC's own.
     pub credit: u64,
-    /// The keys whose records are delivered; `None` for all records. It needs [`FEATURE_FILTERS`](crate::FEATURE_FILTERS).
+    /// The keys whose records are delivered; `None` for all records. It needs [`FEATURE_FILTERS`].
     pub filter: Option<KeyFilter>,
     /// What the last [`Snapshot`](crate::Snapshot) frame of this incarnation has said, if the subscription resumes; otherwise 0.
     pub first_horizon: Offset,
@@ -91,6 +94,9 @@ pub struct Subscribe {
     /// A named subscription that asks for a new generation takes its name over only from a generation below this one; 0 for no limit.
     /// Brokers of 0.4.0 and older ignore it.
     pub takeover_limit: Generation,
+    /// Moves [`Start::Latest`] back by this many records that match the filter. It is 0 with any other start, and for a group. It needs
+    /// [`FEATURE_LAST_RECORDS`].
+    pub last_records: u64,
 }
 
 impl Subscribe {
@@ -112,6 +118,7 @@ impl Subscribe {
             first_horizon: Offset::ZERO,
             horizon: Offset::ZERO,
             takeover_limit: Generation(0),
+            last_records: 0,
         }
     }
 
@@ -135,7 +142,7 @@ impl Subscribe {
         };
         let window = fields.u64("window")?;
         let credit = fields.u64("credit")?;
-        Ok(Self {
+        let subscribe = Self {
             stream,
             shard,
             start,
@@ -147,7 +154,37 @@ impl Subscribe {
             first_horizon: Offset(fields.trailing(Fields::u64, "first horizon")?),
             horizon: Offset(fields.trailing(Fields::u64, "horizon")?),
             takeover_limit: Generation(fields.trailing(Fields::u64, "takeover limit")?),
-        })
+            last_records: fields.trailing(Fields::u64, "last records")?,
+        };
+        if subscribe.last_records > 0 && start != Start::Latest {
+            return Err(DecodeError::Value {
+                field: "last records",
+            });
+        }
+        Ok(subscribe)
+    }
+
+    /// The feature bits that a broker needs for this request. Without them it would ignore a field.
+    pub const fn features(&self) -> u64 {
+        let mut features = 0;
+        if self.filter.is_some() {
+            features |= FEATURE_FILTERS;
+        }
+        if self.last_records > 0 {
+            features |= FEATURE_LAST_RECORDS;
+        }
+        features
+    }
+
+    /// Decodes the fields as part of a request to join a group.
+    pub(crate) fn decode_for_group(body: Bytes) -> Result<Self, DecodeError> {
+        let subscribe = Self::decode_unfiltered(body)?;
+        if subscribe.last_records > 0 {
+            return Err(DecodeError::Value {
+                field: "last records",
+            });
+        }
+        Ok(subscribe)
     }
 
     /// Decodes the fields as part of a request that takes no filter. Ignoring one would deliver records that were not asked for.
@@ -175,7 +212,12 @@ impl Subscribe {
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
         // The frame ends with the last of these numbers that is not 0.
-        let numbers = [self.first_horizon.0, self.horizon.0, self.takeover_limit.0];
+        let numbers = [
+            self.first_horizon.0,
+            self.horizon.0,
+            self.takeover_limit.0,
+            self.last_records,
+        ];
         let count = numbers
             .iter()
             .rposition(|number| *number > 0)

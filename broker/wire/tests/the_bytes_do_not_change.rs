@@ -110,6 +110,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("skipped", 0xa0d83bfe),
     ("reserve", 0xcfe983de),
     ("reserved", 0x79a53f83),
+    ("subscribe-last", 0xd77d65cb),
     ("subscribe-takeover", 0x4849d919),
     ("publish-opened-codec", 0xc0d1b8ed),
     ("publish-zstd", 0xce81bc22),

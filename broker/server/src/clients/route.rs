@@ -4,8 +4,8 @@
 //! without a right from learning whether a stream exists, and from using up the memory for forwarding.
 
 use felix_wire::{
-    ErrorCode, FEATURE_FILTERS, FEATURE_REQUESTS, Frame, Incarnation, OpenPublish, ShardId, StreamClass,
-    StreamName, Subscribe, SubscribeNamed,
+    ErrorCode, FEATURE_REQUESTS, Frame, Incarnation, OpenPublish, ShardId, StreamClass, StreamName,
+    Subscribe, SubscribeNamed,
 };
 use tokio::time::Instant;
 
@@ -39,10 +39,7 @@ impl<'a> OpenRequest<'a> {
         } else if let Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. }) =
             first
         {
-            Some(Self::to_subscribe(
-                open,
-                if open.filter.is_some() { FEATURE_FILTERS } else { 0 },
-            ))
+            Some(Self::to_subscribe(open, open.features()))
         } else if let Frame::JoinGroup(join) = first {
             Some(Self::to_subscribe(&join.subscribe, join.kind.features()))
         } else {

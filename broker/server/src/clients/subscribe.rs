@@ -17,7 +17,7 @@ use bytes::Bytes;
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
 use felix_log::{Conversion, Unpacks};
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, Subscribed, SubscribedNamed};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Offset, Subscribe, Subscribed, SubscribedNamed};
 use tokio::time;
 
 use crate::{
@@ -42,6 +42,7 @@ use crate::{
         cursor::{Cursor, ReadCredit},
         disasters::may_be_backup_of_0_4,
         filter::Filter,
+        last_records,
         named::{self, Named},
     },
 };
@@ -67,7 +68,7 @@ const MIN_SEEN_THROUGHPUT: u64 = MIN_BLOCKING_THROUGHPUT / 2;
 pub(crate) async fn serve(
     context: Arc<BrokerContext>,
     caller: Caller,
-    request: Subscribe,
+    mut request: Subscribe,
     named: Option<Named>,
     mut quic_stream: ClientStream,
 ) {
@@ -75,7 +76,7 @@ pub(crate) async fn serve(
     let Some(_permit) = context.subscriptions.try_acquire() else {
         return end(&context, quic_stream, Err(no_permit())).await;
     };
-    let ending = open_and_serve(&context, caller, &request, named, &mut quic_stream).await;
+    let ending = open_and_serve(&context, caller, &mut request, named, &mut quic_stream).await;
     end(&context, quic_stream, ending).await;
 }
 
@@ -138,7 +139,7 @@ pub(super) struct Ending {
 async fn open_and_serve(
     context: &BrokerContext,
     caller: Caller,
-    request: &Subscribe,
+    request: &mut Subscribe,
     mut named: Option<Named>,
     ClientStream { send, reader }: &mut ClientStream,
 ) -> Result<Ending, RequestError> {
@@ -152,6 +153,7 @@ async fn open_and_serve(
         context.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
+    let searched_end = find_last_records(context, &shard, request, send).await?;
     let (mut cursor, started) = Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
     if let Some(cursor) = cursor.in_log() {
         cursor.set_conversion(Conversion {
@@ -166,7 +168,7 @@ async fn open_and_serve(
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
     drop(stream);
-    let end = shard.tail()?;
+    let end = searched_end.unwrap_or(shard.tail()?);
     let subscribed = Subscribed {
         incarnation: shard.incarnation,
         from: started.from,
@@ -215,6 +217,24 @@ async fn open_and_serve(
         is_mid_frame: subscription.writing,
         _role_guard: role_guard,
     })
+}
+
+/// Calls [`last_records::set_start`] if the request needs it, for as long as the subscriber waits.
+async fn find_last_records(
+    context: &BrokerContext,
+    shard: &ShardHandle,
+    request: &mut Subscribe,
+    send: &mut SendStream,
+) -> Result<Option<Offset>, RequestError> {
+    if request.last_records == 0 {
+        return Ok(None);
+    }
+    context.upgrade_gate.check(Feature::LastRecords)?;
+    tokio::select! {
+        // Boxed, so that the tasks of other subscriptions stay small.
+        end = Box::pin(last_records::set_start(context, shard, request)) => end.map(Some),
+        () = send.stopped() => Err(RequestError::new(ErrorCode::StreamEnded, "the subscriber has left")),
+    }
 }
 
 /// A subscription on one shard.

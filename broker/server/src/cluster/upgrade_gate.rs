@@ -20,6 +20,7 @@ pub(crate) enum Feature {
     GroupDeltas,
     Groups,
     Kafka,
+    LastRecords,
     PackedHeaders,
     PartialSnapshots,
     Postponing,
@@ -27,6 +28,7 @@ pub(crate) enum Feature {
     RestoredShards,
     ScheduledRanges,
     TopicSettings,
+    UnfinishedJobs,
     Zones,
 }
 
@@ -149,6 +151,7 @@ impl From<Feature> for Requirement {
             Feature::GroupDeltas => Self::new("deltas of groups", Release::V0_4),
             Feature::Groups => Self::new("groups", Release::V0_3),
             Feature::Kafka => Self::new("Kafka's groups and topics", Release::V0_4),
+            Feature::LastRecords => Self::new("subscriptions to the last records", Release::V0_6),
             Feature::PackedHeaders => Self::new("packed headers of Kafka's records", Release::V0_5),
             Feature::PartialSnapshots => Self::new("partial snapshots", Release::V0_5),
             Feature::Postponing => Self::new("postponed and redriven jobs", Release::V0_4),
@@ -156,6 +159,7 @@ impl From<Feature> for Requirement {
             Feature::RestoredShards => Self::new("restores that do not count as a loss", Release::V0_5),
             Feature::ScheduledRanges => Self::new("scheduled jobs that wait on disk", Release::V0_5),
             Feature::TopicSettings => Self::new("remembered settings of topics", Release::V0_5),
+            Feature::UnfinishedJobs => Self::new("lists of unfinished jobs", Release::V0_6),
             Feature::Zones => Self::new("zones", Release::V0_3),
         }
     }

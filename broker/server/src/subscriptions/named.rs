@@ -51,13 +51,15 @@ impl Named {
         let is_old = granted.is_some_and(|claim| claim.created != claim.generation);
         let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
-        if request.start == Start::Latest {
-            request.start = disasters::latest_after_restore(context, &request).unwrap_or(Start::Latest);
-        }
+        request.start = start_of_new_name(context, &request);
         if self.committed.is_none()
             && let Some(committed_offset) = granted.or(held).and_then(committed_offset).or(oldest)
         {
             request.start = Start::Offset(committed_offset);
+            if request.last_records > 0 {
+                // The search has set it, for a subscriber that has seen no record.
+                request.first_horizon = Offset::ZERO;
+            }
         }
         // The start is validated before the claim, so that a refused request does not supersede the name's holder.
         let mut cursor = LogCursor::begin(context, shard, log, &request).await?;
@@ -147,6 +149,17 @@ impl Named {
             created: Generation(created),
             generation,
         })
+    }
+}
+
+/// A start that counts from the end of the shard skips nothing that came after a recent restore; see [`disasters`].
+fn start_of_new_name(context: &BrokerContext, request: &Subscribe) -> Start {
+    match (request.start, disasters::latest_after_restore(context, request)) {
+        (Start::Latest, Some(after_restore)) => after_restore,
+        (Start::Offset(found), Some(Start::Offset(after_restore))) if request.last_records > 0 => {
+            Start::Offset(found.min(after_restore))
+        }
+        (start, _) => start,
     }
 }
 

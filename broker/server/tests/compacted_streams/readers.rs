@@ -220,3 +220,21 @@ async fn a_stored_partial_snapshot_is_read() {
     values.sort_unstable();
     assert_eq!(values, Vec::from_iter((0..50).chain([100]).chain(1050..1100)));
 }
+
+#[tokio::test]
+async fn the_last_records_are_those_of_a_late_joiner_also_after_a_resume() {
+    let (_directory, broker) = broker(json!({"deletionRetentionSeconds": 1})).await;
+    let client = broker.client().await;
+    publish(&client, (0..100).map(|key| value(format!("key-{key}"), 8))).await;
+    delete_and_expire(&broker, &client, "key-98").await;
+    let last = || late_joiner(&client).prefix("key-").start(Start::Last(3));
+    let position = within(last().open()).await.unwrap().position();
+    for builder in [last(), last().resume(position)] {
+        let reading = Reading::of(builder).await;
+        assert_eq!(
+            Vec::from_iter(reading.table.keys()),
+            [b"key-96", b"key-97", b"key-99"]
+        );
+        assert_eq!(reading.gaps, []);
+    }
+}

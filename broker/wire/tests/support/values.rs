@@ -313,6 +313,9 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     if subscribe.horizon.0 > 0 {
         values["horizon"] = subscribe.horizon.0.into();
     }
+    if subscribe.last_records > 0 {
+        values["last records"] = subscribe.last_records.into();
+    }
     if subscribe.takeover_limit.0 > 0 {
         values["takeover limit"] = subscribe.takeover_limit.0.into();
     }
