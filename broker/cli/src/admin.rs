@@ -10,6 +10,7 @@ pub(crate) mod limits;
 pub(crate) mod redrive;
 pub(crate) mod reset;
 pub(crate) mod stream_changes;
+mod stream_settings;
 pub(crate) mod streams;
 pub(crate) mod subscriptions;
 pub(crate) mod update;

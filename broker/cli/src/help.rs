@@ -1,6 +1,6 @@
 //! What `--help` shows beyond the comments of the flags: examples, and a short form of the flags for connecting.
 
-use clap::{Command, Parser, error::ErrorKind};
+use clap::Command;
 
 use crate::exit;
 
@@ -29,7 +29,10 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "publish", "Publish one record with a key and a header", "publish orders two-beers --key table-4 --header waiter=7"),
     (ShownIn::Both, "publish", "Publish each line of a file, with the text before the first colon as its key", "publish orders -K : <orders.txt"),
     (ShownIn::Both, "publish", "Publish a whole file as one record", "publish photos --raw <cat.jpg"),
+    (ShownIn::Both, "publish", "Delete a key of a compacted stream", "publish menu --delete wine"),
     (ShownIn::Both, "tail", "Print new records until Ctrl-C", "tail orders"),
+    (ShownIn::Felix, "tail", "Print the last ten records of each shard, and then each new one", "tail orders -n 10"),
+    (ShownIn::Plugin, "tail", "Print the last ten records of each shard, and then each new one", "tail orders --last 10"),
     (ShownIn::Both, "tail", "Print the records of the last ten minutes with their details, and end", "tail orders --from 10m --exit --verbose"),
     (ShownIn::Both, "tail", "Share the records with the other members of a consumer group", "tail orders --group billing"),
     (ShownIn::Both, "table", "Print the latest value of each key", "table menu"),
@@ -37,7 +40,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "table", "Print all values as JSON, and then each change", "table menu --follow --json"),
     (ShownIn::Both, "request", "Wait for a responder, send it a request, and print the reply", "request prices beer --wait"),
     (ShownIn::Both, "reply", "Reply to each request with 4.20", "reply prices 4.20"),
-    (ShownIn::Both, "streams", "Show the shards of a stream", "streams orders"),
+    (ShownIn::Both, "streams show", "Show the shards and settings of a stream", "streams show orders"),
     (ShownIn::Both, "streams list", "List all streams", "streams list"),
     (ShownIn::Both, "streams create", "Create a stream that keeps its records on disk for 30 days", "streams create payments --class durable --shards 4 --retention-age 30d"),
     (ShownIn::Both, "streams create", "Create a stream that keeps the latest value of each key", "streams create menu --class durable --compacted"),
@@ -74,22 +77,8 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Plugin, "replace", "Move a broker to a new volume", "replace demo-broker-0"),
 ];
 
-/// Parses the arguments of this process. If they ask for help, this prints it and ends the process.
-pub(crate) fn try_parse<Arguments: Parser>() -> Result<Arguments, clap::Error> {
-    Arguments::try_parse().inspect_err(|error| {
-        use ErrorKind::{DisplayHelp, DisplayHelpOnMissingArgumentOrSubcommand};
-        if matches!(
-            error.kind(),
-            DisplayHelp | DisplayHelpOnMissingArgumentOrSubcommand
-        ) && let Err(help) = complete(Arguments::command()).try_get_matches()
-        {
-            help.exit();
-        }
-    })
-}
-
 /// Adds the examples to a program and all its commands, and shortens their flags for connecting.
-fn complete(mut program: Command) -> Command {
+pub(crate) fn complete(mut program: Command) -> Command {
     // This copies the global flags into each command.
     program.build();
     let which = if program.get_name() == "felix" {
@@ -140,7 +129,7 @@ fn examples(program: ShownIn, path: &str) -> String {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory;
+    use clap::{CommandFactory, error::ErrorKind};
 
     use super::*;
     use crate::{plugin, program};

@@ -57,6 +57,10 @@ struct JsonHeader {
 }
 
 impl JsonRecord {
+    pub(crate) const fn has_key(&self) -> bool {
+        self.key.is_some() || self.key_base64.is_some()
+    }
+
     pub(crate) fn new(record: &Received) -> Self {
         let (key, key_base64) = record.key.as_deref().map(encode).unwrap_or_default();
         let (value, value_base64) = if record.deletes {

@@ -26,6 +26,8 @@ mod request;
 mod stop;
 mod table;
 mod tail;
+mod typed;
+mod usage;
 
 use std::process::ExitCode;
 
@@ -34,7 +36,7 @@ use stop::Stop;
 
 /// Runs `felix` with the arguments of this process.
 pub fn felix() -> ExitCode {
-    let arguments = program::Arguments::of_process();
+    let arguments = usage::parse::<program::Arguments>();
     run(arguments.threads(), async |stop| {
         program::run(arguments, stop).await
     })
@@ -42,7 +44,7 @@ pub fn felix() -> ExitCode {
 
 /// Runs `kubectl felix` with the arguments of this process.
 pub fn kubectl_felix() -> ExitCode {
-    let arguments = help::try_parse::<plugin::Arguments>().unwrap_or_else(|error| error.exit());
+    let arguments = usage::parse::<plugin::Arguments>();
     run(1, async |stop| plugin::run(arguments, stop).await)
 }
 

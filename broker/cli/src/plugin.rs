@@ -83,8 +83,9 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
     let Arguments { task, options, flags } = arguments;
     let request = match task {
         Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
-        Task::Line(Line::Completions { shell }) => {
-            return completions::print::<Task, Flags>("kubectl-felix", shell).await;
+        Task::Line(Line::Completions { shell, line }) => {
+            let streams = async |flags: Flags| streams::names(&flags.kubectl, flags.cluster.as_deref()).await;
+            return completions::run::<Arguments, _>(shell, line, options, streams).await;
         }
         Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
         Task::PortForward(forward) => return forward.run(flags, options, stop).await,
@@ -115,7 +116,13 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         .await
     {
         Ok(cluster) => cluster,
-        Err(failure) => return not_started(&request, failure).await,
+        Err(mut failure) => {
+            if matches!(request.command, Command::Tail(_)) && kubectl.is_namespace_a_number() {
+                failure.message +=
+                    ". In kubectl felix, -n is the namespace; for the last records, write --last";
+            }
+            return not_started(&request, failure).await;
+        }
     };
     let target = format!("the FelixCluster {}/{}", cluster.namespace, cluster.name);
     confirm::ask(&request.command, || target.clone(), stop).await?;

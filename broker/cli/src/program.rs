@@ -8,10 +8,7 @@ use std::{
     time::Duration,
 };
 
-use clap::{
-    CommandFactory, Parser, Subcommand,
-    error::{ContextKind, ContextValue},
-};
+use clap::{Parser, Subcommand};
 use felix_backup::Location;
 
 use crate::{
@@ -27,7 +24,7 @@ use crate::{
     completions, confirm,
     connection::Connection,
     exit::{Exit, Failure},
-    hash_password, help,
+    hash_password,
     input::Input,
     latest_values, publish, relay, reply, request,
     stop::Stop,
@@ -37,6 +34,8 @@ use crate::{
 /// Publishes records to a Felix broker, reads them, and manages streams, subscriptions and groups
 #[derive(Parser)]
 #[command(name = "felix", version)]
+// In the plugin, -n is the namespace.
+#[command(mut_subcommand("tail", |tail| tail.mut_arg("last", |last| last.short('n'))))]
 pub(crate) struct Arguments {
     #[command(subcommand)]
     task: Task,
@@ -72,27 +71,6 @@ enum Task {
 }
 
 impl Arguments {
-    /// Reads the arguments of this process, or ends it with a message. Left alone, clap would also suggest hidden commands.
-    pub(crate) fn of_process() -> Self {
-        help::try_parse().unwrap_or_else(|mut error| {
-            if let Some(ContextValue::Strings(similar)) = error.get(ContextKind::SuggestedSubcommand) {
-                let mut similar = similar.clone();
-                let command = Self::command();
-                similar.retain(|name| {
-                    !command
-                        .find_subcommand(name)
-                        .is_some_and(clap::Command::is_hide_set)
-                });
-                if similar.is_empty() {
-                    error.remove(ContextKind::SuggestedSubcommand);
-                } else {
-                    error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(similar));
-                }
-            }
-            error.exit()
-        })
-    }
-
     /// Number of worker threads that the command needs.
     pub(crate) fn threads(&self) -> usize {
         if matches!(self.task, Task::Line(Line::Command(CommandLine::Bench(_)))) {
@@ -111,8 +89,9 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
     } = arguments;
     let (request, relayed) = match task {
         Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
-        Task::Line(Line::Completions { shell }) => {
-            return completions::print::<Line, Connection>("felix", shell).await;
+        Task::Line(Line::Completions { shell, line }) => {
+            let streams = async |connection: Connection| streams::names(&connection, options).await;
+            return completions::run::<Arguments, _>(shell, line, options, streams).await;
         }
         Task::Line(Line::Command(line)) => {
             let request = Request::new(line, options, io::stdout().is_terminal())?;
@@ -229,6 +208,7 @@ async fn execute(
 
 #[cfg(test)]
 mod tests {
+    use clap::CommandFactory;
     use felix_broker::settings;
 
     use super::*;

@@ -1,6 +1,7 @@
 //! `felix publish`: sends records without waiting for each, stops at the first failure, and always reports what was acknowledged.
 
 mod ids;
+mod keys;
 mod line_set;
 pub(crate) mod lines;
 mod summary;
@@ -20,6 +21,7 @@ use crate::{
     stop::Stop,
 };
 use ids::IdCounts;
+use keys::KeySplitter;
 pub(crate) use line_set::LineSet;
 use lines::{Format, Lines};
 use summary::Summary;
@@ -124,6 +126,8 @@ struct Sender<'a> {
     /// How many of them were blank lines between JSON records.
     blank_lines: u64,
     ids: IdCounts,
+    splitter: Option<KeySplitter<'a>>,
+    is_compacted: bool,
     summary: &'a mut Summary,
 }
 
@@ -136,14 +140,18 @@ struct Sent {
 
 impl<'a> Sender<'a> {
     fn new(flags: &'a Publish, publisher: Publisher, summary: &'a mut Summary) -> Self {
+        let key = flags.key.as_deref().map(OsStrExt::as_bytes);
+        let delimiter = flags.key_delimiter.as_deref();
         Self {
             flags,
+            is_compacted: publisher.is_compacted(),
             publisher,
             in_flight: VecDeque::new(),
             in_flight_bytes: 0,
             lines_done: 0,
             blank_lines: 0,
             ids: IdCounts::default(),
+            splitter: delimiter.map(|delimiter| KeySplitter::new(delimiter, key)),
             summary,
         }
     }
@@ -170,6 +178,9 @@ impl<'a> Sender<'a> {
                 &ack.try_take()
                     .unwrap_or(Err(PublishError::OutcomeUnknown { reason })),
             );
+        }
+        if let Some(warning) = self.splitter.as_ref().and_then(KeySplitter::last_warning) {
+            output::note(&warning);
         }
         if let Some(window) = self.publisher.deduplication_window()
             && let Some(warning) = self.ids.warning(window)
@@ -219,12 +230,23 @@ impl<'a> Sender<'a> {
         let chosen = self.flags.lines.as_ref();
         if self.flags.from_json && JsonRecord::is_blank(item) {
             self.blank_lines += 1;
-        } else if chosen.is_none_or(|lines| lines.contains(self.lines_done + 1)) {
+        } else if !self.is_blank_among_keys(item)
+            && chosen.is_none_or(|lines| lines.contains(self.lines_done + 1))
+        {
             let sent = self.parse_and_send(item).await;
             sent.map_err(|failure| self.not_sent(failure))?;
         }
         self.lines_done += 1;
         Ok(())
+    }
+
+    /// Such a line is no record. It still takes a number of `--id-prefix`, so that the other lines have the same ids in every release.
+    fn is_blank_among_keys(&self, item: &[u8]) -> bool {
+        let is_line = self.flags.values.is_empty() && !self.flags.raw;
+        match &self.splitter {
+            Some(splitter) => is_line && splitter.is_blank(item),
+            None => is_line && self.flags.delete && item.is_empty(),
+        }
     }
 
     fn not_sent(&self, failure: Failure) -> Failure {
@@ -236,6 +258,7 @@ impl<'a> Sender<'a> {
         let key = self.flags.key.as_deref().map(OsStrExt::as_bytes);
         let json: JsonRecord;
         let mut own_id = None;
+        let mut has_key = true;
         let mut record = if self.flags.from_json {
             json = JsonRecord::parse(item).map_err(Failure::permanent)?;
             own_id = json.id.as_ref();
@@ -243,18 +266,27 @@ impl<'a> Sender<'a> {
                 output::note(&format!("the input has a gap at line {line}"));
                 return Ok(());
             }
+            has_key = json.has_key();
             json.to_record(key).map_err(Failure::permanent)?
-        } else {
-            let split = self
-                .flags
-                .key_delimiter
-                .as_ref()
-                .and_then(|delimiter| lines::split_key(item, delimiter.as_bytes()));
-            match split.or_else(|| Some((key?, item))) {
-                Some((key, value)) => Record::new(value).key(key),
-                None => Record::new(item),
+        } else if self.flags.delete {
+            Record::deletion(item)
+        } else if let Some(splitter) = &mut self.splitter {
+            let split = splitter.split(line, item);
+            if let Some(warning) = &split.warning {
+                output::note(warning);
             }
+            has_key = split.key.is_some();
+            record_of(split.key, split.value)
+        } else {
+            has_key = key.is_some();
+            record_of(key, item)
         };
+        // The broker would refuse the whole batch, with the good lines in it.
+        if !has_key && self.is_compacted {
+            return Err(Failure::permanent(
+                "it has no key, and the stream is compacted; give every record a key",
+            ));
+        }
         let mut bytes = item.len() + key.map_or(0, <[u8]>::len);
         for (name, value) in &self.flags.headers {
             record = record.header(name, value);
@@ -308,6 +340,13 @@ impl<'a> Sender<'a> {
         }
         self.in_flight.pop_front();
         outcome.map(drop)
+    }
+}
+
+fn record_of<'a>(key: Option<&'a [u8]>, value: &'a [u8]) -> Record<'a> {
+    match key {
+        Some(key) => Record::new(value).key(key),
+        None => Record::new(value),
     }
 }
 

@@ -6,7 +6,9 @@ mod group;
 use std::{mem, os::unix::ffi::OsStrExt, time::Duration};
 
 use felix_admin::SHORTEST_JUMP;
-use felix_client::{Client, Delivery, ErrorCode, SlowPolicy, StreamClass, SubscribeError, Subscription};
+use felix_client::{
+    Client, Delivery, ErrorCode, SlowPolicy, Start, StreamClass, SubscribeError, Subscription,
+};
 use jiff::Timestamp;
 use tokio::time::{sleep, timeout};
 
@@ -155,7 +157,8 @@ impl<'a> Reader<'a> {
             builder = builder.until_end();
         }
         let origin = until_origin(flags).await;
-        let subscription = builder.start(origin.start()).open().await?;
+        let start = flags.last.map_or(origin.start(), Start::Last);
+        let subscription = builder.start(start).open().await?;
         if !flags.exit && !flags.quiet {
             note_start(client, flags, origin).await;
         }

@@ -15,12 +15,27 @@ pub struct Field {
     pub kind: Kind,
     /// The flag of `felix streams create` that sets it.
     pub flag: Option<&'static str>,
-    /// The heading under which `felix` shows it while it is set. `None` if `felix` has code of its own for that, or does not show it.
+    /// What `felix streams update` calls it while it is set. `None` if `felix` has code of its own for that, or does not show it.
     pub heading: Option<&'static str>,
+    /// The streams in which it has an effect.
+    pub scope: Scope,
     /// Whether it may change after the stream was created.
     pub can_change: bool,
     /// The first release that knows it. `None` if 0.2.0 does, which is the oldest release at which formats can be held.
     pub requirement: Option<Requirement>,
+}
+
+/// The streams in which a field has an effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Scope {
+    /// Every stream.
+    All,
+    /// Memory streams.
+    Memory,
+    /// Durable and quorum streams.
+    WithLog,
+    /// Compacted streams.
+    Compacted,
 }
 
 /// The kind of a field's values.
@@ -53,6 +68,7 @@ impl Field {
             kind,
             flag: None,
             heading: None,
+            scope: Scope::All,
             can_change: true,
             requirement: None,
         }
@@ -70,6 +86,11 @@ impl Field {
 
     pub(crate) const fn heading(mut self, heading: &'static str) -> Self {
         self.heading = Some(heading);
+        self
+    }
+
+    pub(crate) const fn only(mut self, scope: Scope) -> Self {
+        self.scope = scope;
         self
     }
 

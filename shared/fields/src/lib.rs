@@ -7,6 +7,6 @@ mod field;
 mod release;
 mod stream;
 
-pub use field::{Field, Kind};
+pub use field::{Field, Kind, Scope};
 pub use release::{Release, Requirement};
 pub use stream::{MAX_AGE_SECONDS, STREAM_FIELDS};

@@ -1,6 +1,6 @@
 //! The table of a stream's fields.
 
-use crate::{Field, Kind, Release, Requirement};
+use crate::{Field, Kind, Release, Requirement, Scope};
 
 /// Longest retention in seconds: a hundred leap years.
 pub const MAX_AGE_SECONDS: u64 = 36_600 * 24 * 60 * 60;
@@ -23,15 +23,20 @@ pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.compaction", Kind::Section)
         .in_resource("spec.compacted")
         .flag("--compacted")
+        .only(Scope::WithLog)
         .immutable()
         .needs(Requirement::new("compacted streams", Release::V0_4)),
     Field::new("spec.retention.ageSeconds", Kind::Seconds)
         .in_resource("spec.retention.age")
-        .flag("--retention-age"),
-    Field::new("spec.retention.bytes", Kind::Bytes).flag("--retention-bytes"),
+        .flag("--retention-age")
+        .only(Scope::WithLog),
+    Field::new("spec.retention.bytes", Kind::Bytes)
+        .flag("--retention-bytes")
+        .only(Scope::WithLog),
     Field::new("spec.compaction.deletionRetentionSeconds", Kind::Seconds)
         .in_resource("spec.deletionRetention")
-        .flag("--deletion-retention"),
+        .flag("--deletion-retention")
+        .only(Scope::Compacted),
     Field::new("spec.ringBytes", Kind::Bytes).flag("--ring-bytes"),
     Field::new("spec.publishBytesPerSecond", Kind::Bytes)
         .flag("--publish-bytes-per-second")
@@ -47,9 +52,15 @@ pub const STREAM_FIELDS: &[Field] = &[
         .flag("--compression")
         .heading("COMPRESSION")
         .needs(Requirement::COMPRESSION),
-    Field::new("spec.slowSubscriber.allowBlock", Kind::Switch).flag("--allow-block"),
-    Field::new("spec.slowSubscriber.policy", Kind::Word { default: "drop_new" }).flag("--policy"),
-    Field::new("spec.slowSubscriber.windowBytes", Kind::Bytes).flag("--window-bytes"),
+    Field::new("spec.slowSubscriber.allowBlock", Kind::Switch)
+        .flag("--allow-block")
+        .only(Scope::Memory),
+    Field::new("spec.slowSubscriber.policy", Kind::Word { default: "drop_new" })
+        .flag("--policy")
+        .only(Scope::Memory),
+    Field::new("spec.slowSubscriber.windowBytes", Kind::Bytes)
+        .flag("--window-bytes")
+        .only(Scope::Memory),
     Field::new("spec.overload", Kind::Word { default: "pace" }).flag("--overload"),
     Field::new("spec.access", Kind::List),
 ];

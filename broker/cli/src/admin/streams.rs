@@ -3,20 +3,15 @@
 use std::collections::BTreeMap;
 
 use felix_admin::{
-    Client, Compaction, Compression, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription,
-    SubscriptionList, paths,
+    Client, Compression, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths,
 };
-use felix_fields::STREAM_FIELDS;
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{get, has_no_records, no_such_stream, not_a_broker, typed};
+use super::{get, has_no_records, no_such_stream, not_a_broker, stream_settings, typed};
 use crate::{
-    command::{
-        Options,
-        values::{exact, exact_age, exact_bytes},
-    },
+    command::Options,
     connection::Connection,
     escape,
     exit::Failure,
@@ -55,6 +50,16 @@ pub(crate) async fn list(connection: &Connection, options: Options) -> Result<()
     Ok(())
 }
 
+/// The names of all streams. It fails if the address of the admin API is only a guess.
+pub(crate) async fn names(connection: &Connection, options: Options) -> Result<Vec<String>, Failure> {
+    connection.check_admin_is_known()?;
+    let response = get(&connection.admin(options)?, paths::STREAMS)
+        .await?
+        .ok_or_else(not_a_broker)?;
+    let streams = items(&response["streams"]).iter();
+    Ok(streams.map(|stream| text(&stream["name"]).to_owned()).collect())
+}
+
 pub(crate) async fn show(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
     let response = get(&api, &paths::stream(name))
@@ -69,7 +74,12 @@ pub(crate) async fn show(name: &str, connection: &Connection, options: Options) 
     // The list is unavailable while a shard is, and then the shards' states matter most.
     let list = api.get::<SubscriptionList>(&paths::subscriptions(name)).await;
     let subscriptions = list.unwrap_or_default().subscriptions;
-    output::write(render_shards(&typed(&stream)?, &shards, &subscriptions)).await?;
+    let stream = typed(&stream)?;
+    let tables = [
+        render_shards(&stream, &shards, &subscriptions),
+        stream_settings::render(&stream),
+    ];
+    output::write(tables.join("\n")).await?;
     for shard in &shards {
         if let Some(failure) = &shard.failure {
             output::note(&format!("shard {}: {failure}", shard.shard));
@@ -145,23 +155,6 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
         }
         headings.push(heading);
     };
-    if stream.spec.class != StreamClass::Memory {
-        add("RETENTION", &|_| retention(stream));
-    } else if let Some(bytes) = stream.spec.ring_bytes {
-        add("RING", &|_| exact_bytes(bytes));
-    }
-    if let Some(bytes) = stream.spec.publish_bytes_per_second {
-        add("RATE LIMIT", &|_| exact_bytes(bytes) + "/s");
-    }
-    if stream.spec.partitioner == felix_admin::Partitioner::Kafka {
-        add("PARTITIONER", &|_| "kafka".to_owned());
-    }
-    if let Some(compaction) = stream.spec.compaction {
-        add("COMPACTED", &|_| deletions(compaction));
-    }
-    for (heading, value) in other_settings(stream) {
-        add(heading, &|_| value.clone());
-    }
     if uses_compression(stream, shards) {
         add("RATIO", &|shard| ratio(std::slice::from_ref(shard)));
     }
@@ -169,29 +162,6 @@ fn render_shards(stream: &Stream, shards: &[Shard], subscriptions: &[Subscriptio
         add("COMMITTED", &|shard| committed(subscriptions, shard.shard));
     }
     table::render(&headings, rows.into_iter())
-}
-
-/// The heading and the value of each field that is set, and has a heading in the table of fields.
-pub(super) fn other_settings(stream: &Stream) -> Vec<(&'static str, String)> {
-    let spec = json!(stream.spec);
-    let set = STREAM_FIELDS.iter().filter(|field| field.is_set(&spec));
-    set.filter_map(|field| Some((field.heading?, exact(field.kind, &field.read(&spec)))))
-        .collect()
-}
-
-/// The age, and the size of each shard if that is limited.
-pub(super) fn retention(stream: &Stream) -> String {
-    let age = exact_age(stream.spec.retention_age());
-    match stream.retention_bytes() {
-        Some(bytes) => format!("{age} or {}", exact_bytes(bytes)),
-        None => age,
-    }
-}
-
-/// For how long a compacted stream keeps deletions.
-pub(super) fn deletions(compaction: Compaction) -> String {
-    let age = compaction.deletion_retention_seconds.map(exact_age);
-    format!("deletions stay for {}", age.as_deref().unwrap_or("ever"))
 }
 
 /// The offsets at which the named subscriptions resume in one shard.

@@ -1,9 +1,10 @@
 //! `felix streams update` and `felix streams limit`: they change some settings of a stream, and keep all others.
 
 use felix_admin::{
-    Client, KAFKA_OWNER, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass, StreamResponse,
-    StreamSpec, paths,
+    Client, Compaction, KAFKA_OWNER, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass,
+    StreamResponse, StreamSpec, paths,
 };
+use felix_fields::STREAM_FIELDS;
 use serde_json::json;
 
 use super::{
@@ -11,11 +12,13 @@ use super::{
     limits::or_none,
     no_such_stream,
     stream_changes::{OPERATOR_OWNER, OWNER, to_usage_error},
-    streams::{deletions, other_settings, retention},
     typed,
 };
 use crate::{
-    command::{LimitStream, Options, UpdateStream, values::exact_bytes},
+    command::{
+        LimitStream, Options, UpdateStream,
+        values::{exact, exact_age, exact_bytes},
+    },
     confirm,
     connection::Connection,
     exit::Failure,
@@ -150,4 +153,27 @@ fn describe(stream: &Stream) -> String {
         settings.push("overload shed".to_owned());
     }
     settings.join(", ")
+}
+
+/// The heading and the value of each field that is set, and has a heading in the table of fields.
+fn other_settings(stream: &Stream) -> Vec<(&'static str, String)> {
+    let spec = json!(stream.spec);
+    let set = STREAM_FIELDS.iter().filter(|field| field.is_set(&spec));
+    set.filter_map(|field| Some((field.heading?, exact(field.kind, &field.read(&spec)))))
+        .collect()
+}
+
+/// The age, and the size of each shard if that is limited.
+fn retention(stream: &Stream) -> String {
+    let age = exact_age(stream.spec.retention_age());
+    match stream.retention_bytes() {
+        Some(bytes) => format!("{age} or {}", exact_bytes(bytes)),
+        None => age,
+    }
+}
+
+/// For how long a compacted stream keeps deletions.
+fn deletions(compaction: Compaction) -> String {
+    let age = compaction.deletion_retention_seconds.map(exact_age);
+    format!("deletions stay for {}", age.as_deref().unwrap_or("ever"))
 }

@@ -22,6 +22,9 @@ pub(crate) enum Line {
     Completions {
         #[arg(ignore_case = true)]
         shell: Shell,
+        /// Print what may follow this unfinished command line. The scripts call this
+        #[arg(long, hide = true)]
+        line: Option<String>,
     },
 }
 
@@ -60,7 +63,7 @@ pub(crate) enum CommandLine {
 #[derive(Args)]
 #[command(disable_help_subcommand = true)]
 pub(crate) struct Streams {
-    /// Show the shards of this stream. If its name is also a command, write -- before it [default: list all streams]
+    /// Show the shards and settings of this stream. If its name is also a command, write -- before it [default: list all streams]
     #[arg(value_parser = values::stream)]
     name: Option<String>,
     #[command(subcommand)]
@@ -71,6 +74,13 @@ pub(crate) struct Streams {
 enum StreamChange {
     /// List all streams with their size and state
     List,
+    /// Show the shards and settings of a stream
+    Show {
+        /// Name of the stream
+        // Without a name, the word is itself the name of a stream.
+        #[arg(value_parser = values::stream, default_value = "show", hide_default_value = true)]
+        name: String,
+    },
     /// Create a stream. An existing stream is never changed
     Create(CreateStream),
     /// Change settings of a stream. Those that you do not give stay as they are
@@ -143,8 +153,16 @@ impl CommandLine {
     pub(super) fn into_command(self) -> Result<Command, Failure> {
         Ok(match self {
             Self::Publish(mut publish) => {
+                if publish.delete && publish.key.is_some() && !publish.values.is_empty() {
+                    return Err(Failure::usage(
+                        "a deletion has no value; with --delete, give either --key or the keys as arguments",
+                    ));
+                }
                 if matches!(&publish.values[..], [value] if is_standard_input(value)) {
                     publish.values.clear();
+                }
+                if publish.delete {
+                    publish.values.extend(publish.key.take());
                 }
                 let is_one_record = publish.values.len() == 1 || (publish.values.is_empty() && publish.raw);
                 if publish.id.is_some() && !is_one_record {
@@ -164,7 +182,7 @@ impl CommandLine {
             Self::Streams(Streams { name, change }) => match (name, change) {
                 (None, None) => Command::Streams,
                 (None, Some(StreamChange::List)) => Command::List(Listed::Streams),
-                (Some(name), None) => Command::Shards(name),
+                (Some(name), None) | (None, Some(StreamChange::Show { name })) => Command::Shards(name),
                 (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
                 (None, Some(StreamChange::Update(flags))) => Command::UpdateStream(flags),
                 (None, Some(StreamChange::Limit(flags))) => Command::LimitStream(flags),

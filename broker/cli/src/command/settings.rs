@@ -22,7 +22,7 @@ pub(crate) struct Settings {
     #[arg(long, default_value = "memory", ignore_case = true, value_parser = class())]
     class: StreamClass,
     /// Number of shards. Records with the same key go to the same shard. The number cannot change later
-    #[arg(long, default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
+    #[arg(long, alias = "partitions", default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
     /// How keys are mapped to shards. Choose kafka if Kafka's producers send records with keys to a stream with several shards [default: felix]
     #[arg(long, ignore_case = true, value_parser = partitioner())]

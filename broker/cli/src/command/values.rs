@@ -162,10 +162,31 @@ pub(super) fn group_origin(text: &str) -> Result<Origin, &'static str> {
     )
 }
 
+/// Replaces the escapes `\t` and `\xNN`, and a lone `\0`. Any other backslash stands for itself.
 pub(super) fn delimiter(text: &str) -> Result<String, &'static str> {
-    (!text.is_empty())
-        .then(|| text.replace(r"\t", "\t"))
-        .ok_or("write at least one character")
+    if text.is_empty() {
+        return Err("write at least one character");
+    }
+    if text == r"\0" {
+        return Ok("\0".to_owned());
+    }
+    let text = text.replace(r"\t", "\t");
+    let mut parts = text.split(r"\x");
+    let mut delimiter = parts.next().unwrap_or_default().to_owned();
+    for part in parts {
+        let byte = part
+            .get(..2)
+            .and_then(|digits| u8::from_str_radix(digits, 16).ok());
+        match byte {
+            Some(byte) if byte.is_ascii() => {
+                delimiter.push(byte.into());
+                delimiter += &part[2..];
+            }
+            Some(_) => return Err(r"write a byte from \x00 to \x7f, or the character itself"),
+            None => delimiter += &format!(r"\x{part}"),
+        }
+    }
+    Ok(delimiter)
 }
 
 pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
@@ -179,6 +200,20 @@ pub(super) fn header(text: &str) -> Result<(String, String), &'static str> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_delimiter_may_have_escapes() {
+        for (typed, meant) in [
+            (r"\x01", "\x01"),
+            (r"a\x1Fb\t", "a\x1fb\t"),
+            (r"\0", "\0"),
+            (r"\", r"\"),
+            (r"\x€", r"\x€"),
+        ] {
+            assert_eq!(delimiter(typed).unwrap(), meant);
+        }
+        assert!(delimiter(r"\xff").is_err());
+    }
 
     #[test]
     fn a_linger_needs_a_unit_unless_it_is_zero() {

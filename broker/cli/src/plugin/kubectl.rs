@@ -41,6 +41,12 @@ impl Kubectl {
         }
     }
 
+    pub(super) fn is_namespace_a_number(&self) -> bool {
+        self.namespace
+            .as_ref()
+            .is_some_and(|name| name.parse::<u64>().is_ok())
+    }
+
     /// The namespace that commands use. `None` if no kubeconfig names it, as in a pod.
     pub(super) async fn namespace(&self) -> Option<String> {
         if self.namespace.is_some() {

@@ -132,12 +132,8 @@ pub(super) async fn delete(
 
 /// The FelixStream of a stream. If several name the stream, this is the one that most likely owns it.
 fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> {
-    let names_it = |object: &&Value| {
-        let name = object["spec"]
-            .get("streamName")
-            .unwrap_or_else(|| &object["metadata"]["name"]);
-        object["spec"]["clusterRef"]["name"] == cluster && name == stream
-    };
+    let names_it =
+        |object: &&Value| object["spec"]["clusterRef"]["name"] == cluster && stream_name(object) == stream;
     all.iter()
         .filter(names_it)
         .min_by_key(|object| (!is_ready(object), is_name_taken(object)))
@@ -213,6 +209,23 @@ async fn cancel_restore(
 async fn as_admin(kubectl: &Kubectl, cluster: &Cluster, request: &Request) -> Result<Vec<u8>, Failure> {
     let target = Target::prepare(kubectl, cluster, &Identity::Admin, request.options).await?;
     exec::capture(&target, request).await
+}
+
+/// The name that the stream of a FelixStream has on the brokers.
+fn stream_name(object: &Value) -> &str {
+    text(
+        object["spec"]
+            .get("streamName")
+            .unwrap_or(&object["metadata"]["name"]),
+    )
+}
+
+/// The names of the streams that have a FelixStream. Asking the brokers would need a pod.
+pub(super) async fn names(kubectl: &Kubectl, cluster: Option<&str>) -> Result<Vec<String>, Failure> {
+    let all = kubectl.get(&[STREAMS]).await?;
+    let is_chosen = |object: &&Value| cluster.is_none_or(|name| object["spec"]["clusterRef"]["name"] == name);
+    let chosen = items(&all["items"]).iter().filter(is_chosen);
+    Ok(chosen.map(|object| stream_name(object).to_owned()).collect())
 }
 
 /// The refusal to touch a stream on the brokers that belongs to somebody else, or to nobody.

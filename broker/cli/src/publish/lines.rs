@@ -83,14 +83,6 @@ impl Lines {
     }
 }
 
-/// What stands before and after the first delimiter, which must not be empty.
-pub(super) fn split_key<'a>(line: &'a [u8], delimiter: &[u8]) -> Option<(&'a [u8], &'a [u8])> {
-    let at = line
-        .windows(delimiter.len())
-        .position(|window| window == delimiter)?;
-    Some((&line[..at], &line[at + delimiter.len()..]))
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

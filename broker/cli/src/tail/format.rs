@@ -35,22 +35,28 @@ impl<'a> Style<'a> {
 pub(super) fn start(flags: &Tail, origin: Origin, has_jumped: bool) -> String {
     let shard = flags.shard.map(|shard| format!("shard {shard} of "));
     let what = shard.unwrap_or_default() + &flags.stream;
-    let begins = if has_jumped {
+    let start = match flags.last {
+        None | Some(0) => origin.to_string(),
+        Some(1) => "the last record of each shard".to_owned(),
+        Some(records) => format!("the last {records} records of each shard"),
+    };
+    let is_latest = origin == Origin::Latest && flags.last.unwrap_or(0) == 0;
+    let begins = if has_jumped && is_latest {
         "gets only later records, but for an hour after a restore or a lost volume it gets a gap and earlier ones too".to_owned()
     } else {
-        format!("begins at {origin}")
+        format!("begins at {start}")
     };
     if let Some(group) = &flags.group {
         return format!("reading {what} as a member of {group}; a new group {begins}");
     }
-    match (&flags.name, origin) {
-        (Some(name), _) => {
+    match &flags.name {
+        Some(name) => {
             format!("reading {what} from where {name} has committed; a new name {begins}")
         }
-        (None, Origin::Latest) => {
+        None if is_latest => {
             format!("reading {what} from {origin}; --from earliest also shows those that are kept")
         }
-        (None, _) => format!("reading {what} from {origin}"),
+        None => format!("reading {what} from {start}"),
     }
 }
 

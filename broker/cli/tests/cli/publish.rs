@@ -20,7 +20,7 @@ async fn arguments_and_lines_become_records() {
             .await;
         assert_eq!(
             run(&broker, "tail payments -e -K =").ends(0).await.text,
-            "a=one\nb=two:2\n=\n=last\n"
+            "a=one\nb=two:2\n=last\n"
         );
     }
 }
@@ -351,4 +351,65 @@ async fn the_error_comes_before_the_lines_that_were_not_stored() {
     let notes = Vec::from_iter(ended.notes.lines());
     assert!(notes[0].contains("nowhere"), "{notes:?}");
     assert_eq!(notes[1..], ["felix: lines not stored: 1-"]);
+}
+
+#[tokio::test]
+async fn a_line_without_a_key_is_named_and_fails_no_earlier_line() {
+    let broker = Broker::start().await;
+    broker
+        .stream("menu", json!({"class": "durable", "compaction": {}}))
+        .await;
+    let good = "a,1\n".repeat(999);
+    broker
+        .felix("publish menu -K ,")
+        .fed(format!("{good}\r\n"))
+        .await
+        .ends(0)
+        .await
+        .without("warning");
+    let mixed = format!("{good}b;2\n{good}");
+    broker
+        .felix("publish orders -K ,")
+        .fed(&mixed)
+        .await
+        .ends(0)
+        .await
+        .noted("line 1000 lacks the delimiter ','");
+    let json = mixed
+        .replace("a,1", r#"{"key":"a","value":""}"#)
+        .replace("b;2", r#"{"value":""}"#);
+    for (line, input) in [("publish menu -K ,", mixed), ("publish menu --from-json", json)] {
+        broker
+            .felix(line)
+            .fed(input)
+            .await
+            .ends(1)
+            .await
+            .noted("lines not stored: 1000-");
+    }
+}
+
+#[tokio::test]
+async fn keys_are_deleted_by_flag_argument_or_line() {
+    for run in BOTH {
+        let broker = Broker::start().await;
+        broker
+            .stream("menu", json!({"class": "durable", "shards": 2, "compaction": {}}))
+            .await;
+        run(&broker, "publish menu -K = a=1 b=2 c=3 d=4 e=5")
+            .ends(0)
+            .await;
+        run(&broker, "publish menu --delete --key a").ends(0).await;
+        run(&broker, "publish menu --delete b c").ends(0).await;
+        run(&broker, "publish menu --delete")
+            .fed("d\r\n\n")
+            .await
+            .ends(0)
+            .await;
+        run(&broker, "publish menu --delete --key e 5")
+            .ends(2)
+            .await
+            .noted("no value");
+        assert_eq!(run(&broker, "table menu").ends(0).await.text, "e\t5\n");
+    }
 }

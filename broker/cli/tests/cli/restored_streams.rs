@@ -88,7 +88,11 @@ async fn the_backup_of_a_restored_stream_has_a_gap_that_later_readers_do_not_get
     let backups = Backups::new();
     backups.run(&broker, "backup URL", 0).await;
     let ended = backups.run(&broker, "restore URL copy --as again", 0).await;
-    assert!(ended.text.contains(" 1 gap"), "{}", ended.text);
+    assert!(!backups.files(".gap").is_empty());
+    assert!(ended.text.contains(" 0 gaps"), "{}", ended.text);
+    ended.without("lack");
+    let verified = backups.run(&broker, "backup verify URL", 0).await.text;
+    assert!(!verified.contains(" 1 gap"), "{verified}");
     run(&broker, "publish again e").await;
     assert_eq!(tail(&broker, "again --exit").await, "a b c d e");
 }
@@ -172,4 +176,17 @@ async fn a_topic_keeps_the_time_of_its_deletions_when_its_history_grows() {
         .run(&broker, "restore URL table --retention-age 3h", 0)
         .await;
     assert_eq!(deletion_seconds().await, Some(10_805));
+}
+
+#[tokio::test]
+async fn the_last_records_are_counted_across_the_jump() {
+    let broker = restored().await;
+    for (flags, expected) in [
+        ("-n 1", "d"),
+        ("-n 3", "b c d"),
+        ("-n 9", "a b c d"),
+        ("-n 2 --name late", "c d"),
+    ] {
+        assert_eq!(tail(&broker, &format!("copy {flags} --exit")).await, expected);
+    }
 }

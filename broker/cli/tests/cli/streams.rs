@@ -141,7 +141,7 @@ async fn the_shards_of_a_stream_are_shown_whatever_its_name() {
         broker.felix(&format!("publish {name} a b c")).ends(0).await;
     }
     for run in BOTH {
-        for line in ["streams -- create", "streams help"] {
+        for line in ["streams -- create", "streams help", "streams show create"] {
             let rows = run(&broker, line).ends(0).await.rows(3);
             let shards = run(&broker, &line.replace("streams", "streams -J"))
                 .ends(0)
@@ -150,7 +150,7 @@ async fn the_shards_of_a_stream_are_shown_whatever_its_name() {
             let next = |shard: usize| shards[0]["shards"][shard]["nextOffset"].as_u64().unwrap();
             assert_eq!(next(0) + next(1), 3);
             assert_eq!(
-                rows,
+                rows[..3],
                 [
                     "SHARD FIRST NEXT".into(),
                     format!("0 0 {}", next(0)),
@@ -231,4 +231,45 @@ async fn concurrent_commands_create_each_stream_once() {
         created += usize::from(running.ends(0).await.json()[0]["created"] == true);
     }
     assert_eq!(created, 6);
+}
+
+#[tokio::test]
+async fn usage_errors_leave_out_the_flags_that_variables_have_set() {
+    let broker = Broker::start().await;
+    for line in [
+        "tail",
+        "streams create",
+        "tail orders --raw --verbose",
+        "tail orders --form 1",
+    ] {
+        broker
+            .felix(line)
+            .ends(2)
+            .await
+            .noted("Usage")
+            .without("--address");
+    }
+    let created = broker.felix("streams create wide --partitions 3").ends(0).await;
+    assert!(created.text.contains("3 shards"));
+}
+
+#[tokio::test]
+async fn the_oldest_record_is_never_a_control_batch() {
+    let broker = Broker::start().await;
+    let oldest = async || {
+        broker.felix("streams payments -J").ends(0).await.json()[0]["shards"][0]["oldestRecord"].clone()
+    };
+    broker.felix("tail payments --name early --exit").ends(0).await;
+    assert!(oldest().await.is_null());
+    let before = jiff::Timestamp::now();
+    broker.felix("publish payments one").ends(0).await;
+    assert!(
+        oldest()
+            .await
+            .as_str()
+            .unwrap()
+            .parse::<jiff::Timestamp>()
+            .unwrap()
+            >= before
+    );
 }

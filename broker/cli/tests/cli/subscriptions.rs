@@ -30,8 +30,8 @@ async fn subscriptions_are_listed_with_their_lag() {
             ["NAME LAG COMMITTED OFFSETS", "billing <=2 shard 0: 1"]
         );
         let shards = run(&broker, "streams payments").ends(0).await.rows(usize::MAX);
-        assert!(shards[0].ends_with("STATE RETENTION COMMITTED"), "{shards:?}");
-        assert!(shards[1].ends_with("open 7d billing=1"), "{shards:?}");
+        assert!(shards[0].ends_with("STATE COMMITTED"), "{shards:?}");
+        assert!(shards[1].ends_with("open billing=1"), "{shards:?}");
         let json = run(&broker, "subscriptions payments --json").ends(0).await.json();
         assert_eq!(json[0]["shards"][0]["position"], 1);
         run(&broker, "subscriptions nowhere")

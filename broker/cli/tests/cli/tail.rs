@@ -225,3 +225,42 @@ async fn one_shard_is_read_alone() {
         .noted("from 0 to 2");
     broker.felix("tail wide --shard one").ends(2).await;
 }
+
+#[tokio::test]
+async fn only_records_that_would_be_printed_count_among_the_last() {
+    let broker = Broker::start().await;
+    let printed = async |line: &str| broker.felix(line).ends(0).await.text.replace('\n', " ");
+    for class in ["memory", "durable"] {
+        printed(&format!(
+            "streams create {class} --class {class} --compression zstd"
+        ))
+        .await;
+        let lines = String::from_iter((0..500).map(|number| format!("key-{}={number}\n", number % 100)));
+        broker
+            .felix(&format!("publish {class} -K ="))
+            .fed(lines)
+            .await
+            .ends(0)
+            .await;
+        for (flags, expected) in [
+            ("-n 0", ""),
+            ("-n 3", "497 498 499 "),
+            ("-n 2 -k key-7", "307 407 "),
+            ("-n 2 -k none", ""),
+        ] {
+            assert_eq!(printed(&format!("tail {class} -e {flags}")).await, expected);
+        }
+    }
+    assert_eq!(printed("tail durable -e -n 2 --name audit").await, "498 499 ");
+    printed("publish durable 500").await;
+    assert_eq!(printed("tail durable -e -n 2 --name audit").await, "500 ");
+    assert_eq!(printed("tail durable -e -n 2").await, "499 500 ");
+    printed("streams delete-records durable --before 498 --yes").await;
+    let rest = broker.plugin("tail durable -e --last 4").ends(0).await;
+    assert_eq!((&*rest.text, &*rest.notes), ("498\n499\n500\n", ""));
+    broker
+        .plugin("tail durable -n 4 --context empty")
+        .ends(1)
+        .await
+        .noted("write --last");
+}

@@ -116,8 +116,8 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
             .felix("streams prices")
             .ends(0)
             .await
-            .text
-            .contains("deletions stay for 7d")
+            .rows(2)
+            .contains(&"deletion-retention 7d".to_owned())
     );
     for (line, code, words) in [
         ("create prices --class durable", 1, "exists with --compacted"),

@@ -1,0 +1,72 @@
+//! The settings that `felix streams NAME` shows: one row for each field of [`STREAM_FIELDS`] that has an effect in the stream.
+
+use felix_admin::{Stream, StreamClass};
+use felix_fields::{Field, Kind, STREAM_FIELDS, Scope};
+use serde_json::{Value, json};
+
+use crate::{command::values::exact, table};
+
+/// Names and values are those of the flags of `streams create` and `streams update`.
+pub(super) fn render(stream: &Stream) -> String {
+    let mut spec = stream.spec.clone();
+    spec.retention.age_seconds = Some(spec.retention_age());
+    spec.retention.bytes = stream.retention_bytes();
+    let in_force = json!(spec);
+    let fields = STREAM_FIELDS.iter().filter(|field| match field.scope {
+        Scope::All => true,
+        Scope::Memory => spec.class == StreamClass::Memory,
+        Scope::WithLog => spec.class != StreamClass::Memory,
+        Scope::Compacted => spec.compaction.is_some(),
+    });
+    table::render(
+        &["SETTING", "VALUE"],
+        fields.filter_map(|field| row(field, &in_force)),
+    )
+}
+
+fn row(field: &Field, spec: &Value) -> Option<Vec<String>> {
+    let name = match field.flag {
+        Some(flag) => flag.trim_start_matches("--"),
+        None => field.path.trim_start_matches("spec."),
+    };
+    let value = match (field.kind, field.read(spec)) {
+        // `access none` would read as if nobody had access.
+        (Kind::List, Value::Null) => return None,
+        (Kind::Switch, Value::Null) => false.to_string(),
+        (_, Value::Null) => "none".to_owned(),
+        (kind, value) => exact(kind, &value),
+    };
+    Some(vec![name.to_owned(), value])
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use super::*;
+
+    fn rows(stream: Value) -> Vec<String> {
+        let table = render(&serde_json::from_value(stream).unwrap());
+        let words = |row: &str| Vec::from_iter(row.split_whitespace()).join(" ");
+        table.lines().skip(1).map(words).collect()
+    }
+
+    #[test]
+    fn each_field_is_shown_where_it_has_an_effect() {
+        let memory = rows(json!({"spec": {"slowSubscriber": {"windowBytes": 3 << 20}, "access": []}}));
+        let spec = json!({"class": "quorum", "compaction": {}});
+        let compacted = rows(json!({"spec": spec, "defaultRetentionBytes": 1 << 30}));
+        let names = memory.iter().chain(&compacted).map(|row| row.split(' ').next());
+        assert_eq!(BTreeSet::from_iter(names).len(), STREAM_FIELDS.len());
+        let [memory, compacted] = [memory.join(", "), compacted.join(", ")];
+        assert!(
+            memory.contains("policy drop_new, window-bytes 3Mi, overload pace"),
+            "{memory}"
+        );
+        assert!(
+            compacted.contains("retention-age 1h, retention-bytes 1Gi, deletion-retention none"),
+            "{compacted}"
+        );
+        assert!(!memory.contains("retention") && !compacted.contains("policy"));
+    }
+}

@@ -1,0 +1,131 @@
+//! Parses the arguments of this process, and corrects those of clap's errors that would mislead.
+
+use std::{env, ffi::OsString};
+
+use clap::{
+    Command, Error, Parser,
+    error::{ContextKind, ContextValue, ErrorKind},
+};
+
+use crate::{help, typed::Typed};
+
+/// A command is suggested for a word with at least this Jaro similarity, as in clap's own suggestions.
+const MIN_SIMILARITY: f64 = 0.7;
+
+/// Ends the process if the arguments are wrong, or ask for help.
+pub(crate) fn parse<Arguments: Parser>() -> Arguments {
+    let words = Vec::from_iter(env::args_os());
+    Arguments::try_parse_from(&words)
+        .unwrap_or_else(|error| explain(Arguments::command(), &words, error).exit())
+}
+
+fn explain(mut program: Command, words: &[OsString], error: Error) -> Error {
+    // clap's usage line lists each flag whose variable is set, as if the flag were required.
+    let mut error = without_variables(program.clone())
+        .try_get_matches_from(words)
+        .err()
+        .unwrap_or(error);
+    if error.kind() == ErrorKind::DisplayHelp {
+        return help::complete(program)
+            .try_get_matches_from(words)
+            .err()
+            .unwrap_or(error);
+    }
+    if error.kind() == ErrorKind::DisplayHelpOnMissingArgumentOrSubcommand {
+        return help::complete(without_variables(program))
+            .try_get_matches_from(words)
+            .err()
+            .unwrap_or(error);
+    }
+    program.build();
+    if let Some(ContextValue::Strings(mut similar)) = error.get(ContextKind::SuggestedSubcommand).cloned() {
+        similar.retain(|name| !program.find_subcommand(name).is_some_and(Command::is_hide_set));
+        error.remove(ContextKind::SuggestedSubcommand);
+        if !similar.is_empty() {
+            error.insert(ContextKind::SuggestedSubcommand, ContextValue::Strings(similar));
+        }
+    }
+    let words = Vec::from_iter(
+        words
+            .iter()
+            .skip(1)
+            .map(|word| word.to_string_lossy().into_owned()),
+    );
+    mistyped_subcommand(&Typed::read(&program, &words), &error).unwrap_or(error)
+}
+
+fn without_variables(command: Command) -> Command {
+    command
+        .mut_args(|flag| flag.env(None))
+        .mut_subcommands(without_variables)
+}
+
+/// Where a name may stand in place of a subcommand, clap takes a mistyped subcommand for that name, and blames the next word.
+fn mistyped_subcommand(typed: &Typed<'_>, error: &Error) -> Option<Error> {
+    let is_unexpected = matches!(
+        error.kind(),
+        ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::ArgumentConflict
+    );
+    let is_ambiguous = typed.command.has_subcommands() && typed.command.get_positionals().next().is_some();
+    let [word, next, ..] = typed.positionals[..] else {
+        return None;
+    };
+    if !is_unexpected || !is_ambiguous || typed.command.find_subcommand(next).is_some() {
+        return None;
+    }
+    let names = Vec::from_iter(typed.command.get_subcommands().map(Command::get_name));
+    let similarity = |name: &str| strsim::jaro(&word.to_lowercase(), name);
+    let nearest = names
+        .iter()
+        .max_by(|one, other| similarity(one).total_cmp(&similarity(other)))?;
+    let blames_flag = error
+        .get(ContextKind::InvalidArg)
+        .is_some_and(|blamed| blamed.to_string().starts_with('-'));
+    let tip = if similarity(nearest) >= MIN_SIMILARITY {
+        format!("a similar subcommand exists: '{nearest}'")
+    } else if blames_flag {
+        return None;
+    } else {
+        format!("the subcommands are {}", names.join(", "))
+    };
+    let message = format!(
+        "unrecognized subcommand '{}'\n\n  tip: {tip}",
+        word.escape_debug()
+    );
+    Some(typed.command.clone().error(ErrorKind::InvalidSubcommand, message))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::CommandFactory;
+
+    use super::*;
+    use crate::{plugin, program};
+
+    #[test]
+    fn the_error_names_the_wrong_word() {
+        for program in [program::Arguments::command(), plugin::Arguments::command()] {
+            for (line, wrong, tip) in [
+                ("felix streams craete orders", "'craete'", "'create'"),
+                (
+                    "felix --timeout 1s streams craete --class durable orders",
+                    "'craete'",
+                    "'create'",
+                ),
+                ("felix groups redirve orders billing", "'redirve'", "'redrive'"),
+                (
+                    "felix subscriptions info orders audit",
+                    "'info'",
+                    "list, reset, delete",
+                ),
+                ("felix streams orders --timeuot 1s", "'--timeuot'", "'--timeout'"),
+                ("felix backup lsit /backups", "'lsit'", "'list'"),
+            ] {
+                let words = Vec::from_iter(line.split(' ').map(OsString::from));
+                let error = program.clone().try_get_matches_from(&words).unwrap_err();
+                let text = explain(program.clone(), &words, error).to_string();
+                assert!(text.contains(wrong) && text.contains(tip), "{line}: {text}");
+            }
+        }
+    }
+}
