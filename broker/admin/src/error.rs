@@ -5,6 +5,8 @@ use std::time::Duration;
 use felix_fields::{Field, Release, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 
+use crate::{JOBS_NEED_UPGRADE, restore::JOBS};
+
 /// The body of every response with an error status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -110,6 +112,11 @@ impl Error {
     /// Whether the broker has rejected an upload because it is too old to know the codec of a batch.
     pub fn is_unknown_codec(&self) -> bool {
         self.says("codec ") && self.says(" is not known")
+    }
+
+    /// Whether the broker has rejected an upload because it is too old for unfinished jobs, or holds older formats.
+    pub fn is_refusal_of_jobs(&self) -> bool {
+        self.says(&format!("a piece has the kind {JOBS} ")) || self.says(JOBS_NEED_UPGRADE)
     }
 
     /// The field of a stream that the broker is too old to know, and the first release that knows it.

@@ -15,6 +15,7 @@ mod client;
 mod cluster;
 mod error;
 mod group;
+mod jobs;
 mod limits;
 pub mod paths;
 mod restore;
@@ -38,6 +39,9 @@ pub use self::{
     group::{
         Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup,
         Redriven, ResetGroup,
+    },
+    jobs::{
+        JOBS_NEED_UPGRADE, JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs,
     },
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},

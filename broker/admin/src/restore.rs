@@ -5,13 +5,14 @@ use std::{collections::BTreeMap, ops::Range};
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
 
-use crate::GroupKind;
+use crate::{GroupKind, UnfinishedJobs};
 
 /// Maximum length of a piece in bytes. The largest batch fits.
 const MAX_PIECE_BYTES: usize = 16 << 20;
 const BATCH: u8 = 1;
 const GAP: u8 = 2;
 const END: u8 = 3;
+pub(crate) const JOBS: u8 = 4;
 
 /// The body of `PUT /api/v1/restores/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -64,6 +65,8 @@ pub enum Piece<Batch = BytesMut> {
     Gap(Range<u64>),
     /// See [`ShardEnd`].
     End(ShardEnd),
+    /// Unfinished jobs of the group with this name, anywhere before the end. Further pieces [append](UnfinishedJobs::append) to them.
+    Jobs(String, UnfinishedJobs),
 }
 
 impl Piece<&[u8]> {
@@ -80,6 +83,7 @@ impl Piece<&[u8]> {
                 GAP,
                 &serde_json::json!([gap.start, gap.end]).to_string().into_bytes(),
             ),
+            Self::Jobs(group, jobs) => put(JOBS, &serde_json::json!([group, jobs]).to_string().into_bytes()),
             Self::End(end) => put(END, &serde_json::json!(end).to_string().into_bytes()),
         }
     }
@@ -96,7 +100,7 @@ impl Piece {
             return Ok(None);
         };
         let length = length as usize;
-        if !(BATCH..=END).contains(&kind) || length > MAX_PIECE_BYTES {
+        if !(BATCH..=JOBS).contains(&kind) || length > MAX_PIECE_BYTES {
             return Err(format!("a piece has the kind {kind} and {length} bytes"));
         }
         if head.len() < length {
@@ -107,6 +111,7 @@ impl Piece {
         let piece = match kind {
             BATCH => Ok(Self::Batch(body)),
             GAP => serde_json::from_slice(&body).map(|(from, to)| Self::Gap(from..to)),
+            JOBS => serde_json::from_slice(&body).map(|(group, jobs)| Self::Jobs(group, jobs)),
             _ => serde_json::from_slice(&body).map(Self::End),
         };
         piece.map(Some).map_err(|error| error.to_string())

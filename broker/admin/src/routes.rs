@@ -12,7 +12,7 @@ use crate::{
     AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus,
     DeleteRecords, DeletedRecords, Error, GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits,
     PutStream, PutZone, RedriveGroup, Redriven, ResetGroup, Restore, ShardList, StreamList, StreamResponse,
-    SubscriptionList, Upload,
+    SubscriptionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -111,6 +111,19 @@ impl Client {
         self.get(&paths::groups(stream)).await
     }
 
+    /// One page of a group's unfinished jobs in a shard, from an offset on. The broker responds with 404 if the shard has no such group.
+    pub async fn unfinished_jobs(
+        &self,
+        stream: &str,
+        name: &str,
+        shard: usize,
+        from: u64,
+    ) -> Result<UnfinishedJobs, Error> {
+        let group = format!("{}/{}", paths::groups(stream), encode(name));
+        self.get(&format!("{group}/unfinished?shard={shard}&from={from}"))
+            .await
+    }
+
     /// Moves a group without members to another start. The broker responds with 404 if there is no such group.
     pub async fn reset_group(&self, stream: &str, name: &str, request: &ResetGroup) -> Result<(), Error> {
         let path = format!("{}/{}/reset", paths::groups(stream), encode(name));
@@ -187,13 +200,18 @@ impl Client {
         self.put_chunks(&path, chunks).await
     }
 
-    /// Commits an offset in each shard for a group of Kafka's clients.
+    /// Commits an offset in each shard for a group of Kafka's clients. A shard with `None` gets no commit.
     pub async fn restore_kafka_group(
         &self,
         restore: &Restore,
         id: &str,
-        offsets: &[u64],
+        offsets: &[impl Copy + Into<Option<u64>> + Sync],
     ) -> Result<(), Error> {
+        // As in Kafka's protocol, -1 stands for no commit.
+        let offsets = offsets
+            .iter()
+            .map(|&offset| offset.into().map_or(-1, u64::cast_signed));
+        let offsets = Vec::from_iter(offsets);
         let path = restore_path(restore, &format!("/kafka-groups/{}", encode(id)));
         self.call_with(Method::PUT, &path, &offsets).await
     }

@@ -58,8 +58,8 @@ pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
 pub use stall::StallLimit;
 use stored::Format;
-pub use stored::GROUPS_SPLIT_BYTES;
 pub(crate) use stored::restored;
+pub use stored::{GROUPS_SPLIT_BYTES, JobRun, ScheduledJobs, UnfinishedJobs};
 
 /// Maximum number of groups of a stream.
 pub const MAX_GROUPS: usize = 100;

@@ -1,10 +1,11 @@
 //! The control batch that gives a restored shard its named subscriptions and groups. It is made from the positions in the backup.
 
+use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 
 use felix_wire::{Generation, GroupKind, IncomingBatch, Nanos, Offset, SubscriptionName};
 
-use crate::{Claim, GroupLookup, groups, named_subscriptions};
+use crate::{Claim, GroupLookup, UnfinishedJobs, groups, named_subscriptions};
 
 /// The generation of all that is restored. It is the lowest, and the same in all shards, so it fences nobody.
 pub(crate) const GENERATION: Generation = Generation(1);
@@ -32,11 +33,15 @@ pub struct Positions {
     pub subscriptions: Vec<(SubscriptionName, Offset)>,
     /// Those of consumer groups.
     pub groups: Vec<(SubscriptionName, GroupKind, Offset)>,
+    /// What groups have left to do beyond their positions. Each has to be [ordered](UnfinishedJobs::is_ordered_from).
+    pub unfinished: BTreeMap<SubscriptionName, UnfinishedJobs>,
 }
 
 impl Positions {
     /// The batch that stores them in a log that ends at `end`. `None` if they are more than a stream may have.
-    pub fn to_batch(&self, end: Offset, now: Nanos) -> Option<IncomingBatch> {
+    ///
+    /// Its records get the timestamp `time`. The delays of jobs are stored from `now` on, because their length is limited.
+    pub fn to_batch(&self, end: Offset, time: Nanos, now: Nanos) -> Option<IncomingBatch> {
         if self.subscriptions.len() > named_subscriptions::MAX_NAMED_SUBSCRIPTIONS
             || self.groups.len() > groups::MAX_GROUPS
         {
@@ -44,10 +49,9 @@ impl Positions {
         }
         let subscriptions = self.subscriptions.iter();
         let names = named_subscriptions::restored(subscriptions.map(|(name, at)| (name, end.min(*at))));
-        let all = self.groups.iter();
-        let groups = groups::restored(all.map(|(name, kind, at)| (name, *kind, end.min(*at))), now);
+        let groups = groups::restored(self, end, now);
         let records = [Some(&names), (!self.groups.is_empty()).then_some(&groups)];
         let records = records.into_iter().flatten();
-        IncomingBatch::control_records(now, records.map(|(key, value)| (*key, &value[..])))
+        IncomingBatch::control_records(time, records.map(|(key, value)| (*key, &value[..])))
     }
 }

@@ -178,7 +178,7 @@ impl RestoredLog {
             now
         };
         self.fill_to(end, time, sink)?;
-        let batch = positions.to_batch(end, time);
+        let batch = positions.to_batch(end, time, now);
         self.push(batch.ok_or(RestoreError::TooManyPositions)?, time, sink)?;
         Ok(FinishedLog {
             summary: self.state.summary(self.state.applied.offset),

@@ -4,6 +4,7 @@
 //! A change takes effect at once and makes its group *due*. A control batch then has an entry for each due group. A leader's first
 //! entry of a group has its whole state, and in format 2 the later ones have only the changes.
 
+mod backup;
 mod entry;
 mod format_1;
 mod format_2;
@@ -12,7 +13,7 @@ use alloc::vec::Vec;
 use core::time::Duration;
 
 use bytes::{Buf, BufMut};
-use felix_wire::{Batch, GroupKind, MemberId, Nanos, Offset, SubscriptionName};
+use felix_wire::{Batch, MemberId, Nanos, Offset, SubscriptionName};
 
 use super::Groups;
 use super::allowance::Pacing;
@@ -21,7 +22,9 @@ use super::clocks::{Clocks, since_1970};
 use super::group::{Context, Group};
 use super::runs::ALL_OFFSETS;
 use crate::control::ControlState;
+use crate::restore::Positions;
 use crate::summary::{GROUPS_1, GROUPS_2, write_section};
+pub use backup::{JobRun, ScheduledJobs, UnfinishedJobs};
 use entry::Entry;
 
 /// A control batch takes no further group once it has this many bytes. The others stay due for the next one.
@@ -144,6 +147,15 @@ impl Group {
         })
     }
 
+    /// The wall time of its latest operation, or of its last entry if it has had none since recovery.
+    fn wall_time(&self, clocks: Clocks) -> Duration {
+        if self.is_recovered() {
+            self.storage.time
+        } else {
+            clocks.wall_at(self.now())
+        }
+    }
+
     fn writes_whole(&self, format: Format) -> bool {
         format == Format::One || !self.storage.has_base
     }
@@ -261,11 +273,7 @@ impl Groups {
         out.put_u64_le(self.deleted);
         for (name, group) in &self.groups {
             let storage = &group.storage;
-            let time = if group.is_recovered() {
-                storage.time
-            } else {
-                self.clocks.wall_at(group.now())
-            };
+            let time = group.wall_time(self.clocks);
             put_entry(
                 out,
                 name,
@@ -413,28 +421,15 @@ impl ControlState for Groups {
     }
 }
 
-/// The key and the value of a control record with groups from a backup. Each has no members, and goes on at its position.
-pub(crate) fn restored<'a>(
-    groups: impl Iterator<Item = (&'a SubscriptionName, GroupKind, Offset)>,
-    now: Nanos,
-) -> (&'static [u8], Vec<u8>) {
+/// The key and the value of a control record with the groups of a backup, for a log that ends at `end`.
+pub(crate) fn restored(positions: &Positions, end: Offset, now: Nanos) -> (&'static [u8], Vec<u8>) {
     let mut value = Vec::new();
     value.put_u64_le(0);
-    for (name, kind, position) in groups {
-        let entry = Entry {
-            is_whole: true,
-            generation: crate::restore::GENERATION,
-            kind,
-            resets: 0,
-            time: since_1970(now),
-            open: position..position,
-            begins_at: Some(crate::restore::BEGINNING),
-            first_horizon: Offset::ZERO,
-            gap: None,
-            members: Vec::new(),
-            schedule: None,
-            replacements: Vec::new(),
-        };
+    for (name, kind, position) in &positions.groups {
+        let mut entry = Entry::restored(*kind, end.min(*position), now);
+        if let Some(jobs) = positions.unfinished.get(name) {
+            entry.restore_jobs(jobs, end);
+        }
         put_entry(&mut value, name, &Format::Two.encode(&entry));
     }
     (Format::Two.key(), value)

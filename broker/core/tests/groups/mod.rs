@@ -16,6 +16,7 @@ mod model;
 mod overload_is_shed;
 mod postponed_records_wait_aside;
 mod redriven_records_come_back;
+mod restored_groups_keep_their_jobs;
 mod scheduled_records_wait_in_the_log;
 mod state_keeps_its_allowance;
 mod state_survives_crashes;

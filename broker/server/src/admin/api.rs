@@ -94,6 +94,10 @@ pub(crate) fn router(
             "/api/v1/streams/{name}/groups/{group}/redrive",
             post(groups::redrive),
         )
+        .route(
+            "/api/v1/streams/{name}/groups/{group}/unfinished",
+            get(groups::unfinished),
+        )
         .merge(restore_routes())
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(

@@ -6,6 +6,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use felix_admin::{
     ClientList, FirstOffset, Group, RedriveGroup, Redriven, Restore, ShardList, Storage, Subscription,
+    UnfinishedJobs,
 };
 use felix_catalogue::BrokerStatus;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
@@ -106,6 +107,8 @@ pub(crate) enum AdminRequest {
     DeleteGroup(DeleteGroup),
     /// Deletes the first records of one shard.
     DeleteRecords(DeleteRecords),
+    /// One page of the unfinished jobs of a group in one shard.
+    UnfinishedJobs(ListJobs),
 }
 
 request!(ListClients -> ClientList, AdminRequest::Clients);
@@ -118,6 +121,7 @@ request!(ResetGroup { stream: String, name: String, to: ResetTo } -> usize, Admi
 request!(Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
 request!(DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
 request!(DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
+request!(ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
 
 /// What is asked about the groups of Kafka's clients. Offsets are those that these clients see.
 #[derive(Serialize, Deserialize)]

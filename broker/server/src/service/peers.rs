@@ -11,7 +11,7 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::{
-        AdminRequest, DeleteGroup, DeleteName, DeleteRecords, ListClients, ListGroups, ListNames,
+        AdminRequest, DeleteGroup, DeleteName, DeleteRecords, ListClients, ListGroups, ListJobs, ListNames,
         PeerRequest, Redrive, ResetGroup,
     },
     shards::streams::Stream,
@@ -90,6 +90,7 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::Names(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteName(request) => request.encode(request.serve(context).await?),
         AdminRequest::Groups(request) => request.encode(request.serve(context).await?),
+        AdminRequest::UnfinishedJobs(request) => request.encode(request.serve(context).await?),
         AdminRequest::ResetGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::RedriveGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteGroup(request) => request.encode(request.serve(context).await?),
@@ -113,6 +114,13 @@ impl Serve<BrokerContext> for DeleteName {
 impl Serve<BrokerContext> for ListGroups {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
         group_admin::list_when_open(&*find(context, &self.0)?)
+    }
+}
+
+impl Serve<BrokerContext> for ListJobs {
+    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        let stream = find(context, &self.stream)?;
+        group_admin::unfinished_jobs(&stream, &parse(&self.name)?, ShardId(self.shard), self.from)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Consumer groups across the shards that this broker leads: lists, resets and deletes them for the admin API and the metrics.
 
-use felix_admin::{Group, GroupKind, GroupShard};
+use felix_admin::{Group, GroupKind, GroupShard, JobRun, ScheduledJobs, UnfinishedJobs};
 use felix_core::{GroupRefusal, GroupReport};
 use felix_log::MIN_OFFSET_JUMP;
 use felix_wire::{Generation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
@@ -10,7 +10,7 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::ResetTo,
-    shards::{jumps::Jumps, shard::GroupError, streams::Stream},
+    shards::{jumps::Jumps, lookup::find_shard, shard::GroupError, streams::Stream},
 };
 
 /// The groups that this broker's shards of a stream know, sorted by name.
@@ -76,6 +76,38 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
             redeliveries: report.redeliveries,
         }],
     }
+}
+
+/// One page of a group's unfinished jobs in a shard that this broker leads.
+pub(crate) fn unfinished_jobs(
+    stream: &Stream,
+    name: &SubscriptionName,
+    shard: ShardId,
+    from: u64,
+) -> Result<UnfinishedJobs, RequestError> {
+    check_logs_are_open(stream)?;
+    let (jobs, is_partial) = find_shard(stream, shard)?.unfinished_jobs(name, Offset(from))?;
+    let runs = jobs.runs.iter().map(|run| JobRun {
+        from: run.offsets.start.0,
+        to: run.offsets.end.0,
+        failures: run.failures,
+        due_ms: run.due_ms,
+        is_postponed: run.is_postponed,
+    });
+    let scheduled = jobs.scheduled.iter().map(|range| ScheduledJobs {
+        from: range.offsets.start.0,
+        to: range.offsets.end.0,
+        first_offset: range.first_offset.0,
+        first_due_ms: range.first_due_ms,
+        last_due_ms: range.last_due_ms,
+        records: range.records,
+    });
+    Ok(UnfinishedJobs {
+        end: jobs.end.0,
+        is_partial,
+        runs: runs.collect(),
+        scheduled: scheduled.collect(),
+    })
 }
 
 /// Merges the lists of several shards or brokers.

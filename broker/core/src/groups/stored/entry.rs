@@ -175,7 +175,7 @@ impl Group {
         }
     }
 
-    fn replacement(&self, range: Range<Offset>, clocks: Clocks, time: Duration) -> Replacement {
+    pub(super) fn replacement(&self, range: Range<Offset>, clocks: Clocks, time: Duration) -> Replacement {
         // `now` is `time` on the clock that the delays use. A clock that has gone back must not prolong them.
         let now = if self.is_recovered() {
             time.max(self.storage.time)

@@ -4,10 +4,12 @@ use std::sync::Arc;
 
 use axum::{
     Json,
-    extract::{Path, State},
+    extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
-use felix_admin::{Group, GroupList, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven};
+use felix_admin::{
+    Group, GroupList, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven, UnfinishedJobs,
+};
 use felix_wire::{ErrorCode, Incarnation, ShardId, SubscriptionName};
 use jiff::Timestamp;
 use serde::Deserialize;
@@ -16,7 +18,7 @@ use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
-    peers::requests::{DeleteGroup, ListGroups, Redrive, ResetGroup, ResetTo},
+    peers::requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
     service::peers::{request_leader, request_leaders},
     shards::streams::Stream,
     subscriptions::group_admin,
@@ -28,6 +30,14 @@ pub(super) struct ResetBody {
     to: String,
 }
 
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+pub(super) struct UnfinishedQuery {
+    shard: u32,
+    #[serde(default)]
+    from: u64,
+}
+
 pub(super) async fn list(
     State(api): State<Api>,
     Path(stream): Path<String>,
@@ -37,6 +47,25 @@ pub(super) async fn list(
     groups.extend(api.coordinator.groups(&stream).await?);
     groups.sort_by(|one, other| one.name.cmp(&other.name));
     Ok(Json(GroupList { groups }))
+}
+
+pub(super) async fn unfinished(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+    query: Result<Query<UnfinishedQuery>, QueryRejection>,
+) -> Result<Json<UnfinishedJobs>, ApiError> {
+    let stream = find_stream(&api, &stream)?;
+    api.broker.upgrade_gate.check(Feature::UnfinishedJobs)?;
+    let Query(UnfinishedQuery { shard, from }) = query?;
+    let no_shard = || ApiError::invalid("shard", format!("must be below {}", stream.shard_count()));
+    let leader = stream.location(ShardId(shard)).ok_or_else(no_shard)?.broker;
+    let request = ListJobs {
+        stream: stream.name().to_string(),
+        name: parse_name(&name)?.to_string(),
+        shard,
+        from,
+    };
+    Ok(Json(request_leader(&api.broker, leader, &request).await?))
 }
 
 pub(super) async fn reset(

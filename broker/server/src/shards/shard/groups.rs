@@ -8,11 +8,11 @@ use std::{
     time::Duration,
 };
 
-use felix_admin::state_allowance;
+use felix_admin::{MAX_RUNS_PER_PAGE, state_allowance};
 use felix_core::{
     Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits,
     GroupLookup, GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch,
-    Redrive, Requester, Scheduling, StallLimit,
+    Redrive, Requester, Scheduling, StallLimit, UnfinishedJobs,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -63,6 +63,20 @@ impl ShardHandle {
     /// The state of each group, sorted by name. There are none once the term is over.
     pub(crate) fn group_reports(&self) -> Vec<GroupReport> {
         self.read_core(|core| core.groups().reports(core.tail()).collect())
+    }
+
+    /// See [`felix_core::Groups::unfinished_jobs`].
+    pub(crate) fn unfinished_jobs(
+        &self,
+        name: &SubscriptionName,
+        from: Offset,
+    ) -> Result<(UnfinishedJobs, bool), GroupError> {
+        let locked = self.lock()?;
+        let core = locked.core();
+        let page = core
+            .groups()
+            .unfinished_jobs(name, from..core.tail(), MAX_RUNS_PER_PAGE);
+        page.ok_or(GroupError::Refused(GroupRefusal::Unknown))
     }
 
     /// Whether the shard has a group. It has none once the term is over.

@@ -8,13 +8,14 @@ use felix_log::{Rebuild, losses_before, offset_after_losses};
 use felix_replication::{BOOTSTRAP_JUMP, RestoredLog};
 use felix_wire::{Nanos, Offset, SubscriptionName};
 
-use super::UploadError;
+use super::{UploadError, jobs::UploadedJobs};
 use crate::shards::{slot::retention, storage::Arrival};
 
 pub(super) struct Writer<'a> {
     arrival: &'a Arrival,
     log: RestoredLog,
     files: Rebuild,
+    jobs: UploadedJobs,
     /// The offset epoch in which a durable shard goes on. Replicas skip offsets when they bootstrap their group.
     next_epoch: Option<u32>,
     has_expiring_deletions: bool,
@@ -27,6 +28,7 @@ impl<'a> Writer<'a> {
         shard: &ShardEntry,
         upload: Upload,
         may_store_compressed: bool,
+        jobs: UploadedJobs,
     ) -> Result<Self, UploadError> {
         let key = arrival.key();
         let is_replicated = shard.replicas.is_some();
@@ -40,6 +42,7 @@ impl<'a> Writer<'a> {
         Ok(Self {
             arrival,
             log,
+            jobs,
             files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
             next_epoch: shard.replicas.is_none().then_some(shard.losses),
             has_expiring_deletions: spec
@@ -62,6 +65,7 @@ impl<'a> Writer<'a> {
                 match piece {
                     Piece::Batch(batch) => self.log.append(batch, sink)?,
                     Piece::Gap(gap) => self.log.append_gap(Offset(gap.start)..Offset(gap.end), sink)?,
+                    Piece::Jobs(group, jobs) => self.jobs.add(&group, &jobs)?,
                     Piece::End(end) => return self.finish(end, now),
                 }
             }
@@ -78,7 +82,9 @@ impl<'a> Writer<'a> {
             return Err(UploadError::refused("the shard ends beyond its offset in `ends`"));
         }
         let sink = &mut |batch, index| self.files.append(batch, index);
-        let log = self.log.finish(offset, &positions(end)?, now, sink)?;
+        let mut positions = positions(end)?;
+        self.jobs.move_into(&mut positions)?;
+        let log = self.log.finish(offset, &positions, now, sink)?;
         self.files.finish(log.summary)?;
         let mut restored = RestoredShard {
             jump_from: log.end.0,

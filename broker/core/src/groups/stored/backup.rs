@@ -1,0 +1,201 @@
+//! The unfinished jobs of a group as a backup reads them, and the entry that gives them to a restored group.
+
+use alloc::vec::Vec;
+use core::ops::Range;
+use core::time::Duration;
+
+use felix_wire::{GroupKind, Nanos, Offset, SubscriptionName};
+
+use super::entry::{Entry, Replacement, ScheduleChanges};
+use crate::groups::Groups;
+use crate::groups::clocks::since_1970;
+use crate::groups::runs::{Run, State};
+use crate::groups::schedule::{Scheduled, ScheduledRange};
+use crate::restore::{BEGINNING, GENERATION};
+
+/// The unfinished jobs of a group in one shard. The group has finished all other jobs below `end`.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct UnfinishedJobs {
+    /// The lists say nothing about the offsets from here on.
+    pub end: Offset,
+    /// In the order of their offsets.
+    pub runs: Vec<JobRun>,
+    /// In the order of their offsets. They may overlap runs.
+    pub scheduled: Vec<ScheduledJobs>,
+}
+
+/// Consecutive unfinished jobs that have the same state.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobRun {
+    /// Their offsets.
+    pub offsets: Range<Offset>,
+    /// How often they have failed.
+    pub failures: u32,
+    /// When they are due, in milliseconds since 1970; 0 if they do not wait.
+    pub due_ms: u64,
+    /// Whether they count as postponed, and not as in progress.
+    pub is_postponed: bool,
+}
+
+/// The records in a range that still wait for their `deliver_at`: one that is due first, and all that are due after it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ScheduledJobs {
+    /// The range.
+    pub offsets: Range<Offset>,
+    /// The offset of the record that is due first.
+    pub first_offset: Offset,
+    /// Its time, in milliseconds since 1970.
+    pub first_due_ms: u64,
+    /// No record has a later time.
+    pub last_due_ms: u64,
+    /// An estimate of their number.
+    pub records: u64,
+}
+
+impl Groups {
+    /// The unfinished jobs of a group at these offsets, with at most `max_runs` runs, and whether that limit has cut them short.
+    pub fn unfinished_jobs(
+        &self,
+        name: &SubscriptionName,
+        offsets: Range<Offset>,
+        max_runs: usize,
+    ) -> Option<(UnfinishedJobs, bool)> {
+        let group = self.groups.get(name)?;
+        let mut page = offsets.start..offsets.end.min(group.next).max(offsets.start);
+        let left_out = group.runs.within(page.clone()).nth(max_runs);
+        if let Some((offsets, _)) = &left_out {
+            page.end = offsets.start;
+        }
+        let stored = group.replacement(page.clone(), self.clocks, group.wall_time(self.clocks));
+        let scheduled = group.schedule.within(page.clone());
+        let jobs = UnfinishedJobs {
+            end: page.end,
+            runs: stored.runs.into_iter().map(JobRun::of).collect(),
+            scheduled: scheduled
+                .filter_map(|range| ScheduledJobs::part_of(range, &page))
+                .collect(),
+        };
+        Some((jobs, left_out.is_some()))
+    }
+}
+
+impl UnfinishedJobs {
+    /// Whether the ranges of each list rise without overlapping, from the group's `position` to `end`.
+    pub fn is_ordered_from(&self, position: Offset) -> bool {
+        let open = position..self.end;
+        is_ordered(self.runs.iter().map(|run| &run.offsets), &open)
+            && is_ordered(self.scheduled.iter().map(|range| &range.offsets), &open)
+    }
+}
+
+fn is_ordered<'a>(ranges: impl Iterator<Item = &'a Range<Offset>>, within: &Range<Offset>) -> bool {
+    let mut end = within.start;
+    for range in ranges {
+        if range.start < end || range.is_empty() {
+            return false;
+        }
+        end = range.end;
+    }
+    end <= within.end
+}
+
+impl JobRun {
+    fn of((offsets, run): (Range<Offset>, Run)) -> Self {
+        let due = match run.state {
+            State::Delayed(until) | State::Postponed(until) => until,
+            State::Ready | State::Due | State::Held(_) => Duration::ZERO,
+        };
+        Self {
+            offsets,
+            failures: run.failures,
+            due_ms: u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
+            is_postponed: matches!(run.state, State::Postponed(_) | State::Due),
+        }
+    }
+
+    /// The entry's format turns a time that has passed into no delay.
+    fn stored_below(&self, end: Offset) -> Option<(Range<Offset>, Run)> {
+        let until = Duration::from_millis(self.due_ms);
+        let run = Run {
+            state: if self.is_postponed {
+                State::Postponed(until)
+            } else {
+                State::Delayed(until)
+            },
+            failures: self.failures,
+            ..Run::NEW
+        };
+        Some((part_within(&self.offsets, &(Offset::ZERO..end))?, run))
+    }
+}
+
+impl ScheduledJobs {
+    /// The parts of a range share its number of records by their lengths.
+    fn part_of(range: &ScheduledRange, page: &Range<Offset>) -> Option<Self> {
+        let offsets = part_within(&range.offsets, page)?;
+        let length_to = |offset| u128::from(range.offsets.start.distance_to(offset));
+        let records_below =
+            |offset| u128::from(range.records) * length_to(offset) / length_to(range.offsets.end);
+        Some(Self {
+            records: (records_below(offsets.end) - records_below(offsets.start)) as u64,
+            offsets,
+            first_offset: range.first.offset,
+            first_due_ms: range.first.time,
+            last_due_ms: range.last_time,
+        })
+    }
+
+    fn stored_below(&self, end: Offset) -> Option<ScheduledRange> {
+        Some(ScheduledRange {
+            offsets: part_within(&self.offsets, &(Offset::ZERO..end))?,
+            first: Scheduled {
+                time: self.first_due_ms,
+                offset: self.first_offset,
+            },
+            last_time: self.last_due_ms,
+            records: self.records,
+        })
+    }
+}
+
+fn part_within(offsets: &Range<Offset>, bounds: &Range<Offset>) -> Option<Range<Offset>> {
+    let part = offsets.start.max(bounds.start)..offsets.end.min(bounds.end);
+    (!part.is_empty()).then_some(part)
+}
+
+impl Entry {
+    /// A group from a backup, which has no members, and gets all records from `position` on.
+    pub(super) const fn restored(kind: GroupKind, position: Offset, now: Nanos) -> Self {
+        Self {
+            is_whole: true,
+            generation: GENERATION,
+            kind,
+            resets: 0,
+            time: since_1970(now),
+            open: position..position,
+            begins_at: Some(BEGINNING),
+            first_horizon: Offset::ZERO,
+            gap: None,
+            members: Vec::new(),
+            schedule: None,
+            replacements: Vec::new(),
+        }
+    }
+
+    /// Gives a restored group those of its `jobs` that a log has which ends at `end`.
+    pub(super) fn restore_jobs(&mut self, jobs: &UnfinishedJobs, end: Offset) {
+        self.open.end = jobs.end.min(end);
+        self.replacements = Vec::from([Replacement {
+            range: self.open.clone(),
+            runs: jobs.runs.iter().filter_map(|run| run.stored_below(end)).collect(),
+        }]);
+        let ranges = Vec::from_iter(jobs.scheduled.iter().filter_map(|range| range.stored_below(end)));
+        if !ranges.is_empty() {
+            self.schedule = Some(ScheduleChanges {
+                follows: Offset::ZERO,
+                replaced: Vec::from([self.open.clone()]),
+                ranges,
+            });
+        }
+    }
+}
