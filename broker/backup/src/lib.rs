@@ -25,5 +25,5 @@ pub use plan::{
     history::{Backups, History},
 };
 pub use read::{Verified, history, verify};
-pub use restore::{RestoreOptions, Restored, earlier_notes, is_restored, lacking, restore};
+pub use restore::{RestoreOptions, Restored, earlier_notes, is_restored, lacking, later_changes, restore};
 pub use store::{Location, Store};

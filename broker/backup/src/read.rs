@@ -16,7 +16,10 @@ use jiff::Timestamp;
 use crate::{
     Backups, Error, History, Store,
     format::{cut::dense_from, object::Object},
-    plan::coverage::{Part, cover},
+    plan::{
+        coverage::{Part, cover},
+        gaps::Gaps,
+    },
 };
 
 const MANIFESTS_AT_ONCE: usize = 8;
@@ -28,7 +31,7 @@ const BYTES_AT_ONCE: u64 = 20 << 20;
 /// What a backup has for consecutive offsets.
 pub(crate) enum Content {
     Batches(Vec<Batch>),
-    /// The stream had lost these records, or retention had removed them before they were copied.
+    /// The stream had lost these records, or retention had removed them before they were copied. An offset jump is stored so too.
     Gap,
     /// Its object is damaged or missing. The text says which.
     Damaged(String),
@@ -39,7 +42,7 @@ pub(crate) enum Content {
 pub struct Verified {
     /// The number of intact records.
     pub records: u64,
-    /// The number of gaps.
+    /// The number of spans whose records no run could copy. An offset jump alone is no gap.
     pub gaps: u64,
     /// The number of objects that are damaged or missing.
     pub damaged: u64,
@@ -71,7 +74,10 @@ pub async fn history(store: &Store, until: Option<Timestamp>) -> Result<History,
 /// # Errors
 /// The store fails.
 pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error> {
-    let mut verified = Verified::default();
+    let mut verified = Verified {
+        gaps: backups.lost_spans(backups.newest(), None).len() as u64,
+        ..Verified::default()
+    };
     for (shard, folder, range) in backups.folders() {
         let objects = store.objects(&folder).await?;
 
@@ -83,25 +89,23 @@ pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error>
             &objects,
             range
         ));
-        let mut follows_gap = false;
-        while let Some((_, content)) = contents.try_next().await? {
-            // The offset jump of a quorum shard is stored as 16 gaps in a row.
-            let continues_gap = std::mem::replace(&mut follows_gap, matches!(content, Content::Gap));
+        let mut gaps = Gaps::default();
+        while let Some((offsets, content)) = contents.try_next().await? {
             match content {
-                Content::Gap if continues_gap => {}
                 Content::Batches(batches) => {
                     verified.records += batches
                         .iter()
                         .map(|batch| u64::from(batch.record_count()))
                         .sum::<u64>();
                 }
-                Content::Gap => verified.gaps += 1,
+                Content::Gap => gaps.add_gap(offsets),
                 Content::Damaged(what) => {
                     verified.damaged += 1;
                     verified.first_damage.get_or_insert(what);
                 }
             }
         }
+        verified.gaps += gaps.count();
     }
     Ok(verified)
 }

@@ -26,7 +26,7 @@ use crate::{
         point::Point,
     },
 };
-pub use existing::{earlier_notes, is_restored, lacking};
+pub use existing::{earlier_notes, is_restored, lacking, later_changes};
 use shard::{ShardUpload, Uploaded};
 
 /// How many shards are uploaded at once.
@@ -62,7 +62,7 @@ pub struct Restored {
     pub time: Timestamp,
     /// The number of its records.
     pub records: u64,
-    /// The number of gaps among them.
+    /// The number of spans whose records are known to be missing. Each has a note. An offset jump alone is no gap.
     pub gaps: u64,
     /// What was left out or changed.
     pub notes: Vec<String>,
@@ -117,6 +117,7 @@ pub async fn restore(
         sections,
         cut,
         time,
+        losses,
         mut notes,
         ..
     } = point;
@@ -170,7 +171,11 @@ pub async fn restore(
         }
     };
     notes.extend(changes(&entry, &request.spec, is_open, raised)?);
-    notes.extend(damage_notes(uploaded.iter().map(|shard| shard.damaged)));
+    let mut gaps = losses.len() as u64;
+    for (number, shard) in uploaded.iter().enumerate() {
+        gaps += shard.gaps.count();
+        notes.extend(shard.gaps.notes(number, entry.time));
+    }
     if let Some(settings) = topic_settings
         && let Some(stream) = cluster.stream(name).await?
     {
@@ -181,7 +186,7 @@ pub async fn restore(
         name: name.to_owned(),
         time,
         records: uploaded.iter().map(|shard| shard.records).sum(),
-        gaps: uploaded.iter().map(|shard| shard.gaps).sum(),
+        gaps,
         notes,
     }))
 }
@@ -213,16 +218,6 @@ async fn wait_until_served(cluster: &Cluster, name: &str, is_quorum: bool) -> bo
 async fn checks_no_tokens(cluster: &Cluster) -> Result<bool, Error> {
     let broker = cluster.retry(async || cluster.admin.broker().await).await?;
     Ok(broker.authentication == Some(Mode::None))
-}
-
-/// A note for each shard that has damaged objects, given the number of them in each.
-fn damage_notes(damaged: impl IntoIterator<Item = u64>) -> impl Iterator<Item = String> {
-    let shards = damaged.into_iter().enumerate().filter(|(_, count)| *count > 0);
-    shards.map(|(number, count)| {
-        format!(
-            "shard {number} has a gap for each damaged or missing object: {count} in all. If you repair the store, delete the stream and restore it again"
-        )
-    })
 }
 
 /// A note for each way in which a restore can make the `spec` of a stream differ from that of its backup.

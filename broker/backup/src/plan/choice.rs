@@ -226,10 +226,6 @@ impl History {
 
     /// Whether `stream` is deleted, and retention would have removed all its records by the time of the other's last backups.
     fn is_obsolete_beside(&self, stream: &Backups, other: &Backups) -> bool {
-        // The time of a single backup may come from a clock that was ahead.
-        if other.count < 2 {
-            return false;
-        }
         let has_expired = |shard: &Shard| stream.newest.has_expired(shard.last_time(), other.steady_time);
         stream.is_deleted && self.joined(stream).shards.iter().all(has_expired)
     }

@@ -5,8 +5,9 @@ use felix_admin::Stream;
 use jiff::Timestamp;
 
 use super::{
-    history::{Backups, History},
+    history::{Backups, History, spec_of},
     offsets,
+    point::Point,
 };
 use crate::format::{manifest::Shard, origin};
 
@@ -92,7 +93,9 @@ impl History {
         existing: &Stream,
         shards: &[felix_admin::Shard],
     ) -> Option<String> {
-        let entry = self.point(backups).ok()?.entry;
+        let Ok(Point { entry, .. }) = self.point(backups) else {
+            return Some("it may lack records of the time of --until, for which it has no backup".to_owned());
+        };
         let mut with_records = entry
             .shards
             .iter()
@@ -131,8 +134,23 @@ impl History {
             !is_own
                 && (entry.shards.iter().any(is_missed) || entry.shards.iter().zip(shards).any(ends_earlier))
         };
-        let reason = if with_records.any(has_lost) {
+        // The retention of the backup would remove the same records from a restored stream, unless that ends at an earlier time.
+        let has_same_retention = spec_of(&entry).is_ok_and(|spec| spec.retention == existing.spec.retention);
+        let counts_retention =
+            is_own && !entry.is_compacted() && (self.until.is_some() || !has_same_retention);
+        let has_removed = |(backed_up, shard): (&Shard, &felix_admin::Shard)| {
+            shard.deleted_below > Some(backed_up.first)
+                || (counts_retention && shard.first_offset > backed_up.first)
+        };
+        let is_down = |(_, shard): (&Shard, &felix_admin::Shard)| {
+            ["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
+        };
+        let reason = if with_records.clone().any(has_lost) {
             "has lost a volume or is damaged"
+        } else if with_records.clone().any(has_removed) {
+            "has had records removed by a deletion or by retention"
+        } else if is_own && with_records.any(is_down) {
+            "has a shard that is not served"
         } else if is_older && entry.bytes() > 0 {
             "was restored as of an earlier time"
         } else {
@@ -142,6 +160,26 @@ impl History {
             "it {reason}, and may lack records of its backup of {}",
             entry.time
         ))
+    }
+
+    /// Says why the stream that `backups` were made of is not as it was at the time of this restore. It has these `shards` now.
+    pub(crate) fn later_changes(
+        &self,
+        backups: &Backups,
+        shards: &[felix_admin::Shard],
+    ) -> Option<&'static str> {
+        let until = self.until?;
+        let newest = &backups.newest.shards;
+        if newest.iter().any(|shard| shard.last_time() > until) {
+            return Some("it has records from after --until");
+        }
+        // Control batches take offsets too, and only a backup tells them from records.
+        let has_grown = |(backed_up, shard): (&Shard, &felix_admin::Shard)| shard.next_offset > backed_up.end;
+        newest
+            .iter()
+            .zip(shards)
+            .any(has_grown)
+            .then_some("it has changed since its last backup, and may have records from after --until")
     }
 
     /// Whether the stream with this incarnation was restored from `backups`, and may have got records from after the time of this restore.
@@ -183,6 +221,7 @@ mod tests {
         Entry {
             incarnation: "a".repeat(32),
             time: at(second),
+            spec: serde_json::json!({}),
             shards: vec![Shard {
                 end: last + 1,
                 bytes: last,
@@ -300,5 +339,47 @@ mod tests {
             ..restored_as_of(30)
         };
         assert!(lacks(None, &lost, felix_admin::Shard::default()));
+    }
+
+    #[test]
+    fn only_the_usual_retention_may_have_removed_records_of_a_stream_that_stays() {
+        let mut own = Stream {
+            incarnation: "a".repeat(32),
+            ..Stream::default()
+        };
+        let expired = felix_admin::Shard {
+            first_offset: 3,
+            ..felix_admin::Shard::default()
+        };
+        let deleted = felix_admin::Shard {
+            deleted_below: Some(3),
+            ..expired.clone()
+        };
+        for until in [None, Some(20)] {
+            assert!(lacks(until, &own, deleted.clone()));
+            assert!(lacks(until, &restored_as_of(20), deleted.clone()));
+            assert_eq!(lacks(until, &own, expired.clone()), until.is_some());
+            assert!(!lacks(until, &restored_as_of(20), expired.clone()));
+        }
+        own.spec.retention.bytes = Some(1);
+        assert!(lacks(None, &own, expired));
+    }
+
+    #[test]
+    fn the_original_stream_must_not_have_gone_on_after_the_time() {
+        for (until, next_offset, expected) in [
+            (None, 99, false),
+            (Some(12), 16, true),
+            (Some(17), 16, false),
+            (Some(35), 17, true),
+        ] {
+            let history = history(until);
+            let shard = felix_admin::Shard {
+                next_offset,
+                ..felix_admin::Shard::default()
+            };
+            let found = history.later_changes(history.all()[0], &[shard]);
+            assert_eq!(found.is_some(), expected, "{until:?}, {next_offset}");
+        }
     }
 }

@@ -11,6 +11,7 @@ use serde::Deserialize;
 
 use super::{
     entry::{carry_over, mark_unpacked},
+    losses::LostSpan,
     offsets,
 };
 use crate::{
@@ -44,7 +45,8 @@ pub struct Backups {
     /// Of two streams of one writer, the later one has the higher number.
     pub(super) order: usize,
     oldest_time: Timestamp,
-    /// The earlier of the times of the last two backups. So a single run with a clock that is ahead does not move it.
+    /// The earlier of the times of the last two backups. So a single run with a clock that is ahead does not move it. While there is
+    /// only one backup, it is the earliest possible time.
     pub(super) steady_time: Timestamp,
     pub(super) newest: Entry,
     /// The first backup that has a copy of each shard.
@@ -57,6 +59,8 @@ pub struct Backups {
     pub(super) complete_tags: BTreeSet<u64>,
     /// If the restore has a time, the tags of the backups that have no later record.
     pub(super) past_tags: BTreeSet<u64>,
+    /// The lost volumes that any of them shows.
+    pub(super) losses: Vec<LostSpan>,
     /// By shard, the lowest offset that any of them has.
     firsts: BTreeMap<usize, u64>,
     /// By shard and id, the last backup with each full copy of a compacted stream.
@@ -108,13 +112,14 @@ impl History {
                 count: 1,
                 order,
                 oldest_time: entry.time,
-                steady_time: entry.time,
+                steady_time: Timestamp::MIN,
                 newest: entry.clone(),
                 first_whole: None,
                 before: None,
                 after: None,
                 complete_tags: BTreeSet::new(),
                 past_tags: BTreeSet::new(),
+                losses: LostSpan::all(&entry, None),
                 firsts: BTreeMap::new(),
                 full_copies: BTreeMap::new(),
             });
@@ -220,6 +225,7 @@ impl Backups {
         if self.is_ahead_of(&entry) {
             return;
         }
+        self.losses.extend(LostSpan::all(&entry, Some(&self.newest)));
         if entry.time != self.newest.time {
             self.count += 1;
             self.oldest_time = self.oldest_time.min(entry.time);

@@ -8,7 +8,7 @@ const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
 const MAX_RECORDS_BETWEEN_BACKUPS: u64 = 1 << 35;
 
 /// Whether these offsets, which have no record, are a jump. This is the rule of the brokers.
-const fn is_jump(from: u64, to: u64) -> bool {
+pub(super) const fn is_jump(from: u64, to: u64) -> bool {
     to.saturating_sub(from) >= felix_admin::SHORTEST_JUMP / 2
 }
 

@@ -144,7 +144,7 @@ impl History {
 }
 
 /// Whether the backup of a shard has reached `retention.bytes`.
-fn is_full(entry: &Entry, number: usize) -> bool {
+pub(super) fn is_full(entry: &Entry, number: usize) -> bool {
     let bytes = entry.shards.get(number).map_or(0, |shard| shard.bytes);
     entry.retention_bytes().is_some_and(|limit| bytes >= limit)
 }
@@ -283,6 +283,19 @@ mod tests {
             let notes = history.point(choice.unwrap().restores[0]).unwrap().notes;
             let names_origin = notes.concat().contains("orders with --incarnation aaaaaaaa");
             assert_eq!(names_origin, is_named, "{first_copied}: {notes:?}");
+        }
+    }
+
+    #[test]
+    fn the_records_of_the_origin_expire_only_by_the_time_of_two_backups() {
+        let mut history = line(&[]);
+        let mut entry = history.all()[0].newest.clone();
+        entry.incarnation = format!("{:032x}", origin::tag(&entry, entry.time));
+        entry.shards = vec![shard(2 * EPOCH..2 * EPOCH + 1, 2 * EPOCH)];
+        for (day, first) in [(1000, 2), (1001, 2 * EPOCH)] {
+            entry.time = Timestamp::from_second(day * 86_400).unwrap();
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+            assert_eq!(history.joined(history.all()[1]).shards[0].first, first);
         }
     }
 

@@ -4,6 +4,7 @@ use jiff::Timestamp;
 
 use super::{
     history::{Backups, History},
+    losses::LostSpan,
     offsets,
     origins::{MissingReason, Section},
 };
@@ -27,6 +28,8 @@ pub(crate) struct Point {
     pub(crate) earlier_ends: Vec<u64>,
     /// It has all that was acknowledged before this time.
     pub(crate) time: Timestamp,
+    /// The lost volumes whose last records it lacks. The notes name them.
+    pub(crate) losses: Vec<LostSpan>,
     /// Where it differs from what a user may expect.
     pub(crate) notes: Vec<String>,
 }
@@ -65,6 +68,8 @@ impl History {
                 ));
             }
         }
+        point.losses = backups.lost_spans(&point.entry, point.cut);
+        point.notes.extend(point.losses.iter().map(LostSpan::note));
         for (number, shard) in point.entry.shards.iter().enumerate() {
             if let Some(time) = shard.as_of.filter(|time| point.cut.is_none_or(|cut| *time < cut)) {
                 point.notes.push(format!(
@@ -74,10 +79,10 @@ impl History {
             if shard.has_lost_records() {
                 let mut note = match shard.loss {
                     Some(loss) => format!(
-                        "shard {number} has the records that it had lost by {}, and consumers that had not finished them go on there",
+                        "shard {number} has the backed-up records that it had lost by {}, and consumers that had not finished them go on there",
                         loss.time
                     ),
-                    None => format!("shard {number} has the records that it had lost by damage"),
+                    None => format!("shard {number} has the backed-up records that it had lost by damage"),
                 };
                 if !point.entry.spec["compaction"]["deletionRetentionSeconds"].is_null() {
                     note += "; a deleted key among them reappears if its deletion has expired";
@@ -121,6 +126,7 @@ impl Point {
             cut: None,
             earlier_ends: Vec::from_iter(entry.shards.iter().map(|shard| shard.end)),
             time: entry.complete_time(),
+            losses: Vec::new(),
             notes: Vec::new(),
         }
     }
@@ -161,6 +167,8 @@ fn between(
             ));
             return Ok(point);
         }
+        // The later backup does not count the records that were removed since the earlier one.
+        shard.bytes = shard.bytes.max(earlier.map_or(0, |earlier| earlier.bytes));
         // The compressed batches of the later backup may all come after `until`.
         shard.compressed_below = earlier.and_then(|earlier| earlier.compressed_below);
         shard.unpacked_below = shard
@@ -205,6 +213,7 @@ fn between(
         sections: Vec::new(),
         cut: Some(until),
         earlier_ends,
+        losses: Vec::new(),
         notes,
     })
 }

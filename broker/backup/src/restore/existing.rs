@@ -6,12 +6,15 @@ use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{
-    changes, checks_no_tokens, damage_notes, retention, shard::is_after, source::ShardSource, topic_note,
-};
+use super::{changes, checks_no_tokens, retention, shard::is_after, source::ShardSource, topic_note};
 use crate::{
     Backups, Cluster, Error, History, Store,
-    plan::{existing::RestoreEvidence, point::Point},
+    plan::{
+        coverage::{Part, cover},
+        existing::RestoreEvidence,
+        gaps::{Gaps, had_records},
+        point::Point,
+    },
     read::{Content, contents},
 };
 
@@ -84,8 +87,22 @@ pub async fn lacking(
     Ok(history.lacking(backups, &stream, &shards))
 }
 
+/// Says why the stream that these backups were made of is no longer as it was at the time of the restore. The cluster has to have it.
+///
+/// # Errors
+/// The cluster fails.
+pub async fn later_changes(
+    cluster: &Cluster,
+    history: &History,
+    backups: &Backups,
+) -> Result<Option<&'static str>, Error> {
+    let list = async || cluster.admin.shards(backups.name()).await;
+    Ok(history.later_changes(backups, &cluster.retry(list).await?.shards))
+}
+
 /// The notes on what an earlier restore has left out of the cluster's stream of this name, or has changed in it. They are worked out
-/// again, because the output of a restore that was killed is lost. With `skip_damaged`, this reads all objects of the backup.
+/// again, because the output of a restore that was killed is lost. This reads the objects of each shard that has a gap, and with
+/// `skip_damaged` those of all shards.
 ///
 /// # Errors
 /// The cluster or the store fails.
@@ -113,29 +130,43 @@ pub async fn earlier_notes(
     if let Some(settings) = &point.entry.topic_settings {
         point.notes.extend(topic_note(settings, &stream));
     }
-    if skip_damaged {
-        let mut damaged = Vec::new();
-        for number in 0..point.sections.len() {
-            damaged.push(count_damaged(store, &point, number).await?);
-        }
-        point.notes.extend(damage_notes(damaged));
+    for number in 0..point.sections.len() {
+        let gaps = find_gaps(store, &point, number, skip_damaged).await?;
+        point.notes.extend(gaps.notes(number, point.entry.time));
     }
     Ok(point.notes)
 }
 
-/// The damaged objects that the upload of this shard meets.
-async fn count_damaged(store: &Store, point: &Point, number: usize) -> Result<u64, Error> {
+/// The gaps that the upload of this shard meets.
+async fn find_gaps(store: &Store, point: &Point, number: usize, skip_damaged: bool) -> Result<Gaps, Error> {
     let shard = &point.entry.shards[number];
     let source = ShardSource::list(store, &point.sections[number], number).await?;
-    let is_late = |batch: &_| is_after(point.cut, shard, batch);
+    let mut gaps = Gaps::default();
+    let is_gap =
+        |(offsets, object): Part<'_>| object.is_some_and(|object| object.is_gap) && had_records(&offsets);
+    let sections = source.sections.iter();
+    let has_gap = sections
+        .flat_map(|(section, objects)| cover(objects, section.offsets.clone()))
+        .any(is_gap);
+    if !has_gap && !skip_damaged {
+        return Ok(gaps);
+    }
     let mut parts = pin!(source.contents(shard.first));
-    let mut count = 0;
-    while let Some((_, content)) = parts.try_next().await? {
-        match &content {
-            Content::Batches(batches) if batches.iter().any(is_late) => break,
-            Content::Damaged(_) => count += 1,
-            Content::Batches(_) | Content::Gap => {}
+    while let Some((offsets, content)) = parts.try_next().await? {
+        match content {
+            Content::Batches(batches) => {
+                for batch in batches {
+                    gaps.add_batch(batch.append_time());
+                    if is_after(point.cut, shard, &batch) {
+                        return Ok(gaps);
+                    }
+                }
+            }
+            Content::Gap => gaps.add_gap(offsets),
+            Content::Damaged(_) if skip_damaged => gaps.add_damaged(offsets),
+            // The earlier restore would have failed, so the damage is newer.
+            Content::Damaged(_) => {}
         }
     }
-    Ok(count)
+    Ok(gaps)
 }

@@ -20,7 +20,7 @@ use crate::{
         cut::dense_from,
         manifest::{Entry, Shard},
     },
-    plan::{coverage, offsets, origins::Section},
+    plan::{coverage, gaps::Gaps, offsets, origins::Section},
     read::Content,
 };
 
@@ -45,9 +45,7 @@ pub(super) struct Uploaded {
     /// The offset after what was uploaded.
     pub(super) end: u64,
     pub(super) records: u64,
-    pub(super) gaps: u64,
-    /// The number of damaged or missing objects that have become gaps.
-    pub(super) damaged: u64,
+    pub(super) gaps: Gaps,
 }
 
 /// Whether a restore up to `until` ends before this batch. It never ends within the full copy of a compacted shard.
@@ -133,7 +131,6 @@ impl ShardUpload<'_> {
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };
         let mut contents = pin!(source.contents(shard.first));
-        let mut gap_end = None;
         let mut pieces_end = shard.first;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {
             match content {
@@ -142,13 +139,15 @@ impl ShardUpload<'_> {
                     self.encode_jump(pieces_end..offsets.start, &mut chunk);
                     Piece::Gap(offsets.clone()).encode(&mut chunk);
                     pieces_end = offsets.end;
-                    uploaded.damaged += u64::from(matches!(content, Content::Damaged(_)));
-                    // The offset jump of a quorum shard is stored as 16 gaps in a row.
-                    uploaded.gaps += u64::from(gap_end != Some(offsets.start));
-                    gap_end = Some(offsets.end);
+                    if matches!(content, Content::Gap) {
+                        uploaded.gaps.add_gap(offsets.clone());
+                    } else {
+                        uploaded.gaps.add_damaged(offsets.clone());
+                    }
                 }
                 Content::Batches(batches) => {
                     for batch in self.as_in_log(batches)? {
+                        uploaded.gaps.add_batch(batch.append_time());
                         if is_after(self.options.until, &shard, &batch) {
                             uploaded.end = uploaded.end.max(shard.horizon());
                             break 'parts;

@@ -150,8 +150,14 @@ async fn choose<'a>(
         output::note(&format!("stream {name} is there, and stays as it is"));
     }
     for backups in present {
-        if history.may_have_later_records(&incarnations[backups.name()], backups) {
+        let existing = &incarnations[backups.name()];
+        if history.may_have_later_records(existing, backups) {
             findings.fail(backups, has_later_records());
+        } else if existing == backups.incarnation()
+            && let Some(reason) = felix_backup::later_changes(cluster, history, backups).await?
+        {
+            let message = format!("{reason}; {MAKE_ROOM}. To keep it, restore the other streams by name");
+            findings.fail(backups, Failure::permanent(message));
         } else if let Err(error) = check_present(cluster, store, history, backups, flags, findings).await {
             findings.fail(backups, explain(error));
         }

@@ -183,6 +183,47 @@ async fn a_restore_ends_at_a_time_and_repeats_what_was_read_since() {
 }
 
 #[tokio::test]
+async fn a_restore_fails_if_a_mistake_stays() {
+    for mistake in [
+        "streams delete-records payments --all --yes",
+        "publish payments wrong",
+    ] {
+        let broker = Broker::start().await;
+        let backups = Backups::new();
+        run(&broker, "publish payments one").await;
+        backups.run(&broker, "backup URL", 0).await;
+        let restore = format!("restore URL --until {}", Timestamp::now());
+        backups.run(&broker, &restore, 0).await;
+        run(&broker, mistake).await;
+        backups.run(&broker, &restore, 1).await.noted("delete it");
+        backups.run(&broker, "backup URL", 0).await;
+        backups.run(&broker, &restore, 1).await.noted("delete it");
+        run(&broker, "streams delete payments --yes").await;
+        for _ in 0..2 {
+            backups.run(&broker, &restore, 0).await;
+        }
+        assert_eq!(values(&broker, "payments").await, "one ");
+    }
+}
+
+#[tokio::test]
+async fn each_restore_names_the_records_that_no_backup_has_copied() {
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    run(&broker, "publish payments one").await;
+    backups.run(&broker, "backup URL", 0).await;
+    run(&broker, "publish payments two").await;
+    let restore = format!("restore URL --until {}", Timestamp::now());
+    run(&broker, "streams delete-records payments --all --yes").await;
+    backups.run(&broker, "backup URL", 0).await;
+    run(&broker, "streams delete payments --yes").await;
+    let note = "shard 0 lacks the records from offset 1 to 2, which were stored between";
+    let first = backups.run(&broker, &restore, 0).await.noted(note).text;
+    assert!(first.ends_with("1 record, 1 gap\n"), "{first}");
+    backups.run(&broker, &restore, 0).await.noted(note);
+}
+
+#[tokio::test]
 async fn pruning_keeps_the_newest_backup_of_a_deleted_stream() {
     let broker = Broker::start().await;
     let backups = Backups::new();

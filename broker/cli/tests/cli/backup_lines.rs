@@ -220,7 +220,7 @@ async fn a_repeated_restore_says_again_what_the_first_has_left_out_or_changed() 
     };
     let first = warnings(&new).await;
     assert!(
-        first.contains("its retention is") && first.contains("has a gap"),
+        first.contains("its retention is") && first.contains("damaged or missing object"),
         "{first}"
     );
     assert_eq!(warnings(&new).await, first);
@@ -272,7 +272,8 @@ async fn the_sample_with_writers_is_restored() {
         .ends(0)
         .await;
     restored
-        .noted("has the records that it had lost")
+        .noted("has the backed-up records that it had lost")
+        .noted("may lack records that were stored between")
         .noted("has failed in later backups");
     let read = values(&broker, "sample").await;
     let mut read = Vec::from_iter(read.split_whitespace());

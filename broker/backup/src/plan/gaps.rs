@@ -1,0 +1,122 @@
+//! Collects the offsets of a shard whose records a backup lacks, with the times of the batches around them.
+//!
+//! The store has an offset jump as a gap too, but those offsets never had records. [`super::losses`] knows which jumps follow a lost volume.
+
+use std::ops::Range;
+
+use felix_wire::Nanos;
+use jiff::Timestamp;
+
+use super::offsets;
+
+/// The gaps of one shard. It takes the shard's batches and gaps in the order of their offsets.
+#[derive(Debug, Default)]
+pub(crate) struct Gaps {
+    gaps: Vec<Gap>,
+    last_time: Option<Timestamp>,
+}
+
+#[derive(Debug)]
+struct Gap {
+    offsets: Range<u64>,
+    /// Whether the store has lost the records. Otherwise no run has copied them.
+    is_damaged: bool,
+    /// The time of the batch before it.
+    from: Option<Timestamp>,
+    /// The time of the batch after it.
+    to: Option<Timestamp>,
+}
+
+/// Whether a gap in the store stands for records, and not for an offset jump.
+pub(crate) const fn had_records(gap: &Range<u64>) -> bool {
+    !offsets::is_jump(gap.start, gap.end)
+}
+
+/// The words for a span of time whose beginning may be unknown.
+pub(super) fn span(from: Option<Timestamp>, to: Timestamp) -> String {
+    match from {
+        Some(from) => format!("between {from} and {to}"),
+        None => format!("before {to}"),
+    }
+}
+
+impl Gaps {
+    pub(crate) fn add_batch(&mut self, append_time: Nanos) {
+        self.last_time = Timestamp::from_nanosecond(append_time.0.into()).ok();
+        for gap in self.gaps.iter_mut().rev().take_while(|gap| gap.to.is_none()) {
+            gap.to = self.last_time;
+        }
+    }
+
+    /// Adds a gap that a run has stored.
+    pub(crate) fn add_gap(&mut self, offsets: Range<u64>) {
+        if had_records(&offsets) {
+            self.add(offsets, false);
+        }
+    }
+
+    /// Adds the offsets of an object that is damaged or missing.
+    pub(crate) fn add_damaged(&mut self, offsets: Range<u64>) {
+        self.add(offsets, true);
+    }
+
+    fn add(&mut self, offsets: Range<u64>, is_damaged: bool) {
+        match self.gaps.last_mut() {
+            Some(last) if last.offsets.end == offsets.start && last.is_damaged == is_damaged => {
+                last.offsets.end = offsets.end
+            }
+            Some(_) | None => self.gaps.push(Gap {
+                offsets,
+                is_damaged,
+                from: self.last_time,
+                to: None,
+            }),
+        }
+    }
+
+    pub(crate) const fn count(&self) -> u64 {
+        self.gaps.len() as u64
+    }
+
+    /// A note for each gap of the shard with this `number`, whose backup is of this `time`.
+    pub(crate) fn notes(&self, number: usize, time: Timestamp) -> impl Iterator<Item = String> {
+        self.gaps.iter().map(move |gap| {
+            let Range { start, end } = gap.offsets;
+            let span = span(gap.from, gap.to.unwrap_or(time));
+            let cause = if gap.is_damaged {
+                "the backup has a damaged or missing object there. If you repair the store, delete the stream and restore it again"
+            } else {
+                "they were removed or damaged before a backup had copied them"
+            };
+            format!("shard {number} lacks the records from offset {start} to {end}, which were stored {span}; {cause}")
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_gap_is_named_with_the_times_around_it_and_no_jump_is() {
+        const JUMP: u64 = 1 << 32;
+        let mut gaps = Gaps::default();
+        gaps.add_gap(0..2);
+        gaps.add_batch(Nanos(1_000_000_000));
+        gaps.add_gap(3..5);
+        gaps.add_gap(5..7);
+        gaps.add_gap(7..JUMP);
+        gaps.add_batch(Nanos(2_000_000_000));
+        gaps.add_gap(JUMP + 1..2 * JUMP);
+        gaps.add_damaged(2 * JUMP..3 * JUMP);
+        assert_eq!(gaps.count(), 3);
+        let expected = [
+            "offset 0 to 2, which were stored before 01Z; they were removed",
+            "offset 3 to 7, which were stored between 01Z and 02Z; they were removed",
+            "stored between 02Z and 09Z; the backup has a damaged",
+        ];
+        for (note, expected) in gaps.notes(0, Timestamp::from_second(9).unwrap()).zip(expected) {
+            assert!(note.replace("1970-01-01T00:00:", "").contains(expected), "{note}");
+        }
+    }
+}
