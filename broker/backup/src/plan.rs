@@ -1,6 +1,7 @@
 //! The decisions: what a run records, which objects stand for a range of offsets, which backup a restore takes, and what may be deleted.
 
 pub(crate) mod choice;
+pub(crate) mod commits;
 pub(crate) mod coverage;
 pub(crate) mod entry;
 pub(crate) mod existing;

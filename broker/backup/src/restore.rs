@@ -2,15 +2,14 @@
 
 mod compression;
 mod existing;
+mod kafka;
 mod retention;
 mod shard;
 mod source;
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
-use felix_admin::{
-    BeginRestore, ClusterStatus, KAFKA_GROUP_PREFIX, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass,
-};
+use felix_admin::{BeginRestore, ClusterStatus, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -51,6 +50,8 @@ pub struct RestoreOptions {
     pub may_shorten_retention: bool,
     /// Damaged and missing objects become gaps.
     pub skip_damaged: bool,
+    /// Whether Kafka's groups get their offsets under another name too.
+    pub kafka_offsets: bool,
 }
 
 /// What [`restore`] has done.
@@ -106,7 +107,10 @@ pub async fn restore(
     options: &RestoreOptions,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
-    let point = history.point(backups)?;
+    let mut point = history.point(backups)?;
+    point
+        .notes
+        .extend(kafka::leave_out_of_copy(&mut point.entry, options));
     let mut interrupted = pin!(interrupted);
     let raised = tokio::select! {
         raised = retention::raised_bytes(store, &point) => raised?,
@@ -181,8 +185,10 @@ pub async fn restore(
     {
         notes.extend(topic_note(settings, &stream));
     }
+    let is_served = wait_until_served(cluster, name, is_quorum(&request.spec)).await;
+    notes.extend(kafka::note_on_members(cluster, &entry, name).await?);
     Ok(Some(Restored {
-        is_served: wait_until_served(cluster, name, is_quorum(&request.spec)).await,
+        is_served,
         name: name.to_owned(),
         time,
         records: uploaded.iter().map(|shard| shard.records).sum(),
@@ -329,15 +335,7 @@ async fn fill(
     };
     let uploads = stream::iter(0..entry.shards.len()).map(upload).buffered(AT_ONCE);
     let uploaded: Vec<_> = uploads.try_collect().await?;
-    for (name, group) in &entry.groups {
-        if let Some(id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
-            let offsets = group.positions.iter().zip(&uploaded);
-            let offsets = Vec::from_iter(offsets.map(|(position, shard)| shard.end.min(*position)));
-            cluster
-                .retry(async || cluster.admin.restore_kafka_group(restore, id, &offsets).await)
-                .await?;
-        }
-    }
+    kafka::commit(cluster, entry, restore, &uploaded).await?;
     cluster
         .retry(async || cluster.admin.finish_restore(restore).await)
         .await?;

@@ -4,6 +4,7 @@
 //! back with its [`Answer`] from [`Groups::take_answers`], exactly once. Committed offsets are not kept here but in the caller's
 //! table, in the format of [`stored`].
 
+mod fence;
 mod group;
 mod member;
 mod rebalance;
@@ -188,9 +189,18 @@ impl<W> Groups<W> {
             .admit_commit(membership, now)
     }
 
-    /// Creates a group for the offsets of a restored stream. Its members do not matter, since none can have read that stream yet.
-    pub fn admit_restore(&mut self, group_id: &str, now: Now, room: u64) -> Result<(), ErrorCode> {
-        self.create(group_id, now, room).map(drop)
+    /// Prepares a group for the offsets of a restored topic, and creates it if it is missing. If a member subscribes to the topic, all
+    /// members have to join anew. The caller has to store the group before clients can see the topic.
+    pub fn admit_restore(
+        &mut self,
+        group_id: &str,
+        topic: &str,
+        now: Now,
+        room: u64,
+    ) -> Result<(), ErrorCode> {
+        self.create(group_id, now, room)?;
+        self.change(group_id, now, 0, |group, step| group.fence(topic, step));
+        Ok(())
     }
 
     /// Ends the sessions and the phases of rebalances that have timed out.

@@ -16,7 +16,7 @@ use super::{
 use crate::{
     Error, Store,
     format::manifest::{Entry, Group, Manifest, Shard},
-    plan::entry,
+    plan::{commits, entry},
 };
 
 /// How many streams are asked for their positions or ends at once.
@@ -237,9 +237,17 @@ impl<'a> StreamBackup<'a> {
             for (name, known) in consumers.subscriptions {
                 entry.subscriptions.insert(name, positions(known));
             }
-            for (name, (kind, known)) in consumers.groups {
+            for (name, (kind, mut known)) in consumers.groups {
+                let uncommitted = commits::complete(&name, &mut known, entry.shards.len(), self.previous);
                 let positions = positions(known);
-                entry.groups.insert(name, Group { kind, positions });
+                entry.groups.insert(
+                    name,
+                    Group {
+                        kind,
+                        positions,
+                        uncommitted,
+                    },
+                );
             }
         } else if let Some(previous) = self.previous {
             entry.subscriptions.clone_from(&previous.subscriptions);

@@ -176,6 +176,9 @@ pub(crate) struct Group {
     pub(crate) kind: GroupKind,
     /// For each shard, the offset below which all is acknowledged.
     pub(crate) positions: Vec<u64>,
+    /// The shards in which a group of Kafka's clients has no commit. Its position there is the shard's first offset.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub(crate) uncommitted: BTreeSet<usize>,
 }
 
 impl Entry {

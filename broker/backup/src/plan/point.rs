@@ -3,6 +3,7 @@
 use jiff::Timestamp;
 
 use super::{
+    commits,
     history::{Backups, History},
     losses::LostSpan,
     offsets,
@@ -133,7 +134,7 @@ impl Point {
 }
 
 /// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one
-/// knows begins at the first record.
+/// knows begins at the first record, unless it is a group of Kafka's clients.
 fn between(
     before: Option<&Entry>,
     until: Timestamp,
@@ -188,7 +189,7 @@ fn between(
     for positions in entry.subscriptions.values_mut().chain(groups) {
         positions.clone_from(&firsts);
     }
-    let mut notes = Vec::new();
+    let mut notes = Vec::from_iter(commits::remove_later(&mut entry, before));
     if let Some(before) = before {
         entry.subscriptions.extend(before.subscriptions.clone());
         entry.groups.extend(before.groups.clone());
@@ -203,7 +204,7 @@ fn between(
         entry.topic_settings.clone_from(&before.topic_settings);
     } else {
         notes.push(format!(
-            "it has its spec of {}, and its consumers begin at the first record, because it has no older backup",
+            "it has its spec of {}, and Felix's consumers begin at the first record, because it has no older backup",
             after.time
         ));
     }

@@ -74,6 +74,7 @@ pub(crate) async fn run(
         retention_age: flags.retention_age,
         may_shorten_retention: flags.stream.is_some(),
         skip_damaged: flags.skip_damaged,
+        kafka_offsets: flags.kafka_offsets,
     };
     for backups in chosen {
         let what = describe(backups);

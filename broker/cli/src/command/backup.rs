@@ -64,6 +64,9 @@ pub(crate) struct Restore {
     /// Restore it under this name
     #[arg(long = "as", value_name = "NAME", requires = "stream", value_parser = values::stream)]
     pub(crate) name: Option<String>,
+    /// Give Kafka's groups their offsets under that name too. Their members then need the right to subscribe to it
+    #[arg(long, requires = "name")]
+    pub(crate) kafka_offsets: bool,
     /// Leave out the records after this time, such as 2026-05-04T12:00Z, or this age, such as 10m
     #[arg(long, value_name = "TIME", value_parser = time)]
     pub(crate) until: Option<Timestamp>,
@@ -114,6 +117,7 @@ impl Restore {
         let skip = self.skip_damaged.then(|| "--skip-damaged".to_owned());
         let allow = self.allow_incomplete.then(|| "--allow-incomplete".to_owned());
         let exclusive = self.exclusive.then(|| "--exclusive".to_owned());
+        let offsets = self.kafka_offsets.then(|| "--kafka-offsets".to_owned());
         // A name may begin with `-`.
         let stream = self
             .stream
@@ -123,6 +127,7 @@ impl Restore {
             .chain(skip)
             .chain(allow)
             .chain(exclusive)
+            .chain(offsets)
             .chain(stream)
             .collect()
     }

@@ -42,6 +42,10 @@ pub struct Group<W> {
     pub(super) pending: BTreeMap<String, Duration>,
     /// When it last had a member or a commit, in milliseconds since 1970.
     pub(super) used_at_ms: i64,
+    /// Until when it is [fenced](super::fence).
+    pub(super) fenced_until: Duration,
+    /// Whether the fence has emptied a part of the last assignment.
+    pub(super) withholds_partitions: bool,
 }
 
 /// A join that was admitted.
@@ -63,6 +67,8 @@ impl<W> Group<W> {
             members: BTreeMap::new(),
             pending: BTreeMap::new(),
             used_at_ms,
+            fenced_until: Duration::ZERO,
+            withholds_partitions: false,
         }
     }
 
@@ -240,10 +246,15 @@ impl<W> Group<W> {
             Phase::Completing { .. } => former.profile.protocols == profile.protocols && !has_restarted,
             Phase::Empty | Phase::Preparing { .. } => false,
         });
+        let may_have_former_positions = match &former {
+            Some(former) => former.may_have_former_positions,
+            None => step.now.session < self.fenced_until,
+        };
         let assignment = former.map(|former| former.assignment).unwrap_or_default();
-        let member = Member::new(profile, assignment, step.now.session);
+        let mut member = Member::new(profile, assignment, step.now.session);
+        member.may_have_former_positions = may_have_former_positions;
         self.members.insert(member_id.clone(), member);
-        if !keeps_generation {
+        if !keeps_generation || (self.withholds_partitions && self.phase == Phase::Stable) {
             self.begin_rebalance(step);
             self.members
                 .entry(member_id)
@@ -269,9 +280,11 @@ impl<W> Group<W> {
         let rebalancing = Answer::Refused(ErrorCode::RebalanceInProgress);
         match phase {
             Phase::Empty | Phase::Preparing { .. } => step.answers.push((waiter, rebalancing)),
-            Phase::Stable => step
-                .answers
-                .push((waiter, Answer::Assigned(member.assignment.clone()))),
+            Phase::Stable => {
+                member.may_have_former_positions = false;
+                step.answers
+                    .push((waiter, Answer::Assigned(member.assignment.clone())));
+            }
             Phase::Completing { .. } => {
                 let superseded = member.waiter.replace(waiter);
                 step.answers
@@ -308,12 +321,12 @@ impl<W> Group<W> {
     }
 
     pub(super) fn admit_commit(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        if membership.generation >= 0 || self.has_members() {
+        if membership.generation >= 0 || self.has_members() || now.session < self.fenced_until {
             self.renew(membership, now)?;
         }
         // Members commit while a rebalance is prepared, before they give up their partitions. While it is completed, no member has a
-        // partition to commit.
-        if matches!(self.phase, Phase::Completing { .. }) {
+        // partition to commit. A cooperative member would commit its former positions when it gets an empty assignment.
+        if matches!(self.phase, Phase::Completing { .. }) || self.withholds_partitions {
             return Err(ErrorCode::RebalanceInProgress);
         }
         self.used_at_ms = now.wall_ms;

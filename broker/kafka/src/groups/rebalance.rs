@@ -49,6 +49,7 @@ impl<W> Group<W> {
     pub(super) fn is_due(&self, now: Duration) -> bool {
         matches!(self.phase, Phase::Preparing { .. })
             || self.phase.has_timed_out(now)
+            || self.may_release_partitions()
             || self.members.values().any(|member| member.has_expired(now))
             || self.pending.values().any(|expires| *expires <= now)
     }
@@ -65,7 +66,7 @@ impl<W> Group<W> {
             let is_late = has_timed_out && member.waiter.is_none() && !may_be_late;
             !is_late && !member.has_expired(now)
         });
-        if self.members.len() < count {
+        if self.members.len() < count || self.may_release_partitions() {
             self.begin_rebalance(step);
         }
         self.advance(step);
@@ -142,6 +143,7 @@ impl<W> Group<W> {
 
     /// Takes the leader's assignment. A member that it leaves out gets an empty one.
     pub(super) fn assign(&mut self, mut assignments: BTreeMap<String, Bytes>, step: &mut Step<'_, W>) {
+        self.withhold(&mut assignments);
         let members = self.members.iter();
         let before: usize = members.clone().map(|(_, member)| member.assignment.len()).sum();
         let after: usize = members
@@ -155,9 +157,15 @@ impl<W> Group<W> {
         }
         for (id, member) in &mut self.members {
             member.assignment = assignments.remove(id).unwrap_or_default();
+            if member.waiter.is_some() {
+                member.may_have_former_positions = false;
+            }
         }
         self.phase = Phase::Stable;
-        step.to_store = Some(stored::encode_group(self));
+        // The next coordinator would not know that a rebalance has to follow.
+        if !self.withholds_partitions {
+            step.to_store = Some(stored::encode_group(self));
+        }
         self.answer_all(step, |group, id| {
             Answer::Assigned(group.members[id].assignment.clone())
         });

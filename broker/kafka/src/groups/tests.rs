@@ -343,3 +343,84 @@ fn only_a_catalogue_that_is_new_enough_knows_of_a_deletion() {
         [false, false, true, true]
     );
 }
+
+#[test]
+fn no_former_member_commits_over_restored_offsets() {
+    let mut world = World::new();
+    let members = world.stable([None, Some("static")]);
+    let restore = |world: &mut World, topic| {
+        assert_eq!(
+            world.groups.admit_restore(GROUP, topic, world.now, world.room),
+            Ok(())
+        );
+        world.answers()
+    };
+    restore(&mut world, "other");
+    assert_eq!(world.commit(&members[0]), Ok(()));
+
+    world.join(2, request(MemberRef::default()));
+    let unknown = ErrorCode::UnknownMemberId;
+    assert_eq!(restore(&mut world, "orders")[&2], Answer::Refused(unknown));
+    let without_id = membership(-1, MemberRef::default());
+    assert_eq!(world.commit(&without_id), Err(unknown));
+    world.pass(SESSION_MS);
+    assert_eq!(world.commit(&without_id), Ok(()));
+    for _ in 0..2 {
+        for former in &members {
+            assert_eq!(world.heartbeat(former), Err(unknown));
+            assert_eq!(world.commit(former), Err(unknown));
+            assert_eq!(
+                world.join(0, request(former.member.clone()))[&0],
+                Answer::Refused(unknown)
+            );
+        }
+        world.fail_over();
+    }
+}
+
+#[test]
+fn after_a_restore_each_member_first_gets_no_partitions() {
+    let mut world = World::new();
+    world.stable([None]);
+    world
+        .groups
+        .admit_restore(GROUP, "orders", world.now, world.room)
+        .unwrap();
+    for waiter in 0..2 {
+        world.join(waiter, request(MemberRef::default()));
+    }
+    let answers = world.pass(500);
+    let members = [0, 1].map(|waiter| ids(&joined(&answers[&waiter]).member_id, None));
+    let sync = |world: &mut World, generation, number: usize| {
+        let assignments = members
+            .iter()
+            .map(|member| (member.member_id.clone(), "partitions".into()));
+        let answers = world.sync(
+            number,
+            membership(generation, members[number].clone()),
+            assignments.collect(),
+        );
+        world.pass(1);
+        answers[&number].clone()
+    };
+    let stored = world.table.clone();
+    let leader = membership(3, members[0].clone());
+    for number in 0..2 {
+        assert_eq!(world.heartbeat(&leader), Ok(()));
+        assert_eq!(
+            sync(&mut world, 3, number),
+            Answer::Assigned(fence::NO_PARTITIONS)
+        );
+        assert_eq!(world.commit(&leader), Err(ErrorCode::RebalanceInProgress));
+    }
+    assert_eq!(world.table, stored);
+    assert_eq!(world.heartbeat(&leader), Err(ErrorCode::RebalanceInProgress));
+
+    for (waiter, member) in members.iter().enumerate() {
+        world.join(waiter, request(member.clone()));
+    }
+    for number in 0..2 {
+        assert_eq!(sync(&mut world, 4, number), Answer::Assigned("partitions".into()));
+    }
+    assert_eq!(world.commit(&membership(4, members[0].clone())), Ok(()));
+}

@@ -98,6 +98,9 @@ impl Model {
             let consumer = &mut self.consumers[number];
             match answer {
                 Answer::Refused(error) => self.refuse(number, error),
+                Answer::Assigned(partitions) if partitions == fence::NO_PARTITIONS => {
+                    consumer.next = Next::Heartbeat
+                }
                 Answer::Assigned(partitions) => {
                     (consumer.partitions, consumer.next) = (partitions, Next::Heartbeat)
                 }
@@ -117,6 +120,15 @@ impl Model {
     fn pass(&mut self, millis: i32) {
         let answers = self.world.pass(millis);
         self.deliver(answers);
+    }
+
+    fn restore(&mut self) {
+        let world = &mut self.world;
+        world
+            .groups
+            .admit_restore(GROUP, "orders", world.now, world.room)
+            .unwrap();
+        self.pass(0);
     }
 
     fn fail_over(&mut self) {
@@ -173,6 +185,7 @@ proptest! {
                     model.pass(0);
                 }
                 2 if number == 0 => model.fail_over(),
+                2 if number == 1 => model.restore(),
                 3 => model.pass(SESSION_MS / 2),
                 4 | 5 => model.pass(500),
                 6 | 7 => model.commit(number),

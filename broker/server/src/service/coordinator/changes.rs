@@ -52,7 +52,7 @@ impl Coordinator {
         self.request(coordinator, &DeleteOffsets { stream, group }).await
     }
 
-    /// Commits an offset for each shard of a stream that is being restored.
+    /// Commits an offset for each shard of a stream that is being restored. A negative offset stands for no commit.
     pub(crate) async fn restore(&self, request: &RestoreOffsets) -> Result<(), RequestError> {
         if !home::exists(&self.context) {
             home::create(&self.context).await?;
@@ -115,7 +115,8 @@ impl Serve<Coordinator> for ResetOffsets {
 
 impl Serve<Coordinator> for RestoreOffsets {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
-        let commits = commits(&self.restore.name, (0..).zip(self.offsets.iter().copied()));
+        let offsets = (0..).zip(self.offsets.iter().copied());
+        let commits = commits(&self.restore.name, offsets.filter(|(_, offset)| *offset >= 0));
         Ok(coordinator
             .loaded()?
             .restore(&self.restore, &self.group, &commits)

@@ -139,7 +139,7 @@ impl LoadedGroups {
         .await
     }
 
-    /// The same for a stream that is being restored, whether the group has members or not.
+    /// The same for a stream that is being restored. The members of a group that subscribes to it have to join anew.
     pub(super) async fn restore(
         &self,
         restore: &Restore,
@@ -150,10 +150,12 @@ impl LoadedGroups {
             let catalogue = self.context.catalogue.current();
             let known = catalogue.restore(&restore.name, &restore.incarnation);
             known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
-            groups.admit_restore(group_id, now, self.shard.control_state_room())?;
+            groups.admit_restore(group_id, &restore.name, now, self.shard.control_state_room())?;
             commits(&catalogue, group_id, offsets, now)
         })
-        .await
+        .await?;
+        // The next coordinator must not know the former members either.
+        self.sync().await
     }
 
     /// The committed offsets whose keys begin with `prefix`, without those of deleted streams. They may not be synced yet, and

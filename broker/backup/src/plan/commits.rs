@@ -1,0 +1,119 @@
+//! Decides which commits of Kafka's groups a backup and a restore have. A consumer without a commit follows its `auto.offset.reset`,
+//! so no offset can stand in for a missing one.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use felix_admin::KAFKA_GROUP_PREFIX;
+
+use crate::format::manifest::{Entry, Group};
+
+/// Completes the `known` commits of the group with this name, and returns the shards in which it has none. Felix's own groups have no
+/// such shards.
+///
+/// The brokers do not list a commit while its shard changes its leader, so one of the `previous` backup stays.
+pub(crate) fn complete(
+    name: &str,
+    known: &mut BTreeMap<usize, u64>,
+    shards: usize,
+    previous: Option<&Entry>,
+) -> BTreeSet<usize> {
+    if !name.starts_with(KAFKA_GROUP_PREFIX) {
+        return BTreeSet::new();
+    }
+    if let Some(previous) = previous
+        && let Some(group) = previous.groups.get(name)
+    {
+        for (number, (commit, shard)) in of_group(group).zip(&previous.shards).enumerate() {
+            // Release 0.5.0 has stored the first offset in place of a missing commit.
+            if let Some(offset) = commit.filter(|offset| *offset > shard.first) {
+                known.entry(number).or_insert(offset);
+            }
+        }
+    }
+    (0..shards).filter(|number| !known.contains_key(number)).collect()
+}
+
+fn of_group(group: &Group) -> impl Iterator<Item = Option<u64>> {
+    let positions = group.positions.iter().enumerate();
+    positions.map(|(number, position)| (!group.uncommitted.contains(&number)).then_some(*position))
+}
+
+/// The id of each of Kafka's groups that has a commit, with its commit in each shard.
+pub(crate) fn of_entry(entry: &Entry) -> Vec<(&str, Vec<Option<u64>>)> {
+    let mut groups = Vec::new();
+    for (name, group) in &entry.groups {
+        if let Some(id) = name.strip_prefix(KAFKA_GROUP_PREFIX)
+            && of_group(group).any(|commit| commit.is_some())
+        {
+            groups.push((id, of_group(group).collect()));
+        }
+    }
+    groups
+}
+
+/// Takes Kafka's groups out of `entry`. Returns the ids of those that had a commit.
+pub(crate) fn remove(entry: &mut Entry) -> Vec<String> {
+    let ids = Vec::from_iter(of_entry(entry).into_iter().map(|(id, _)| id.to_owned()));
+    entry
+        .groups
+        .retain(|name, _| !name.starts_with(KAFKA_GROUP_PREFIX));
+    ids
+}
+
+/// Takes Kafka's groups out of the backup after the time of a restore. Returns a note on those that have no commit in the backup `before`.
+pub(super) fn remove_later(after: &mut Entry, before: Option<&Entry>) -> Option<String> {
+    let earlier = before.map(of_entry).unwrap_or_default();
+    let mut ids = remove(after);
+    ids.retain(|id| earlier.iter().all(|(known, _)| known != id));
+    (!ids.is_empty()).then(|| {
+        format!("these Kafka groups follow their auto.offset.reset, because no backup up to that time has a commit of theirs: {}", ids.join(", "))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use crate::format::manifest::Shard;
+
+    fn entry() -> Entry {
+        let groups = json!({
+            "kafka:billing": { "kind": "kafka", "positions": [7, 0], "uncommitted": [1] },
+            "kafka:cache": { "kind": "kafka", "positions": [0, 0], "uncommitted": [0, 1] },
+            "kafka:of-0.5.0": { "kind": "kafka", "positions": [7, 0] },
+        });
+        Entry {
+            shards: vec![Shard::default(); 2],
+            groups: serde_json::from_value(groups).unwrap(),
+            ..Entry::default()
+        }
+    }
+
+    #[test]
+    fn a_restore_has_only_real_commits() {
+        let expected = [
+            ("billing", vec![Some(7), None]),
+            ("of-0.5.0", vec![Some(7), Some(0)]),
+        ];
+        assert_eq!(of_entry(&entry()), expected);
+        assert_eq!(remove_later(&mut entry(), Some(&entry())), None);
+        let mut after = entry();
+        assert!(
+            remove_later(&mut after, None)
+                .unwrap()
+                .ends_with(": billing, of-0.5.0")
+        );
+        assert!(after.groups.is_empty());
+    }
+
+    #[test]
+    fn a_commit_stays_in_the_backup_while_the_brokers_do_not_list_it() {
+        for name in ["kafka:billing", "kafka:of-0.5.0"] {
+            let mut known = BTreeMap::new();
+            assert_eq!(complete(name, &mut known, 2, Some(&entry())), [1].into());
+            assert_eq!(known, [(0, 7)].into());
+        }
+        assert!(complete("workers", &mut BTreeMap::new(), 2, None).is_empty());
+    }
+}
