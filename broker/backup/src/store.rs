@@ -2,11 +2,15 @@
 
 mod connection;
 mod failure;
+mod folder;
+mod foreign_keys;
 mod http;
 mod location;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
+    fs::Metadata,
+    path::PathBuf,
     sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
@@ -14,7 +18,7 @@ use std::{
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
-use object_store::{ObjectMeta, ObjectStore, ObjectStoreExt as _, path::Path};
+use object_store::{ObjectStore, ObjectStoreExt as _, path::Path};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::{
@@ -34,11 +38,20 @@ const MAX_OBJECT_BYTES: u64 = 256 << 20;
 /// The pause before a call is repeated. Within a call, the library repeats a request with growing pauses for some seconds.
 const RETRY_PAUSE: Duration = Duration::from_millis(500);
 
+/// What a listing says about an object.
+struct Listed {
+    name: String,
+    size: u64,
+    written: Timestamp,
+}
+
 /// An open [`Location`].
 pub struct Store {
     location: Location,
     connection: Connection,
     prefix: Path,
+    /// Set if the store is a local folder.
+    root: Option<PathBuf>,
     timeout: Duration,
     transferred: AtomicU64,
 }
@@ -57,6 +70,7 @@ impl Store {
         };
         Ok(Self {
             prefix: Path::parse(prefix).unwrap_or_default(),
+            root: (location.service == Service::File).then(|| location.folder()),
             location,
             connection,
             timeout,
@@ -70,7 +84,7 @@ impl Store {
         let folder = format!("file://{}", std::env::temp_dir().display());
         let store = Self::open(folder.parse().unwrap(), Duration::from_secs(3600)).unwrap();
         store.connection.keep_in_memory();
-        store
+        Self { root: None, ..store }
     }
 
     /// Where it is.
@@ -90,16 +104,8 @@ impl Store {
 
     /// When each manifest was written, by the clock of the store.
     pub(crate) async fn manifest_times(&self) -> Result<BTreeMap<String, Timestamp>, Error> {
-        let parse = |name: &str, meta: &ObjectMeta| {
-            manifest::time_of(name)?;
-            let written = Timestamp::from_millisecond(meta.last_modified.timestamp_millis());
-            Some((name.to_owned(), written.unwrap_or_default()))
-        };
-        Ok(self
-            .list(manifest::FOLDER, None, parse)
-            .await?
-            .into_iter()
-            .collect())
+        let listed = self.list(manifest::FOLDER, None, manifest::is_name).await?;
+        Ok(listed.into_iter().map(|each| (each.name, each.written)).collect())
     }
 
     /// The sorted names of manifests in a folder, as far as they follow `after`.
@@ -108,8 +114,8 @@ impl Store {
         folder: &str,
         after: Option<&str>,
     ) -> Result<Vec<String>, Error> {
-        let parse = |name: &str, _: &ObjectMeta| manifest::time_of(name).map(|_| name.to_owned());
-        let mut names = self.list(folder, after, parse).await?;
+        let listed = self.list(folder, after, manifest::is_name).await?;
+        let mut names = Vec::from_iter(listed.into_iter().map(|each| each.name));
         names.retain(|name| Some(name.as_str()) > after);
         names.sort_unstable();
         Ok(names)
@@ -136,8 +142,13 @@ impl Store {
     /// Those that begin at `offset` or later. The store does not list the others.
     pub(crate) async fn objects_from(&self, folder: &str, offset: u64) -> Result<Vec<Object>, Error> {
         let after = (offset > 0).then(|| Object::name_before(offset));
-        let parse = |name: &str, meta: &ObjectMeta| Object::parse(name, meta.size);
-        let mut objects = self.list(folder, after.as_deref(), parse).await?;
+        let is_object = |name: &str| Object::parse(name, 0).is_some();
+        let listed = self.list(folder, after.as_deref(), is_object).await?;
+        let mut objects = Vec::from_iter(
+            listed
+                .iter()
+                .filter_map(|each| Object::parse(&each.name, each.size)),
+        );
         objects.retain(|object| object.offsets.start >= offset);
         objects.sort_unstable_by_key(|object| object.offsets.start);
         Ok(objects)
@@ -146,6 +157,13 @@ impl Store {
     /// The ids of the full copies in the folder of a compacted shard.
     pub(crate) async fn full_copies(&self, folder: &str) -> Result<BTreeSet<u64>, Error> {
         let folder = self.path(folder);
+        if let Some(root) = &self.root {
+            let entries = self
+                .list_local(root.join(folder.as_ref()), |name| name.parse::<u64>().is_ok())
+                .await?;
+            let folders = entries.iter().filter(|(_, metadata)| metadata.is_dir());
+            return Ok(folders.filter_map(|(name, _)| name.parse().ok()).collect());
+        }
         let id_of = |path: &Path| {
             Object::parse(path.filename()?, 0)?;
             let parent = path.parent().filter(|parent| *parent != folder)?;
@@ -219,14 +237,52 @@ impl Store {
         deleted.await
     }
 
-    /// Names that `parse` does not know are left alone. Some stores also list the names up to `after`.
-    async fn list<T>(
+    /// The objects whose names pass `is_own`. All other files are left alone. Some stores also list the names up to `after`.
+    async fn list(
         &self,
         folder: &str,
         after: Option<&str>,
-        parse: impl Fn(&str, &ObjectMeta) -> Option<T>,
-    ) -> Result<Vec<T>, Error> {
+        is_own: fn(&str) -> bool,
+    ) -> Result<Vec<Listed>, Error> {
         let folder = self.path(folder);
+        let Some(root) = &self.root else {
+            return self.list_bucket(folder, after, is_own).await;
+        };
+        let after = after.unwrap_or_default().to_owned();
+        let is_wanted = move |name: &str| name > after.as_str() && is_own(name);
+        let mut found = Vec::new();
+        for (name, metadata) in self.list_local(root.join(folder.as_ref()), is_wanted).await? {
+            if metadata.is_file() {
+                let written = metadata
+                    .modified()
+                    .ok()
+                    .and_then(|time| Timestamp::try_from(time).ok());
+                found.push(Listed {
+                    name,
+                    size: metadata.len(),
+                    written: written.unwrap_or_default(),
+                });
+            }
+        }
+        Ok(found)
+    }
+
+    /// A network file system may hang, so this has a timeout too.
+    async fn list_local(
+        &self,
+        folder: PathBuf,
+        is_wanted: impl Fn(&str) -> bool + Send + 'static,
+    ) -> Result<Vec<(String, Metadata)>, Error> {
+        let listed = self.in_time(folder::entries(folder, is_wanted)).await;
+        listed.map_err(|failure| failure.explain(&self.location))
+    }
+
+    async fn list_bucket(
+        &self,
+        folder: Path,
+        after: Option<&str>,
+        is_own: fn(&str) -> bool,
+    ) -> Result<Vec<Listed>, Error> {
         let found = self.call(async |objects| {
             let mut found = Vec::new();
             let mut listed = match after {
@@ -234,8 +290,15 @@ impl Store {
                 None => objects.list(Some(&folder)),
             };
             while let Some(meta) = self.in_time(listed.try_next()).await? {
-                if meta.location.parent().as_ref() == Some(&folder) {
-                    found.extend(meta.location.filename().and_then(|name| parse(name, &meta)));
+                if meta.location.parent().as_ref() == Some(&folder)
+                    && let Some(name) = meta.location.filename().filter(|name| is_own(name))
+                {
+                    let written = Timestamp::from_millisecond(meta.last_modified.timestamp_millis());
+                    found.push(Listed {
+                        name: name.to_owned(),
+                        size: meta.size,
+                        written: written.unwrap_or_default(),
+                    });
                 }
             }
             Ok(found)
@@ -273,7 +336,10 @@ impl Store {
     }
 
     /// The library's last request may begin just before its timeout, and take as long again.
-    async fn in_time<T>(&self, step: impl Future<Output = object_store::Result<T>>) -> Result<T, Failure> {
+    async fn in_time<T, E: std::error::Error + 'static>(
+        &self,
+        step: impl Future<Output = Result<T, E>>,
+    ) -> Result<T, Failure> {
         let limit = self.timeout.saturating_mul(3);
         let done = timeout(limit, step).await.map_err(|_| Failure::silent(limit))?;
         done.map_err(|error| Failure::of(&error))

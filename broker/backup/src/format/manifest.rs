@@ -316,6 +316,13 @@ impl Manifest {
     }
 }
 
+/// Whether a run may have written a manifest with this name. File managers and sync tools leave copies with longer names.
+pub(crate) fn is_name(name: &str) -> bool {
+    let is_id = |part: &str| part.len() == 16 && part.bytes().all(|byte| byte.is_ascii_hexdigit());
+    let stem = name.strip_suffix(".json").unwrap_or_default();
+    time_of(name).is_some() && stem.split('-').skip(1).all(is_id)
+}
+
 /// The time in a name; `None` if that is no manifest's.
 pub(crate) fn time_of(name: &str) -> Option<Timestamp> {
     let (time, _) = name.strip_suffix(".json")?.split_once('-')?;

@@ -1,4 +1,5 @@
-//! The HTTP clients of a store and of its token service. They trust a private CA, and note the region that S3 names in a refusal.
+//! The HTTP clients of a store and of its token service. They trust a private CA, note the region that S3 names in a refusal, and
+//! filter listings.
 
 use std::{
     env,
@@ -14,6 +15,7 @@ use object_store::{
     },
 };
 
+use super::foreign_keys;
 use crate::Error;
 
 /// Names a file with CAs that are trusted beside those of the system.
@@ -58,9 +60,28 @@ impl HttpConnector for Http {
         let cas = self.cas.iter().cloned();
         let options = cas.fold(options.clone(), ClientOptions::with_root_certificate);
         Ok(HttpClient::new(RegionWatch {
-            client: ReqwestConnector::default().connect(&options)?,
+            client: HttpClient::new(ListingFilter(ReqwestConnector::default().connect(&options)?)),
             region: Arc::clone(&self.region),
         }))
+    }
+}
+
+/// Applies [`foreign_keys::remove`] to each page of a listing.
+#[derive(Debug)]
+struct ListingFilter(HttpClient);
+
+#[async_trait]
+impl HttpService for ListingFilter {
+    async fn call(&self, request: HttpRequest) -> Result<HttpResponse, HttpError> {
+        let is_listing = request.uri().query().is_some_and(foreign_keys::is_listing);
+        let response = self.0.execute(request).await?;
+        if !is_listing || !response.status().is_success() {
+            return Ok(response);
+        }
+        let (head, body) = response.into_parts();
+        let page = body.bytes().await?;
+        let page = foreign_keys::remove(&String::from_utf8_lossy(&page)).map_or(page, Into::into);
+        Ok(HttpResponse::from_parts(head, page.into()))
     }
 }
 
