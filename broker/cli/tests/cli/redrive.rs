@@ -259,8 +259,11 @@ async fn mistakes_name_the_remedy() {
         let line = format!("groups redrive {line}");
         broker.felix(&line).ends(code).await.noted(words);
     }
-    let left_behind = broker.felix("subscriptions").ends(0).await.text;
-    assert!(!left_behind.contains("redrive."), "{left_behind}");
+    for stream in ["payments", "other", "dead"] {
+        let line = format!("subscriptions {stream}");
+        let left_behind = broker.felix(&line).ends(0).await.text;
+        assert!(!left_behind.contains("redrive."), "{left_behind}");
+    }
     let line = "publish orders a --deliver-at tomorrow";
     broker.felix(line).ends(2).await.noted("write a delay");
 }
