@@ -1,6 +1,8 @@
 //! One run of a backup: it copies what is new of each stream, writes the manifest, and prunes.
 
 mod compacted;
+pub(crate) mod consumers;
+mod jobs;
 mod previous;
 mod prune;
 pub(crate) mod shard;
@@ -17,7 +19,10 @@ use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
     format::manifest::{Manifest, Writer},
-    plan::writer::{self, DueMaintenance, ManifestAges},
+    plan::{
+        work,
+        writer::{self, DueMaintenance, ManifestAges},
+    },
 };
 use previous::PreviousBackup;
 use source::{Brokers, Source};
@@ -138,8 +143,16 @@ async fn attempt(
     done.time = outcome.time;
     done.streams = outcome.complete;
     done.writer.clone_from(&writer.id);
-    for warning in warnings(&manifest, &writer, clock_offset) {
+    for warning in warnings(&manifest, &writer, outcome.began, clock_offset) {
         done.warn(warning);
+    }
+    // A failure is reported by itself, and the next attempt may replace this backup.
+    if outcome.failures.is_empty() {
+        for entry in &manifest.streams {
+            for warning in work::warnings(entry) {
+                done.warn(format!("stream {}: {warning}", entry.name));
+            }
+        }
     }
     manifest.writer = Some(writer);
     let name = store.put_manifest(&manifest).await?;
@@ -170,7 +183,12 @@ async fn clock_offset(source: &impl Source) -> Result<SignedDuration, Error> {
     }))
 }
 
-fn warnings(manifest: &Manifest, writer: &Writer, clock_offset: SignedDuration) -> Vec<String> {
+fn warnings(
+    manifest: &Manifest,
+    writer: &Writer,
+    began: Timestamp,
+    clock_offset: SignedDuration,
+) -> Vec<String> {
     let mut warnings = Vec::new();
     if writer.shared.is_some() {
         warnings.push(format!(
@@ -192,7 +210,7 @@ fn warnings(manifest: &Manifest, writer: &Writer, clock_offset: SignedDuration) 
     }
     for entry in &manifest.streams {
         let mut losses = entry.shards.iter().filter_map(|shard| shard.loss);
-        if losses.any(|loss| loss.time == writer.clock) {
+        if losses.any(|loss| (began..=writer.clock).contains(&loss.time)) {
             warnings.push(format!(
                 "stream {} has lost a volume, and may lack records that its backup keeps; restore it to get them back",
                 entry.name

@@ -3,14 +3,23 @@
 //!
 //! Each restore has all that its line of backups was given and that is within its retention, or fails.
 //!
+//! Other histories have a group that delays and deletes jobs, also during the runs. Each job's result is in the restored streams, or the
+//! job comes again, or the restore warns. No job that was finished before the run comes again, and a restore that lacks nothing does not warn.
+//!
 //! `FELIX_SEEDS=0..20000` runs a range of seeds. `FELIX_SEEDS=7` runs one, and prints each step.
 
 mod cluster;
+mod group;
 mod promises;
+mod work;
 mod world;
 
-use std::{env, panic::catch_unwind};
+use std::{
+    env,
+    panic::{AssertUnwindSafe, catch_unwind},
+};
 
+use work::{QueueWorld, WorkCounts};
 use world::{Counts, FIRST_SEED_WITH_DELETIONS, World};
 
 const DEFAULT_SEEDS: u64 = 40;
@@ -31,8 +40,16 @@ fn seeds() -> Vec<u64> {
     (first..bounds.next().unwrap_or(first + 1)).collect()
 }
 
-#[test]
 #[allow(clippy::panic, reason = "a test fails by panicking")]
+fn play<T>(seed: u64, history: impl Future<Output = T>) -> T {
+    let runtime = tokio::runtime::Builder::new_current_thread()
+        .enable_time()
+        .build();
+    catch_unwind(AssertUnwindSafe(|| runtime.unwrap().block_on(history)))
+        .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"))
+}
+
+#[test]
 fn a_restore_has_all_that_its_line_was_given_or_fails() {
     let seeds = seeds();
     let runs = seeds.len() as u64;
@@ -42,20 +59,25 @@ fn a_restore_has_all_that_its_line_was_given_or_fails() {
         .count();
     let mut counts = Counts::default();
     for seed in seeds {
-        let play = move || {
-            let runtime = tokio::runtime::Builder::new_current_thread()
-                .enable_time()
-                .build();
-            runtime
-                .unwrap()
-                .block_on(World::new(seed, runs == 1, counts).play())
-        };
-        counts = catch_unwind(play)
-            .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"));
+        counts = play(seed, World::new(seed, runs == 1, counts).play());
     }
     println!("{runs} seeds: {counts:?}");
     if runs >= DEFAULT_SEEDS {
         counts.assert_that_every_case_occurred();
     }
     assert!(deleting < SEEDS_WITH_DELETIONS || counts.restores_of_deleted_records > 0);
+}
+
+#[test]
+fn a_restore_neither_loses_nor_repeats_work() {
+    let seeds = seeds();
+    let runs = seeds.len() as u64;
+    let mut counts = WorkCounts::default();
+    for seed in seeds {
+        counts = play(seed, QueueWorld::new(seed, runs == 1, counts).play());
+    }
+    println!("{runs} seeds: {counts:?}");
+    if runs >= DEFAULT_SEEDS {
+        counts.assert_that_every_case_occurred();
+    }
 }

@@ -2,6 +2,7 @@
 
 mod compression;
 mod existing;
+mod jobs;
 mod kafka;
 mod retention;
 mod shard;
@@ -175,6 +176,7 @@ pub async fn restore(
         }
     };
     notes.extend(changes(&entry, &request.spec, is_open, raised)?);
+    notes.extend(jobs::note(&uploaded));
     let mut gaps = losses.len() as u64;
     for (number, shard) in uploaded.iter().enumerate() {
         gaps += shard.gaps.count();

@@ -14,7 +14,7 @@ use crate::{
         manifest::{BatchId, Entry, Shard},
         object::{Filling, Object},
     },
-    plan::{coverage, listing, offsets::jump_in},
+    plan::{coverage, listing, offsets::jump_in, work},
 };
 
 /// An object ends with the batch that makes it this large.
@@ -37,6 +37,8 @@ pub(crate) struct Copied {
     pub(crate) missed: Option<Range<u64>>,
     /// The offsets for which a full copy has got a gap, in rising order.
     pub(crate) lost: Vec<Range<u64>>,
+    /// See [`work::end_of_gaps`].
+    pub(crate) end_of_gaps: u64,
 }
 
 impl Copied {
@@ -45,6 +47,7 @@ impl Copied {
             shard,
             missed: None,
             lost: Vec::new(),
+            end_of_gaps: 0,
         }
     }
 }
@@ -124,6 +127,8 @@ impl ShardCopy<'_> {
         };
         try_join(reading, writing).await?;
         objects.sort_unstable_by_key(|object| object.offsets.start);
+        let missed_below = copied.missed.as_ref().map_or(0, |missed| missed.end);
+        copied.end_of_gaps = work::end_of_gaps(missed_below, &objects);
         if copied.shard.first_copied.is_none() {
             let offsets = copied.shard.first..copied.shard.end;
             copied.shard.first_copied = coverage::first_with_records(&objects, offsets);

@@ -14,7 +14,11 @@ use jiff::Timestamp;
 use serde_json::Value;
 use tokio::time::sleep;
 
-use super::shard::{Copied, ShardCopy};
+use super::{
+    consumers::Consumers,
+    jobs,
+    shard::{Copied, ShardCopy},
+};
 use crate::{
     Cluster, Error, Store,
     format::manifest::{Entry, Shard},
@@ -23,13 +27,6 @@ use crate::{
 
 /// How often a copy asks whether its shard is still served.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
-
-/// The positions of a stream's consumers, by name and shard.
-#[derive(Debug, Default)]
-pub(crate) struct Consumers {
-    pub(crate) subscriptions: BTreeMap<String, BTreeMap<usize, u64>>,
-    pub(crate) groups: BTreeMap<String, (GroupKind, BTreeMap<usize, u64>)>,
-}
 
 /// A shard to copy: the offsets in `entry` that the store lacks.
 #[derive(Clone, Copy)]
@@ -52,6 +49,9 @@ pub(crate) trait Source {
     async fn identity(&self) -> Result<Identity, Error>;
     /// The streams that have logs.
     async fn streams(&self) -> Result<Vec<Stream<Value>>, Error>;
+    /// The first offset of each shard.
+    async fn firsts(&self, stream: &Stream<Value>) -> Result<Vec<u64>, Error>;
+    /// The result lacks the first offsets.
     async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error>;
     /// The committed offsets of each shard. `None` for one that is unavailable.
     async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error>;
@@ -109,10 +109,18 @@ impl Source for Brokers<'_> {
         Ok(streams)
     }
 
-    async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
+    async fn firsts(&self, stream: &Stream<Value>) -> Result<Vec<u64>, Error> {
         if let Some(&number) = stream.waiting_shards.first() {
             return Err(unavailable(number));
         }
+        let shards = self.cluster.admin.shards(&stream.name).await?.shards;
+        if let Some(closed) = shards.iter().find(|shard| !is_open(shard)) {
+            return Err(unavailable(closed.shard));
+        }
+        Ok(shards.iter().map(|shard| shard.first_offset).collect())
+    }
+
+    async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
         let admin = &self.cluster.admin;
         let mut consumers = Consumers::default();
         for named in admin.subscriptions(&stream.name).await?.subscriptions {
@@ -124,6 +132,8 @@ impl Source for Brokers<'_> {
         }
         for group in admin.groups(&stream.name).await?.groups {
             if group.kind != GroupKind::Responders {
+                let unfinished = jobs::read(admin, &stream.name, &group).await?;
+                consumers.unfinished.insert(group.name.clone(), unfinished);
                 let known = group.shards.iter().map(|part| (part.shard, part.position));
                 consumers.groups.insert(group.name, (group.kind, known.collect()));
             }

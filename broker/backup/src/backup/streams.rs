@@ -1,35 +1,46 @@
 //! Backs up the streams in three steps: it reads all positions, then all ends, and then copies the shards.
 //!
 //! A consumer publishes its results before it commits, to any stream. So no position may be newer than any stream's end.
+//!
+//! These steps are one *pass*. If a deletion [overtakes](crate::plan::work) it, another pass copies the results of the deleted records.
 
 use std::{collections::BTreeMap, ops::Range};
 
-use felix_admin::Stream;
+use felix_admin::{MAX_RESTORED_RANGES, Stream};
 use futures::{StreamExt as _, stream};
 use jiff::{SignedDuration, Timestamp};
 use serde_json::Value;
 
 use super::{
+    consumers::Consumers,
     shard::Copied,
-    source::{Consumers, Source, Task, unavailable},
+    source::{Source, Task, unavailable},
 };
 use crate::{
     Error, Store,
     format::manifest::{Entry, Group, Manifest, Shard},
-    plan::{commits, entry},
+    plan::{commits, entry, jobs, work},
 };
 
 /// How many streams are asked for their positions or ends at once.
 const STREAMS_AT_ONCE: usize = 16;
 /// How many shards are copied at once. Each copy holds two objects in memory.
 const COPIES_AT_ONCE: usize = 4;
+/// Deletions may overtake every pass. Each further pass follows the work of the first through one more stream.
+const MAX_PASSES: usize = 5;
 
 /// What has become of the streams.
 #[derive(Default)]
 pub(super) struct Outcome {
     /// The positions were read before this time, and the ends after it.
     pub(super) time: Timestamp,
+    /// The same for the first pass.
+    pub(super) began: Timestamp,
     pub(super) entries: Vec<Entry>,
+    /// The positions that the last pass has taken, by incarnation.
+    consumers: BTreeMap<String, Consumers>,
+    /// Whether records or streams were deleted before the last pass could copy them.
+    is_overtaken: bool,
     /// The number of streams that have not failed.
     pub(super) complete: usize,
     /// The first error of each stream that has failed, by its name.
@@ -58,8 +69,32 @@ struct StreamBackup<'a> {
     failure: Option<Error>,
 }
 
-impl<'a, S: Source> Streams<'a, S> {
+impl<S: Source> Streams<'_, S> {
     pub(super) async fn back_up(&self) -> Result<Outcome, Error> {
+        let previous = self.previous.map_or(&[][..], |manifest| &manifest.streams);
+        let mut outcome = self.pass(previous, BTreeMap::new(), self.heals).await?;
+        let began = outcome.time;
+        for _ in 1..MAX_PASSES {
+            // No pass can copy the results in a stream that fails.
+            if !outcome.is_overtaken || !outcome.failures.is_empty() {
+                break;
+            }
+            let mut next = self.pass(&outcome.entries, outcome.consumers, false).await?;
+            next.gaps.splice(..0, outcome.gaps);
+            outcome = next;
+        }
+        outcome.began = began;
+        jobs::limit(&mut outcome.entries, MAX_RESTORED_RANGES);
+        Ok(outcome)
+    }
+
+    /// Continues the `previous` entries. `taken` has the positions of the pass before this one.
+    async fn pass(
+        &self,
+        previous: &[Entry],
+        mut taken: BTreeMap<String, Consumers>,
+        heals: bool,
+    ) -> Result<Outcome, Error> {
         let mut consumers = self.read_consumers().await?;
         let mut outcome = Outcome {
             time: in_microseconds(self.source.now() + self.clock_offset),
@@ -72,10 +107,21 @@ impl<'a, S: Source> Streams<'a, S> {
         let mut backups = Vec::new();
         for (stream, offsets) in listed.iter().zip(offsets) {
             let consumers = consumers.remove(&stream.incarnation);
-            let consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
-            backups.push(self.begin(stream, outcome.time, consumers, offsets));
+            let mut consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
+            let previous = previous
+                .iter()
+                .find(|entry| entry.incarnation == stream.incarnation);
+            if let Ok(consumers) = &mut consumers {
+                if let (Some(earlier), Some(copied)) = (taken.remove(&stream.incarnation), previous) {
+                    *consumers = earlier.for_next_pass(consumers, copied);
+                }
+                outcome
+                    .consumers
+                    .insert(stream.incarnation.clone(), consumers.clone());
+            }
+            backups.push(self.begin(stream, previous, outcome.time, consumers, offsets));
         }
-        for (index, number, copied) in self.copy(&backups).await {
+        for (index, number, copied) in self.copy(&backups, heals).await {
             let backup = &mut backups[index];
             let gap = backup.take_copy(number, copied);
             outcome
@@ -83,9 +129,12 @@ impl<'a, S: Source> Streams<'a, S> {
                 .extend(gap.map(|gap| (backup.entry.name.clone(), gap)));
         }
         let is_complete = backups.iter().all(|backup| backup.failure.is_none());
+        let mut shards = backups.iter().flat_map(|backup| &backup.entry.shards);
+        outcome.is_overtaken = shards.any(|shard| shard.overtaken_below.is_some());
         if !is_complete {
             let left = self.source.streams().await.unwrap_or(listed);
             let exists = |entry: &Entry| left.iter().any(|stream| stream.incarnation == entry.incarnation);
+            outcome.is_overtaken |= backups.iter().any(|backup| !exists(&backup.entry));
             backups.retain(|backup| backup.failure.is_none() || exists(&backup.entry));
         }
         for mut backup in backups {
@@ -101,16 +150,24 @@ impl<'a, S: Source> Streams<'a, S> {
     /// The positions of each stream's consumers, by the stream's incarnation.
     async fn read_consumers(&self) -> Result<BTreeMap<String, Result<Consumers, Error>>, Error> {
         let read = async |stream: Stream<Value>| {
-            let consumers = self.source.consumers(&stream).await;
+            let consumers = self.consumers_of(&stream).await;
             (stream.incarnation, consumers)
         };
         let reads = stream::iter(self.source.streams().await?).map(read);
         Ok(reads.buffer_unordered(STREAMS_AT_ONCE).collect().await)
     }
 
-    fn begin(
+    /// A worker commits before it deletes. So in this order, its position is not below the first offset.
+    async fn consumers_of(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
+        let firsts = self.source.firsts(stream).await?;
+        let consumers = self.source.consumers(stream).await?;
+        Ok(Consumers { firsts, ..consumers })
+    }
+
+    fn begin<'a>(
         &self,
         stream: &Stream<Value>,
+        previous: Option<&'a Entry>,
         time: Timestamp,
         consumers: Result<Consumers, Error>,
         offsets: Result<Vec<Option<Range<u64>>>, Error>,
@@ -127,9 +184,7 @@ impl<'a, S: Source> Streams<'a, S> {
                     .then(|| stream.topic_settings.clone()),
                 ..Entry::default()
             },
-            previous: self
-                .previous
-                .and_then(|manifest| manifest.entry(&stream.incarnation)),
+            previous,
             consumers: None,
             available: Vec::new(),
             failure: None,
@@ -141,7 +196,10 @@ impl<'a, S: Source> Streams<'a, S> {
             .map_or(earlier_time, |previous| previous.clock().min(earlier_time));
         for (number, kept) in backup.note(offsets).into_iter().flatten().enumerate() {
             let shard = match backup.note(kept.ok_or_else(|| unavailable(number))) {
-                Some(kept) => {
+                Some(mut kept) => {
+                    if let Ok(consumers) = &consumers {
+                        kept.start = kept.start.min(consumers.first(number));
+                    }
                     backup.available.push(number);
                     let previous = backup.previous_shard(number);
                     let mut shard = entry::shard(&backup.entry, kept, previous, steady_time);
@@ -159,7 +217,11 @@ impl<'a, S: Source> Streams<'a, S> {
     }
 
     /// Returns the index of each stream and the number of each shard with its result.
-    async fn copy(&self, backups: &[StreamBackup<'_>]) -> Vec<(usize, usize, Result<Copied, Error>)> {
+    async fn copy(
+        &self,
+        backups: &[StreamBackup<'_>],
+        heals: bool,
+    ) -> Vec<(usize, usize, Result<Copied, Error>)> {
         let mut shards = Vec::new();
         for (index, backup) in backups.iter().enumerate() {
             shards.extend(backup.available.iter().map(|number| (index, *number)));
@@ -169,7 +231,7 @@ impl<'a, S: Source> Streams<'a, S> {
                 entry: &backups[index].entry,
                 number,
                 previous: backups[index].previous_shard(number),
-                heals: self.heals,
+                heals,
             };
             (index, number, self.source.copy(self.store, task).await)
         };
@@ -214,6 +276,14 @@ impl<'a> StreamBackup<'a> {
             return None;
         };
         self.entry.shards[number] = copied.shard;
+        if !self.entry.is_compacted() {
+            let first = self
+                .consumers
+                .as_ref()
+                .map_or(copied.shard.first, |consumers| consumers.first(number));
+            self.entry.shards[number].overtaken_below =
+                work::overtaken_below(copied.end_of_gaps, first, self.previous_shard(number));
+        }
         copied.missed.map(|missed| {
             Error::Permanent(format!(
                 "retention has removed the offsets from {} to {} of shard {number} before they were copied, so the backup has a gap; back up more often, or raise the retention",
@@ -233,21 +303,26 @@ impl<'a> StreamBackup<'a> {
             let shards = entry.shards.iter().enumerate();
             Vec::from_iter(shards.map(|(number, shard)| known.get(&number).copied().unwrap_or(shard.first)))
         };
-        if let Some(consumers) = self.consumers {
+        if let Some(mut consumers) = self.consumers {
+            if let Some(previous) = self.previous {
+                consumers.recall_lost_groups(&entry, previous);
+            }
             for (name, known) in consumers.subscriptions {
                 entry.subscriptions.insert(name, positions(known));
             }
             for (name, (kind, mut known)) in consumers.groups {
                 let uncommitted = commits::complete(&name, &mut known, entry.shards.len(), self.previous);
                 let positions = positions(known);
-                entry.groups.insert(
-                    name,
-                    Group {
-                        kind,
-                        positions,
-                        uncommitted,
-                    },
-                );
+                let mut group = Group {
+                    kind,
+                    positions,
+                    uncommitted,
+                    unfinished: BTreeMap::new(),
+                };
+                for (number, jobs) in consumers.unfinished.remove(&name).unwrap_or_default() {
+                    group.set_jobs(number, jobs);
+                }
+                entry.groups.insert(name, group);
             }
         } else if let Some(previous) = self.previous {
             entry.subscriptions.clone_from(&previous.subscriptions);

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_admin::{GroupKind, StreamSpec};
+use felix_admin::{GroupKind, StreamSpec, UnfinishedJobs};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -110,6 +110,9 @@ pub(crate) struct Shard {
     /// than the log was. None of them begins at this offset or later.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) unpacked_below: Option<u64>,
+    /// Set if the backup may have neither the records below this offset nor their results. See [`crate::plan::work`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) overtaken_below: Option<u64>,
 }
 
 /// The last backup of a shard before it lost its volume.
@@ -171,11 +174,14 @@ pub(crate) struct BatchId {
     pub(crate) append_time: u64,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Group {
     pub(crate) kind: GroupKind,
     /// For each shard, the offset below which all is acknowledged.
     pub(crate) positions: Vec<u64>,
+    /// By shard, what the group has left to do from its position on. In a shard without an entry, that is every job.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "super::jobs")]
+    pub(crate) unfinished: BTreeMap<usize, UnfinishedJobs>,
     /// The shards in which a group of Kafka's clients has no commit. Its position there is the shard's first offset.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub(crate) uncommitted: BTreeSet<usize>,

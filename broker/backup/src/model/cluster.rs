@@ -8,19 +8,22 @@ use std::{
 };
 
 use bytes::{Buf, BufMut};
-use felix_admin::Stream;
+use felix_admin::{GroupKind, Stream};
+use felix_wire::Nanos;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
 use twox_hash::XxHash64;
 
+use super::group::{FakeGroup, GROUP, Queue};
 use crate::{
     Error, Store,
     backup::{
+        consumers::Consumers,
         shard::Copied,
-        source::{Consumers, Source, Task, unavailable},
+        source::{Source, Task, unavailable},
     },
     format::{manifest::BatchId, object::Object},
-    plan::{coverage, origins::Section, point::Point, writer::Identity},
+    plan::{coverage, gaps::Gaps, origins::Section, point::Point, work, writer::Identity},
 };
 
 /// A worker reads the first stream, publishes a result to the second one, and then commits.
@@ -40,6 +43,7 @@ pub(super) struct Log {
     pub(super) records: BTreeMap<u64, Record>,
     /// That of the worker.
     pub(super) position: Option<u64>,
+    pub(super) group: Option<FakeGroup>,
     pub(super) is_down: bool,
     pub(super) follows_loss: bool,
     /// The records that users have deleted.
@@ -71,6 +75,17 @@ pub(super) struct FakeStream {
 }
 
 impl FakeStream {
+    pub(super) fn lose_volume(&mut self, shard: usize) {
+        let start = (self.logs[shard].offsets.end / EPOCH + 1) * EPOCH;
+        self.lost[shard].extend(self.logs[shard].records.values());
+        self.logs[shard] = Log {
+            offsets: start..start,
+            follows_loss: true,
+            ..Log::default()
+        };
+        self.losses += 1;
+    }
+
     /// As the admin API shows it.
     pub(super) fn describe<S: Default>(&self, spec: S) -> Stream<S> {
         Stream {
@@ -101,6 +116,8 @@ pub(super) struct Clusters {
     now: Cell<Timestamp>,
     pub(super) streams: RefCell<Vec<FakeStream>>,
     pub(super) work: RefCell<Vec<Work>>,
+    /// Set if a group does the work, and not a named subscription.
+    pub(super) queue: Option<RefCell<Queue>>,
     /// The true time at which each manifest was written, also if it has been pruned.
     pub(super) written: RefCell<BTreeMap<String, Timestamp>>,
 }
@@ -113,6 +130,7 @@ impl Clusters {
             now: Cell::new("2026-05-04T00:00Z".parse().unwrap()),
             streams: RefCell::default(),
             work: RefCell::default(),
+            queue: None,
             written: RefCell::default(),
         }
     }
@@ -182,6 +200,9 @@ impl Clusters {
         let [Some(jobs), Some(done)] = NAMES.map(|name| self.find(cluster, name)) else {
             return;
         };
+        if let Some(queue) = &self.queue {
+            return queue.borrow_mut().work(self, jobs, done);
+        }
         let shard = self.random() as usize % SHARDS;
         let log = self.streams.borrow()[jobs].logs[shard].clone();
         if let Some((&offset, _)) = log.records.range(log.position.unwrap_or(0)..).next() {
@@ -250,9 +271,28 @@ impl Source for Run<'_> {
         Ok(streams)
     }
 
+    async fn firsts(&self, stream: &Stream<Value>) -> Result<Vec<u64>, Error> {
+        let index = self.clusters.index_of(&stream.incarnation);
+        let logs = &self.clusters.streams.borrow()[index].logs;
+        Ok(logs.iter().map(|log| log.offsets.start).collect())
+    }
+
     async fn consumers(&self, stream: &Stream<Value>) -> Result<Consumers, Error> {
         let mut consumers = Consumers::default();
         for (number, log) in self.logs(stream).iter().enumerate() {
+            if let Some(group) = &log.group {
+                let jobs = group.unfinished();
+                let (_, positions) = consumers
+                    .groups
+                    .entry(GROUP.to_owned())
+                    .or_insert((GroupKind::Shared, BTreeMap::new()));
+                positions.insert(number, jobs.position());
+                consumers
+                    .unfinished
+                    .entry(GROUP.to_owned())
+                    .or_default()
+                    .insert(number, jobs);
+            }
             if log.is_down {
                 return Err(unavailable(number));
             } else if let Some(position) = log.position {
@@ -269,6 +309,9 @@ impl Source for Run<'_> {
     }
 
     async fn copy(&self, store: &Store, task: Task<'_>) -> Result<Copied, Error> {
+        if self.clusters.queue.is_some() {
+            self.clusters.work(self.cluster);
+        }
         let index = self.clusters.index_of(&task.entry.incarnation);
         let log = self.clusters.streams.borrow()[index].logs[task.number].clone();
         let mut shard = task.entry.shards[task.number];
@@ -276,7 +319,11 @@ impl Source for Run<'_> {
         let from = task
             .previous
             .map_or(shard.first, |previous| previous.end.min(shard.first));
+        let mut missed_below = 0;
         for lacking in coverage::lacking(&store.objects(&folder).await?, from..shard.end) {
+            if lacking.start < log.offsets.start {
+                missed_below = log.offsets.start.min(lacking.end);
+            }
             put(store, &folder, &log, lacking).await?;
         }
         if self.clusters.one_in(40) {
@@ -302,7 +349,10 @@ impl Source for Run<'_> {
         if !log.follows_loss {
             stream.deleted_in_backup.extend(&log.deleted);
         }
-        Ok(Copied::of(shard))
+        Ok(Copied {
+            end_of_gaps: work::end_of_gaps(missed_below, &objects),
+            ..Copied::of(shard)
+        })
     }
 
     async fn manifest_times(&self, store: &Store) -> Result<BTreeMap<String, Timestamp>, Error> {
@@ -352,7 +402,29 @@ pub(super) async fn read(store: &Store, point: &Point, number: usize) -> Log {
     }
     let positions = point.entry.subscriptions.get(WORKER);
     log.position = positions.map(|positions| positions[number].min(log.offsets.end));
+    log.group = point
+        .entry
+        .groups
+        .get(GROUP)
+        .map(|group| FakeGroup::restored(&group.jobs(number), &log));
     log
+}
+
+/// What a restore says about the gaps that it meets while it uploads this `log`.
+pub(super) async fn gap_notes(store: &Store, point: &Point, number: usize, log: &Log) -> Vec<String> {
+    let mut gaps = Gaps::default();
+    for section in &point.sections[number] {
+        let objects = store.objects(&section.folder).await.unwrap();
+        for (offsets, object) in coverage::cover(&objects, section.offsets.clone()) {
+            if offsets.start < log.offsets.end && object.is_some_and(|object| object.is_gap) {
+                gaps.add_gap(offsets.clone());
+            }
+            for (_, record) in log.records.range(offsets) {
+                gaps.add_batch(Nanos(record.as_nanosecond() as u64));
+            }
+        }
+    }
+    gaps.notes(number, point.entry.time).collect()
 }
 
 async fn read_section(store: &Store, section: &Section) -> BTreeMap<u64, Record> {

@@ -9,7 +9,9 @@ use std::{
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{self, Clusters, EPOCH, FakeStream, Log, NAMES, Record, Run, SHARDS};
-use crate::{BackupOptions, BackupSelector, Backups, History, Refusal, Store, backup, format::manifest};
+use crate::{
+    BackedUp, BackupOptions, BackupSelector, Backups, History, Refusal, Store, backup, format::manifest,
+};
 
 const STEPS: usize = 80;
 /// From this seed on, users delete records. The lower seeds keep the histories with which they have found faults.
@@ -72,6 +74,8 @@ pub(super) struct Upload {
     /// Whether a shard has records from the backups of several streams.
     pub(super) is_joined: bool,
     pub(super) notes: Vec<String>,
+    /// The time as of which it is restored.
+    pub(super) time: Timestamp,
 }
 
 impl Upload {
@@ -95,7 +99,7 @@ pub(super) struct World {
     /// Whether the brokers' clock has been wrong. The times of backups then mean nothing.
     pub(super) has_wrong_times: bool,
     /// The times between the steps.
-    pauses: Vec<Timestamp>,
+    pub(super) pauses: Vec<Timestamp>,
     has_deletions: bool,
     is_verbose: bool,
     pub(super) counts: Counts,
@@ -129,7 +133,7 @@ impl World {
         self.counts
     }
 
-    fn say(&self, cluster: usize, what: &str) {
+    pub(super) fn say(&self, cluster: usize, what: &str) {
         if self.is_verbose {
             println!(
                 "{} cluster {cluster} {what}",
@@ -156,7 +160,7 @@ impl World {
         match self.clusters.random() % 100 {
             0..6 if self.has_deletions => self.delete_records(cluster),
             0..25 => self.publish(cluster),
-            25..60 => self.back_up(cluster).await,
+            25..60 => drop(self.back_up(cluster).await),
             60..72 => self.change_stream(cluster),
             72..75 => self.create_streams(cluster),
             75..80 => self.restore(Some(cluster)).await,
@@ -165,7 +169,7 @@ impl World {
         }
     }
 
-    fn create_streams(&mut self, cluster: usize) {
+    pub(super) fn create_streams(&mut self, cluster: usize) {
         for name in NAMES {
             if self.clusters.find(cluster, name).is_none() {
                 let stream = FakeStream {
@@ -247,14 +251,7 @@ impl World {
                 "is down in the next run"
             }
             _ => {
-                let start = (stream.logs[shard].offsets.end / EPOCH + 1) * EPOCH;
-                stream.lost[shard].extend(stream.logs[shard].records.values());
-                stream.logs[shard] = Log {
-                    offsets: start..start,
-                    follows_loss: true,
-                    ..Log::default()
-                };
-                stream.losses += 1;
+                stream.lose_volume(shard);
                 "loses its volume"
             }
         };
@@ -308,7 +305,7 @@ impl World {
         }
     }
 
-    async fn back_up(&mut self, cluster: usize) {
+    pub(super) async fn back_up(&mut self, cluster: usize) -> BackedUp {
         let error = SignedDuration::from_hours(self.clusters.pick(&[-720, -24, 24, 720]));
         let mut run = Run {
             clusters: &self.clusters,
@@ -316,7 +313,7 @@ impl World {
             local_error: SignedDuration::ZERO,
             broker_error: SignedDuration::ZERO,
         };
-        if self.clusters.one_in(6) {
+        if self.clusters.queue.is_none() && self.clusters.one_in(6) {
             run.local_error = error;
             if self.sites[cluster].is_settled && self.clusters.one_in(4) {
                 run.broker_error = error;
@@ -363,6 +360,7 @@ impl World {
             .iter()
             .filter(|warning| warning.contains("another cluster"));
         self.counts.warnings_of_other_writers += shared.count();
+        done
     }
 
     /// Restores into a cluster, or else only checks what a restore would give. The user chooses if asked to.
@@ -412,14 +410,21 @@ impl World {
         }
     }
 
-    async fn upload(&self, history: &History, backups: &Backups, until: Option<Timestamp>) -> Option<Upload> {
-        let Ok(point) = history.point(backups) else {
+    pub(super) async fn upload(
+        &self,
+        history: &History,
+        backups: &Backups,
+        until: Option<Timestamp>,
+    ) -> Option<Upload> {
+        let Ok(mut point) = history.point(backups) else {
             assert!(until.is_some(), "the newest backup can be restored");
             return None;
         };
         let mut logs = <[Log; SHARDS]>::default();
         for (number, log) in logs.iter_mut().enumerate() {
             *log = cluster::read(&self.store, &point, number).await;
+            let gaps = cluster::gap_notes(&self.store, &point, number, log).await;
+            point.notes.extend(gaps);
         }
         Some(Upload {
             origin: self.clusters.index_of(backups.incarnation()),
@@ -427,10 +432,11 @@ impl World {
             is_joined: point.sections.iter().any(|sections| sections.len() > 1),
             retention_seconds: point.entry.retention_age()?,
             notes: point.notes,
+            time: point.time,
         })
     }
 
-    fn finish_restore(&mut self, cluster: usize, mut upload: Upload, history: &History) {
+    pub(super) fn finish_restore(&mut self, cluster: usize, mut upload: Upload, history: &History) {
         let origin = self.clusters.streams.borrow()[upload.origin].clone();
         let backups = history.find(origin.name, &origin.incarnation).unwrap();
         let records = upload.records();

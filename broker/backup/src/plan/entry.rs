@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use jiff::Timestamp;
 
-use super::offsets;
+use super::{offsets, work};
 use crate::format::manifest::{Entry, Loss, Shard};
 
 /// The offsets that the backup of a shard gets. `kept` are those that the shard has now, and `previous` is its last backup.
@@ -99,9 +99,13 @@ pub(crate) fn carry_over(entry: &mut Entry, previous: &Entry) {
 pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, is_complete: bool) {
     if !is_complete {
         let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
-        move_back(entry, previous, |number, earlier| {
-            Some(earlier.unwrap_or(firsts[number]))
-        });
+        work::mark_overtaken_since(entry, previous);
+        move_back(
+            entry,
+            previous,
+            &vec![u64::MAX; firsts.len()],
+            |number, earlier| Some(earlier.unwrap_or(firsts[number])),
+        );
     }
     if let Some(previous) = previous {
         let lost_ends = entry
@@ -115,7 +119,10 @@ pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, i
 
 /// Gives each consumer its position in `previous` where that is among the lost offsets. `lost_ends` has their end for each shard.
 pub(super) fn hold_back_before(entry: &mut Entry, previous: &Entry, lost_ends: &[u64]) {
-    move_back(entry, Some(previous), |number, earlier| {
+    let ends = lost_ends.iter().zip(&entry.shards);
+    let kept_from =
+        Vec::from_iter(ends.map(|(lost_end, shard)| offsets::beyond_lost_records(*lost_end, shard.end)));
+    move_back(entry, Some(previous), &kept_from, |number, earlier| {
         earlier.filter(|earlier| *earlier < lost_ends[number])
     });
     let has_work = |positions: &[u64]| {
@@ -128,29 +135,37 @@ pub(super) fn hold_back_before(entry: &mut Entry, previous: &Entry, lost_ends: &
         has_work(positions)
     });
     keep_lost(&mut entry.groups, &previous.groups, |group| {
-        has_work(&group.positions)
+        // A group that had finished all would otherwise be created again, and might begin at the first record.
+        let mut shards = group.positions.iter().zip(lost_ends);
+        shards.any(|(position, end)| *end > 0 && position <= end)
     });
 }
 
 /// Lowers each position to its `limit`, which gets the number of the shard and the consumer's position in `previous`.
-fn move_back(entry: &mut Entry, previous: Option<&Entry>, limit: impl Fn(usize, Option<u64>) -> Option<u64>) {
+/// Shared groups keep what they have done from each shard's offset in `kept_from` on.
+fn move_back(
+    entry: &mut Entry,
+    previous: Option<&Entry>,
+    kept_from: &[u64],
+    limit: impl Fn(usize, Option<u64>) -> Option<u64>,
+) {
     let shards = entry.shards.len();
-    let lower = |positions: &mut [u64], earlier: Option<&Vec<u64>>| {
+    for (name, positions) in &mut entry.subscriptions {
+        let earlier = previous.and_then(|previous| previous.subscriptions.get(name));
         for (number, position) in positions.iter_mut().enumerate().take(shards) {
             if let Some(limit) = limit(number, earlier.and_then(|earlier| earlier.get(number).copied())) {
                 *position = limit.min(*position);
             }
         }
-    };
-    for (name, positions) in &mut entry.subscriptions {
-        lower(
-            positions,
-            previous.and_then(|previous| previous.subscriptions.get(name)),
-        );
     }
     for (name, group) in &mut entry.groups {
         let earlier = previous.and_then(|previous| previous.groups.get(name));
-        lower(&mut group.positions, earlier.map(|group| &group.positions));
+        for (number, kept_from) in kept_from.iter().enumerate() {
+            let position = earlier.and_then(|earlier| earlier.positions.get(number).copied());
+            if let Some(limit) = limit(number, position) {
+                group.move_back(number, limit, earlier, *kept_from);
+            }
+        }
     }
 }
 

@@ -41,9 +41,9 @@ impl LostSpan {
             return offsets::has_jumped(earlier.end, shard.end).then(|| since(earlier.end, from));
         }
         // A shard that has lost its volume before its first backup begins with an epoch.
-        let begins_after_loss = shard.first_copied.is_some_and(|first| {
-            first > 0 && offsets::begins_epoch(first) && (entry.is_compacted() || first == shard.first)
-        });
+        let first = shard.first_copied.unwrap_or(shard.first);
+        let begins_after_loss =
+            first > 0 && offsets::begins_epoch(first) && (entry.is_compacted() || first == shard.first);
         Self::recorded(entry, number).or_else(|| begins_after_loss.then(|| since(0, entry.created_at)))
     }
 

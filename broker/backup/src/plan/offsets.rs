@@ -17,6 +17,15 @@ pub(crate) const fn has_jumped(from: u64, to: u64) -> bool {
     is_jump(from.saturating_add(MAX_RECORDS_BETWEEN_BACKUPS), to)
 }
 
+/// An offset that no lost record has reached, if a shard has jumped between these two. It is not beyond the end of that jump.
+pub(crate) const fn beyond_lost_records(from: u64, to: u64) -> u64 {
+    if is_same_epoch(from, to) {
+        from.saturating_add(MAX_RECORDS_BETWEEN_BACKUPS)
+    } else {
+        to - to % OFFSETS_PER_EPOCH
+    }
+}
+
 /// Whether a durable shard may have jumped to this offset.
 pub(crate) const fn begins_epoch(offset: u64) -> bool {
     offset.is_multiple_of(OFFSETS_PER_EPOCH)

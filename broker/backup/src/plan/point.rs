@@ -8,6 +8,7 @@ use super::{
     losses::LostSpan,
     offsets,
     origins::{MissingReason, Section},
+    work,
 };
 use crate::{
     Error,
@@ -69,6 +70,7 @@ impl History {
                 ));
             }
         }
+        point.notes.extend(work::warnings(&point.entry));
         point.losses = backups.lost_spans(&point.entry, point.cut);
         point.notes.extend(point.losses.iter().map(LostSpan::note));
         for (number, shard) in point.entry.shards.iter().enumerate() {
@@ -185,6 +187,9 @@ fn between(
         shard.loss = earlier.and_then(|earlier| earlier.loss);
     }
     let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
+    for group in entry.groups.values_mut() {
+        group.unfinished.clear();
+    }
     let groups = entry.groups.values_mut().map(|group| &mut group.positions);
     for positions in entry.subscriptions.values_mut().chain(groups) {
         positions.clone_from(&firsts);

@@ -12,7 +12,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::source::ShardSource;
+use super::{jobs, source::ShardSource};
 use crate::{
     Cluster, Error, RestoreOptions, Store,
     cluster::RETRY_PAUSE,
@@ -46,6 +46,8 @@ pub(super) struct Uploaded {
     pub(super) end: u64,
     pub(super) records: u64,
     pub(super) gaps: Gaps,
+    /// Whether the broker has refused the unfinished jobs, so that the groups have only their positions.
+    pub(super) lacks_jobs: bool,
 }
 
 /// Whether a restore up to `until` ends before this batch. It never ends within the full copy of a compacted shard.
@@ -61,11 +63,23 @@ impl ShardUpload<'_> {
         let source = ShardSource::list(self.store, self.sections, self.number).await?;
         let mut furthest = 0;
         let mut failing_since = None;
+        let mut jobs = jobs::pieces(self.entry, self.number);
+        let mut lacks_jobs = false;
         loop {
             let sent_bytes = Cell::new(0);
-            let error = match self.attempt(restore, &source, &sent_bytes).await {
+            let error = match self.attempt(restore, &source, &jobs, &sent_bytes).await {
+                Err(Error::Admin(error)) if error.is_refusal_of_jobs() && !lacks_jobs => {
+                    jobs.clear();
+                    lacks_jobs = true;
+                    continue;
+                }
                 Err(Error::Admin(error)) if error.is_retryable() => error,
-                outcome => return outcome,
+                outcome => {
+                    return outcome.map(|uploaded| Uploaded {
+                        lacks_jobs,
+                        ..uploaded
+                    });
+                }
             };
             if sent_bytes.get() > furthest + BUFFERED_BYTES {
                 furthest = sent_bytes.get();
@@ -82,6 +96,7 @@ impl ShardUpload<'_> {
         &self,
         restore: &Restore,
         source: &ShardSource<'_>,
+        jobs: &[Piece<&[u8]>],
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
         let sections = source.sections.iter();
@@ -97,7 +112,7 @@ impl ShardUpload<'_> {
             upload,
             receiver
         ));
-        let mut sending = pin!(self.send(source, sender, sent_bytes));
+        let mut sending = pin!(self.send(source, jobs, sender, sent_bytes));
         tokio::select! {
             biased;
             sent = &mut sending => {
@@ -116,6 +131,7 @@ impl ShardUpload<'_> {
     async fn send(
         &self,
         source: &ShardSource<'_>,
+        jobs: &[Piece<&[u8]>],
         sender: mpsc::Sender<Bytes>,
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
@@ -130,6 +146,13 @@ impl ShardUpload<'_> {
             let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };
+        // The jobs come first, so that an older broker refuses them before it has got any records.
+        for piece in jobs {
+            piece.encode(&mut chunk);
+            if !flush(&mut chunk).await? {
+                return Ok(uploaded);
+            }
+        }
         let mut contents = pin!(source.contents(shard.first));
         let mut pieces_end = shard.first;
         'parts: while let Some((offsets, content)) = contents.try_next().await? {

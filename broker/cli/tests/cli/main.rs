@@ -6,6 +6,7 @@ mod admin;
 mod backup;
 mod backup_lines;
 mod backup_of_compacted;
+mod backup_of_jobs;
 mod completions;
 mod compression;
 mod delete_records;

@@ -1,0 +1,40 @@
+//! Sends the unfinished jobs of a shard's groups, and says what it means if the brokers do not take them.
+
+use felix_admin::{MAX_RUNS_PER_PAGE, Piece, UnfinishedJobs};
+
+use super::shard::Uploaded;
+use crate::{format::manifest::Entry, plan::jobs::all_from};
+
+/// The warning for a stream whose groups have got only their positions.
+pub(super) fn note(shards: &[Uploaded]) -> Option<String> {
+    let note = "its groups repeat all jobs after their oldest unfinished one, and forget attempts and postponements, because a broker is older than 0.6.0 or holds its formats; to avoid that, upgrade the brokers before you restore";
+    shards
+        .iter()
+        .any(|shard| shard.lacks_jobs)
+        .then(|| note.to_owned())
+}
+
+/// The pieces with the jobs of a shard.
+pub(super) fn pieces(entry: &Entry, number: usize) -> Vec<Piece<&'static [u8]>> {
+    let mut pieces = Vec::new();
+    for (name, group) in &entry.groups {
+        let Some(jobs) = group.unfinished.get(&number) else {
+            continue;
+        };
+        for runs in jobs.runs.chunks(MAX_RUNS_PER_PAGE) {
+            let page = UnfinishedJobs {
+                runs: runs.to_vec(),
+                ..all_from(jobs.end)
+            };
+            pieces.push(Piece::Jobs(name.clone(), page));
+        }
+        for scheduled in jobs.scheduled.chunks(MAX_RUNS_PER_PAGE) {
+            let page = UnfinishedJobs {
+                scheduled: scheduled.to_vec(),
+                ..all_from(jobs.end)
+            };
+            pieces.push(Piece::Jobs(name.clone(), page));
+        }
+    }
+    pieces
+}

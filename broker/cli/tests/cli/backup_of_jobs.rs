@@ -1,0 +1,112 @@
+//! A backup has the unfinished jobs of each group, so a restore repeats no finished one.
+
+use std::{
+    path::Path,
+    time::{Duration, SystemTime},
+};
+
+use felix_admin::MAX_RUNS_PER_PAGE;
+use felix_broker::EmbeddedConfig;
+use felix_client::{GroupEvent, Start};
+use serde_json::json;
+
+use crate::{
+    backup::Backups,
+    support::{Broker, Ended, in_time},
+};
+
+/// The stream `mails`, whose job 0 is scheduled. Job 2 has failed, 4 is postponed, and 1, 3 and 5 are finished.
+async fn restore_sample(broker: &Broker) -> Ended {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-jobs");
+    let sample = sample.canonicalize().unwrap();
+    broker
+        .felix(&format!("restore file://{}", sample.display()))
+        .ends(0)
+        .await
+}
+
+#[tokio::test]
+async fn the_stored_sample_keeps_its_jobs_through_two_restores() {
+    let broker = Broker::start().await;
+    restore_sample(&broker).await.without("repeat");
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await.without("warning");
+    backups.run(&broker, "restore URL mails --as copy", 0).await;
+    for stream in ["mails", "copy"] {
+        let jobs = broker
+            .admin_api()
+            .unfinished_jobs(stream, "senders", 0, 0)
+            .await
+            .unwrap();
+        let runs = jobs
+            .runs
+            .iter()
+            .map(|run| (run.from..run.to, run.failures, run.is_postponed));
+        assert_eq!(Vec::from_iter(runs), [(2..3, 1, false), (4..5, 0, true)]);
+        let scheduled = jobs
+            .scheduled
+            .iter()
+            .map(|range| (range.from..range.to, range.first_due_ms));
+        assert_eq!(Vec::from_iter(scheduled), [(0..1, 4_909_189_922_163)]);
+        assert!(jobs.end > 5);
+    }
+}
+
+#[tokio::test]
+async fn more_postponed_jobs_than_a_page_has_stay_postponed() {
+    let postponed = MAX_RUNS_PER_PAGE + 1;
+    let broker = Broker::start().await;
+    broker.stream("mails", json!({ "class": "durable" })).await;
+    broker
+        .felix("publish mails")
+        .fed("later\nnow\n".repeat(postponed))
+        .await
+        .ends(0)
+        .await;
+    let client = broker.client().connect().await.unwrap();
+    let member = client
+        .subscribe("mails")
+        .start(Start::Earliest)
+        .group("senders")
+        .open()
+        .await
+        .unwrap();
+    let tomorrow = SystemTime::now() + Duration::from_hours(24);
+    for _ in 0..2 * postponed {
+        match in_time(member.next()).await.unwrap() {
+            Some(GroupEvent::Job(job)) if job.record().value == "now" => job.ack(),
+            Some(GroupEvent::Job(job)) => job.postpone(tomorrow).unwrap(),
+            other => panic!("{other:?} is no job"),
+        }
+    }
+    member.close().await.unwrap();
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "restore URL mails --as copy", 0).await;
+    broker.felix("publish copy new").ends(0).await;
+    let first = broker.felix("tail copy --group senders --count 1").ends(0).await;
+    assert_eq!(first.text, "new\n");
+    let groups = broker.admin_api().groups("copy").await.unwrap().groups;
+    assert_eq!(groups[0].postponed, postponed as u64);
+}
+
+#[tokio::test]
+async fn held_formats_leave_the_positions_and_a_warning() {
+    let holding = |release: &str| {
+        let mut config = EmbeddedConfig::default();
+        config.settings.hold_formats_at = Some(release.parse().unwrap());
+        Broker::start_with(config)
+    };
+    restore_sample(&holding("0.4.0").await)
+        .await
+        .noted("its groups repeat all jobs");
+    let broker = holding("0.5.0").await;
+    restore_sample(&broker).await.without("repeat");
+    let backups = Backups::new();
+    for line in ["backup URL", "restore URL mails --as copy"] {
+        backups
+            .run(&broker, line, 0)
+            .await
+            .noted("group senders may repeat finished jobs");
+    }
+}
