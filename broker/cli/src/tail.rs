@@ -157,7 +157,7 @@ impl<'a> Reader<'a> {
             builder = builder.until_end();
         }
         let origin = until_origin(flags).await;
-        let start = flags.last.map_or(origin.start(), Start::Last);
+        let start = flags.last.map_or_else(|| origin.start(), Start::Last);
         let subscription = builder.start(start).open().await?;
         if !flags.exit && !flags.quiet {
             note_start(client, flags, origin).await;

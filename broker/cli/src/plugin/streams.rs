@@ -216,7 +216,7 @@ fn stream_name(object: &Value) -> &str {
     text(
         object["spec"]
             .get("streamName")
-            .unwrap_or(&object["metadata"]["name"]),
+            .unwrap_or_else(|| &object["metadata"]["name"]),
     )
 }
 
