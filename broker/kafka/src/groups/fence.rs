@@ -1,17 +1,17 @@
 //! Makes the consumers of a restored topic drop their positions in the former topic of that name.
 //!
 //! In a mere rebalance they would commit those positions, or keep them. So all members are removed, which most clients take as the loss
-//! of their partitions. For one session timeout after that, the group is *fenced* against two other reactions:
+//! of their partitions. Until one session timeout after the restore, the group is *fenced* against two other reactions:
 //!
 //! - aiokafka commits once more without its id. So only members may commit.
 //! - kafka-python may keep its position in a partition that it gets again. So a new member's first assignment is empty, and another
 //!   rebalance follows.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 
-use super::{Group, Step, rebalance::Phase};
+use super::{Group, Groups, Now, Step, rebalance::Phase};
 use crate::ErrorCode;
 
 /// A consumer's assignment of version 0, without topics and without user data.
@@ -19,7 +19,34 @@ pub(super) const NO_PARTITIONS: Bytes = Bytes::from_static(&[0; 10]);
 /// Other assignors, such as that of Kafka Streams, may need their user data in each assignment.
 const PLAIN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
+#[derive(Debug)]
+pub(super) struct Fence {
+    /// When a restore was last known to be in progress.
+    renewed_at: Duration,
+    longest_session: Duration,
+}
+
+impl<W> Groups<W> {
+    /// Keeps the fenced groups fenced. The caller repeats this while any stream is being restored, because a consumer retries its last
+    /// commit for as long as one of its topics is missing.
+    pub fn renew_fences(&mut self, now: Now) {
+        for group in self.groups.values_mut() {
+            if group.is_fenced(now)
+                && let Some(fence) = &mut group.fence
+            {
+                fence.renewed_at = now.session;
+            }
+        }
+    }
+}
+
 impl<W> Group<W> {
+    pub(super) fn is_fenced(&self, now: Now) -> bool {
+        self.fence
+            .as_ref()
+            .is_some_and(|fence| now.session < fence.renewed_at + fence.longest_session)
+    }
+
     /// Removes all members if one subscribes to this topic.
     pub(super) fn fence(&mut self, topic: &str, step: &mut Step<'_, W>) {
         self.used_at_ms = step.now.wall_ms;
@@ -36,7 +63,10 @@ impl<W> Group<W> {
         }
         self.begin_rebalance(step);
         self.advance(step);
-        self.fenced_until = step.now.session + longest_session;
+        self.fence = Some(Fence {
+            renewed_at: step.now.session,
+            longest_session,
+        });
     }
 
     /// Empties the `assignments` of the members that may still have former positions.

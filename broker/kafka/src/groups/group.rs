@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use super::{
     Answer, Client, MAX_IDLE, MAX_IDLE_WITHOUT_OFFSETS, MAX_MEMBERS, Now, Step,
+    fence::Fence,
     member::{CONSUMER, MEMBER_BYTES, Member, Profile},
     rebalance::Phase,
     stored,
@@ -42,8 +43,8 @@ pub struct Group<W> {
     pub(super) pending: BTreeMap<String, Duration>,
     /// When it last had a member or a commit, in milliseconds since 1970.
     pub(super) used_at_ms: i64,
-    /// Until when it is [fenced](super::fence).
-    pub(super) fenced_until: Duration,
+    /// Set by the last restore of one of its topics.
+    pub(super) fence: Option<Fence>,
     /// Whether the fence has emptied a part of the last assignment.
     pub(super) withholds_partitions: bool,
 }
@@ -67,7 +68,7 @@ impl<W> Group<W> {
             members: BTreeMap::new(),
             pending: BTreeMap::new(),
             used_at_ms,
-            fenced_until: Duration::ZERO,
+            fence: None,
             withholds_partitions: false,
         }
     }
@@ -248,7 +249,7 @@ impl<W> Group<W> {
         });
         let may_have_former_positions = match &former {
             Some(former) => former.may_have_former_positions,
-            None => step.now.session < self.fenced_until,
+            None => self.is_fenced(step.now),
         };
         let assignment = former.map(|former| former.assignment).unwrap_or_default();
         let mut member = Member::new(profile, assignment, step.now.session);
@@ -321,7 +322,7 @@ impl<W> Group<W> {
     }
 
     pub(super) fn admit_commit(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        if membership.generation >= 0 || self.has_members() || now.session < self.fenced_until {
+        if membership.generation >= 0 || self.has_members() || self.is_fenced(now) {
             self.renew(membership, now)?;
         }
         // Members commit while a rebalance is prepared, before they give up their partitions. While it is completed, no member has a

@@ -362,8 +362,13 @@ fn no_former_member_commits_over_restored_offsets() {
     let unknown = ErrorCode::UnknownMemberId;
     assert_eq!(restore(&mut world, "orders")[&2], Answer::Refused(unknown));
     let without_id = membership(-1, MemberRef::default());
-    assert_eq!(world.commit(&without_id), Err(unknown));
+    for _ in 0..3 {
+        world.pass(SESSION_MS / 2);
+        assert_eq!(world.commit(&without_id), Err(unknown));
+        world.groups.renew_fences(world.now);
+    }
     world.pass(SESSION_MS);
+    world.groups.renew_fences(world.now);
     assert_eq!(world.commit(&without_id), Ok(()));
     for _ in 0..2 {
         for former in &members {

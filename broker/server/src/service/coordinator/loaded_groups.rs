@@ -227,6 +227,9 @@ impl LoadedGroups {
     /// Runs the timers of the groups. Fails once this broker is no longer the coordinator.
     pub(super) fn tick(&self) -> Result<(), ErrorCode> {
         self.with_groups(|groups, now| {
+            if !self.context.catalogue.current().restores().is_empty() {
+                groups.renew_fences(now);
+            }
             groups.tick(now);
             // What the log does not take now is offered again.
             self.store(groups).ok();
