@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use crate::support::{
     STREAM, TIMEOUT, broker_of, broker_with, builder, client_of, metric, next, next_number, number_of,
-    numbered, publish, until_metric,
+    numbered, publish, publish_with, until_metric,
     wire::{
         self, Over, batch, encoded, greeted, greeted_by, narrow, publisher, publisher_of, read_frame,
         responses, subscribe,
@@ -623,17 +623,25 @@ async fn stalled_subscriptions(
     let good = client_of(broker).await;
     let mut stalled = Vec::new();
     for number in 0..STALLED {
-        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-        within(send.write_all(&encoded(&subscribe(Some(SlowPolicy::DropOld), 0))))
-            .await
-            .unwrap();
-        assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
-        publish(&good, number..number + 1, LARGE).await;
-        // Its first bytes show that the subscription holds this batch, before the next one pushes it out of the window.
-        within(recv.read_exact(&mut [0; 6])).await.unwrap();
-        stalled.push((send, recv));
+        stalled.push(stalled_subscription(connection, &good, number).await);
     }
     stalled
+}
+
+async fn stalled_subscription(
+    connection: &Connection,
+    good: &Client,
+    number: u64,
+) -> (SendStream, RecvStream) {
+    let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
+    within(send.write_all(&encoded(&subscribe(Some(SlowPolicy::DropOld), 0))))
+        .await
+        .unwrap();
+    assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
+    publish(good, number..number + 1, LARGE).await;
+    // Its first bytes show that the subscription holds this batch, before the next one pushes it out of the window.
+    within(recv.read_exact(&mut [0; 6])).await.unwrap();
+    (send, recv)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -709,6 +717,35 @@ async fn subscriptions_that_hold_all_memory_in_unread_writes_are_ended_and_publi
         () = publishing => panic!("the publisher stopped"),
     }
     publish(&good, 0..1, LARGE).await;
+    broker.shutdown().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn unread_writes_that_leave_no_room_for_the_next_batch_are_ended_although_no_publisher_waits() {
+    // With one lane, no subscription can take a batch before its publisher has reclaimed memory.
+    let one_lane = |settings: &mut Settings| {
+        small(settings);
+        settings.lanes = Some(1);
+    };
+    let broker = broker_of(one_lane, small_ring).await;
+    let (_endpoint, connection, _control, _answers) = greeted_by(&broker, narrow(&broker, 1000)).await;
+    let good = client_of(&broker).await;
+    let fitting = value(&broker, RINGS_BUDGET) / LARGE as u64;
+    let mut stalled = Vec::new();
+    for number in 0..fitting {
+        stalled.push(stalled_subscription(&connection, &good, number).await);
+    }
+    // The state of further publishers would fill the rest of the share.
+    let publisher = within(good.publisher(STREAM).open()).await.unwrap();
+    let publishing = async {
+        for number in fitting.. {
+            publish_with(&publisher, number..number + 1, LARGE).await;
+        }
+    };
+    tokio::select! {
+        code = first_reset(stalled) => assert_eq!(code, ErrorCode::Overloaded.to_wire()),
+        () = publishing => panic!("the publisher stopped"),
+    }
     broker.shutdown().await;
 }
 

@@ -440,7 +440,7 @@ impl Subscription<'_> {
         time::sleep(COUNTED_AFTER).await;
         held.share(self.shard.holder(), shared);
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
-        let others_wait = || memory.keeps_publishers_out() || (unsent.is_some() && reads.are_held_up());
+        let others_wait = || held.is_needed() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
         // On a slow link, the other writes of the connection may delay one with credit for long.
         let waits_for_others = queue == WriteQueue::Credited && self.cursor.blocking().is_some();

@@ -96,8 +96,9 @@ async fn hold(
     let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
     let memory = &context.memory;
     let reads = &context.disk_reads;
-    let _held = (memory.hold(bytes + bytes.min(ENCRYPTED_BYTES)), reads.hold(bytes));
-    let others_wait = || memory.keeps_publishers_out() || reads.are_held_up() || holds_up_producers();
+    let held = memory.hold(bytes + bytes.min(ENCRYPTED_BYTES));
+    let _unsent = reads.hold(bytes);
+    let others_wait = || held.is_needed() || reads.are_held_up() || holds_up_producers();
     let blocks_others = StallTimeout::new(context.block_timeout, MIN_BLOCKING_THROUGHPUT)
         .expired(|| (others_wait(), written.load(Relaxed)));
     let mut stall_timeout = StallTimeout::new(WRITE_TIMEOUT, 1);

@@ -98,6 +98,8 @@ struct Inner {
     keeps_publishers_out: AtomicBool,
     /// Whether a publisher has found no memory since [`MemoryAccount::take_has_kept_out`] was last called.
     has_kept_out: AtomicBool,
+    /// How often the newest batches had to go while waiting writes held much.
+    displacements: AtomicU64,
     holders: Mutex<Vec<Weak<dyn Holder>>>,
     /// Notified when the account is no longer full.
     freed: Notify,
@@ -119,6 +121,7 @@ impl MemoryAccount {
             may_reclaim: AtomicBool::new(true),
             keeps_publishers_out: AtomicBool::new(false),
             has_kept_out: AtomicBool::new(false),
+            displacements: AtomicU64::new(0),
             holders: Mutex::default(),
             freed: Notify::new(),
             clock: Clock::start(),
@@ -306,9 +309,12 @@ impl MemoryAccount {
         }
         let mut largest_first = all.clone();
         largest_first.sort_by_cached_key(|holder| Reverse(holder.bytes_beside_ring()));
-        self.reclaim_until(&largest_first, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+        let is_enough = self.reclaim_until(&largest_first, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
             holder.release_backlog(bytes);
         });
+        if !is_enough && self.writes_hold_much() {
+            self.0.displacements.fetch_add(1, Relaxed);
+        }
         // The batch that has just filled the account goes last, because even a fast subscription has not read it yet.
         self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
             holder.release_memory(bytes);

@@ -90,8 +90,13 @@ pub(crate) async fn client_through(path: &Path, broker: &EmbeddedBroker) -> Clie
 }
 
 /// Waits for something that is expected to happen.
-pub(crate) async fn within<T>(expected: impl Future<Output = T>) -> T {
-    tokio::time::timeout(TIMEOUT, expected).await.unwrap()
+#[track_caller]
+pub(crate) fn within<T>(expected: impl Future<Output = T>) -> impl Future<Output = T> {
+    let caller = std::panic::Location::caller();
+    async move {
+        let outcome = tokio::time::timeout(TIMEOUT, expected).await;
+        outcome.unwrap_or_else(|_| panic!("the wait at {caller} has timed out"))
+    }
 }
 
 /// Publishes records of `bytes` bytes with the numbers of a range, one ack each, and waits for all acks.

@@ -244,9 +244,9 @@ impl<'a> MemberWriter<'a> {
     /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for that memory for too long.
     async fn hold(&self, bytes: u64, taken: &AtomicU64) -> RequestError {
         let memory = &self.context.memory;
-        let _held = memory.hold(bytes);
+        let held = memory.hold(bytes);
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
-        let poll = || (memory.keeps_publishers_out(), taken.load(Relaxed));
+        let poll = || (held.is_needed(), taken.load(Relaxed));
         stall_timeout.expired(poll).await;
         RequestError::new(
             ErrorCode::Overloaded,

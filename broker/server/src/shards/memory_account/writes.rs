@@ -22,6 +22,8 @@ pub(super) type Written = HashMap<(usize, Offset), (u64, usize)>;
 pub(crate) struct HeldByWrite<'a> {
     account: &'a MemoryAccount,
     own: u64,
+    /// The account's number of displacements when the write began to wait.
+    displacements: u64,
     /// The reference keeps the address of the slot from being reused.
     shared: Option<(&'a dyn Holder, Batches)>,
 }
@@ -42,6 +44,7 @@ impl MemoryAccount {
         HeldByWrite {
             account: self,
             own,
+            displacements: self.0.displacements.load(Relaxed),
             shared: None,
         }
     }
@@ -77,6 +80,13 @@ impl MemoryAccount {
 }
 
 impl<'a> HeldByWrite<'a> {
+    /// Whether others need this memory: publishers wait for it, or a new batch was dropped before even a fast subscription could read
+    /// it. No publisher waits in the second case, because dropping the batch has freed enough.
+    pub(crate) fn is_needed(&self) -> bool {
+        self.account.keeps_publishers_out()
+            || self.account.0.displacements.load(Relaxed) != self.displacements
+    }
+
     /// Counts batches of a shard too. One that several writes hold counts once. One that the ring has as well counts twice, but the
     /// ring shrinks first.
     pub(crate) fn share(&mut self, shard: &'a dyn Holder, batches: Batches) {
