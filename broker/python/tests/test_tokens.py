@@ -27,12 +27,15 @@ def token(audience: str = AUDIENCE) -> str:
     return f"{signed}.{encoded(KEY.sign(signed.encode()))}"
 
 
+def ask_for_tokens(broker: Broker, cluster_rules: list[dict[str, object]]) -> None:
+    key = {"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": encoded(KEY.public_key().public_bytes_raw())}
+    issuer = {"issuer": ISSUER, "audience": AUDIENCE, "keys": [key]}
+    broker.put("authentication", {"spec": {"type": "token", "kubernetes": issuer, "access": cluster_rules}})
+
+
 @pytest.fixture(autouse=True)
 def _ask_for_tokens(broker: Broker) -> None:
-    key = {"kty": "OKP", "crv": "Ed25519", "kid": "1", "x": encoded(KEY.public_key().public_bytes_raw())}
-    broker.put(
-        "authentication", {"spec": {"type": "token", "kubernetes": {"issuer": ISSUER, "audience": AUDIENCE, "keys": [key]}}}
-    )
+    ask_for_tokens(broker, [])
     broker.put_stream("orders", ALLOWED)
 
 
@@ -57,6 +60,19 @@ def test_the_right_to_read_dead_letters_is_enough_to_redrive_some(broker: Broker
             admin.update_stream("dead", access=[{"serviceAccount": readers, "may": ["subscribe"]}])
             assert admin.redrive("orders", "billing", dead_letters="dead", client=client, keys=last.key).redriven == expected
             assert admin.stream("dead.redriven").access == [{"serviceAccount": readers, "may": ["publish", "subscribe"]}]
+
+        admin.update_stream("dead", access=[])
+        admin.delete_stream("dead.redriven")
+        prefixes = {"shop/checkout": "de", "shop/other": "orders"}
+        ask_for_tokens(
+            broker, [{"serviceAccount": who, "prefix": prefix, "may": ["subscribe"]} for who, prefix in prefixes.items()]
+        )
+        assert admin.redrive("orders", "billing", dead_letters="dead", client=client, keys=last.key, discard=True).discarded == 1
+        assert admin.stream("dead.redriven").access == ALLOWED["access"]
+
+        ask_for_tokens(broker, [{"serviceAccount": "shop/*", "may": ["publish", "subscribe"]}])
+        assert admin.redrive("orders", "billing", dead_letters="dead", client=client).redriven == 1
+        assert not admin.stream("dead.redriven").access
 
 
 def test_a_token_comes_from_a_file(broker: Broker) -> None:

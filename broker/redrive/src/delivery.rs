@@ -63,7 +63,10 @@ impl<'a> Delivery<'a> {
         }
         for job in gone {
             let reason = match job[0].origin.incarnation {
-                Some(_) => &format!("{} no longer has its record", self.redrive.stream),
+                Some(_) => &format!(
+                    "{} no longer has its record, or was restored since",
+                    self.redrive.stream
+                ),
                 None => "it was written by a client of 0.3.0, which does not identify the original record",
             };
             self.note_left(&job, reason, report);

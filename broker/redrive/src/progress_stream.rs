@@ -12,6 +12,9 @@ use crate::{Error, RETRY_PAUSE, Redrive};
 
 const OWNER: &str = "felix-redrive";
 
+/// A stream can have this many access rules.
+const MAX_RULES: usize = 64;
+
 /// Only a running redrive reads the deletions.
 const DELETION_RETENTION_SECONDS: u64 = 86_400;
 
@@ -28,24 +31,35 @@ pub(crate) struct ProgressStream<'a> {
 }
 
 /// Whoever may read the dead letters may commit the named subscription, and so may store the rest of the progress too.
-fn rules_for_readers(rules: &[Rule]) -> Vec<Rule> {
-    let readers = rules.iter().filter(|rule| rule.may.contains(&Right::Subscribe));
+fn rules_for_readers(dead_letters: &str, own: &[Rule], of_cluster: &[Rule]) -> Vec<Rule> {
+    // The name of the progress stream has the same prefix, so a rule of the cluster that allows publishing needs no copy.
+    let of_cluster = of_cluster.iter().filter(|rule| {
+        let prefix = rule.prefix.as_deref().unwrap_or_default();
+        dead_letters.starts_with(prefix) && !rule.may.contains(&Right::Publish)
+    });
+    let readers = own
+        .iter()
+        .chain(of_cluster)
+        .filter(|rule| rule.may.contains(&Right::Subscribe));
     let widen = |rule: &Rule| Rule {
         may: vec![Right::Publish, Right::Subscribe],
+        prefix: None,
         ..rule.clone()
     };
-    readers.map(widen).collect()
+    readers.map(widen).take(MAX_RULES).collect()
 }
 
 impl<'a> ProgressStream<'a> {
     /// `letters` is the spec of the dead-letter stream.
-    pub(crate) fn new(redrive: &'a Redrive, letters: &StreamSpec) -> Self {
+    pub(crate) fn new(redrive: &'a Redrive, letters: &StreamSpec, cluster_rules: &[Rule]) -> Self {
+        let own_rules = letters.access.as_deref().unwrap_or_default();
+        let rules = rules_for_readers(&redrive.dead_letters, own_rules, cluster_rules);
         let spec = StreamSpec {
             class: letters.class.clone(),
             compaction: Some(Compaction {
                 deletion_retention_seconds: Some(DELETION_RETENTION_SECONDS),
             }),
-            access: letters.access.as_deref().map(rules_for_readers),
+            access: (!rules.is_empty()).then_some(rules),
             ..StreamSpec::default()
         };
         Self {

@@ -39,7 +39,8 @@ impl Redrive {
         let delivery = Delivery::open(self).await?;
         let builder = self.client.subscribe(dead_letters).name(&self.progress_name());
         let mut subscription = builder.start(Start::Earliest).until_end().open().await?;
-        let mut entries = ProgressStream::new(self, &spec);
+        let authentication = self.retried(|| self.api.authentication()).await?;
+        let mut entries = ProgressStream::new(self, &spec, &authentication.spec.access);
         let mut progress = entries.load().await?;
         let mut report = Report { counts, note };
         loop {

@@ -49,7 +49,7 @@ pub(crate) async fn run(
     }
     if counts.gaps > 0 {
         return Err(Failure::permanent(format!(
-            "{source} has lost records that may have been dead letters of the group; redrive sooner, or raise its retention"
+            "{source} has a gap that may have had dead letters of the group; if they have expired, redrive sooner, or raise its retention"
         )));
     }
     Ok(())
