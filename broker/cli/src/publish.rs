@@ -244,7 +244,8 @@ impl<'a> Sender<'a> {
     fn is_blank_among_keys(&self, item: &[u8]) -> bool {
         let is_line = self.flags.values.is_empty() && !self.flags.raw;
         match &self.splitter {
-            Some(splitter) => is_line && splitter.is_blank(item),
+            // Other streams store it as a record without a key.
+            Some(splitter) => is_line && self.is_compacted && splitter.is_blank(item),
             None => is_line && self.flags.delete && item.is_empty(),
         }
     }
@@ -266,7 +267,7 @@ impl<'a> Sender<'a> {
                 output::note(&format!("the input has a gap at line {line}"));
                 return Ok(());
             }
-            has_key = json.has_key();
+            has_key = json.has_key() || key.is_some();
             json.to_record(key).map_err(Failure::permanent)?
         } else if self.flags.delete {
             Record::deletion(item)

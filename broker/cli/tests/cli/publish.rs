@@ -20,7 +20,7 @@ async fn arguments_and_lines_become_records() {
             .await;
         assert_eq!(
             run(&broker, "tail payments -e -K =").ends(0).await.text,
-            "a=one\nb=two:2\n=last\n"
+            "a=one\nb=two:2\n=\n=last\n"
         );
     }
 }
@@ -387,6 +387,8 @@ async fn a_line_without_a_key_is_named_and_fails_no_earlier_line() {
             .await
             .noted("lines not stored: 1000-");
     }
+    let with_default_key = broker.felix("publish menu --from-json --key b");
+    with_default_key.fed(r#"{"value":"2"}"#).await.ends(0).await;
 }
 
 #[tokio::test]
