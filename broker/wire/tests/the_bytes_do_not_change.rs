@@ -113,6 +113,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribe-last", 0xd77d65cb),
     ("subscribe-takeover", 0x4849d919),
     ("publish-opened-codec", 0xc0d1b8ed),
+    ("publish-opened-compacted", 0x3030d136),
     ("publish-zstd", 0xce81bc22),
     ("publish-lz4", 0x228a5b3a),
     ("deliver-zstd", 0x8fa361b8),

@@ -69,7 +69,7 @@ def each_cut_is_refused() -> str:
     for name, data, values in goldens():
         # A body may end before its owner, or another field that came later.
         later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
-        later += ("deduplication window", "retention in seconds", "takeover limit", "last records", "codec")
+        later += ("deduplication window", "retention in seconds", "takeover limit", "last records", "codec", "compacted")
         older = [without(values, later[kept:]) for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):

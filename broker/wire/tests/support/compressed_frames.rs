@@ -50,8 +50,13 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         compression: Some(Compression::Lz4),
         is_compacted: false,
     };
+    let compacted = PublishOpened {
+        is_compacted: true,
+        ..opened.clone()
+    };
     vec![
         ("publish-opened-codec", Frame::PublishOpened(opened)),
+        ("publish-opened-compacted", Frame::PublishOpened(compacted)),
         ("publish-zstd", published(Codec::Zstd, ZSTD)),
         ("publish-lz4", published(Codec::Lz4, LZ4)),
         ("deliver-zstd", delivered(Codec::Zstd, ZSTD)),

@@ -184,7 +184,8 @@ fn publishing(frame: &Frame) -> Value {
             let codec = opened
                 .compression
                 .map_or(0, |compression| compression.codec().to_wire());
-            with_nonzero("codec", codec.into(), values)
+            let values = with_nonzero("codec", codec.into(), values);
+            with_nonzero("compacted", opened.is_compacted.into(), values)
         }
         Frame::Publish(bytes) => {
             // A stamp is needed to read the records; it is not a part of what was sent.
