@@ -64,6 +64,18 @@ def test_a_restore_has_only_real_commits_and_a_copy_has_none_unless_asked(broker
         assert committed(billing, "moved") == [OFFSET_INVALID, 3]
 
 
+def test_a_deleted_commit_stays_deleted(brokers: Brokers, store: Store) -> None:
+    with consumer(brokers, "billing") as billing:
+        billing.commit(offsets=[TopicPartition("orders", 1, 3)], asynchronous=False)
+        store.run(brokers, "backup", "URL")
+        felix(brokers, "groups", "delete", "orders", "kafka:billing", "--yes")
+        billing.commit(offsets=[TopicPartition("orders", 0, 2)], asynchronous=False)
+        store.run(brokers, "backup", "URL")
+        felix(brokers, "streams", "delete", "orders", "--yes")
+        store.run(brokers, "restore", "URL")
+        assert committed(billing, "orders") == [2, OFFSET_INVALID]
+
+
 def test_the_sample_with_a_missing_commit_is_restored(brokers: Brokers) -> None:
     Store(f"file://{Path(__file__).parents[1]}/released/backup-uncommitted").run(brokers, "restore", "URL")
     with consumer(brokers, "billing") as billing:

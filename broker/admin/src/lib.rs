@@ -44,7 +44,7 @@ pub use self::{
         JOBS_NEED_UPGRADE, JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs,
     },
     limits::{Limits, LimitsResponse, PutLimits},
-    restore::{BeginRestore, Piece, Restore, ShardEnd, Upload},
+    restore::{BeginRestore, JobsPiece, Piece, Restore, ShardEnd, Upload},
     shard::{
         DeleteRecords, DeletedRecords, FirstOffset, OffsetRange, Placement, PublishedBytes, SHORTEST_JUMP,
         Shard, ShardList, ShardOffset, Subscription, SubscriptionList,

@@ -4,6 +4,7 @@ use std::{collections::BTreeMap, ops::Range};
 
 use bytes::{Buf, BufMut, BytesMut};
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 
 use crate::{GroupKind, UnfinishedJobs};
 
@@ -65,26 +66,24 @@ pub enum Piece<Batch = BytesMut> {
     Gap(Range<u64>),
     /// See [`ShardEnd`].
     End(ShardEnd),
-    /// Unfinished jobs of the group with this name, anywhere before the end. Further pieces [append](UnfinishedJobs::append) to them.
-    Jobs(String, UnfinishedJobs),
+}
+
+/// A part of the same body with unfinished jobs of a group. It may come anywhere before [`Piece::End`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct JobsPiece {
+    /// The name of the group.
+    pub group: String,
+    /// They are [appended](UnfinishedJobs::append) to those of earlier pieces.
+    pub jobs: UnfinishedJobs,
 }
 
 impl Piece<&[u8]> {
     /// Appends its kind `u8`, its length `u32` and its bytes.
     pub fn encode(&self, out: &mut Vec<u8>) {
-        let mut put = |kind, bytes: &[u8]| {
-            out.put_u8(kind);
-            out.put_u32_le(bytes.len() as u32);
-            out.put_slice(bytes);
-        };
         match self {
-            Self::Batch(batch) => put(BATCH, batch),
-            Self::Gap(gap) => put(
-                GAP,
-                &serde_json::json!([gap.start, gap.end]).to_string().into_bytes(),
-            ),
-            Self::Jobs(group, jobs) => put(JOBS, &serde_json::json!([group, jobs]).to_string().into_bytes()),
-            Self::End(end) => put(END, &serde_json::json!(end).to_string().into_bytes()),
+            Self::Batch(batch) => put(out, BATCH, batch),
+            Self::Gap(gap) => put(out, GAP, json!([gap.start, gap.end]).to_string().as_bytes()),
+            Self::End(end) => put(out, END, json!(end).to_string().as_bytes()),
         }
     }
 }
@@ -93,29 +92,68 @@ impl Piece {
     /// Takes the next piece from `bytes`, if all of it is there.
     ///
     /// # Errors
-    /// The bytes are no piece.
+    /// The bytes are no piece, or a [`JobsPiece`].
     pub fn decode(bytes: &mut BytesMut) -> Result<Option<Self>, String> {
-        let mut head = &bytes[..];
-        let (Ok(kind), Ok(length)) = (head.try_get_u8(), head.try_get_u32_le()) else {
+        let Some((kind, body)) = take(bytes)? else {
             return Ok(None);
         };
-        let length = length as usize;
-        if !(BATCH..=JOBS).contains(&kind) || length > MAX_PIECE_BYTES {
-            return Err(format!("a piece has the kind {kind} and {length} bytes"));
-        }
-        if head.len() < length {
-            return Ok(None);
-        }
-        bytes.advance(bytes.len() - head.len());
-        let body = bytes.split_to(length);
         let piece = match kind {
             BATCH => Ok(Self::Batch(body)),
             GAP => serde_json::from_slice(&body).map(|(from, to)| Self::Gap(from..to)),
-            JOBS => serde_json::from_slice(&body).map(|(group, jobs)| Self::Jobs(group, jobs)),
-            _ => serde_json::from_slice(&body).map(Self::End),
+            END => serde_json::from_slice(&body).map(Self::End),
+            _ => return Err(refusal(kind, body.len())),
         };
         piece.map(Some).map_err(|error| error.to_string())
     }
+}
+
+impl JobsPiece {
+    /// See [`Piece::encode`].
+    pub fn encode(&self, out: &mut Vec<u8>) {
+        put(out, JOBS, json!([self.group, self.jobs]).to_string().as_bytes());
+    }
+
+    /// Takes the next piece from `bytes`, if it has jobs and all of it is there.
+    ///
+    /// # Errors
+    /// The piece is malformed.
+    pub fn decode(bytes: &mut BytesMut) -> Result<Option<Self>, String> {
+        if bytes.first() != Some(&JOBS) {
+            return Ok(None);
+        }
+        let Some((_, body)) = take(bytes)? else {
+            return Ok(None);
+        };
+        let (group, jobs) = serde_json::from_slice(&body).map_err(|error| error.to_string())?;
+        Ok(Some(Self { group, jobs }))
+    }
+}
+
+fn put(out: &mut Vec<u8>, kind: u8, body: &[u8]) {
+    out.put_u8(kind);
+    out.put_u32_le(body.len() as u32);
+    out.put_slice(body);
+}
+
+/// Takes the kind and the body of the next piece, if all of it is there.
+fn take(bytes: &mut BytesMut) -> Result<Option<(u8, BytesMut)>, String> {
+    let mut head = &bytes[..];
+    let (Ok(kind), Ok(length)) = (head.try_get_u8(), head.try_get_u32_le()) else {
+        return Ok(None);
+    };
+    let length = length as usize;
+    if !(BATCH..=JOBS).contains(&kind) || length > MAX_PIECE_BYTES {
+        return Err(refusal(kind, length));
+    }
+    if head.len() < length {
+        return Ok(None);
+    }
+    bytes.advance(bytes.len() - head.len());
+    Ok(Some((kind, bytes.split_to(length))))
+}
+
+fn refusal(kind: u8, length: usize) -> String {
+    format!("a piece has the kind {kind} and {length} bytes")
 }
 
 #[cfg(test)]
@@ -129,7 +167,12 @@ mod tests {
             groups: [("billing".to_owned(), (GroupKind::Ordered, 4))].into(),
             ..ShardEnd::default()
         };
+        let jobs = JobsPiece {
+            group: "billing".to_owned(),
+            jobs: UnfinishedJobs::default(),
+        };
         let mut sent = Vec::new();
+        jobs.encode(&mut sent);
         for piece in [
             Piece::Batch(&b"batch"[..]),
             Piece::Gap(3..7),
@@ -139,10 +182,13 @@ mod tests {
         }
         let mut arrived = BytesMut::new();
         let mut pieces = Vec::new();
+        let mut jobs_pieces = Vec::new();
         for byte in sent {
             arrived.put_u8(byte);
+            jobs_pieces.extend(JobsPiece::decode(&mut arrived).unwrap());
             pieces.extend(Piece::decode(&mut arrived).unwrap());
         }
+        assert_eq!(jobs_pieces, [jobs]);
         assert_eq!(
             pieces,
             [Piece::Batch("batch".into()), Piece::Gap(3..7), Piece::End(end)]

@@ -200,17 +200,26 @@ impl Client {
         self.put_chunks(&path, chunks).await
     }
 
-    /// Commits an offset in each shard for a group of Kafka's clients. A shard with `None` gets no commit.
+    /// Commits an offset in each shard for a group of Kafka's clients.
     pub async fn restore_kafka_group(
         &self,
         restore: &Restore,
         id: &str,
-        offsets: &[impl Copy + Into<Option<u64>> + Sync],
+        offsets: &[u64],
+    ) -> Result<(), Error> {
+        let commits = Vec::from_iter(offsets.iter().copied().map(Some));
+        self.restore_kafka_commits(restore, id, &commits).await
+    }
+
+    /// Like [`Self::restore_kafka_group`], but a shard with `None` gets no commit.
+    pub async fn restore_kafka_commits(
+        &self,
+        restore: &Restore,
+        id: &str,
+        commits: &[Option<u64>],
     ) -> Result<(), Error> {
         // As in Kafka's protocol, -1 stands for no commit.
-        let offsets = offsets
-            .iter()
-            .map(|&offset| offset.into().map_or(-1, u64::cast_signed));
+        let offsets = commits.iter().map(|commit| commit.map_or(-1, u64::cast_signed));
         let offsets = Vec::from_iter(offsets);
         let path = restore_path(restore, &format!("/kafka-groups/{}", encode(id)));
         self.call_with(Method::PUT, &path, &offsets).await

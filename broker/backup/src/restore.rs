@@ -188,7 +188,7 @@ pub async fn restore(
         notes.extend(topic_note(settings, &stream));
     }
     let is_served = wait_until_served(cluster, name, is_quorum(&request.spec)).await;
-    notes.extend(kafka::note_on_members(cluster, &entry, name).await?);
+    notes.extend(kafka::note_on_members(cluster, &entry, name).await);
     Ok(Some(Restored {
         is_served,
         name: name.to_owned(),

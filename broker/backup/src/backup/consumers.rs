@@ -14,6 +14,8 @@ pub(crate) struct Consumers {
     pub(crate) subscriptions: BTreeMap<String, BTreeMap<usize, u64>>,
     pub(crate) groups: BTreeMap<String, (GroupKind, BTreeMap<usize, u64>)>,
     pub(crate) unfinished: BTreeMap<String, BTreeMap<usize, UnfinishedJobs>>,
+    /// Whether the brokers may have left out commits of Kafka's groups. Before 0.6.0 they do so while a shard changes its leader.
+    pub(crate) may_lack_commits: bool,
 }
 
 impl Consumers {

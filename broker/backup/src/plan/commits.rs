@@ -10,7 +10,7 @@ use crate::format::manifest::{Entry, Group};
 /// Completes the `known` commits of the group with this name, and returns the shards in which it has none. Felix's own groups have no
 /// such shards.
 ///
-/// The brokers do not list a commit while its shard changes its leader, so one of the `previous` backup stays.
+/// The commits of `previous` stay. That would undo the deletion of a commit, so it is only for brokers that may not list them all.
 pub(crate) fn complete(
     name: &str,
     known: &mut BTreeMap<usize, u64>,

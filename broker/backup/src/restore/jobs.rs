@@ -1,6 +1,6 @@
 //! Sends the unfinished jobs of a shard's groups, and says what it means if the brokers do not take them.
 
-use felix_admin::{MAX_RUNS_PER_PAGE, Piece, UnfinishedJobs};
+use felix_admin::{JobsPiece, MAX_RUNS_PER_PAGE, UnfinishedJobs};
 
 use super::shard::Uploaded;
 use crate::{format::manifest::Entry, plan::jobs::all_from};
@@ -15,7 +15,7 @@ pub(super) fn note(shards: &[Uploaded]) -> Option<String> {
 }
 
 /// The pieces with the jobs of a shard.
-pub(super) fn pieces(entry: &Entry, number: usize) -> Vec<Piece<&'static [u8]>> {
+pub(super) fn pieces(entry: &Entry, number: usize) -> Vec<JobsPiece> {
     let mut pieces = Vec::new();
     for (name, group) in &entry.groups {
         let Some(jobs) = group.unfinished.get(&number) else {
@@ -26,14 +26,20 @@ pub(super) fn pieces(entry: &Entry, number: usize) -> Vec<Piece<&'static [u8]>> 
                 runs: runs.to_vec(),
                 ..all_from(jobs.end)
             };
-            pieces.push(Piece::Jobs(name.clone(), page));
+            pieces.push(JobsPiece {
+                group: name.clone(),
+                jobs: page,
+            });
         }
         for scheduled in jobs.scheduled.chunks(MAX_RUNS_PER_PAGE) {
             let page = UnfinishedJobs {
                 scheduled: scheduled.to_vec(),
                 ..all_from(jobs.end)
             };
-            pieces.push(Piece::Jobs(name.clone(), page));
+            pieces.push(JobsPiece {
+                group: name.clone(),
+                jobs: page,
+            });
         }
     }
     pieces

@@ -5,9 +5,6 @@ use felix_admin::{KAFKA_GROUP_PREFIX, Restore};
 use super::{RestoreOptions, shard::Uploaded};
 use crate::{Cluster, Error, format::manifest::Entry, plan::commits};
 
-/// The releases that can restore, but leave a group's members at their former positions.
-const RELEASES_WITHOUT_FENCING: [&str; 2] = ["0.4.", "0.5."];
-
 /// Takes the commits out of a copy under another name, unless the user wants them, and returns a note on that. A group's members need
 /// the right to subscribe to each topic in which it has commits, so those in a copy could lock them out.
 pub(super) fn leave_out_of_copy(entry: &mut Entry, options: &RestoreOptions) -> Option<String> {
@@ -34,31 +31,17 @@ pub(super) async fn commit(
         let offsets = commits.into_iter().zip(uploaded);
         let offsets = Vec::from_iter(offsets.map(|(commit, shard)| Some(shard.end.min(commit?))));
         cluster
-            .retry(async || cluster.admin.restore_kafka_group(restore, id, &offsets).await)
+            .retry(async || cluster.admin.restore_kafka_commits(restore, id, &offsets).await)
             .await?;
     }
     Ok(())
 }
 
-/// A note if an older broker lets running consumers commit over the offsets of the restored stream with this name.
-pub(super) async fn note_on_members(
-    cluster: &Cluster,
-    entry: &Entry,
-    name: &str,
-) -> Result<Option<String>, Error> {
+/// A note if an older broker may let running consumers commit over the offsets of the restored stream with this name.
+pub(super) async fn note_on_members(cluster: &Cluster, entry: &Entry, name: &str) -> Option<String> {
     let mut ids = Vec::from_iter(commits::of_entry(entry).into_iter().map(|(id, _)| id));
-    if ids.is_empty() {
-        return Ok(None);
-    }
-    let version = cluster
-        .retry(async || cluster.admin.broker().await)
-        .await?
-        .version;
-    if !RELEASES_WITHOUT_FENCING
-        .iter()
-        .any(|release| version.starts_with(release))
-    {
-        return Ok(None);
+    if ids.is_empty() || !cluster.may_have_brokers_before_0_6(name).await {
+        return None;
     }
     // The stream is restored by now, so a failed listing must not fail the restore. The note then names all groups.
     if let Ok(list) = cluster.admin.groups(name).await {
@@ -66,10 +49,10 @@ pub(super) async fn note_on_members(
         let running = Vec::from_iter(running.filter_map(|group| group.name.strip_prefix(KAFKA_GROUP_PREFIX)));
         ids.retain(|id| running.contains(id));
     }
-    Ok((!ids.is_empty()).then(|| {
+    (!ids.is_empty()).then(|| {
         format!(
-            "with brokers of {version}, running consumers of these Kafka groups may skip restored records: {}; stop them or upgrade to 0.6.0, and then delete the stream and restore it again",
+            "if any broker is older than 0.6.0, running consumers of these Kafka groups may skip restored records: {}; stop them or upgrade to 0.6.0, and then delete the stream and restore it again",
             ids.join(", ")
         )
-    }))
+    })
 }

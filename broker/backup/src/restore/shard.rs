@@ -3,7 +3,7 @@
 use std::{cell::Cell, mem, ops::Range, pin::pin};
 
 use bytes::Bytes;
-use felix_admin::{GroupKind, Piece, Restore, ShardEnd, Upload};
+use felix_admin::{GroupKind, JobsPiece, Piece, Restore, ShardEnd, Upload};
 use felix_wire::Batch;
 use futures::TryStreamExt as _;
 use jiff::Timestamp;
@@ -96,7 +96,7 @@ impl ShardUpload<'_> {
         &self,
         restore: &Restore,
         source: &ShardSource<'_>,
-        jobs: &[Piece<&[u8]>],
+        jobs: &[JobsPiece],
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {
         let sections = source.sections.iter();
@@ -131,7 +131,7 @@ impl ShardUpload<'_> {
     async fn send(
         &self,
         source: &ShardSource<'_>,
-        jobs: &[Piece<&[u8]>],
+        jobs: &[JobsPiece],
         sender: mpsc::Sender<Bytes>,
         sent_bytes: &Cell<usize>,
     ) -> Result<Uploaded, Error> {

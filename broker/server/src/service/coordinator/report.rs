@@ -108,10 +108,11 @@ impl Coordinator {
             let offsets = loaded.offsets(&Key::of_group(&group_id))?;
             for (topic, partition, committed) in offsets.into_iter().filter(|(topic, ..)| is_shown(topic)) {
                 let shard = partition.cast_unsigned() as usize;
-                let known = bounds
-                    .get(&(&*topic, shard))
-                    .map(|bounds| describe(committed.offset, bounds));
-                parts.entry(topic).or_default().shards.extend(known);
+                let known = bounds.get(&(&*topic, shard)).copied();
+                // A backup takes the list of one stream, which must have each commit. Metrics must not show a lag that is unknown.
+                let is_listed = known.is_some() || stream.is_some();
+                let described = describe(shard, committed.offset, known).filter(|_| is_listed);
+                parts.entry(topic).or_default().shards.extend(described);
             }
             for (topic, part) in parts {
                 streams.entry(topic).or_default().push(Group {
@@ -135,14 +136,16 @@ impl Serve<Coordinator> for ListKafkaGroups {
     }
 }
 
-fn describe(committed: i64, bounds: &Bounds) -> GroupShard {
+/// `None` for a negative offset, which stands for no commit. Without `bounds`, the lag is 0.
+fn describe(shard: usize, committed: i64, bounds: Option<&Bounds>) -> Option<GroupShard> {
     let unread = |range: &Range<i64>| u64::try_from(range.end - committed.max(range.start)).unwrap_or(0);
-    GroupShard {
-        shard: bounds.shard,
-        position: committed.try_into().unwrap_or(0),
-        lag: bounds.earlier.iter().chain([&bounds.offsets]).map(unread).sum(),
+    let lag = |bounds: &Bounds| bounds.earlier.iter().chain([&bounds.offsets]).map(unread).sum();
+    Some(GroupShard {
+        shard,
+        position: committed.try_into().ok()?,
+        lag: bounds.map_or(0, lag),
         ..GroupShard::default()
-    }
+    })
 }
 
 /// Converts an error for the admin API, whose client tries again unless the group is missing or has members.

@@ -1,7 +1,7 @@
 //! Turns the pieces of an upload into the files of a log. Every function here blocks.
 
 use bytes::{Bytes, BytesMut};
-use felix_admin::{GroupKind, Piece, ShardEnd, Upload};
+use felix_admin::{GroupKind, JobsPiece, Piece, ShardEnd, Upload};
 use felix_catalogue::{RestoredShard, ShardEntry, StreamSpec};
 use felix_core::Positions;
 use felix_log::{Rebuild, losses_before, offset_after_losses};
@@ -60,17 +60,24 @@ impl<'a> Writer<'a> {
         let mut arrived = BytesMut::new();
         for chunk in chunks {
             arrived.extend_from_slice(&chunk);
-            while let Some(piece) = Piece::decode(&mut arrived).map_err(UploadError::refused)? {
+            while let Some(piece) = self.next_piece(&mut arrived)? {
                 let sink = &mut |batch, index| self.files.append(batch, index);
                 match piece {
                     Piece::Batch(batch) => self.log.append(batch, sink)?,
                     Piece::Gap(gap) => self.log.append_gap(Offset(gap.start)..Offset(gap.end), sink)?,
-                    Piece::Jobs(group, jobs) => self.jobs.add(&group, &jobs)?,
                     Piece::End(end) => return self.finish(end, now),
                 }
             }
         }
         Err(UploadError::refused("the upload lacks its last piece"))
+    }
+
+    /// Takes the next piece of the log, and collects the jobs before it.
+    fn next_piece(&mut self, arrived: &mut BytesMut) -> Result<Option<Piece>, UploadError> {
+        while let Some(piece) = JobsPiece::decode(arrived).map_err(UploadError::refused)? {
+            self.jobs.add(&piece.group, &piece.jobs)?;
+        }
+        Piece::decode(arrived).map_err(UploadError::refused)
     }
 
     fn finish(mut self, end: ShardEnd, now: Nanos) -> Result<RestoredShard, UploadError> {
