@@ -6,7 +6,8 @@ use felix_broker::EmbeddedBroker;
 use hyper::Method;
 use kafka_protocol::{
     ResponseError,
-    messages::{SaslAuthenticateRequest, SaslHandshakeRequest},
+    messages::{FetchResponse, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
+    protocol::Decodable,
 };
 use serde_json::{Value, json};
 
@@ -133,7 +134,13 @@ async fn a_changed_or_removed_password_ends_only_the_connections_of_its_user() {
         with_users("token", &[("ann", SECOND_HASH), ("bob", SECOND_HASH)]),
     )
     .await;
-    assert!(ann.is_closed().await);
+    // A Fetch that was not waiting yet is refused before the connection closes.
+    if let Some(mut bytes) = ann.receive_bytes().await {
+        ResponseHeader::decode(&mut bytes, 0).unwrap();
+        let response = FetchResponse::decode(&mut bytes, 11).unwrap();
+        assert_ne!(response.responses[0].partitions[0].error_code, 0);
+        assert!(ann.is_closed().await);
+    }
     assert!(login(&broker, "ann", FIRST).await.is_err());
     let mut ann = login(&broker, "ann", SECOND).await.unwrap();
     bob.metadata().await;
