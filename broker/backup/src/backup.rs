@@ -19,6 +19,7 @@ use crate::{
     Cluster, Error, Store,
     cluster::RETRY_PAUSE,
     format::manifest::{Manifest, Writer},
+    job_lists,
     plan::{
         work,
         writer::{self, DueMaintenance, ManifestAges},
@@ -122,6 +123,9 @@ async fn attempt(
     for damaged in previous.damaged.drain(..) {
         done.failures.push(("the last backup".to_owned(), damaged));
     }
+    for what in &previous.damaged_lists {
+        done.warn(format!("{what}; this run writes it again if its jobs are unchanged, so check the earlier backups with `backup verify`"));
+    }
     let last = previous.manifest.as_ref();
     let clock_offset = clock_offset(source).await?;
     let mut due = DueMaintenance::at(source.now() + clock_offset, last, options.keep);
@@ -155,6 +159,7 @@ async fn attempt(
         }
     }
     manifest.writer = Some(writer);
+    job_lists::write(store, &mut manifest, last, &previous.intact_lists).await?;
     let name = store.put_manifest(&manifest).await?;
     for (name, gap) in outcome.gaps {
         done.failures.push((format!("stream {name}"), gap));

@@ -27,5 +27,6 @@ pub async fn forget(store: &Store, backups: &Backups) -> Result<(), Error> {
         }
         store.clear(&folder).await?;
     }
-    Ok(())
+    let folder = entry.job_folder();
+    store.delete(&folder, store.job_lists(&folder).await?).await
 }

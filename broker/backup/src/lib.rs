@@ -8,6 +8,7 @@ mod cluster;
 mod error;
 mod forget;
 mod format;
+mod job_lists;
 #[cfg(test)]
 mod model;
 mod plan;

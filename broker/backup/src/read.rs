@@ -16,6 +16,7 @@ use jiff::Timestamp;
 use crate::{
     Backups, Error, History, Store,
     format::{cut::dense_from, object::Object},
+    job_lists,
     plan::{
         coverage::{Part, cover},
         gaps::Gaps,
@@ -106,6 +107,10 @@ pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error>
             }
         }
         verified.gaps += gaps.count();
+    }
+    for what in job_lists::verify(store, backups).await? {
+        verified.damaged += 1;
+        verified.first_damage.get_or_insert(what);
     }
     Ok(verified)
 }

@@ -2,7 +2,7 @@
 
 mod compression;
 mod existing;
-mod jobs;
+pub(crate) mod jobs;
 mod kafka;
 mod retention;
 mod shard;
@@ -49,7 +49,7 @@ pub struct RestoreOptions {
     pub retention_age: Option<u64>,
     /// Whether `retention_age` also applies if it is shorter than that of the backup.
     pub may_shorten_retention: bool,
-    /// Damaged and missing objects become gaps.
+    /// Damaged and missing objects become gaps. Without its job list, a group repeats jobs.
     pub skip_damaged: bool,
     /// Whether Kafka's groups get their offsets under another name too.
     pub kafka_offsets: bool,
@@ -108,11 +108,14 @@ pub async fn restore(
     options: &RestoreOptions,
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
-    let mut point = history.point(backups)?;
+    let mut interrupted = pin!(interrupted);
+    let mut point = tokio::select! {
+        point = jobs::read_point(store, history, backups, options.skip_damaged) => point?,
+        () = &mut interrupted => return Ok(None),
+    };
     point
         .notes
         .extend(kafka::leave_out_of_copy(&mut point.entry, options));
-    let mut interrupted = pin!(interrupted);
     let raised = tokio::select! {
         raised = retention::raised_bytes(store, &point) => raised?,
         () = &mut interrupted => return Ok(None),

@@ -134,6 +134,11 @@ impl Store {
         Ok(name)
     }
 
+    /// The names of a stream's job lists, which are formed like those of manifests.
+    pub(crate) async fn job_lists(&self, folder: &str) -> Result<Vec<String>, Error> {
+        self.manifest_names(folder, None).await
+    }
+
     /// The objects of a shard, sorted by their first offsets.
     pub(crate) async fn objects(&self, folder: &str) -> Result<Vec<Object>, Error> {
         self.objects_from(folder, 0).await

@@ -1,13 +1,16 @@
 //! Finds the last manifest of this cluster, and those of the other writers, without listing all manifests.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use jiff::Timestamp;
 
 use crate::{
     Error, Store,
-    format::manifest::{self, LATEST_FOLDER, Manifest},
-    history,
+    format::{
+        jobs::ListPath,
+        manifest::{self, LATEST_FOLDER, Manifest},
+    },
+    history, job_lists,
     plan::writer::Identity,
 };
 
@@ -24,6 +27,10 @@ pub(super) struct PreviousBackup {
     pub(super) others: BTreeMap<String, Timestamp>,
     /// The errors of the damaged manifests. They are skipped, so that one of them does not stop all backups.
     pub(super) damaged: Vec<Error>,
+    /// The job lists of the last manifest that could be read.
+    pub(super) intact_lists: BTreeSet<ListPath>,
+    /// What is wrong with its other job lists.
+    pub(super) damaged_lists: Vec<String>,
     markers: Vec<String>,
 }
 
@@ -67,6 +74,7 @@ impl PreviousBackup {
                 Some(writer) => previous.writer = Some(writer.id.clone()),
                 None => history(store, None).await?.complete(own),
             }
+            (previous.intact_lists, previous.damaged_lists) = job_lists::fill(store, own).await?;
         }
         if let Some(own) = &previous.writer {
             previous.others.remove(own);

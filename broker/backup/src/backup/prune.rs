@@ -143,6 +143,7 @@ async fn prune_before(
     oldest_kept: Timestamp,
 ) -> Result<(), Error> {
     let is_of_0_4_0 = next.writer.is_none();
+    let next_time = next.time;
     let mut pruning = Pruning::before(next);
     for name in expired.iter().rev() {
         // If a manifest is gone, another run is pruning, and may have put what it keeps under another name.
@@ -177,6 +178,7 @@ async fn prune_before(
         .buffer_unordered(SHARDS_AT_ONCE)
         .try_collect::<()>()
         .await?;
+    prune_job_lists(store, &pruning, next_time).await?;
     let abandoned = oldest_kept.checked_sub(LONGEST_COPY).map_or(0, FullCopy::id_at);
     let floors = pruning.floors().map(|(_, floor)| floor);
     prune_full_copies(store, floors.filter(|entry| entry.is_compacted()), abandoned).await
@@ -188,6 +190,28 @@ async fn prune_objects(store: &Store, folder: String, first: u64) -> Result<(), 
     store
         .delete(&folder, unneeded.map(|object| object.name()).collect())
         .await
+}
+
+/// Deletes the job lists from before `next_time` that no manifest has. A later one may belong to a run that has no manifest yet.
+async fn prune_job_lists(store: &Store, pruning: &Pruning, next_time: Timestamp) -> Result<(), Error> {
+    let listings = stream::iter(pruning.floors()).map(|(_, floor)| async move {
+        let mut names = store.job_lists(&floor.job_folder()).await?;
+        let kept = floor.job_list.as_ref().map(|list| &list.name);
+        names.retain(|name| Some(name) != kept && manifest::time_of(name) < Some(next_time));
+        Ok::<_, Error>((floor, names))
+    });
+    let mut candidates: Vec<_> = listings.buffer_unordered(SHARDS_AT_ONCE).try_collect().await?;
+    candidates.retain(|(_, names)| !names.is_empty());
+    if candidates.is_empty() {
+        return Ok(());
+    }
+    // If two runs have overlapped, the later one may have kept the older list. So all manifests are checked.
+    let history = history(store, None).await?;
+    for (floor, mut names) in candidates {
+        names.retain(|name| !history.has_job_list(&floor.incarnation, name));
+        store.delete(&floor.job_folder(), names).await?;
+    }
+    Ok(())
 }
 
 /// Deletes the full copies that no manifest has, if they are older than that of the floor, or if their id is below `abandoned`.

@@ -1,4 +1,4 @@
-//! The manifest: what one run has found of each stream. It names no object; the names of those say which offsets they have.
+//! The manifest: what one run has found of each stream. It names no object with records; their names say which offsets they have.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use twox_hash::XxHash64;
 
+use super::jobs::ListReference;
 use crate::Error;
 
 pub(crate) const FOLDER: &str = "manifests";
@@ -18,7 +19,7 @@ const PLAIN_FORMAT: u32 = 1;
 /// An object has a compressed batch. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
 const COMPRESSED_FORMAT: u32 = 2;
 /// Names sort by time. They have no colon, which some file systems refuse.
-const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
+pub(super) const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -74,6 +75,9 @@ pub(crate) struct Entry {
     /// The committed offset in each shard.
     pub(crate) subscriptions: BTreeMap<String, Vec<u64>>,
     pub(crate) groups: BTreeMap<String, Group>,
+    /// Set if the positions of the groups do not say which jobs are unfinished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) job_list: Option<ListReference>,
     /// Whether the stream was deleted. Usually the writer's next manifest shows that by lacking the stream. Pruning may delete that
     /// manifest, and therefore sets this field.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
@@ -180,7 +184,8 @@ pub(crate) struct Group {
     /// For each shard, the offset below which all is acknowledged.
     pub(crate) positions: Vec<u64>,
     /// By shard, what the group has left to do from its position on. In a shard without an entry, that is every job.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty", with = "super::jobs")]
+    /// It is empty until the [`Entry::job_list`] is read.
+    #[serde(skip)]
     pub(crate) unfinished: BTreeMap<usize, UnfinishedJobs>,
     /// The shards in which a group of Kafka's clients has no commit. Its position there is the shard's first offset.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
@@ -346,7 +351,7 @@ pub(crate) fn writer_id(random: &str) -> String {
     format!("{:016x}", XxHash64::oneshot(0, random.as_bytes()))
 }
 
-fn suffix(bytes: &[u8]) -> String {
+pub(super) fn suffix(bytes: &[u8]) -> String {
     format!("-{:016x}.json", XxHash64::oneshot(0, bytes))
 }
 

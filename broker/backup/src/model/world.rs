@@ -416,10 +416,12 @@ impl World {
         backups: &Backups,
         until: Option<Timestamp>,
     ) -> Option<Upload> {
-        let Ok(mut point) = history.point(backups) else {
+        if history.point(backups).is_err() {
             assert!(until.is_some(), "the newest backup can be restored");
             return None;
-        };
+        }
+        let point = crate::restore::jobs::read_point(&self.store, history, backups, false).await;
+        let mut point = point.expect("the store has each job list that a restore needs");
         let mut logs = <[Log; SHARDS]>::default();
         for (number, log) in logs.iter_mut().enumerate() {
             *log = cluster::read(&self.store, &point, number).await;

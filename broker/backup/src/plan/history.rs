@@ -65,6 +65,8 @@ pub struct Backups {
     firsts: BTreeMap<usize, u64>,
     /// By shard and id, the last backup with each full copy of a compacted stream.
     full_copies: BTreeMap<(usize, u64), Shard>,
+    /// The names of the job lists that any of them refers to.
+    pub(crate) job_lists: BTreeSet<String>,
 }
 
 impl History {
@@ -122,6 +124,7 @@ impl History {
                 losses: LostSpan::all(&entry, None),
                 firsts: BTreeMap::new(),
                 full_copies: BTreeMap::new(),
+                job_lists: BTreeSet::new(),
             });
             backups.is_deleted = entry.deleted && is_past(entry.time);
             backups.add(entry, until);
@@ -159,6 +162,12 @@ impl History {
     pub(crate) fn has_full_copy(&self, incarnation: &str, shard: usize, id: u64) -> bool {
         let backups = self.by_incarnation.get(incarnation);
         backups.is_some_and(|backups| backups.full_copies.contains_key(&(shard, id)))
+    }
+
+    /// Whether any manifest needs this job list.
+    pub(crate) fn has_job_list(&self, incarnation: &str, name: &str) -> bool {
+        let backups = self.by_incarnation.get(incarnation);
+        backups.is_some_and(|backups| backups.job_lists.contains(name))
     }
 
     /// Sorted by name, and then from the oldest on.
@@ -222,6 +231,8 @@ impl Backups {
                 last.end = last.end.max(shard.end);
             }
         }
+        self.job_lists
+            .extend(entry.job_list.iter().map(|list| list.name.clone()));
         if self.is_ahead_of(&entry) {
             return;
         }

@@ -1,10 +1,16 @@
 //! Decides which jobs of a group a backup has as unfinished. In doubt a job is unfinished, so it may be repeated, but never skipped.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, ops::Range};
 
 use felix_admin::{GroupKind, JobRun, UnfinishedJobs};
 
-use crate::format::manifest::{Entry, Group};
+use crate::format::{
+    jobs::{JobList, ListPath},
+    manifest::{Entry, Group},
+};
+
+/// The job lists that have been read.
+pub(crate) type JobLists = BTreeMap<ListPath, JobList>;
 
 impl Group {
     pub(crate) fn jobs(&self, number: usize) -> UnfinishedJobs {
@@ -55,6 +61,20 @@ pub(crate) fn all_from(position: u64) -> UnfinishedJobs {
     UnfinishedJobs {
         end: position,
         ..UnfinishedJobs::default()
+    }
+}
+
+/// For an entry whose job list cannot be read. A backup that takes over one of its groups then warns of repeated jobs.
+pub(crate) fn mark_partial(entry: &mut Entry) {
+    for (name, ends) in entry.job_list.iter().flat_map(|list| &list.ends) {
+        let Some(group) = entry.groups.get_mut(name) else {
+            continue;
+        };
+        for &number in ends.keys() {
+            let mut jobs = group.jobs(number);
+            jobs.is_partial = true;
+            group.set_jobs(number, jobs);
+        }
     }
 }
 

@@ -8,9 +8,11 @@ use std::ops::Range;
 use super::{
     entry::hold_back_before,
     history::{Backups, History},
+    jobs::JobLists,
     offsets,
 };
 use crate::format::{
+    jobs::ListPath,
     manifest::{Entry, Loss},
     origin,
 };
@@ -35,8 +37,19 @@ pub(super) enum MissingReason {
 }
 
 impl History {
-    /// Adds to an `entry` of `backups` what only its origin has. Returns the sections of each shard, in the order of their offsets.
-    pub(super) fn join(&self, backups: &Backups, entry: &mut Entry) -> Vec<Vec<Section>> {
+    /// Adds to an `entry` of `backups` what only its origin has. Returns the sections of each shard, in the order of their offsets,
+    /// and the job lists that the groups need. They get the jobs of those that are among `lists`.
+    pub(super) fn join(
+        &self,
+        backups: &Backups,
+        entry: &mut Entry,
+        lists: &JobLists,
+    ) -> (Vec<Vec<Section>>, Vec<ListPath>) {
+        let own_list = entry.job_list_path();
+        if let Some(list) = own_list.as_ref().and_then(|path| lists.get(path)) {
+            list.fill(entry);
+        }
+        let mut needed = Vec::from_iter(own_list);
         let own = (0..entry.shards.len()).map(|number| vec![section(entry, number)]);
         let mut sections = Vec::from_iter(own);
         // Only the origin's newest backup can be joined. If the stream was restored from another one, it is unknown which records it
@@ -44,11 +57,12 @@ impl History {
         let origin = self.origin_of(backups.incarnation());
         let Some(origin) = origin.filter(|origin| origin::continues(backups.incarnation(), &origin.newest))
         else {
-            return sections;
+            return (sections, needed);
         };
         let mut former = origin.newest.clone();
-        let former_sections = self.join(origin, &mut former);
-        if (0..entry.shards.len()).any(|number| entry.copied(number).is_none()) {
+        let (former_sections, former_lists) = self.join(origin, &mut former, lists);
+        let lacks_a_shard = (0..entry.shards.len()).any(|number| entry.copied(number).is_none());
+        if lacks_a_shard {
             // No run has read the positions of all shards.
             entry.subscriptions.extend(former.subscriptions.clone());
             entry.groups.extend(former.groups.clone());
@@ -69,13 +83,16 @@ impl History {
             sections[number] = [&former_sections[number][..], &[later]].concat();
         }
         hold_back_before(entry, &former, &lost_ends);
-        sections
+        if lacks_a_shard || lost_ends.iter().any(|end| *end > 0) {
+            needed.extend(former_lists);
+        }
+        (sections, needed)
     }
 
     /// The newest of `backups`, with what only its origin has.
     pub(super) fn joined(&self, backups: &Backups) -> Entry {
         let mut entry = backups.newest.clone();
-        self.join(backups, &mut entry);
+        self.join(backups, &mut entry, &JobLists::new());
         entry
     }
 
@@ -134,7 +151,7 @@ impl History {
             let mut entries = other.first_whole.iter().chain([&other.newest]);
             entries.any(|entry| {
                 // A backup between these two may have a higher limit.
-                let sections = self.join(other, &mut entry.without_retention_bytes());
+                let (sections, _) = self.join(other, &mut entry.without_retention_bytes(), &JobLists::new());
                 let mut inherited = sections.iter().flat_map(|sections| sections.iter().rev().skip(1));
                 inherited.any(|section| section.incarnation == backups.incarnation())
             })

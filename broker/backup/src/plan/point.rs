@@ -5,6 +5,7 @@ use jiff::Timestamp;
 use super::{
     commits,
     history::{Backups, History},
+    jobs::JobLists,
     losses::LostSpan,
     offsets,
     origins::{MissingReason, Section},
@@ -13,6 +14,7 @@ use super::{
 use crate::{
     Error,
     format::{
+        jobs::ListPath,
         manifest::{Entry, Shard},
         origin,
     },
@@ -24,6 +26,8 @@ pub(crate) struct Point {
     pub(crate) entry: Entry,
     /// For each shard, where its objects are.
     pub(crate) sections: Vec<Vec<Section>>,
+    /// The job lists that its groups need.
+    pub(crate) job_lists: Vec<ListPath>,
     /// Records that were appended after this time are left out.
     pub(crate) cut: Option<Timestamp>,
     /// For each shard, the end of the last backup before the `cut`. Only the batches themselves tell how many later ones are restored.
@@ -37,8 +41,13 @@ pub(crate) struct Point {
 }
 
 impl History {
-    /// The newest backup, or the stream at the time of the restore.
+    /// The newest backup, or the stream at the time of the restore. Its groups have only their positions.
     pub(crate) fn point(&self, backups: &Backups) -> Result<Point, Error> {
+        self.point_with_jobs(backups, &JobLists::new())
+    }
+
+    /// Like [`Self::point`], but the groups have the jobs of these `lists`.
+    pub(crate) fn point_with_jobs(&self, backups: &Backups, lists: &JobLists) -> Result<Point, Error> {
         let mut point = match (self.until, &backups.before, &backups.after) {
             (Some(until), Some(before), _) if before.time == until && before.complete_time() == until => {
                 Point::whole(before)
@@ -54,7 +63,7 @@ impl History {
                 ..Point::whole(&backups.newest)
             },
         };
-        point.sections = self.join(backups, &mut point.entry);
+        (point.sections, point.job_lists) = self.join(backups, &mut point.entry, lists);
         if let Some(origin) = self.origin_of(backups.incarnation()) {
             for (number, reason) in self.missing_records(backups, &point.entry, &self.joined(origin)) {
                 let lack = match reason {
@@ -126,6 +135,7 @@ impl Point {
         Self {
             entry: entry.clone(),
             sections: Vec::new(),
+            job_lists: Vec::new(),
             cut: None,
             earlier_ends: Vec::from_iter(entry.shards.iter().map(|shard| shard.end)),
             time: entry.complete_time(),
@@ -187,9 +197,7 @@ fn between(
         shard.loss = earlier.and_then(|earlier| earlier.loss);
     }
     let firsts = Vec::from_iter(entry.shards.iter().map(|shard| shard.first));
-    for group in entry.groups.values_mut() {
-        group.unfinished.clear();
-    }
+    entry.job_list = before.and_then(|before| before.job_list.clone());
     let groups = entry.groups.values_mut().map(|group| &mut group.positions);
     for positions in entry.subscriptions.values_mut().chain(groups) {
         positions.clone_from(&firsts);
@@ -217,6 +225,7 @@ fn between(
         time: until.min(entry.complete_time()),
         entry,
         sections: Vec::new(),
+        job_lists: Vec::new(),
         cut: Some(until),
         earlier_ends,
         losses: Vec::new(),

@@ -6,7 +6,7 @@ use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{changes, checks_no_tokens, retention, shard::is_after, source::ShardSource, topic_note};
+use super::{changes, checks_no_tokens, jobs, retention, shard::is_after, source::ShardSource, topic_note};
 use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
@@ -120,8 +120,13 @@ pub async fn earlier_notes(
         return Ok(Vec::new());
     }
     // A restore with these flags would fail, so the stream comes from a restore with other flags.
-    let Ok(mut point) = history.point(backups) else {
+    let Ok(without_jobs) = history.point(backups) else {
         return Ok(Vec::new());
+    };
+    let mut point = match jobs::read_point(store, history, backups, skip_damaged).await {
+        // The earlier restore would have failed, so the damage is newer.
+        Err(Error::Damaged(_)) => without_jobs,
+        read => read?,
     };
     let is_open = checks_no_tokens(cluster).await?;
     let raised = retention::raised_bytes(store, &point).await?;

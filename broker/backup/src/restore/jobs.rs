@@ -1,9 +1,35 @@
-//! Sends the unfinished jobs of a shard's groups, and says what it means if the brokers do not take them.
+//! Reads and sends the unfinished jobs of the groups, and says what it means if the brokers do not take them.
 
 use felix_admin::{JobsPiece, MAX_RUNS_PER_PAGE, UnfinishedJobs};
 
 use super::shard::Uploaded;
-use crate::{format::manifest::Entry, plan::jobs::all_from};
+use crate::{
+    Backups, Error, History, Store,
+    format::manifest::Entry,
+    job_lists,
+    plan::{jobs::all_from, point::Point},
+};
+
+/// What a stream is restored to, with the jobs of its groups. Without its job list, a group goes on at its position.
+pub(crate) async fn read_point(
+    store: &Store,
+    history: &History,
+    backups: &Backups,
+    skip_damaged: bool,
+) -> Result<Point, Error> {
+    let needed = history.point(backups)?.job_lists;
+    let (lists, damage) = job_lists::read(store, &needed).await?;
+    let mut point = history.point_with_jobs(backups, &lists)?;
+    for what in damage {
+        if !skip_damaged {
+            return Err(Error::Damaged(what));
+        }
+        point.notes.push(format!(
+            "its groups repeat all jobs after their oldest unfinished one, and forget attempts and postponements, because {what}"
+        ));
+    }
+    Ok(point)
+}
 
 /// The warning for a stream whose groups have got only their positions.
 pub(super) fn note(shards: &[Uploaded]) -> Option<String> {

@@ -264,7 +264,7 @@ fn has_later_records() -> Failure {
 fn explain(error: Error) -> Failure {
     match error {
         Error::Damaged(what) => Failure::permanent(format!(
-            "{what}; put an intact version back, or accept a gap with --skip-damaged"
+            "{what}; put an intact version back, or accept a gap or repeated jobs with --skip-damaged"
         )),
         Error::Admin(error) if error.code() == Some("NoSuchPath") => {
             Failure::permanent("this broker cannot restore; upgrade it")

@@ -1,6 +1,7 @@
 //! A backup has the unfinished jobs of each group, so a restore repeats no finished one.
 
 use std::{
+    fs,
     path::Path,
     time::{Duration, SystemTime},
 };
@@ -88,6 +89,100 @@ async fn more_postponed_jobs_than_a_page_has_stay_postponed() {
     assert_eq!(first.text, "new\n");
     let groups = broker.admin_api().groups("copy").await.unwrap().groups;
     assert_eq!(groups[0].postponed, postponed as u64);
+}
+
+/// Adds a job to `mails`, and postpones or finishes it.
+async fn add_job(broker: &Broker, value: &str) {
+    broker.felix(&format!("publish mails {value}")).ends(0).await;
+    let client = broker.client().connect().await.unwrap();
+    let subscription = client.subscribe("mails").start(Start::Earliest);
+    let member = subscription.group("senders").open().await.unwrap();
+    match in_time(member.next()).await.unwrap() {
+        Some(GroupEvent::Job(job)) if value == "now" => job.ack(),
+        Some(GroupEvent::Job(job)) => job
+            .postpone(SystemTime::now() + Duration::from_hours(24))
+            .unwrap(),
+        other => panic!("{other:?} is no job"),
+    }
+    member.close().await.unwrap();
+}
+
+/// A backup of a postponed job and a finished one.
+async fn first_backup() -> (Broker, Backups) {
+    let broker = Broker::start().await;
+    broker.stream("mails", json!({ "class": "durable" })).await;
+    add_job(&broker, "later").await;
+    add_job(&broker, "now").await;
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+    (broker, backups)
+}
+
+#[tokio::test]
+async fn a_job_list_is_stored_once_and_goes_with_its_last_manifest() {
+    let (broker, backups) = first_backup().await;
+    let first = backups.files("/jobs/");
+    assert_eq!(first.len(), 1);
+    add_job(&broker, "now").await;
+    backups.run(&broker, "backup URL --keep 1ms", 0).await;
+    assert_eq!(backups.files("/jobs/"), first);
+    add_job(&broker, "later").await;
+    backups.run(&broker, "backup URL", 0).await;
+    let both = backups.files("/jobs/");
+    assert_eq!(both.len(), 2);
+    backups.run(&broker, "backup URL --keep 1ms", 0).await;
+    assert_eq!(backups.files("/jobs/"), both[1..]);
+    let verified = backups.run(&broker, "backup verify URL --json", 0).await.json();
+    let incarnation = verified[0]["incarnation"].as_str().unwrap();
+    backups
+        .run(&broker, &format!("backup forget URL mails {incarnation}"), 0)
+        .await;
+    assert_eq!(backups.files("/streams/").len(), 0);
+}
+
+#[tokio::test]
+async fn a_damaged_or_missing_job_list_is_reported_and_loses_no_job() {
+    let (broker, backups) = first_backup().await;
+    let list = backups.files("/jobs/").remove(0);
+    for fault in ["damaged", "missing"] {
+        if fault == "damaged" {
+            fs::write(&list, "{}").unwrap();
+        } else {
+            fs::remove_file(&list).unwrap();
+        }
+        let what = format!(".json is {fault}");
+        let restore = format!("restore URL mails --as {fault}");
+        backups.run(&broker, "backup verify URL", 1).await.noted(&what);
+        backups.run(&broker, &restore, 1).await.noted(&what);
+        let skipped = backups
+            .run(&broker, &format!("{restore} --skip-damaged"), 0)
+            .await;
+        skipped.noted("its groups repeat all jobs");
+        let again = broker
+            .felix(&format!("tail {fault} --group senders --count 2"))
+            .ends(0)
+            .await;
+        assert_eq!(again.text, "later\nnow\n");
+        backups.run(&broker, "backup URL", 0).await.noted(&what);
+        backups.run(&broker, "backup verify URL", 0).await;
+    }
+}
+
+#[tokio::test]
+async fn a_restore_needs_no_job_list_of_an_earlier_backup_or_of_its_origin() {
+    let (broker, backups) = first_backup().await;
+    add_job(&broker, "later").await;
+    backups.run(&broker, "backup URL", 0).await;
+    let lists = backups.files("/jobs/");
+    fs::remove_file(&lists[0]).unwrap();
+    backups.run(&broker, "backup verify URL", 1).await;
+    let new = Broker::start().await;
+    backups.run(&new, "restore URL mails", 0).await;
+    backups.run(&new, "backup URL", 0).await;
+    fs::remove_file(&lists[1]).unwrap();
+    backups.run(&new, "restore URL mails --as copy", 0).await;
+    let groups = new.admin_api().groups("copy").await.unwrap().groups;
+    assert_eq!(groups[0].postponed, 2);
 }
 
 #[tokio::test]
