@@ -102,7 +102,7 @@ async fn add_job(broker: &Broker, value: &str) {
         Some(GroupEvent::Job(job)) => job
             .postpone(SystemTime::now() + Duration::from_hours(24))
             .unwrap(),
-        other => panic!("{other:?} is no job"),
+        other => unreachable!("{other:?} is no job"),
     }
     member.close().await.unwrap();
 }
