@@ -121,6 +121,11 @@ async fn replay(cluster: &TestCluster, exchange: &Value) {
     let method = exchange["method"].as_str().unwrap();
     let path = exchange["path"].as_str().unwrap();
     let body = Some(exchange["body"].clone()).filter(|body| !body.is_null());
+    let mut varying = [VARYING_FIELDS, ALSO_VARYING].concat();
+    // For this quorum stream, releases up to 0.5.0 wrongly gave the time of the first control batch.
+    if path == "/api/v1/streams/orders/shards" {
+        varying.push("oldestRecord");
+    }
     let differences = async || {
         let (status, response) = cluster[0]
             .api()
@@ -130,11 +135,7 @@ async fn replay(cluster: &TestCluster, exchange: &Value) {
             method,
             path,
             status,
-            lost(
-                &exchange["answer"],
-                &response,
-                &[VARYING_FIELDS, ALSO_VARYING].concat(),
-            ),
+            lost(&exchange["answer"], &response, &varying),
         )
     };
     until(differences, |(.., status, lost)| {
