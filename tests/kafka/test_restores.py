@@ -1,5 +1,7 @@
-"""A topic is deleted and restored while its consumer runs. tests/backup/test_kafka_groups.py has librdkafka's consumers."""
+"""A topic is lost and restored while its consumer runs. tests/backup/test_kafka_groups.py has librdkafka's consumers."""
 
+import shutil
+import signal
 from collections import Counter
 from contextlib import closing
 from pathlib import Path
@@ -7,16 +9,28 @@ from pathlib import Path
 import pytest
 from confluent_kafka import Consumer, TopicPartition
 
-from brokers import running, wait_for
+from brokers import Brokers, running, wait_for
 from clients import SHARDS, Driver, felix, felix_program, librdkafka_settings
 
 TOPIC = "orders"
 VALUES = range(100)
 
 
+def replace_cluster(brokers: Brokers) -> None:
+    for number in brokers.numbers:
+        brokers.kill(number)
+        shutil.rmtree(brokers.folder / str(number))
+    for number in brokers.numbers:
+        brokers.start(number)
+    brokers.call("POST", "cluster/found")
+    brokers.wait_until_serving()
+
+
 @pytest.mark.long
-@pytest.mark.parametrize("client", ["aiokafka", "kafka-python", "java-4"])
-def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, tmp_path: Path) -> None:
+@pytest.mark.parametrize(
+    ("client", "lost"), [("aiokafka", "topic"), ("kafka-python", "topic"), ("java-4", "topic"), ("aiokafka", "cluster")]
+)
+def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, lost: str, tmp_path: Path) -> None:
     (tmp_path / "store").mkdir()
     url = f"file://{tmp_path}/store"
     with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
@@ -32,6 +46,12 @@ def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, tmp_pat
 
             wait_for("all records", lambda: counts() >= Counter(VALUES))
             expected = counts() + Counter(VALUES)
-            felix(brokers, "streams", "delete", TOPIC, "--yes")
+            if lost == "topic":
+                felix(brokers, "streams", "delete", TOPIC, "--yes")
+            else:
+                # If aiokafka joined while the topic is missing, it would look for it again only after five minutes.
+                member.process.send_signal(signal.SIGSTOP)
+                replace_cluster(brokers)
             felix(brokers, "restore", url)
+            member.process.send_signal(signal.SIGCONT)
             wait_for("the restored records", lambda: counts() >= expected)

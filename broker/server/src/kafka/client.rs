@@ -15,6 +15,7 @@ use super::{
         wrong_broker::{self, WrongBrokerRequests},
     },
     fetch::{CaughtUpPartitions, FetchHints},
+    groups::former_member::FormerMember,
     produce::Publishers,
 };
 use crate::{
@@ -55,6 +56,7 @@ pub(super) struct Client {
     pub(super) publishers: Publishers,
     pub(super) caught_up: CaughtUpPartitions,
     pub(super) fetch_hints: FetchHints,
+    pub(super) former_member: FormerMember,
     pub(super) wrong_broker: WrongBrokerRequests,
     /// A right is checked at its first use, and from then on by the session's review, as over QUIC.
     grants: Cache<(Incarnation, Action), Granted>,
@@ -92,6 +94,7 @@ impl Client {
             publishers: Publishers::new(),
             caught_up: CaughtUpPartitions::default(),
             fetch_hints: FetchHints::default(),
+            former_member: FormerMember::default(),
             wrong_broker: WrongBrokerRequests::default(),
             grants: Cache::new(OWN_GRANTS, GRANT_BYTES),
         })

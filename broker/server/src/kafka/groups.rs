@@ -1,6 +1,7 @@
 //! The requests of a group's members: FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 pub(super) mod admin;
+pub(super) mod former_member;
 pub(super) mod offsets;
 mod rights;
 
@@ -138,6 +139,7 @@ pub(super) async fn heartbeat(
         Err(ErrorCode::CoordinatorLoadInProgress) => Ok(()),
         other => other,
     };
+    client.former_member.note(&membership, outcome);
     HeartbeatResponse(counted(client, ApiKey::Heartbeat, outcome))
 }
 

@@ -42,6 +42,18 @@ pub(in crate::kafka) async fn offset_commit(
     client: &Client,
     request: OffsetCommitRequest,
 ) -> OffsetCommitResponse {
+    // A client without the right to a topic must not learn whether it exists.
+    if client
+        .former_member
+        .may_undo_restore(&request, &client.broker.catalogue.current())
+        && request
+            .topics
+            .iter()
+            .all(|topic| rights::check_topic(client, &topic.name).is_ok())
+    {
+        let refused = counted(client, ApiKey::OffsetCommit, Err(ErrorCode::UnknownMemberId));
+        return OffsetCommitResponse(by_topic::map(&request.topics, |_, _, _| refused));
+    }
     let OffsetCommitRequest { membership, topics } = request;
     let mut outcomes = check_partitions(client, &topics);
     let mut offsets = Vec::new();
@@ -64,6 +76,7 @@ pub(in crate::kafka) async fn offset_commit(
         Ok(loaded) if !offsets.is_empty() => loaded.commit(&membership, &offsets).await,
         found => found.map(drop),
     };
+    client.former_member.note(&membership, stored);
     let outcome =
         |_: &str, _, checked: &Result<(), _>| counted(client, ApiKey::OffsetCommit, checked.and(stored));
     OffsetCommitResponse(by_topic::map(&outcomes, outcome))
