@@ -323,6 +323,9 @@ impl<'a> StreamBackup<'a> {
                 for (number, jobs) in consumers.unfinished.remove(&name).unwrap_or_default() {
                     group.set_jobs(number, jobs);
                 }
+                if let Some(earlier) = self.previous.and_then(|previous| previous.groups.get(&name)) {
+                    group.keep_due_times_of(earlier);
+                }
                 entry.groups.insert(name, group);
             }
         } else if let Some(previous) = self.previous {

@@ -12,6 +12,9 @@ use crate::format::{
 /// The job lists that have been read.
 pub(crate) type JobLists = BTreeMap<ListPath, JobList>;
 
+/// A broker converts due times from its monotonic clock, so two listings of the same job may differ by this much.
+const DUE_TIME_JITTER_MS: u64 = 100;
+
 impl Group {
     pub(crate) fn jobs(&self, number: usize) -> UnfinishedJobs {
         let listed = self.unfinished.get(&number).cloned();
@@ -28,6 +31,20 @@ impl Group {
             self.unfinished.insert(number, jobs);
         } else {
             self.unfinished.remove(&number);
+        }
+    }
+
+    /// Keeps the due times of the `earlier` backup that differ only by jitter. Otherwise each run would store a new job list.
+    pub(crate) fn keep_due_times_of(&mut self, earlier: &Self) {
+        for (number, jobs) in &mut self.unfinished {
+            let Some(earlier) = earlier.unfinished.get(number) else {
+                continue;
+            };
+            for (run, former) in jobs.runs.iter_mut().zip(&earlier.runs) {
+                if run.from == former.from && run.due_ms.abs_diff(former.due_ms) <= DUE_TIME_JITTER_MS {
+                    run.due_ms = former.due_ms;
+                }
+            }
         }
     }
 
@@ -139,6 +156,20 @@ mod tests {
             jobs.runs.iter().flat_map(|run| run.from..run.to).collect(),
             jobs.end,
         )
+    }
+
+    #[test]
+    fn jitter_changes_no_due_time_but_a_postponement_does() {
+        let due_at = |due_ms| {
+            let mut group = group(GroupKind::Shared, &[2], 8);
+            group.unfinished.get_mut(&0).unwrap().runs[0].due_ms = due_ms;
+            group
+        };
+        for (listed, kept) in [(4999, 5000), (5001, 5000), (6000, 6000), (0, 0)] {
+            let mut later = due_at(listed);
+            later.keep_due_times_of(&due_at(5000));
+            assert_eq!(later, due_at(kept));
+        }
     }
 
     #[test]
