@@ -1,7 +1,10 @@
 """Jobs for later, and jobs that are rejected."""
 
 import asyncio
+import builtins
 import json
+import subprocess
+import sys
 import time
 from datetime import datetime, timedelta, timezone
 
@@ -121,3 +124,51 @@ async def test_asyncio_gives_the_reason_too_but_no_second_letter_after_a_timeout
             async with await receiving:
                 raise KeyError("account")
         assert json.loads(dict((await dead.receive()).headers)["felix.dead-letter"])["reason"] == "KeyError: 'account'"
+
+
+CRASHING_WORKER = """
+import asyncio, felix.aio
+felix._connection.FINAL_FLUSH_TIMEOUT, felix._connection.LEAVE_TIMEOUT = 0.01, 1000
+group = dict(stream="orders", group="billing", start="earliest", dead_letters="dead", max_attempts=1, session_timeout=60)
+
+def in_with():
+    with felix.Client(**where) as client, client.member(**group) as member:
+        job = member.receive()
+        raise KeyError("account")
+
+def never_closed():
+    job = felix.Client(**where).member(**group).receive()
+    raise KeyError("account")
+
+async def in_finally():
+    client = await felix.aio.Client(**where).connect()
+    try:
+        job = await (await client.member(**group)).receive()
+        raise KeyError("account")
+    finally:
+        await client.close(timeout=0)
+"""
+
+
+@pytest.mark.parametrize("call", ["in_with()", "never_closed()", "asyncio.run(in_finally())"])
+def test_an_exception_that_ends_the_worker_fails_its_job(broker: Broker, client: felix.Client, call: str) -> None:
+    broker.put_stream("dead", {})
+    client.publisher("orders").publish("x")
+    where = {"address": broker.address, "ca_file": str(broker.ca_file)}
+    ended = subprocess.run([sys.executable, "-c", f"where = {where}{CRASHING_WORKER}{call}"], capture_output=True, text=True)
+    assert reasons(client) == ["KeyError: 'account'"], ended.stderr
+
+
+def test_the_reason_names_the_exceptions_in_a_group(broker: Broker, client: felix.Client) -> None:
+    group = getattr(builtins, "ExceptionGroup", None) or pytest.skip("needs Python 3.11")
+    broker.put_stream("dead", {})
+    with client.member("orders", "billing", session_timeout=60, dead_letters="dead", max_attempts=1) as member:
+        client.publisher("orders").publish("x")
+        with pytest.raises(group), member.receive():
+            raise group("outer", [KeyError("a"), group("inner", [ValueError("b")])])
+    assert reasons(client) == ["KeyError: 'a'; ValueError: b"]
+
+
+def reasons(client: felix.Client) -> list[str]:
+    letters = client.subscribe("dead", start="earliest", until_end=True)
+    return [json.loads(dict(letter.headers)["felix.dead-letter"])["reason"] for letter in letters]

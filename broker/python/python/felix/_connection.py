@@ -9,11 +9,14 @@ from collections.abc import Callable, Iterator
 from contextlib import contextmanager, suppress
 from functools import partial
 from threading import Thread
-from typing import TypeAlias
+from typing import TYPE_CHECKING, TypeAlias
 
 from . import _exit, _native
 from ._errors import FelixError, FinalError, RetryError, WaitTimeoutError
 from ._waiting import Deadline, Wait, blocking, run
+
+if TYPE_CHECKING:
+    from ._job import Job
 
 log = logging.getLogger("felix")
 
@@ -28,6 +31,9 @@ LEAVE_TIMEOUT = 2.0
 
 Part: TypeAlias = _native.Publisher | _native.Member
 """What has to be closed before the connection."""
+
+Jobs: TypeAlias = "weakref.WeakValueDictionary[int, Job]"
+"""The jobs of a member to which the program still refers, by their `id`."""
 
 
 class Connection:
@@ -59,7 +65,8 @@ class Lease:
 
     def __init__(self, owner: object, part: Part, connection: Connection) -> None:
         self.connection = connection
-        connection.parts.add(part)
+        self.jobs: Jobs = weakref.WeakValueDictionary()
+        connection.parts.add(part, self.jobs)
         when_collected(owner, partial(connection.parts.begin_close, part))
         when_collected(self, partial(connection.parts.abandon, part))
 
@@ -72,7 +79,7 @@ class Parts:
         self.is_closed = False
         self._session = session
         self._publishers: set[_native.Publisher] = set()
-        self._members: set[_native.Member] = set()
+        self._members: dict[_native.Member, Jobs] = {}
         # The parts to which the program has no reference left, not even through an ack or a job.
         self._abandoned: set[Part] = set()
         # The worst failure of the parts that were closed without a caller to tell. `close` raises it.
@@ -84,9 +91,9 @@ class Parts:
         """Whether this is the child of a fork, which leaves closing to its parent."""
         return self._process != os.getpid()
 
-    def add(self, part: Part) -> None:
+    def add(self, part: Part, jobs: Jobs) -> None:
         if isinstance(part, _native.Member):
-            self._members.add(part)
+            self._members[part] = jobs
         else:
             self._publishers.add(part)
         self._free_abandoned()
@@ -116,7 +123,10 @@ class Parts:
         """
         try:
             if self._has(part) and not self.is_inherited:
-                await _close_part(part, wait, timeout, leaving or _leave_deadline(timeout))
+                if isinstance(part, _native.Publisher):
+                    await wait(part.close(), timeout)
+                else:
+                    await _close_member(part, self._members.get(part), wait, timeout, leaving or _leave_deadline(timeout))
         except FelixError:
             self._forget(part)
             raise
@@ -199,7 +209,8 @@ class Parts:
         return part in self._publishers or part in self._members
 
     def _forget(self, part: Part) -> None:
-        self._members.discard(part)
+        if isinstance(part, _native.Member):
+            self._members.pop(part, None)
         self._publishers.discard(part)
         self._abandoned.discard(part)
 
@@ -208,22 +219,36 @@ def _leave_deadline(timeout: float | None) -> Deadline:
     return Deadline(None if timeout is None else timeout + LEAVE_TIMEOUT)
 
 
-async def _close_part(part: Part, wait: Wait, timeout: float | None, leaving: Deadline) -> None:
-    if isinstance(part, _native.Publisher):
-        return await wait(part.close(), timeout)
+async def _close_member(
+    member: _native.Member, jobs: "Jobs | None", wait: Wait, timeout: float | None, leaving: Deadline
+) -> None:
+    cause = _exit.current_exception()
     # A job that the program has forgotten to settle holds up its member until the ack timeout, so a long wait is explained.
     if timeout is None:
         with suppress(WaitTimeoutError):
-            return await wait(part.close(), FINAL_FLUSH_TIMEOUT)
+            return await wait(member.close(), FINAL_FLUSH_TIMEOUT)
         log.warning("a member is still closing: it waits until each of its jobs is acked or nacked, and the acks are stored")
     try:
-        await wait(part.close(), timeout)
+        await wait(member.close(), timeout)
     except WaitTimeoutError:
+        if jobs and _fail_jobs(jobs, cause):
+            # Leaving would release a job whose dead letter is still being published.
+            with suppress(FelixError):
+                await wait(member.close(), (leaving.left() or 0) / 2)
         # Otherwise the brokers would keep the jobs until the session expires, and then take the member for a crashed one.
-        part.leave_after(0)
+        member.leave_after(0)
         with suppress(FelixError):
-            await wait(part.close(), leaving.left())
+            await wait(member.close(), leaving.left())
         raise
+
+
+def _fail_jobs(jobs: Jobs, cause: BaseException | None) -> bool:
+    """Nacks the jobs that an error has left unsettled, and returns whether there were any. A release counts no attempt, so a job
+    that always raises would end its workers for ever."""
+    if not isinstance(cause, Exception) or isinstance(cause, WaitTimeoutError):
+        return False
+    nacked = [job._fail_outside_block(cause) for reference in jobs.valuerefs() if (job := reference()) is not None]
+    return any(nacked)
 
 
 def when_collected(owner: object, action: Callable[[], None]) -> None:

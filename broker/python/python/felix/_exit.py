@@ -17,6 +17,7 @@ class Closable(Protocol):
 _open: set[Closable] = set()
 _is_forked = False
 _wraps_exit = False
+_uncaught: BaseException | None = None
 
 
 def register(client: Closable) -> None:
@@ -30,6 +31,11 @@ def register(client: Closable) -> None:
 
 def unregister(client: Closable) -> None:
     _open.discard(client)
+
+
+def current_exception() -> BaseException | None:
+    """The exception that is being handled, or that has ended the program."""
+    return sys.exc_info()[1] or _uncaught
 
 
 def _is_child() -> bool:
@@ -64,8 +70,10 @@ class _AtExit:
             client.flush_at_exit()
 
     def __del__(self) -> None:
+        global _uncaught
         # Python keeps the exception that has ended the program.
-        if isinstance(getattr(sys, "last_value", None), KeyboardInterrupt):
+        _uncaught = getattr(sys, "last_value", None)
+        if isinstance(_uncaught, KeyboardInterrupt):
             for client in _open.copy():
                 client.interrupt_all()
         _close_all()

@@ -1,5 +1,6 @@
 """Jobs, which are the same in both interfaces, because settling one never waits."""
 
+import builtins
 import sys
 from contextlib import suppress
 from datetime import datetime
@@ -22,12 +23,13 @@ class Job:
     type and message become the reason in the dead letter.
     """
 
-    __slots__ = ("_is_in_block", "_lease", "_native", "attempt", "deadline", "is_request", "record")
+    __slots__ = ("__weakref__", "_is_in_block", "_lease", "_native", "attempt", "deadline", "is_request", "record")
 
     def __init__(self, native: _native.Job, record: Record, attempt: int, time_left: float | None, lease: Lease) -> None:
         self._native = native
         self._lease = lease
         self._is_in_block = False
+        lease.jobs[id(self)] = self
         self.record = record
         self.attempt = attempt
         """1 plus the number of times that the record has failed."""
@@ -105,6 +107,10 @@ class Job:
     async def __aexit__(self, kind: object, error: BaseException | None = None, *_: object) -> None:
         self.__exit__(kind, error)
 
+    def _fail_outside_block(self, error: Exception) -> bool:
+        """Returns whether that has settled it. A job whose `with` block still runs has not caused the error."""
+        return not self._is_in_block and self._native.nack(None, _reason_text(error))
+
     def __del__(self) -> None:
         # This runs before the lease is dropped, which may close the client and would wait for this job.
         with suppress(ForkError):
@@ -116,6 +122,9 @@ class Job:
 
 
 def _reason_text(reason: object) -> str:
+    # The message of a TaskGroup's exception says only how many tasks have failed.
+    if sys.version_info >= (3, 11) and isinstance(reason, builtins.BaseExceptionGroup):
+        return "; ".join(map(_reason_text, reason.exceptions))
     if isinstance(reason, BaseException):
         reason = "".join(format_exception_only(reason)).strip()
     if not isinstance(reason, str):
