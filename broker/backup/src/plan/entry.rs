@@ -114,7 +114,33 @@ pub(crate) fn hold_back_positions(entry: &mut Entry, previous: Option<&Entry>, i
             .map(|shard| shard.loss.map_or(0, |loss| loss.end));
         let lost_ends = Vec::from_iter(lost_ends);
         hold_back_before(entry, previous, &lost_ends);
+        hold_back_new_consumers(entry, previous, &lost_ends);
     }
+}
+
+/// A consumer that first appears together with a loss may be older than that loss. It may have finished none of the lost records, so it
+/// counts as having been at the first one.
+fn hold_back_new_consumers(entry: &mut Entry, previous: &Entry, lost_ends: &[u64]) {
+    let mut positions = Vec::new();
+    for (shard, lost_end) in previous.shards.iter().zip(lost_ends) {
+        let is_new_loss = shard.end == *lost_end;
+        positions.push(if is_new_loss { shard.first } else { *lost_end });
+    }
+    let mut assumed = Entry::default();
+    for name in entry.subscriptions.keys() {
+        if !previous.subscriptions.contains_key(name) {
+            assumed.subscriptions.insert(name.clone(), positions.clone());
+        }
+    }
+    for (name, group) in &entry.groups {
+        if !previous.groups.contains_key(name) {
+            let mut group = group.clone();
+            group.positions.clone_from(&positions);
+            group.unfinished.clear();
+            assumed.groups.insert(name.clone(), group);
+        }
+    }
+    hold_back_before(entry, &assumed, lost_ends);
 }
 
 /// Gives each consumer its position in `previous` where that is among the lost offsets. `lost_ends` has their end for each shard.
@@ -289,5 +315,29 @@ mod tests {
         let mut next = entry(&[("behind", EPOCH), ("finished", EPOCH)]);
         hold_back_positions(&mut next, Some(&previous), true);
         assert_eq!(next, entry(&[("behind", 4), ("finished", EPOCH), ("lost", 7)]));
+    }
+
+    #[test]
+    fn a_new_consumer_gets_lost_records_unless_it_came_after_the_loss() {
+        for (previous_end, expected) in [(10, 3), (EPOCH, EPOCH)] {
+            let previous = Entry {
+                shards: vec![Shard {
+                    first: 3,
+                    end: previous_end,
+                    ..Shard::default()
+                }],
+                ..Entry::default()
+            };
+            let mut next = previous.clone();
+            next.shards[0].end = EPOCH;
+            next.shards[0].loss = Some(Loss {
+                end: 10,
+                bytes: 1,
+                time: at(0),
+            });
+            next.subscriptions.insert("new".to_owned(), vec![EPOCH]);
+            hold_back_positions(&mut next, Some(&previous), true);
+            assert_eq!(next.subscriptions["new"], [expected]);
+        }
     }
 }
