@@ -15,7 +15,7 @@ use crate::{
     command::Options,
     exit::{Exit, Failure},
     output,
-    typed::Typed,
+    typed::PartialCommand,
 };
 use candidates::Candidates;
 
@@ -45,7 +45,7 @@ pub(crate) async fn run<Arguments: CommandFactory, Flags: Args>(
         return Ok(Exit::Done);
     };
     program.build();
-    let typed = Typed::read(&program, &words);
+    let typed = PartialCommand::read(&program, &words);
     let mut candidates = Candidates::new(&typed, &current);
     if candidates.takes_stream
         && let Some(flags) = flags_in(&typed)
@@ -69,7 +69,7 @@ const fn script(shell: Shell) -> &'static str {
 }
 
 /// Parses those of the typed flags that belong to `Flags`.
-fn flags_in<Flags: Args>(typed: &Typed<'_>) -> Option<Flags> {
+fn flags_in<Flags: Args>(typed: &PartialCommand<'_>) -> Option<Flags> {
     let parser = Flags::augment_args(Command::new("flags").no_binary_name(true));
     let mut words = Vec::new();
     for (flag, value) in &typed.values {

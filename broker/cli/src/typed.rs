@@ -3,7 +3,7 @@
 use clap::{Arg, Command};
 
 /// What some words of a command line say.
-pub(crate) struct Typed<'a> {
+pub(crate) struct PartialCommand<'a> {
     /// The innermost command that they name.
     pub(crate) command: &'a Command,
     /// The words after that command that are neither a flag nor its value.
@@ -16,7 +16,7 @@ pub(crate) struct Typed<'a> {
     pub(crate) is_escaped: bool,
 }
 
-impl<'a> Typed<'a> {
+impl<'a> PartialCommand<'a> {
     /// `program` must be built, and `words` are those after its name. Unknown flags are ignored.
     pub(crate) fn read(program: &'a Command, words: &'a [String]) -> Self {
         let mut typed = Self {

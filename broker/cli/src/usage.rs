@@ -7,7 +7,7 @@ use clap::{
     error::{ContextKind, ContextValue, ErrorKind},
 };
 
-use crate::{help, typed::Typed};
+use crate::{help, typed::PartialCommand};
 
 /// A command is suggested for a word with at least this Jaro similarity, as in clap's own suggestions.
 const MIN_SIMILARITY: f64 = 0.7;
@@ -51,7 +51,7 @@ fn explain(mut program: Command, words: &[OsString], error: Error) -> Error {
             .skip(1)
             .map(|word| word.to_string_lossy().into_owned()),
     );
-    mistyped_subcommand(&Typed::read(&program, &words), &error).unwrap_or(error)
+    mistyped_subcommand(&PartialCommand::read(&program, &words), &error).unwrap_or(error)
 }
 
 fn without_variables(command: Command) -> Command {
@@ -61,7 +61,7 @@ fn without_variables(command: Command) -> Command {
 }
 
 /// Where a name may stand in place of a subcommand, clap takes a mistyped subcommand for that name, and blames the next word.
-fn mistyped_subcommand(typed: &Typed<'_>, error: &Error) -> Option<Error> {
+fn mistyped_subcommand(typed: &PartialCommand<'_>, error: &Error) -> Option<Error> {
     let is_unexpected = matches!(
         error.kind(),
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::ArgumentConflict

@@ -18,9 +18,9 @@ type Slot = Mutex<Option<felix_client::Job>>;
 
 /// The methods that settle it return `false` if it was settled before.
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Job(Local<Slots>);
+pub(crate) struct Job(Local<JobState>);
 
-struct Slots {
+struct JobState {
     unsettled: Slot,
     /// The job between `begin_nack` and `finish_nack`.
     awaiting_reason: OnceLock<Arc<Slot>>,
@@ -44,7 +44,7 @@ fn nack_if_present(slot: &Slot, reason: Option<&str>) {
 
 impl Job {
     pub(crate) fn new(job: felix_client::Job, engine: &Arc<Engine>) -> Self {
-        let slots = Slots {
+        let slots = JobState {
             unsettled: Mutex::new(Some(job)),
             awaiting_reason: OnceLock::new(),
         };

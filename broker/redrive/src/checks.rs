@@ -3,7 +3,7 @@
 use felix_admin::{GroupKind, StreamClass, StreamSpec};
 use felix_client::{BatchDelivery, Start};
 
-use crate::letter::Letter;
+use crate::letter::DeadLetter;
 use crate::{Action, Error, Redrive};
 
 impl Redrive {
@@ -102,7 +102,7 @@ impl Redrive {
                 return Ok(true);
             };
             for record in batch.records() {
-                match Letter::parse(&record?, batch.stored().append_time()) {
+                match DeadLetter::parse(&record?, batch.stored().append_time()) {
                     Some(letter) if letter.is_of(&self.stream, &self.group) => return Ok(true),
                     Some(_) => has_letters = true,
                     None => has_other_records = true,

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use felix_client::Nanos;
 
-use crate::letter::Letter;
+use crate::letter::DeadLetter;
 
 /// The conditions that a letter must all meet. The default takes every letter.
 #[derive(Clone, Debug, Default)]
@@ -51,7 +51,7 @@ impl Choice {
         Ok(())
     }
 
-    pub(crate) fn includes(&self, letter: &Letter) -> bool {
+    pub(crate) fn includes(&self, letter: &DeadLetter) -> bool {
         let record = &letter.record;
         let has_offset = self.offsets.iter().any(|range| range.contains(&record.offset));
         let has_key = record.key.as_deref().is_some_and(|key| self.keys.contains(key));
@@ -76,10 +76,10 @@ mod tests {
             until: Some(Nanos(20)),
             ..Choice::default()
         };
-        let chosen = [9, 10, 19, 20].map(|time| choice.includes(&Letter::at(0, time)));
+        let chosen = [9, 10, 19, 20].map(|time| choice.includes(&DeadLetter::at(0, time)));
         assert_eq!(chosen, [false, true, true, false]);
 
-        let mut stored_late = Letter::at(0, 30);
+        let mut stored_late = DeadLetter::at(0, 30);
         stored_late.origin.failed_at = jiff::Timestamp::from_nanosecond(15).ok();
         assert!(choice.includes(&stored_late));
     }

@@ -6,12 +6,12 @@ use felix_admin::{MAX_REDRIVEN_OFFSETS, RedriveGroup};
 use felix_client::{ErrorKind, PublishError, Publisher};
 use tokio::time::{Instant, sleep};
 
-use crate::letter::Letter;
+use crate::letter::DeadLetter;
 use crate::run::Report;
 use crate::{Action, Error, Note, RETRY_PAUSE, Redrive};
 
 /// The letters of one job. There is at least one, and more if a member was lost before its ack.
-type Job<'a> = Vec<&'a mut Letter>;
+type Job<'a> = Vec<&'a mut DeadLetter>;
 
 pub(crate) struct Delivery<'a> {
     redrive: &'a Redrive,
@@ -36,7 +36,11 @@ impl<'a> Delivery<'a> {
     }
 
     /// Marks the letters that it has done, also if it fails.
-    pub(crate) async fn deliver(&self, letters: &mut [Letter], report: &mut Report<'_>) -> Result<(), Error> {
+    pub(crate) async fn deliver(
+        &self,
+        letters: &mut [DeadLetter],
+        report: &mut Report<'_>,
+    ) -> Result<(), Error> {
         if self.redrive.action == Action::Discard {
             report.counts.discarded += letters.len() as u64;
             mark_done(letters.iter_mut().collect());

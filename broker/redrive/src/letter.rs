@@ -1,4 +1,4 @@
-//! [`Letter`]: a dead letter with its parsed header, and the job that it holds. It is pure.
+//! [`DeadLetter`]: a dead letter with its parsed header, and the job that it holds. It is pure.
 
 use felix_client::{DEAD_LETTER_HEADER, Incarnation, Nanos, Received, ReceivedRef, Record};
 use jiff::Timestamp;
@@ -17,7 +17,7 @@ pub(crate) struct Origin {
     pub(crate) displaced_name_bytes: Option<usize>,
 }
 
-pub(crate) struct Letter {
+pub(crate) struct DeadLetter {
     pub(crate) record: Received,
     pub(crate) stored_at: Nanos,
     pub(crate) origin: Origin,
@@ -25,7 +25,7 @@ pub(crate) struct Letter {
     pub(crate) is_done: bool,
 }
 
-impl Letter {
+impl DeadLetter {
     /// `None` unless the record is a dead letter.
     pub(crate) fn parse(record: &ReceivedRef<'_>, stored_at: Nanos) -> Option<Self> {
         let record = record.to_received();

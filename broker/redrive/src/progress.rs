@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::letter::Letter;
+use crate::letter::DeadLetter;
 
 /// Letters of one shard that are done. This is a stored format.
 #[derive(Clone, Debug, Default, Deserialize, Serialize)]
@@ -52,13 +52,13 @@ impl Progress {
     }
 
     /// Whether an earlier run has done this letter.
-    pub(crate) fn was_done(&self, letter: &Letter) -> bool {
+    pub(crate) fn was_done(&self, letter: &DeadLetter) -> bool {
         let time = self.listed.get(&(letter.record.shard, letter.record.offset));
         time.is_some_and(|time| letter.stored_at.0 <= *time)
     }
 
     /// Keeps a letter for a later run.
-    pub(crate) fn leave(&mut self, letter: &Letter) {
+    pub(crate) fn leave(&mut self, letter: &DeadLetter) {
         let first = self.first_left.entry(letter.record.shard).or_insert(u64::MAX);
         *first = letter.record.offset.min(*first);
     }
@@ -69,12 +69,12 @@ impl Progress {
     }
 
     /// Whether no commit can cover this letter.
-    pub(crate) fn needs_entry(&self, letter: &Letter) -> bool {
+    pub(crate) fn needs_entry(&self, letter: &DeadLetter) -> bool {
         letter.record.offset > self.commit_limit(letter.record.shard)
     }
 
     /// Takes the outcome of letters in the order of their reading, and returns the entries to store.
-    pub(crate) fn record(&mut self, letters: &[Letter]) -> Vec<Entry> {
+    pub(crate) fn record(&mut self, letters: &[DeadLetter]) -> Vec<Entry> {
         let mut by_shard = BTreeMap::<_, Entry>::new();
         for letter in letters {
             if !letter.is_done {
@@ -121,7 +121,7 @@ mod tests {
             progress.load(entry);
         }
         let mut letters =
-            Vec::from_iter((stored.committed..LETTERS).map(|offset| Letter::at(offset, offset)));
+            Vec::from_iter((stored.committed..LETTERS).map(|offset| DeadLetter::at(offset, offset)));
         letters.retain(|letter| !progress.was_done(letter));
         for letter in &mut letters {
             letter.is_done = succeeds & (1 << letter.record.offset) != 0;
@@ -155,8 +155,8 @@ mod tests {
         let stored_at = 1_798_790_400_000_000_000;
         let mut progress = Progress::default();
         progress.load(&serde_json::from_str(sample).unwrap());
-        let done = [1, 2, 3].map(|offset| progress.was_done(&Letter::at(offset, stored_at)));
+        let done = [1, 2, 3].map(|offset| progress.was_done(&DeadLetter::at(offset, stored_at)));
         assert_eq!(done, [true, false, true]);
-        assert!(!progress.was_done(&Letter::at(1, stored_at + 1)));
+        assert!(!progress.was_done(&DeadLetter::at(1, stored_at + 1)));
     }
 }

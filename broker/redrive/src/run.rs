@@ -4,7 +4,7 @@ use felix_admin::MAX_REDRIVEN_OFFSETS;
 use felix_client::{BatchDelivery, ConnectError, ReceivedRef, Start, Subscription};
 
 use crate::delivery::Delivery;
-use crate::letter::Letter;
+use crate::letter::DeadLetter;
 use crate::progress::Progress;
 use crate::progress_stream::ProgressStream;
 use crate::{Counts, Error, Note, Redrive};
@@ -76,7 +76,7 @@ impl Redrive {
         subscription: &mut Subscription,
         progress: &mut Progress,
         report: &mut Report<'_>,
-    ) -> Result<(Vec<Letter>, bool), Error> {
+    ) -> Result<(Vec<DeadLetter>, bool), Error> {
         let mut letters = Vec::new();
         let mut bytes = 0;
         while letters.len() < MAX_REDRIVEN_OFFSETS && bytes < MAX_ROUND_BYTES {
@@ -93,7 +93,7 @@ impl Redrive {
             for record in batch.records() {
                 let record = record?;
                 bytes += size(&record);
-                let Some(letter) = Letter::parse(&record, batch.stored().append_time()) else {
+                let Some(letter) = DeadLetter::parse(&record, batch.stored().append_time()) else {
                     continue;
                 };
                 if !letter.is_of(&self.stream, &self.group) || progress.was_done(&letter) {

@@ -28,11 +28,11 @@ pub(crate) struct ListPath {
 }
 
 #[derive(Default, Serialize, Deserialize)]
-pub(crate) struct JobList(ByGroupAndShard<Rows>);
+pub(crate) struct JobList(ByGroupAndShard<EncodedJobs>);
 
 #[derive(Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
-struct Rows {
+struct EncodedJobs {
     is_partial: bool,
     runs: Vec<(u64, u64, u32, u64, u8)>,
     scheduled: Vec<[u64; 6]>,
@@ -104,7 +104,7 @@ impl Entry {
     }
 }
 
-fn encode(jobs: &UnfinishedJobs) -> Rows {
+fn encode(jobs: &UnfinishedJobs) -> EncodedJobs {
     let mut runs = Vec::new();
     let mut end = 0;
     for run in &jobs.runs {
@@ -130,14 +130,14 @@ fn encode(jobs: &UnfinishedJobs) -> Rows {
         ]);
         end = range.to;
     }
-    Rows {
+    EncodedJobs {
         is_partial: jobs.is_partial,
         runs,
         scheduled,
     }
 }
 
-fn decode(rows: &Rows, end: u64) -> UnfinishedJobs {
+fn decode(rows: &EncodedJobs, end: u64) -> UnfinishedJobs {
     let mut runs = Vec::with_capacity(rows.runs.len());
     let mut to: u64 = 0;
     for &(distance, length, failures, due_ms, postponed) in &rows.runs {

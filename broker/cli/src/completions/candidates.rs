@@ -3,7 +3,7 @@
 use clap::{Arg, Command, ValueHint, builder::StyledStr};
 
 use super::Shell;
-use crate::typed::Typed;
+use crate::typed::PartialCommand;
 
 /// The finished words after the program's name, and the word at the cursor. `None` within quotes.
 pub(super) fn split(line: &str) -> Option<(Vec<String>, String)> {
@@ -30,7 +30,7 @@ pub(super) struct Candidates<'a> {
 }
 
 impl<'a> Candidates<'a> {
-    pub(super) fn new(typed: &Typed<'_>, current: &'a str) -> Self {
+    pub(super) fn new(typed: &PartialCommand<'_>, current: &'a str) -> Self {
         let command = typed.command;
         let mut candidates = Self {
             prefix: current,
@@ -141,7 +141,7 @@ mod tests {
             ("felix groups reset orders ", ""),
         ] {
             let (words, current) = split(line).unwrap();
-            let mut candidates = Candidates::new(&Typed::read(&program, &words), &current);
+            let mut candidates = Candidates::new(&PartialCommand::read(&program, &words), &current);
             if candidates.takes_stream {
                 candidates.add("orders", None);
             }

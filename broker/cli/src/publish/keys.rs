@@ -13,7 +13,7 @@ pub(super) struct KeySplitter<'a> {
     reported_doubts: BTreeSet<&'static str>,
 }
 
-pub(super) struct Split<'a> {
+pub(super) struct KeyAndValue<'a> {
     pub(super) key: Option<&'a [u8]>,
     pub(super) value: &'a [u8],
     /// Only the first line of its kind has one.
@@ -42,7 +42,7 @@ impl<'a> KeySplitter<'a> {
     }
 
     /// Splits the line with this `number` at its first delimiter.
-    pub(super) fn split<'b>(&mut self, number: u64, line: &'b [u8]) -> Split<'b>
+    pub(super) fn split<'b>(&mut self, number: u64, line: &'b [u8]) -> KeyAndValue<'b>
     where
         'a: 'b,
     {
@@ -64,7 +64,7 @@ impl<'a> KeySplitter<'a> {
         {
             warning = Some(format!("warning: line {number} {doubt}"));
         }
-        Split { key, value, warning }
+        KeyAndValue { key, value, warning }
     }
 
     /// The warning at the end of the input, if the first one has not said it all.
