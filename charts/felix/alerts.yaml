@@ -207,14 +207,14 @@ groups:
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
           description: A volume was probably lost or replaced. A backup may have the records. The condition RecordsKept of each FelixStream says how to accept the loss.
       - alert: FelixConnectionsNearLimit
-        expr: max by (namespace, pod) (felix_connections_used_ratio) > 0.8
+        expr: max by (namespace, pod) (felix_connections_used_ratio) > 0.8 or max by (namespace, pod) (topk by (namespace, felix_cluster) (2, label_replace(max by (namespace, pod) (felix_connections_used_ratio), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) and on (namespace, felix_cluster) sum by (namespace, felix_cluster) (topk by (namespace, felix_cluster) (2, label_replace(max by (namespace, pod) (felix_connections_used_ratio), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0.95)
         for: 10m
         labels:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixconnectionsnearlimit
-          summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the connections that it can take'
-          description: Run kubectl felix clients to look for a client that opens too many. If the load is real, raise the FelixCluster's memory limit or set config.manyConnections. Near 10,000 connections, raise config.maxConnections too.
+          summary: '{{ $labels.pod }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} of the connections and open shards that it can take'
+          description: More clients, or those of a broker that fails, may not fit. Run kubectl felix clients to look for a client that opens too many. If the load is real, raise the FelixCluster's memory limit or set config.manyConnections. Near 10,000 connections, raise config.maxConnections too.
       # A crowd that starts at once meets three limits for a moment. With the window of 10m, that alone would raise the alert.
       - alert: FelixClientsRefused
         expr: sum by (namespace, limit) (increase(felix_limit_refusals_total{limit!~"retry|handshakes|unauthenticated|forwarding"}[10m])) > 0 or sum by (namespace, limit) (increase(felix_limit_refusals_total{limit=~"handshakes|unauthenticated|forwarding"}[3m])) > 0

@@ -6,6 +6,8 @@ mod folder;
 mod foreign_keys;
 mod http;
 mod location;
+mod send_queues;
+mod stall_timeout;
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -340,11 +342,14 @@ impl Store {
         }
     }
 
-    /// The library's last request may begin just before its timeout, and take as long again.
+    /// A network file system may hang. Requests to buckets have their own timeout, which sees their progress.
     async fn in_time<T, E: std::error::Error + 'static>(
         &self,
         step: impl Future<Output = Result<T, E>>,
     ) -> Result<T, Failure> {
+        if self.location.service != Service::File {
+            return step.await.map_err(|error| Failure::of(&error));
+        }
         let limit = self.timeout.saturating_mul(3);
         let done = timeout(limit, step).await.map_err(|_| Failure::silent(limit))?;
         done.map_err(|error| Failure::of(&error))

@@ -183,9 +183,9 @@ impl<'a> Reader<'a> {
                 .await?;
             self.report_connection();
             let Ok(next) = next else { continue };
-            // The other shards continue while the leader of one is down.
+            // The other shards continue while the leader of one is down or full.
             if let Err(SubscribeError::Refused {
-                code: ErrorCode::NotLeader,
+                code: ErrorCode::NotLeader | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions,
                 message,
             }) = &next
                 && !self.flags.exit

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use bytes::BytesMut;
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, SlowPolicy};
+use felix_wire::{Credit, FRAME_HEAD_LEN, Frame, READ_REPORT_BYTES, SlowPolicy};
 
 /// Default for the maximum bytes that all subscriptions of one client may have unread together.
 pub(crate) const DEFAULT_BUDGET: u64 = 64 << 20;
@@ -74,6 +74,8 @@ impl Credits {
         Grant {
             credits: self.clone(),
             is_replay,
+            may_block: false,
+            consumed_at_credit: 0,
             cap,
             limit: granted,
             consumed: 0,
@@ -114,6 +116,9 @@ fn maximum_credit(is_replay: bool, consumed: u64) -> u64 {
 pub(crate) struct Grant {
     credits: Arc<Credits>,
     is_replay: bool,
+    may_block: bool,
+    /// The value of `consumed` at the last credit frame.
+    consumed_at_credit: u64,
     /// The most bytes that may be unread, however much of the budget is free.
     cap: u64,
     /// The total bytes of deliver frames that the broker may send.
@@ -138,19 +143,23 @@ impl Grant {
 
     /// Records that `bytes` were read, which are `plain_bytes` when unpacked. Returns a new limit when half of the grant is used
     /// up, so that one credit frame covers many batches. It also does so about once a second, because only new credit tells the
-    /// broker that a slow reader does not hang.
+    /// broker that a slow reader does not hang. See also [`READ_REPORT_BYTES`].
     fn consume(&mut self, bytes: u64, plain_bytes: u64, now: impl FnOnce() -> Instant) -> Option<u64> {
         self.consumed += bytes;
         let progress = self.progress_to_report(plain_bytes, now);
-        if self.consumed < self.renew_at && progress == 0 {
+        let has_risen = (self.consumed >= self.renew_at || progress > 0) && self.renew(progress).is_some();
+        let owes_report = self.may_block && self.consumed - self.consumed_at_credit >= READ_REPORT_BYTES;
+        if !has_risen && !owes_report {
             return None;
         }
-        self.renew(progress)
+        self.consumed_at_credit = self.consumed;
+        Some(self.limit)
     }
 
     /// Returns a new limit if the policy allows more credit. With `drop_old` the window caps the credit, because the broker
     /// cannot drop the old records that it has already sent.
     fn adopt_policy(&mut self, policy: Option<SlowPolicy>, window: u64) -> Option<u64> {
+        self.may_block = policy == Some(SlowPolicy::Block);
         let cap = if policy == Some(SlowPolicy::DropOld) {
             window.clamp(1, MAX_CREDIT)
         } else {
@@ -315,6 +324,16 @@ mod tests {
             consume(&mut grant, 3 * MAX_CREDIT),
             Some(MAX_CREDIT / 2 + 4 * MAX_CREDIT)
         );
+    }
+
+    #[test]
+    fn a_fast_reader_that_may_block_repeats_its_limit() {
+        let mut grant = Arc::new(Credits::new(DEFAULT_BUDGET)).grant();
+        grant.adopt_policy(Some(SlowPolicy::Block), 0);
+        for _ in 0..2 {
+            assert_eq!(consume(&mut grant, READ_REPORT_BYTES - 1), None);
+            assert_eq!(consume(&mut grant, 1), Some(MAX_CREDIT));
+        }
     }
 
     #[test]

@@ -13,6 +13,7 @@ mod settle_error;
 mod shared;
 mod state;
 mod tasks;
+mod writer;
 
 pub use builder::GroupBuilder;
 pub use job::{Job, ReplyError};

@@ -51,6 +51,7 @@ mod record;
 mod reopen;
 mod requester;
 mod route;
+mod send_window;
 mod shard_publisher;
 mod state;
 mod subscription;

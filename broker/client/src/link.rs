@@ -24,7 +24,7 @@ use felix_wire::{
     Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_PUNCTUATED_NAMES, FEATURE_RENEWAL,
     Frame, Metadata, MetadataRequest, Owner, Partitioner, StreamName, Welcome,
 };
-use tokio::sync::{Notify, mpsc, watch};
+use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio_util::sync::CancellationToken;
 
@@ -44,6 +44,9 @@ use leaders::LeaderLinks;
 
 /// Timeout for closing a connection. The close is sent at once, and is retransmitted within this time if it gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The size of the large replies that a connection writes side by side. The smallest broker reads about this much of it at a time.
+pub(crate) const BEGUN_REPLY_BYTES: usize = 1 << 20;
 
 /// How long a client that was connected before keeps retrying although the broker's refusals are final. A certificate or token
 /// may just be being renewed, and Kubernetes takes minutes to deliver a new one to a pod. The time in which the client has only
@@ -439,6 +442,8 @@ pub(crate) struct Link {
     pub(crate) connection: felix_quic::Connection,
     endpoint: felix_quic::Endpoint,
     pub(crate) welcome: Welcome,
+    /// Has [`BEGUN_REPLY_BYTES`] permits.
+    pub(crate) begun_replies: Arc<Semaphore>,
     /// What has made the connection, with the address that was dialed.
     dialer: Dialer,
     /// Cancelled when a connection over UDP has taken the place of this one.
@@ -489,6 +494,7 @@ impl Link {
             endpoint: dialed.endpoint,
             welcome: dialed.welcome,
             dialer: dialed.dialer,
+            begun_replies: Arc::new(Semaphore::new(BEGUN_REPLY_BYTES)),
             replaced: CancellationToken::new(),
             requests,
             leaving,

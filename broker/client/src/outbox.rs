@@ -411,6 +411,11 @@ impl Outbox {
         self.sealed.len() == self.unwritten.len()
     }
 
+    /// When the delivery timeout of the oldest sealed batch began.
+    pub(crate) fn oldest_since(&self) -> Option<Instant> {
+        self.sealed.front().map(|sealed| sealed.since)
+    }
+
     /// Whether the outbox holds nothing.
     pub(crate) fn is_idle(&self) -> bool {
         self.sealed.is_empty() && self.open.is_none()

@@ -23,7 +23,7 @@ use crate::liveness::Waiting;
 use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
 use crate::route::Route;
-use crate::shard_publisher::{Destination, PendingReply, RecordLimits, ShardPublisher};
+use crate::shard_publisher::{Destination, PendingReply, RecordLimits, ShardPublisher, SharedWindow};
 use sticky::StickyShard;
 
 /// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
@@ -87,7 +87,8 @@ impl PublisherBuilder {
     }
 
     /// The bytes that are buffered for each shard before `send` waits (8 MiB unless set). If a rate limit paces the stream, the
-    /// publisher lowers this by itself, to a few seconds of the limit.
+    /// publisher lowers this by itself, to a few seconds of the limit. `send` also waits once all shards hold what is acknowledged in
+    /// about a quarter of the delivery timeout.
     #[must_use]
     pub fn buffer_bytes(mut self, bytes: usize) -> Self {
         self.limits.buffer_bytes = bytes.max(1);
@@ -121,6 +122,7 @@ impl PublisherBuilder {
         let (metadata, partitioner) = self.client.links().describe(&stream).await?;
         let producer = ProducerId(rand::random());
         let delivery_timeout = self.client.delivery_timeout();
+        let window = SharedWindow::new(delivery_timeout);
         let mut shards = Vec::with_capacity(metadata.shards as usize);
         for (shard, route) in (0..).zip(Route::to_shards(self.client.links(), &metadata)) {
             let destination = Destination {
@@ -138,11 +140,13 @@ impl PublisherBuilder {
                 links.clone(),
                 route,
                 self.limits,
+                window.clone(),
                 // A request that is not sent within its timeout is never sent.
                 self.request_timeout.unwrap_or(delivery_timeout),
             ));
             let waiting: Arc<dyn Waiting> = shard.clone();
             links.waiting().add(Arc::downgrade(&waiting));
+            window.add(&shard);
             shards.push(shard);
         }
         let is_sticky = !self.limits.linger.is_zero() && shards.len() > 1;
@@ -269,10 +273,10 @@ impl Publisher {
         limits.any(|limits| limits.is_compacted)
     }
 
-    /// Sends a record if that is possible without waiting.
+    /// Sends a record if its shard's buffer has space. Unlike [`send`](Self::send), it takes more than a slow link can carry in time.
     pub fn try_send(&self, record: &Record<'_>) -> Result<Ack, TrySendError> {
         let shard = self.shard_of_record(record.key_bytes())?;
-        Ok(shard.try_send(record, false)?)
+        Ok(shard.try_buffer(record)?)
     }
 
     /// Creates an empty batch, for records without keys or with keys of one shard. Its first record decides the shard: that of

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorCode, ErrorKind, Partitioner, StreamName};
+use felix_wire::{ErrorCode, ErrorKind, Partitioner, ShardId, StreamName};
 
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
@@ -81,6 +81,18 @@ impl From<ReadEnd> for OpenFailure {
 }
 
 impl OpenFailure {
+    /// The QUIC stream has ended before the broker's response. A broker that has no memory for it cannot send a message either.
+    pub(crate) fn unanswered(end: ReadEnd, stream: &StreamName, shard: ShardId) -> Self {
+        let ReadEnd::Reset(code @ ErrorCode::Overloaded) = end else {
+            return end.into();
+        };
+        let message = format!(
+            "the broker has no memory to open shard {} of {stream}; give the brokers more memory, or add brokers",
+            shard.0
+        );
+        Self::Broker { code, message }
+    }
+
     /// The pause before the next attempt, or the error if there is none. The pause has jitter, so that the subscriptions that an
     /// overloaded broker has refused do not all retry at once.
     pub(crate) fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {

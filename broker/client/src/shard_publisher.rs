@@ -7,6 +7,8 @@
 mod replies;
 mod task;
 mod throttling;
+mod waiting;
+mod window;
 
 use std::pin::pin;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -19,7 +21,7 @@ use felix_wire::{
     BatchBuilder, Compression, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId,
     StreamName,
 };
-use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{Notify, Semaphore};
 
 use crate::ack::{Ack, UnreportedFailures};
 use crate::error::PublishError;
@@ -30,11 +32,13 @@ use crate::lock::lock;
 use crate::outbox::{Limits, NotAccepted, Outbox};
 use crate::record::Record;
 use crate::route::Route;
+use crate::send_window::Claim;
 use crate::state::{Reopening, TrackedShard};
 pub(crate) use replies::PendingReply;
 use replies::Replies;
 use task::{StreamEnd, ended_by};
 use throttling::Throttling;
+pub(crate) use window::SharedWindow;
 
 /// The shard that is published to, and the producer id.
 pub(crate) struct Destination {
@@ -95,15 +99,21 @@ pub(crate) struct ShardPublisher {
     is_unavailable: AtomicBool,
     /// Timeout for a record's acknowledgement.
     delivery_timeout: Duration,
+    window: SharedWindow,
     state: Mutex<State>,
     /// Wakes the senders that wait for space in the outbox.
     capacity_freed: Notify,
+    /// Notified when `State::turn_unused_since` is set.
+    turn_offered: Notify,
     /// Wakes the flushes that wait until batches are answered or given up.
     completed: Notify,
 }
 
 struct State {
     outbox: Outbox,
+    claim: Claim,
+    /// Since when the task has tried to open the publisher.
+    opening_since: Option<Instant>,
     /// Empty unless this is a requester.
     replies: Replies,
     /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
@@ -127,6 +137,8 @@ struct State {
     has_waiting_senders: bool,
     /// Has one permit. The first sender that waits for space holds it, and the others wait for it in order.
     wait_queue: Arc<Semaphore>,
+    /// When the holder of the permit was woken for an empty outbox, until it tries to send.
+    turn_unused_since: Option<Instant>,
     /// Whether a flush waits for acknowledgements.
     flushing: bool,
     /// Whether the task has already yielded to other tasks before sealing the open batch.
@@ -147,6 +159,7 @@ impl ShardPublisher {
         links: Arc<Links>,
         route: Route,
         limits: Limits,
+        window: SharedWindow,
         delivery_timeout: Duration,
     ) -> Self {
         let Destination {
@@ -166,8 +179,11 @@ impl ShardPublisher {
             destination,
             links,
             delivery_timeout,
+            window,
             state: Mutex::new(State {
                 outbox,
+                claim: Claim::default(),
+                opening_since: None,
                 replies: Replies::default(),
                 stream: None,
                 knows_ids: false,
@@ -180,6 +196,7 @@ impl ShardPublisher {
                 task: None,
                 has_waiting_senders: false,
                 wait_queue: Arc::new(Semaphore::new(1)),
+                turn_unused_since: None,
                 flushing: false,
                 yielded: false,
                 is_backlogged: false,
@@ -188,6 +205,7 @@ impl ShardPublisher {
                 stopped: None,
             }),
             capacity_freed: Notify::new(),
+            turn_offered: Notify::new(),
             completed: Notify::new(),
         }
     }
@@ -234,9 +252,9 @@ impl ShardPublisher {
         lock(&self.state)
     }
 
-    /// Accepts a record if the outbox has space. Without `has_permit`, the record is accepted only while no other sender waits.
+    /// Accepts a record if outbox and send window have space. Without `has_permit`, the record is accepted only while no other sender waits.
     pub(crate) fn try_send(&self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
-        self.lock().send(record, has_permit)
+        self.within_window(record.size(), has_permit, |state| state.send(record))
     }
 
     /// Accepts a request in the same way.
@@ -246,7 +264,8 @@ impl ShardPublisher {
         has_permit: bool,
     ) -> Result<PendingReply, NotAccepted> {
         let mut state = self.lock();
-        let ack = state.send(record, has_permit)?;
+        state.take_turn(has_permit)?;
+        let ack = state.send(record)?;
         Ok(state.replies.add(ack))
     }
 
@@ -256,17 +275,22 @@ impl ShardPublisher {
         batch: &mut Option<BatchBuilder>,
         has_permit: bool,
     ) -> Result<Ack, NotAccepted> {
+        let size = batch.as_ref().map_or(0, BatchBuilder::len);
+        self.within_window(size, has_permit, |state| state.send_batch(batch))
+    }
+
+    /// Accepts a record if the outbox has space, whatever the send window. A caller that cannot wait would lose its record.
+    pub(crate) fn try_buffer(&self, record: &Record<'_>) -> Result<Ack, NotAccepted> {
         let mut state = self.lock();
-        state.check(has_permit)?;
-        if state.stream.is_some() && !state.knows_ids && batch.as_ref().is_some_and(BatchBuilder::has_id) {
-            return Err(NotAccepted::Never(PublishError::IdsUnsupported));
-        }
-        let ack = state
-            .outbox
-            .push_batch(batch, Instant::now())
-            .inspect_err(|_| state.note_waiting_sender())?;
-        state.write_now();
-        Ok(ack)
+        state.take_turn(false)?;
+        state.send(record)
+    }
+
+    /// Accepts a whole batch in the same way.
+    pub(crate) fn try_buffer_batch(&self, batch: &mut Option<BatchBuilder>) -> Result<Ack, NotAccepted> {
+        let mut state = self.lock();
+        state.take_turn(false)?;
+        state.send_batch(batch)
     }
 
     /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the limits for its records.
@@ -277,37 +301,6 @@ impl ShardPublisher {
             retention: state.retention(),
         };
         (state.outbox.builder(), limits)
-    }
-
-    /// Repeats `attempt` until the outbox has space for what it sends. Senders are served in the order of their arrival.
-    pub(crate) async fn when_capacity<T>(
-        &self,
-        mut attempt: impl FnMut() -> Result<T, NotAccepted>,
-    ) -> Result<T, PublishError> {
-        let _permit = self.acquire_permit().await;
-        loop {
-            let mut freed = pin!(self.capacity_freed.notified());
-            freed.as_mut().enable();
-            match attempt() {
-                Ok(sent) => return Ok(sent),
-                Err(NotAccepted::Never(error)) => {
-                    // Wake the next sender, which would otherwise wait for an acknowledgement that may never come.
-                    self.wake_waiting();
-                    return Err(error);
-                }
-                Err(NotAccepted::Full) => freed.await,
-            }
-        }
-    }
-
-    /// Waits for the permit of `wait_queue`. A sender whose semaphore was replaced meanwhile queues again.
-    async fn acquire_permit(&self) -> OwnedSemaphorePermit {
-        loop {
-            let wait_queue = self.lock().wait_queue.clone();
-            if let Ok(permit) = wait_queue.acquire_owned().await {
-                return permit;
-            }
-        }
     }
 
     /// Accepts no more records, and lets the task end once everything is answered.
@@ -366,12 +359,16 @@ impl ShardPublisher {
         state.replies.advance();
         let has_waiting_senders = std::mem::take(&mut state.has_waiting_senders);
         let flushing = std::mem::take(&mut state.flushing);
-        // With an empty outbox, no further acknowledgement will wake the sender that holds the permit. That sender may be a
-        // future that is kept without being polled. So replace the semaphore, which lets the others continue.
+        // With an empty outbox, no further acknowledgement will wake the sender that holds the permit.
         if state.outbox.is_idle() && state.wait_queue.available_permits() == 0 {
-            std::mem::replace(&mut state.wait_queue, Arc::new(Semaphore::new(1))).close();
+            state.turn_unused_since.get_or_insert_with(Instant::now);
+            self.turn_offered.notify_one();
         }
+        let others = self.release_window(&mut state);
         drop(state);
+        for shard in others {
+            shard.wake_waiting();
+        }
         if has_waiting_senders {
             self.capacity_freed.notify_waiters();
         }
@@ -426,6 +423,9 @@ impl Drop for Task<'_> {
         if !is_done {
             self.0.stop(PublishError::Closed);
         }
+        // Senders that still wait get their error.
+        self.0.lock().requeue_senders();
+        self.0.capacity_freed.notify_waiters();
     }
 }
 
@@ -449,8 +449,7 @@ impl State {
     }
 
     #[inline]
-    fn send(&mut self, record: &Record<'_>, has_permit: bool) -> Result<Ack, NotAccepted> {
-        self.check(has_permit)?;
+    fn send(&mut self, record: &Record<'_>) -> Result<Ack, NotAccepted> {
         // The broker's own refusal would also fail the other records of the batch, and the batches behind it.
         let kept = record.check_retention(self.retention());
         kept.map_err(|seconds| NotAccepted::Never(PublishError::beyond_retention(seconds)))?;
@@ -463,6 +462,18 @@ impl State {
         } else {
             self.wake_task();
         }
+        Ok(ack)
+    }
+
+    fn send_batch(&mut self, batch: &mut Option<BatchBuilder>) -> Result<Ack, NotAccepted> {
+        if self.stream.is_some() && !self.knows_ids && batch.as_ref().is_some_and(BatchBuilder::has_id) {
+            return Err(NotAccepted::Never(PublishError::IdsUnsupported));
+        }
+        let ack = self
+            .outbox
+            .push_batch(batch, Instant::now())
+            .inspect_err(|_| self.note_waiting_sender())?;
+        self.write_now();
         Ok(ack)
     }
 

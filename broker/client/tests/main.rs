@@ -25,6 +25,7 @@ mod runtimes_end_before_their_clients;
 mod several_addresses_may_be_given;
 mod shards_are_opened_at_their_leaders;
 mod shards_are_read_in_turn;
+mod shards_share_a_send_window;
 mod streams_may_come_back_with_other_shards;
 mod subscriptions_catch_up;
 mod subscriptions_resume_where_they_were;

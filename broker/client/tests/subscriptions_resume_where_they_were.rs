@@ -1,5 +1,7 @@
 //! Tests that a subscription survives lost connections and restarts, and reports what it has missed as a gap.
 
+use std::time::Duration;
+
 use crate::support::{Broker, STREAM};
 use felix_client::{
     Client, Delivery, ErrorCode, ErrorKind, GapReason, Lost, Record, Start, SubscribeError, Subscription,
@@ -87,6 +89,37 @@ async fn a_new_incarnation_is_a_gap_and_then_its_records() {
         (GapReason::FormerIncarnation, 2, None)
     );
     assert_eq!(read(&mut subscription, 2).await, [7, 8]);
+}
+
+#[tokio::test]
+async fn a_shard_that_stays_refused_is_reported_and_read_once_there_is_room() {
+    let refused_with = async |refusal| {
+        let broker = Broker::start(1).await;
+        let impatient = broker.builder().delivery_timeout(Duration::from_millis(300));
+        let client = impatient.connect().await.unwrap();
+        // On a busy machine, an opening can miss so short a timeout.
+        let mut subscription = loop {
+            if let Ok(subscription) = client.subscribe(STREAM).open().await {
+                break subscription;
+            }
+        };
+        broker.close_to_subscribers(Some(refusal));
+        broker.drop_connections();
+        for _ in 0..2 {
+            let error = subscription.next().await.unwrap_err();
+            assert!(
+                matches!(error, SubscribeError::Refused { code, .. } if code == refusal),
+                "{error}"
+            );
+        }
+        publish(&broker.client().await, 5..6).await;
+        broker.close_to_subscribers(None);
+        assert_eq!(read(&mut subscription, 1).await, [5]);
+    };
+    tokio::join!(
+        refused_with(ErrorCode::Overloaded),
+        refused_with(ErrorCode::TooManySubscriptions)
+    );
 }
 
 #[tokio::test]

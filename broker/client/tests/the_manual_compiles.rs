@@ -27,7 +27,7 @@ type Done = Result<(), Box<dyn Error>>;
 #[allow(dead_code, reason = "it is only compiled")]
 async fn publish(client: Client) -> Done {
     let publisher = client.publisher("orders").open().await?;
-    let ack = publisher.send(Record::new("two beers").key("table-4")).await?; // waits only while 8 MiB are unacknowledged
+    let ack = publisher.send(Record::new("two beers").key("table-4")).await?; // waits only while the buffer is full
     match ack.await {
         Ok(receipt) => println!("stored at offset {} of shard {}", receipt.offset, receipt.shard),
         Err(error) if error.kind() == ErrorKind::Retry => eprintln!("not stored, send it again: {error}"),

@@ -1,7 +1,8 @@
 //! A publisher and the acknowledgements of its records.
 
-use std::pin::Pin;
+use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::task::{Context, Poll, Waker};
 
 use felix_client::{IdAck, Nanos, Record, TrySendError};
 use pyo3::prelude::*;
@@ -51,8 +52,26 @@ impl Publisher {
         }))
     }
 
-    /// Sends a record unless the buffer is full. That saves the operation for most records.
+    /// Sends a record unless `send` would wait. That saves the operation for most records.
     fn try_send(&self, record: Outgoing, id: Option<PyBackedBytes>) -> PyResult<Option<Ack>> {
+        let (publisher, engine) = self.0.get()?;
+        // The client's own `try_send` would take more than a slow link carries.
+        let mut cx = Context::from_waker(Waker::noop());
+        let sent = engine.enter(|| match id {
+            Some(id) => pin!(publisher.send_with_id(id, borrowed(&record))).poll(&mut cx),
+            None => pin!(publisher.send(borrowed(&record)))
+                .poll(&mut cx)
+                .map_ok(IdAck::from),
+        });
+        match sent {
+            Poll::Ready(Ok(ack)) => Ok(Some(Ack::new(ack, self.1.clone(), engine))),
+            Poll::Ready(Err(error)) => Err(self.1.of_publish(error)),
+            Poll::Pending => Ok(None),
+        }
+    }
+
+    /// Sends a record unless the buffer is full, however slow the link is.
+    fn try_buffer(&self, record: Outgoing, id: Option<PyBackedBytes>) -> PyResult<Option<Ack>> {
         let (publisher, engine) = self.0.get()?;
         let sent = engine.enter(|| match id {
             Some(id) => publisher.try_send_with_id(id, &borrowed(&record)),

@@ -109,6 +109,7 @@ async def test_a_cancelled_send_is_not_sent_and_other_cancelled_waits_drop_no_re
                 acks.append(await publisher.send(bytes(500_000), timeout=0))
         except felix.WaitTimeoutError:
             await cancel_when_waiting(publisher.send(bytes(500_000)))
+        assert len(acks) >= 16, "a send with a timeout may use the whole buffer"
         for call in (acks[0].result(), publisher.flush(), publisher.close(), client.close()):
             await cancel_when_waiting(call)
         broker.start()

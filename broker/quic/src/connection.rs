@@ -2,13 +2,14 @@
 
 mod backlog;
 mod frame_queue;
-mod round_robin;
+mod sink;
 mod state;
 mod writes;
 
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
+use std::time::Instant;
 
 use bytes::Bytes;
 use quinn_proto::{ConnectionError, ConnectionStats, Dir, StreamId, VarInt};
@@ -17,7 +18,6 @@ use tokio::sync::Notify;
 use crate::run_queue::Priority;
 use crate::{RecvStream, SendStream};
 pub use frame_queue::FrameClass;
-pub use round_robin::QUANTUM_BYTES;
 pub(crate) use state::{Shared, State, Status};
 
 /// A connection whose handshake is under way. Dropping it closes the connection, unless a [`Connection`] is held.
@@ -112,6 +112,11 @@ impl Connection {
         self.shared().lock().end.clone()
     }
 
+    /// Since when the peer has been silent although it has data to acknowledge.
+    pub fn unanswered_since(&self) -> Option<Instant> {
+        self.shared().lock().unanswered_since
+    }
+
     /// The peer's address, which may change.
     pub fn remote_address(&self) -> SocketAddr {
         self.shared().lock().protocol.remote_address()
@@ -133,6 +138,11 @@ impl Connection {
             .sender
             .upgrade()
             .is_some_and(|sender| sender.is_full())
+    }
+
+    /// Whether data has arrived on a stream since that was last read to its end.
+    pub fn has_unread_data(&self) -> bool {
+        self.shared().lock().backlog.has_unread_data()
     }
 
     /// The number of streams whose receiving half has not been dropped.
@@ -166,10 +176,14 @@ impl Connection {
             .change(|state| state.protocol.set_max_concurrent_streams(Dir::Bi, count));
     }
 
-    /// Sets how many bytes of all streams may be written and not yet acknowledged.
+    /// Sets how many bytes of all streams may be written and not yet acknowledged. From the first call on, QUIC is also handed no
+    /// more than the link carries in about a round trip plus 100 ms.
     pub fn set_send_window(&self, bytes: u64) {
-        self.shared()
-            .change(|state| state.protocol.set_send_window(bytes));
+        self.shared().change(|state| {
+            state.send_window = Some(bytes);
+            // `ProtocolSink` applies the window to each write.
+            state.protocol.set_send_window(u64::MAX);
+        });
     }
 
     /// Sets how many bytes of all streams may be received and not yet read.

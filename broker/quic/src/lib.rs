@@ -12,6 +12,7 @@ mod busy_poll;
 mod connection;
 mod driver;
 mod endpoint;
+mod link_window;
 mod recv_stream;
 mod run_queue;
 mod send_stream;
@@ -22,12 +23,12 @@ mod transmit;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 pub use busy_poll::busy_poll;
-pub use connection::{Connecting, Connection, FrameClass, QUANTUM_BYTES};
+pub use connection::{Connecting, Connection, FrameClass};
 pub use endpoint::{Endpoint, Incoming};
 pub use quinn_proto::{
     AckFrequencyConfig, ClientConfig, ConnectError, ConnectionError, ConnectionId, ConnectionIdGenerator,
     ConnectionStats, EndpointConfig, IdleTimeout, InvalidCid, MtuDiscoveryConfig, ServerConfig,
-    TransportConfig, VarInt, Written, crypto,
+    TransportConfig, VarInt, crypto,
 };
 pub use recv_stream::{ReadError, RecvStream};
 pub use send_stream::{SendStream, WeakSendStream, WriteError};

@@ -5,9 +5,9 @@ use std::sync::{Arc, Weak};
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use quinn_proto::{ConnectionError, FinishError, StreamId, VarInt, Written};
+use quinn_proto::{ConnectionError, FinishError, StreamId, VarInt};
 
-use crate::connection::Shared;
+use crate::connection::{Shared, State};
 use crate::{Connection, FrameClass};
 
 /// Why nothing more can be written.
@@ -29,11 +29,17 @@ pub enum WriteError {
 pub struct SendStream {
     connection: Connection,
     id: StreamId,
+    /// This side has finished or reset the stream.
+    is_closed: bool,
 }
 
 impl SendStream {
     pub(crate) const fn new(connection: Connection, id: StreamId) -> Self {
-        Self { connection, id }
+        Self {
+            connection,
+            id,
+            is_closed: false,
+        }
     }
 
     /// The connection of the stream.
@@ -49,60 +55,42 @@ impl SendStream {
         }
     }
 
-    /// Takes as much of the chunks as flow control allows, without a copy, and removes that part from them.
+    /// Takes the chunks without a copy, and waits until QUIC has all of them. Meanwhile it calls `on_progress` with the number of further
+    /// bytes that QUIC has taken. If the future is dropped, a part may have been written, and the rest is given up.
     ///
     /// # Errors
     /// The stream or the connection has ended.
-    pub fn poll_write_chunks(
+    pub fn write_chunks(
         &mut self,
-        cx: &Context<'_>,
         chunks: &mut [Bytes],
-    ) -> Poll<Result<Written, WriteError>> {
-        // A blocked write has to schedule the connection too, because QUIC reports the blocking to the peer.
-        self.connection.shared().change(|state| {
-            if let Some(reason) = &state.end {
-                return Poll::Ready(Err(WriteError::ConnectionLost(reason.clone())));
+        class: FrameClass,
+        mut on_progress: impl FnMut(usize),
+    ) -> impl Future<Output = Result<(), WriteError>> {
+        let mut unwritten: usize = chunks.iter().map(Bytes::len).sum();
+        let mut write = QueuedWrite {
+            stream: self,
+            is_queued: false,
+        };
+        poll_fn(move |cx| {
+            let queued = write.advance(cx, chunks, class)?;
+            if queued < unwritten {
+                on_progress(unwritten - queued);
+                unwritten = queued;
             }
-            let mut stream = state.protocol.send_stream(self.id);
-            Poll::Ready(match stream.write_chunks(chunks) {
-                Ok(written) => {
-                    let is_partial = written.chunks < chunks.len();
-                    state.round_robin.record_write(self.id, written.bytes, is_partial);
-                    self.connection.shared().send_if_alone(state, written.bytes);
-                    Ok(written)
-                }
-                Err(quinn_proto::WriteError::Stopped(code)) => Err(WriteError::Stopped(code)),
-                Err(quinn_proto::WriteError::ClosedStream) => Err(WriteError::ClosedStream),
-                // While the connection's window is full, quinn-proto reports even a stopped stream as blocked.
-                Err(quinn_proto::WriteError::Blocked) => match stream.stopped() {
-                    Ok(Some(code)) => Err(WriteError::Stopped(code)),
-                    Ok(None) | Err(_) => {
-                        state.writers.insert(self.id, cx.waker().clone());
-                        return Poll::Pending;
-                    }
-                },
-            })
+            if queued == 0 {
+                Poll::Ready(Ok(()))
+            } else {
+                Poll::Pending
+            }
         })
     }
 
-    /// Waits until a part of the chunks is taken. Nothing is written if the future is dropped.
+    /// Writes all of the chunks as urgent ones. If the future is dropped, a part may have been written.
     ///
     /// # Errors
     /// The stream or the connection has ended.
-    pub async fn write_chunks(&mut self, chunks: &mut [Bytes]) -> Result<Written, WriteError> {
-        poll_fn(|cx| self.poll_write_chunks(cx, chunks)).await
-    }
-
-    /// Writes all of the chunks. If the future is dropped, a part may have been written.
-    ///
-    /// # Errors
-    /// The stream or the connection has ended.
-    pub async fn write_all_chunks(&mut self, mut chunks: &mut [Bytes]) -> Result<(), WriteError> {
-        while !chunks.is_empty() {
-            let written = self.write_chunks(chunks).await?;
-            chunks = &mut chunks[written.chunks..];
-        }
-        Ok(())
+    pub async fn write_all_chunks(&mut self, chunks: &mut [Bytes]) -> Result<(), WriteError> {
+        self.write_chunks(chunks, FrameClass::Urgent, drop).await
     }
 
     /// Writes all of one chunk. If the future is dropped, a part may have been written.
@@ -110,11 +98,11 @@ impl SendStream {
     /// # Errors
     /// The stream or the connection has ended.
     pub async fn write_chunk(&mut self, chunk: Bytes) -> Result<(), WriteError> {
-        self.write_all_chunks(&mut [chunk]).await
+        self.write_chunks(&mut [chunk], FrameClass::Urgent, drop).await
     }
 
-    /// Takes a whole frame, or nothing while the stream's queue is full. The connection queues what flow control blocks, and writes it
-    /// when the window opens. Queued frames go before all chunks, so the streams of a connection must write either frames or chunks.
+    /// Takes a whole frame, or nothing while the stream's queue is full. The connection queues what QUIC does not take at once, and
+    /// writes it in its turn.
     ///
     /// # Errors
     /// The peer has stopped the stream, or the connection has ended.
@@ -126,22 +114,12 @@ impl SendStream {
     ) -> Poll<Result<(), WriteError>> {
         let shared = self.connection.shared();
         shared.change(|state| {
-            if let Some(reason) = &state.end {
-                return Poll::Ready(Err(WriteError::ConnectionLost(reason.clone())));
-            }
-            match state.protocol.send_stream(self.id).stopped() {
-                Ok(None) => {}
-                Ok(Some(code)) => return Poll::Ready(Err(WriteError::Stopped(code))),
-                Err(_) => return Poll::Ready(Err(WriteError::ClosedStream)),
-            }
+            self.check_open(state)?;
             if state.frame_queue.is_full(self.id) {
                 state.writers.insert(self.id, cx.waker().clone());
                 return Poll::Pending;
             }
-            let written = state.write_frame(self.id, frame, class);
-            if written > 0 {
-                shared.send_if_alone(state, written);
-            }
+            shared.write(state, self.id, &mut [frame.clone()], class);
             Poll::Ready(Ok(()))
         })
     }
@@ -154,6 +132,17 @@ impl SendStream {
         poll_fn(|cx| self.poll_write_frame(cx, frame, FrameClass::Urgent)).await
     }
 
+    fn check_open(&self, state: &mut State) -> Result<(), WriteError> {
+        if let Some(reason) = &state.end {
+            return Err(WriteError::ConnectionLost(reason.clone()));
+        }
+        match state.protocol.send_stream(self.id).stopped() {
+            Ok(Some(code)) => Err(WriteError::Stopped(code)),
+            Ok(None) if !self.is_closed => Ok(()),
+            Ok(None) | Err(_) => Err(WriteError::ClosedStream),
+        }
+    }
+
     /// Streams with a higher priority are sent first. It is 0 at first.
     pub fn set_priority(&mut self, priority: i32) {
         let mut state = self.connection.shared().lock();
@@ -162,6 +151,7 @@ impl SendStream {
 
     /// Ends the stream after what was written, unless it has ended already. Frames that are still queued are given up.
     pub fn finish(&mut self) {
+        self.is_closed = true;
         self.connection.shared().change(|state| {
             state.writers.remove(&self.id);
             let is_within_frame = state.frame_queue.is_within_frame(self.id);
@@ -182,6 +172,7 @@ impl SendStream {
 
     /// Ends the stream at once, unless it has ended already. What the peer has not read yet may be lost.
     pub fn reset(&mut self, code: VarInt) {
+        self.is_closed = true;
         self.connection.shared().change(|state| {
             state.frame_queue.remove(self.id);
             state.protocol.send_stream(self.id).reset(code).ok();
@@ -199,6 +190,50 @@ impl SendStream {
             Poll::Pending
         })
         .await;
+    }
+}
+
+/// A write whose caller counts its memory, so its chunks must not outlive it in the queue.
+struct QueuedWrite<'a> {
+    stream: &'a SendStream,
+    is_queued: bool,
+}
+
+impl QueuedWrite<'_> {
+    /// Hands the chunks to the connection at the first call. Returns the bytes that are still queued.
+    fn advance(
+        &mut self,
+        cx: &Context<'_>,
+        chunks: &mut [Bytes],
+        class: FrameClass,
+    ) -> Result<usize, WriteError> {
+        let id = self.stream.id;
+        let shared = self.stream.connection.shared();
+        let mut state = shared.lock();
+        self.stream.check_open(&mut state)?;
+        if !self.is_queued {
+            shared.write(&mut state, id, chunks, class);
+            shared.schedule(&mut state);
+        }
+        let queued = state.frame_queue.queued_bytes(id);
+        self.is_queued = queued > 0;
+        if self.is_queued {
+            state.writers.insert(id, cx.waker().clone());
+        }
+        Ok(queued)
+    }
+}
+
+impl Drop for QueuedWrite<'_> {
+    fn drop(&mut self) {
+        if self.is_queued {
+            self.stream
+                .connection
+                .shared()
+                .lock()
+                .frame_queue
+                .remove(self.stream.id);
+        }
     }
 }
 

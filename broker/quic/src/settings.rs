@@ -6,6 +6,8 @@ use std::time::Duration;
 use quinn_proto::AckFrequencyConfig;
 use quinn_proto::congestion::{ControllerFactory, CubicConfig};
 
+use crate::link_window::Measuring;
+
 /// The initial congestion window, in datagrams. Peers acknowledge every 20th packet or after 2 ms, so with a smaller window a new
 /// connection stalls for 2 ms after each handful of records. Chromium's QUIC begins with 32 as well (`kInitialCongestionWindow`).
 const INITIAL_WINDOW_DATAGRAMS: u64 = 32;
@@ -36,7 +38,7 @@ pub const fn first_round_trip(loopback: bool) -> Duration {
 pub fn congestion_control(datagram_bytes: u16) -> Arc<dyn ControllerFactory + Send + Sync> {
     let mut cubic = CubicConfig::default();
     cubic.initial_window(INITIAL_WINDOW_DATAGRAMS * u64::from(datagram_bytes));
-    Arc::new(cubic)
+    Arc::new(Measuring(Arc::new(cubic)))
 }
 
 #[cfg(test)]

@@ -19,6 +19,7 @@ pub use greeting::Greeting;
 pub use socket::{MAX_UNSENT_BYTES, SendHalf, try_send};
 pub(crate) use socket::{Reader, Writer, split};
 
+use crate::link_window::Measuring;
 use crate::settings::ack_frequency;
 
 /// The file descriptors of a TCP connection. It has only its socket, because the connections of a thread share a timer.
@@ -37,5 +38,5 @@ pub fn configure(config: &mut TransportConfig) {
         .initial_mtu(MAX_DATAGRAM_BYTES)
         .mtu_discovery_config(None)
         .ack_frequency_config(Some(ack_frequency(ACK_THRESHOLD)))
-        .congestion_controller_factory(Arc::new(congestion::PacketLimit::default()));
+        .congestion_controller_factory(Arc::new(Measuring(Arc::new(congestion::PacketLimit::default()))));
 }

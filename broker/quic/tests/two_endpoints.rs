@@ -185,7 +185,7 @@ async fn a_writer_sees_a_stop_while_another_stream_fills_the_window() {
         .await;
     let (send, mut recv) = stream(&near, &far).await;
     let (mut filling, _unread) = stream(&near, &far).await;
-    filling.write_chunks(&mut [vec![0; 20_000].into()]).await.unwrap();
+    filling.write_frame(&vec![0; 20_000].into()).await.unwrap();
     recv.stop(CODE);
     assert_eq!(within(write_without_end(send)).await, WriteError::Stopped(CODE));
 }

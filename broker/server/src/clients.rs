@@ -14,4 +14,3 @@ mod route;
 mod route_updates;
 mod slices;
 pub(crate) mod subscribe;
-pub(crate) mod write_slots;

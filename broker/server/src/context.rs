@@ -7,8 +7,14 @@ use arc_swap::ArcSwap;
 use crate::{
     auth::sessions::Sessions,
     base::{
-        clock::Clock, data_dir::Identity, idlers::IdleHolders, limiter::Limiter, limits::Limits,
-        memory::Budget, metrics::Metrics, session_clock::SessionClock, shutdown::Stopping,
+        clock::Clock,
+        data_dir::Identity,
+        limits::Limits,
+        memory::{Budget, ConnectionShare},
+        metrics::Metrics,
+        pool::Pool,
+        session_clock::SessionClock,
+        shutdown::Stopping,
         warnings::Warnings,
     },
     cluster::{Cluster, as_owner, upgrade_gate::UpgradeGate},
@@ -41,12 +47,9 @@ pub(crate) struct BrokerContext {
     pub(crate) limits: Limits,
     pub(crate) budget: Budget,
     pub(crate) memory: MemoryAccount,
-    /// QUIC streams that are open beyond those that each connection may have anyway, control streams apart.
-    pub(crate) open_streams: Limiter,
-    /// Those who give permits of `open_streams` back when it has no others.
-    pub(crate) idlers: Arc<IdleHolders>,
-    pub(crate) publishers: Limiter,
-    pub(crate) subscriptions: Limiter,
+    pub(crate) connection_share: ConnectionShare,
+    pub(crate) publishers: Pool,
+    pub(crate) subscriptions: Pool,
     pub(crate) forwarding: ForwardLimits,
     pub(crate) max_record_bytes: usize,
     /// How long a subscription may make publishers wait with too little progress.
@@ -59,8 +62,8 @@ pub(crate) struct BrokerContext {
 #[derive(Clone)]
 pub(crate) struct ForwardLimits {
     /// The bytes of forwarded connections and QUIC streams.
-    pub(crate) memory: Limiter,
-    pub(crate) streams: Limiter,
+    pub(crate) memory: Pool,
+    pub(crate) streams: Pool,
 }
 
 impl BrokerContext {

@@ -18,7 +18,6 @@ mod metadata;
 mod output;
 mod produce;
 mod request;
-pub(crate) mod reserves;
 mod sasl;
 mod tls_input;
 mod topics;

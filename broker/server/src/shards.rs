@@ -12,7 +12,7 @@ pub(crate) mod memory_account;
 pub(crate) mod memory_report;
 pub(crate) mod rate_limiter;
 pub(crate) mod replicas;
-mod replies;
+pub(crate) mod replies;
 mod searched;
 pub(crate) mod shard;
 mod slot;

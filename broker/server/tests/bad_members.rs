@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use felix_broker::{EmbeddedBroker, StreamClass, settings};
+use felix_client::{GroupEvent, Record};
 use felix_wire::{
     ErrorCode, ErrorFrame, Frame, GapReason, GroupKind, JoinGroup, Offset, OpenRequest, Outcome,
     RESPONDERS_GROUP, Reply, ShardId, SlowPolicy,
 };
 use quinn::{Connection, RecvStream, SendStream};
+use tokio::task::JoinSet;
 
 use crate::support::{
-    broker_of, broker_with, client_of,
+    STREAM, broker_of, broker_with, client_of,
     member::{RawMember, join_request},
     metric, publish, until_metric,
     wire::{batch, encoded, greeted, greeted_by, narrow, open_publish, opened_by, read_frame, responses},
@@ -313,7 +315,7 @@ async fn nothing_is_kept_or_delivered_for_a_requester_that_is_gone() {
 
 #[tokio::test]
 async fn a_requester_that_reads_no_replies_loses_its_stream_and_the_responder_goes_on() {
-    const REQUESTS: u64 = 40;
+    const REQUESTS: u64 = 120;
     let broker = small_broker(1 << 20).await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
     let mut member = RawMember::join(&connection, responder(1)).await.unwrap();
@@ -323,13 +325,65 @@ async fn a_requester_that_reads_no_replies_loses_its_stream_and_the_responder_go
     member.jobs(REQUESTS as usize).await;
     for offset in 0..REQUESTS {
         member.send(&reply(offset, 128 << 10)).await;
-        assert!(value(&broker, RINGS) < 2 << 20);
+        assert!(value(&broker, RINGS) < value(&broker, RINGS_BUDGET) / 2 + (1 << 20));
     }
     let code = within(send.stopped()).await.unwrap().unwrap();
     assert_eq!(code, u32::from(ErrorCode::Overloaded.to_wire()).into());
     until_metric(&broker, RINGS, |used| used < 64 << 10).await;
     publish(&client_of(&broker).await, 0..1, 8).await;
     assert_eq!(member.jobs(1).await, [(REQUESTS, 1)]);
+}
+
+#[tokio::test]
+async fn a_burst_of_replies_beyond_the_memory_reaches_a_requester_that_reads() {
+    const REQUESTS: u64 = 100;
+    let broker = small_broker(1 << 20).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
+    let mut member = RawMember::join(&connection, responder(1)).await.unwrap();
+    let (_endpoint, slow, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
+    let (_send, mut replies) = requester(&slow, REQUESTS).await;
+    member.credit(REQUESTS).await;
+    member.jobs(REQUESTS as usize).await;
+    let respond = async {
+        for offset in 0..REQUESTS {
+            member.send(&reply(offset, 128 << 10)).await;
+        }
+    };
+    let read = async {
+        let ceiling = value(&broker, RINGS_BUDGET) / 2;
+        until_metric(&broker, RINGS, |used| used > ceiling).await;
+        for offset in 0..REQUESTS {
+            assert!(read_frame(&mut replies).await == reply(offset, 128 << 10));
+        }
+    };
+    tokio::join!(respond, read);
+}
+
+#[tokio::test]
+async fn large_replies_in_many_shards_do_not_block_each_other() {
+    let budget = Some(settings::Bytes(32 << 20));
+    let broker = broker_of(
+        |settings| settings.memory_budget = budget,
+        |spec| spec.shards = 16,
+    )
+    .await;
+    let responding = client_of(&broker).await;
+    let responder = within(responding.responder(STREAM).open()).await.unwrap();
+    let asking = client_of(&broker).await;
+    let requester = asking.requester(STREAM).timeout(Duration::from_secs(600));
+    let requester = within(requester.open()).await.unwrap();
+    let mut requests = JoinSet::new();
+    for _ in 0..48 {
+        let requester = requester.clone();
+        requests.spawn(async move { requester.request(Record::new("?")).await.unwrap().len() });
+    }
+    for _ in 0..48 {
+        let Some(GroupEvent::Job(job)) = within(responder.next()).await.unwrap() else {
+            panic!()
+        };
+        job.reply(vec![0; 500_000]).unwrap();
+    }
+    assert_eq!(within(requests.join_all()).await, [500_000; 48]);
 }
 
 #[tokio::test]

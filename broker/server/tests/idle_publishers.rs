@@ -39,7 +39,7 @@ pub(crate) async fn subscribe_until_refused(connection: &Connection) -> Vec<(Sen
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn more_publishers_than_fit_store_each_record_once() {
     const SHARDS: u16 = 64;
-    const PUBLISHERS: u64 = 6;
+    const PUBLISHERS: u64 = 16;
     let broker = small_broker(SHARDS).await;
     let client = client_of(&broker).await;
     let mut publishers = Vec::new();
@@ -86,7 +86,7 @@ async fn connections_that_had_many_publishers_keep_none_of_the_permits() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn subscriptions_take_the_permits_of_idle_publishers_but_leave_them_a_way_back() {
-    const PUBLISHERS: u128 = 100;
+    const PUBLISHERS: u128 = 200;
     let broker = small_broker(1).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
     let mut publishers = Vec::new();
@@ -107,12 +107,8 @@ async fn subscriptions_take_the_permits_of_idle_publishers_but_leave_them_a_way_
     // Only time makes a publisher idle.
     sleep(Duration::from_millis(2100)).await;
     let subscriptions = subscribe_until_refused(&readers).await;
-    // Of the 320 permits, 222 were free, and 40 stay for publishers.
-    assert!(
-        (250..=282).contains(&subscriptions.len()),
-        "{}",
-        subscriptions.len()
-    );
+    // The readers leave room for 160 publishers.
+    assert!(subscriptions.len() > 1500, "{}", subscriptions.len());
     assert!(metric(&broker.metrics_text(), CLOSED) >= Some(30));
 
     let reset = within(publishers[2].1.read(&mut [0])).await.unwrap_err();

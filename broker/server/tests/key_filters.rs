@@ -387,6 +387,6 @@ async fn large_filters_count_in_the_memory_budget() {
         ),
         "{refused}"
     );
-    // The budget has 2.5 MiB for QUIC streams, and each of these filters takes more than 24 KiB.
-    assert!((1..100).contains(&open.len()), "{}", open.len());
+    // The budget has 6.25 MiB for readers, and each of these filters takes more than 24 KiB.
+    assert!((1..250).contains(&open.len()), "{}", open.len());
 }

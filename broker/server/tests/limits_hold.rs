@@ -24,16 +24,13 @@ use felix_broker::{
 use felix_client::{ErrorCode, PublishError, Record, Transport};
 use felix_wire::{FRAME_HEAD_LEN, Frame, MAX_HEADER_NAME_BYTES, MAX_RECORD_HEADERS, MAX_STREAM_NAME_BYTES};
 use futures::{StreamExt, stream};
-use quinn::{ConnectionError, Endpoint, ReadExactError, TransportConfig};
+use quinn::{ConnectionError, Endpoint, TransportConfig};
 use tokio::net::UdpSocket;
 
-/// The smallest budget: 132 connections, 320 streams beyond two of each connection, 64 handshakes.
+/// The smallest budget: 132 connections and 64 handshakes.
 fn small(settings: &mut Settings) {
     settings.memory_budget = Some(Bytes(32 << 20));
 }
-
-const OWN_STREAMS: usize = 2;
-const SHARED_STREAMS: usize = 320;
 
 fn refusals(limit: &str) -> String {
     format!("felix_limit_refusals_total{{limit=\"{limit}\"}}")
@@ -103,27 +100,25 @@ async fn a_client_that_vanished_gives_its_permit_to_a_new_one() {
 async fn open_streams() {
     let broker = broker_of(small, |_| {}).await;
     let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
-    let mut streams = Vec::new();
-    for _ in 0..OWN_STREAMS + SHARED_STREAMS {
-        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-        within(send.write_all(&encoded(&subscribe(None, 1))))
-            .await
-            .unwrap();
-        assert!(matches!(read_frame(&mut recv).await, Frame::Subscribed(_)));
-        streams.push((send, recv));
-    }
+    let mut streams = crate::idle_publishers::subscribe_until_refused(&connection).await;
+    assert!(streams.len() > 1500, "{}", streams.len());
     let used = "felix_memory_used_bytes{share=\"connections\"}";
     let budget = "felix_memory_budget_bytes{share=\"connections\"}";
     let text = broker.metrics_text();
     assert!(metric(&text, used).unwrap() <= metric(&text, budget).unwrap());
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     within(send.write_all(&encoded(&subscribe(None, 1)))).await.ok();
-    let refused = within(recv.read_exact(&mut [0; 6])).await.unwrap_err();
-    let ReadExactError::ReadError(quinn::ReadError::Reset(code)) = refused else {
-        panic!("{refused}")
+    let Frame::Error(refused) = read_frame(&mut recv).await else {
+        panic!("the subscription is not refused")
     };
-    assert_eq!(code.into_inner(), u64::from(ErrorCode::Overloaded.to_wire()));
-    assert_eq!(metric(&broker.metrics_text(), &refusals("streams")), Some(1));
+    assert_eq!(refused.code, ErrorCode::Overloaded);
+    assert_eq!(metric(&broker.metrics_text(), &refusals("streams")), Some(2));
+    assert!(text.contains("felix_connections_used_ratio 0.99"), "{text}");
+    // Subscriptions leave room for publishers, also if there has never been one.
+    let mut publishers = Vec::new();
+    for producer in 0..100 {
+        publishers.push(publisher_of(&connection, producer).await);
+    }
     // A new client can still publish and subscribe after one connection has taken all shared permits.
     let newcomer = client_of(&broker).await;
     let _reading = within(newcomer.subscribe(STREAM).open()).await.unwrap();
@@ -503,4 +498,21 @@ async fn idle_time() {
     assert!(matches!(ended, ConnectionError::TimedOut), "{ended}");
     until_metric(&broker, "felix_connections", |present| present == 0).await;
     broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_refused_subscriber_gives_its_connection_to_a_new_client() {
+    let two_connections = |settings: &mut Settings| {
+        small(settings);
+        settings.max_connections = 2;
+    };
+    let broker = broker_of(two_connections, |_| {}).await;
+    let (_endpoint, served, _control, _answers) = greeted(&broker).await;
+    let _streams = crate::idle_publishers::subscribe_until_refused(&served).await;
+    let (_endpoint, refused, _control, _answers) = greeted(&broker).await;
+    drop(crate::idle_publishers::subscribe_until_refused(&refused).await);
+    let newcomer = client_of(&broker).await;
+    within(newcomer.publisher(STREAM).open()).await.unwrap();
+    within(refused.closed()).await;
+    assert!(served.close_reason().is_none());
 }

@@ -19,6 +19,7 @@ mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
 mod delivery_latency;
 mod durable_streams;
+mod full_links;
 mod groups;
 mod groups_are_administered;
 mod hostile_clients;

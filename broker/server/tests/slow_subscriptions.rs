@@ -338,3 +338,33 @@ async fn the_client_reports_that_a_subscription_was_ended_in_the_middle_of_a_fra
     }
     broker.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn the_timeouts_of_a_hung_subscriber_do_not_add_up_over_its_shards() {
+    const BLOCK_TIMEOUT: Duration = Duration::from_secs(2);
+    let broker = broker_of(
+        |settings| settings.block_timeout_ms = Millis(BLOCK_TIMEOUT),
+        |spec| {
+            small_ring(spec);
+            spec.shards = 8;
+        },
+    )
+    .await;
+    let client = client_of(&broker).await;
+    let _hung = within(client.subscribe(STREAM).policy(SlowPolicy::Block).open())
+        .await
+        .unwrap();
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let mut timeouts = 0;
+    while metric(&broker.metrics_text(), "felix_subscriptions") != Some(0) {
+        let began = std::time::Instant::now();
+        let ack = within(publisher.send(Record::new(vec![0; 200_000])))
+            .await
+            .unwrap();
+        within(ack).await.unwrap();
+        timeouts += u32::from(began.elapsed() >= BLOCK_TIMEOUT);
+    }
+    // A busy machine may look like a further timeout.
+    assert!(timeouts <= 3, "{timeouts}");
+    broker.shutdown().await;
+}

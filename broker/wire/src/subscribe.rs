@@ -14,6 +14,12 @@ use crate::route::Owner;
 /// The feature bit of [`Subscribe::last_records`].
 pub const FEATURE_LAST_RECORDS: u64 = 1 << 13;
 
+/// The feature bit of a client whose subscriptions with [`SlowPolicy::Block`] keep to [`READ_REPORT_BYTES`].
+pub const FEATURE_READ_REPORTS: u64 = 1 << 14;
+
+/// Such a subscription sends [`Credit`] whenever it has read this many bytes since the last one, even if the limit is the same.
+pub const READ_REPORT_BYTES: u64 = 256 << 10;
+
 /// Where a subscription begins.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Start {

@@ -9,10 +9,10 @@ use std::{
 };
 
 use object_store::{
-    BackoffConfig, ClientConfigKey, ObjectStore, RetryConfig,
-    aws::{AmazonS3Builder, AmazonS3ConfigKey, Checksum},
+    BackoffConfig, ObjectStore, RetryConfig,
+    aws::{AmazonS3Builder, Checksum},
     azure::{AzureConfigKey, MicrosoftAzureBuilder},
-    gcp::{GoogleCloudStorageBuilder, GoogleConfigKey},
+    gcp::GoogleCloudStorageBuilder,
     local::LocalFileSystem,
 };
 use parking_lot::Mutex;
@@ -48,7 +48,7 @@ impl Connection {
     pub(super) fn open(location: &Location, timeout: Duration) -> Result<Self, Error> {
         // Installing the provider fails only if one is installed already.
         Arc::unwrap_or_clone(felix_tls::provider()).install_default().ok();
-        let http = Http::from_env()?;
+        let http = Http::from_env(timeout)?;
         let client = build(location, timeout, &http, &StoreRequirements::default())?;
         Ok(Self {
             location: location.clone(),
@@ -117,11 +117,9 @@ fn try_build(
         },
         ..RetryConfig::default()
     };
-    let limit = format!("{}ms", timeout.as_millis());
     Ok(match location.service {
         Service::S3 => {
             let mut builder = AmazonS3Builder::from_env()
-                .with_config(AmazonS3ConfigKey::Client(ClientConfigKey::Timeout), limit)
                 .with_bucket_name(&location.bucket)
                 .with_http_connector(http)
                 .with_retry(retry);
@@ -137,7 +135,6 @@ fn try_build(
         }
         Service::Gcs => {
             let builder = GoogleCloudStorageBuilder::from_env()
-                .with_config(GoogleConfigKey::Client(ClientConfigKey::Timeout), limit)
                 .with_bucket_name(&location.bucket)
                 .with_http_connector(http)
                 .with_retry(retry);
@@ -145,7 +142,6 @@ fn try_build(
         }
         Service::Azure => {
             let mut builder = MicrosoftAzureBuilder::from_env()
-                .with_config(AzureConfigKey::Client(ClientConfigKey::Timeout), limit)
                 .with_container_name(&location.bucket)
                 .with_http_connector(http)
                 .with_retry(retry);

@@ -5,6 +5,7 @@ use std::{
     env,
     path::Path,
     sync::{Arc, OnceLock},
+    time::Duration,
 };
 
 use async_trait::async_trait;
@@ -16,6 +17,7 @@ use object_store::{
 };
 
 use super::foreign_keys;
+use super::stall_timeout::StallTimeout;
 use crate::Error;
 
 /// Names a file with CAs that are trusted beside those of the system.
@@ -24,12 +26,16 @@ pub(super) const CA_VARIABLE: &str = "FELIX_STORE_CA";
 #[derive(Clone, Debug, Default)]
 pub(super) struct Http {
     cas: Vec<Certificate>,
+    timeout: Duration,
     region: Arc<OnceLock<String>>,
 }
 
 impl Http {
-    pub(super) fn from_env() -> Result<Self, Error> {
-        let mut http = Self::default();
+    pub(super) fn from_env(timeout: Duration) -> Result<Self, Error> {
+        let mut http = Self {
+            timeout,
+            ..Self::default()
+        };
         if let Some(path) = env::var_os(CA_VARIABLE).filter(|path| !path.is_empty()) {
             http.cas = read_cas(path.as_ref()).map_err(|problem| {
                 Error::Permanent(format!(
@@ -59,8 +65,12 @@ impl HttpConnector for Http {
     fn connect(&self, options: &ClientOptions) -> object_store::Result<HttpClient> {
         let cas = self.cas.iter().cloned();
         let options = cas.fold(options.clone(), ClientOptions::with_root_certificate);
+        let client = HttpClient::new(StallTimeout {
+            client: ReqwestConnector::default().connect(&options.with_timeout_disabled())?,
+            timeout: self.timeout,
+        });
         Ok(HttpClient::new(RegionWatch {
-            client: HttpClient::new(ListingFilter(ReqwestConnector::default().connect(&options)?)),
+            client: HttpClient::new(ListingFilter(client)),
             region: Arc::clone(&self.region),
         }))
     }

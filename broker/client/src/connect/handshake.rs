@@ -132,7 +132,10 @@ impl Handshake<'_> {
 
     async fn finish(&self, endpoint: &Endpoint, connecting: &Connecting) -> Established {
         match connecting.established().await {
-            Ok(connection) => Ok((endpoint.clone(), connection)),
+            Ok(connection) => {
+                connection.set_send_window(SEND_WINDOW);
+                Ok((endpoint.clone(), connection))
+            }
             Err(ConnectionError::Reset) => Err(self.dialer.lost(
                 "it was closed during the handshake; the broker may be full, starting or stopping, or a proxy does not reach it or sends the PROXY protocol, which brokers do not understand".into(),
             )),
@@ -197,7 +200,6 @@ fn common_settings(keep_alive: Duration) -> TransportConfig {
         // The connection has no receive window, because credit already bounds the sum of all subscriptions. Subscriptions that
         // are not read would use up such a window.
         .receive_window(VarInt::MAX)
-        .send_window(SEND_WINDOW)
         .max_concurrent_bidi_streams(VarInt::from_u32(0))
         .max_concurrent_uni_streams(VarInt::from_u32(0))
         .datagram_receive_buffer_size(None)

@@ -2,22 +2,23 @@
 //! state, and joins again when the stream ends or the shard has a better route.
 
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
 use felix_quic::SendStream;
 use felix_wire::{
     Batch, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
     Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
     SubscriptionName,
 };
-use tokio::sync::{oneshot, watch};
+use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
 
 use super::deliver_at::postponement;
 use super::shared::Shared;
 use super::state::{Arrival, Postponing, Prefetched, Settings};
+use super::writer::FrameWriter;
 use crate::backoff::Backoff;
 use crate::error::{GroupError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
@@ -59,6 +60,7 @@ pub(super) struct Session {
 /// A QUIC stream on which the member has joined.
 struct Joined {
     send: SendStream,
+    begun_replies: Arc<Semaphore>,
     reader: FrameReader,
     /// The broker has finished the stream without an error. After `leave group`, that means that the leave is stored.
     is_finished: bool,
@@ -266,7 +268,8 @@ impl Session {
         }
         let (send, recv) = link.open(&self.first_frame()).await?;
         let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-        let frame = reader.next().await?;
+        let unanswered = |end| OpenFailure::unanswered(end, &self.params.stream, self.shard);
+        let frame = reader.next().await.map_err(unanswered)?;
         let Frame::GroupJoined(mut answer) = frame else {
             if matches!(&frame, Frame::Error(error) if error.code == ErrorCode::UnknownShard) {
                 self.check_shard_count().await?;
@@ -275,6 +278,7 @@ impl Session {
         };
         let joined = Joined {
             send,
+            begun_replies: link.begun_replies.clone(),
             reader,
             is_finished: false,
         };
@@ -309,35 +313,35 @@ impl Session {
             Some(open_route) => self.route.change(open_route),
             None => Box::pin(pending()),
         };
-        let mut frames = Vec::new();
-        let mut unwritten = Bytes::new();
+        let heartbeat_interval = self.params.settings.heartbeat_interval();
+        let writer = FrameWriter::new(&mut joined.send, &joined.begun_replies, heartbeat_interval);
+        let mut writing = pin!(self.write_due_frames(writer));
         let mut is_writable = true;
         loop {
-            let is_written = unwritten.is_empty();
             tokio::select! {
                 biased;
-                written = joined.send.write_frame(&unwritten), if !is_written && is_writable => {
-                    // The reason for a failed write is on the receive side.
-                    is_writable = written.is_ok();
-                    if is_writable {
-                        unwritten = Bytes::new();
-                    }
-                }
-                () = self.shared.due(self.index()), if is_written => {
-                    let now = Instant::now();
-                    self.shared.update(|state| state.take_frames(self.index(), &mut frames, now));
-                    let mut encoded = BytesMut::with_capacity(256);
-                    for frame in frames.drain(..) {
-                        frame.encode(&mut encoded);
-                    }
-                    unwritten = encoded.freeze();
-                }
+                // The reason for a failed write is on the receive side.
+                () = &mut writing, if is_writable => is_writable = false,
                 _ = &mut change => return Ok(()),
                 frame = joined.reader.next() => {
                     joined.is_finished = matches!(frame, Err(ReadEnd::Finished));
                     self.handle(frame?)?;
                 }
             }
+        }
+    }
+
+    /// Returns when a write has failed.
+    async fn write_due_frames(&self, mut writer: FrameWriter<'_>) {
+        let mut frames = Vec::new();
+        while writer.write(&mut frames).await.is_ok() {
+            if self.shared.kind == GroupKind::Responders {
+                self.shared.update(|state| state.frames_written(self.index()));
+            }
+            self.shared.due(self.index()).await;
+            let now = Instant::now();
+            self.shared
+                .update(|state| state.take_frames(self.index(), &mut frames, now));
         }
     }
 

@@ -118,6 +118,8 @@ pub(super) struct State {
     /// The number of calls of `next` that wait.
     waiters: usize,
     prefetch: Prefetch,
+    /// The sum over all shards of the replies that QUIC has not taken yet.
+    unwritten_reply_bytes: usize,
     /// The shard with a backlog that gets credit next.
     next_shard: usize,
     /// The shard that was asked for isolated records and has not answered yet.
@@ -143,6 +145,7 @@ impl State {
             gaps: Gaps::default(),
             waiters: 0,
             prefetch: Prefetch::new(settings.max_in_flight),
+            unwritten_reply_bytes: 0,
             next_shard: 0,
             fetching: None,
             unflushed: 0,
@@ -289,6 +292,9 @@ impl State {
         if !has_timed_out {
             if !matches!(verdict, Verdict::Release) {
                 self.prefetch.job_done();
+            }
+            if let Verdict::Reply(value) = &verdict {
+                self.count_reply(lease.shard, value.len());
             }
             self.end_lease(lease, verdict);
         } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) {

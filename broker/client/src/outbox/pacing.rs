@@ -103,6 +103,11 @@ impl Outbox {
         self.pacing.is_throttled = is_throttled;
     }
 
+    /// Whether the limit delays this publisher.
+    pub(crate) fn is_throttled(&self) -> bool {
+        self.pacing.is_throttled
+    }
+
     /// Forgets the reservation of the former QUIC stream. If the broker of the new one `takes_reservations`, a throttled publisher
     /// begins with one.
     pub(crate) fn restart_pacing(&mut self, takes_reservations: bool) {

@@ -26,7 +26,7 @@ impl Publisher {
     pub fn try_send_with_id(&self, id: impl AsRef<[u8]>, record: &Record<'_>) -> Result<IdAck, TrySendError> {
         let mut batch = self.batch_with_id(id.as_ref(), record)?;
         let shard = self.shard_of_batch(&batch)?;
-        Ok(shard.try_send_batch(&mut batch.builder, false)?.into())
+        Ok(shard.try_buffer_batch(&mut batch.builder)?.into())
     }
 
     /// How many ids each shard remembered when the publisher was last opened. `None` if the stream takes no ids, or its broker is

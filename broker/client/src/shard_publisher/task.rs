@@ -153,6 +153,7 @@ impl ShardPublisher {
             Next::Continue if state.outbox.epoch() == stream.epoch => {
                 self.tracked.set_open(&stream.send);
                 state.stream = Some(stream.send);
+                state.opening_since = None;
                 state.moving = false;
                 state.moves_when_idle = false;
                 Ok(stream.reader)
@@ -188,6 +189,14 @@ impl ShardPublisher {
     /// opened.
     pub(crate) async fn run(self: Arc<Self>, opened: impl FnOnce(Result<(), PublishError>)) {
         let _task = Task(&self);
+        tokio::select! {
+            biased;
+            () = self.keep_open(opened) => {}
+            never = self.skip_unused_turns() => match never {},
+        }
+    }
+
+    async fn keep_open(&self, opened: impl FnOnce(Result<(), PublishError>)) {
         let mut opened = Some(opened);
         let mut refusals = Backoff::default();
         let mut pause = Duration::ZERO;
@@ -219,6 +228,7 @@ impl ShardPublisher {
                     ..
                 })) if opened.is_none() && !self.is_unavailable() && self.lock().outbox.is_idle() => {
                     self.lock().forget_retention();
+                    self.lock().opening_since = None;
                     self.tracked.set_unneeded();
                     self.until_needed().await;
                     self.tracked.set_lost();
@@ -302,6 +312,7 @@ impl ShardPublisher {
     fn expire_late(&self) -> Result<Instant, StreamEnd> {
         let now = Instant::now();
         let mut state = self.lock();
+        state.opening_since.get_or_insert(now);
         let unavailable = state.unavailable.clone();
         state.outbox.expire(now, self.delivery_timeout, || {
             unavailable.or_else(|| self.links.connect_error())
@@ -440,12 +451,17 @@ impl ShardPublisher {
                 let mut state = self.lock();
                 let mut next = Next::Continue;
                 let completed = state.outbox.completed();
+                let held = state.outbox.held_bytes();
+                let oldest = state.outbox.oldest_since();
                 for entry in acks.into_entries() {
                     next = state.outbox.answer(entry);
                     if !matches!(next, Next::Continue) {
                         state.stream = None;
                         break;
                     }
+                }
+                if let Some(since) = oldest {
+                    self.window.acknowledge(held - state.outbox.held_bytes(), since);
                 }
                 if state.outbox.completed() > completed {
                     self.record_progress(&mut state);

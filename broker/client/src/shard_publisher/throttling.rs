@@ -60,6 +60,8 @@ impl ShardPublisher {
         let now = Instant::now();
         state.throttling.notice = Some((bytes_per_second, now));
         state.update_pacing(now);
+        // Its records no longer count in the send window.
+        self.unlock_and_wake(state);
     }
 
     /// Adopts the limit that the broker has announced.

@@ -170,9 +170,9 @@ pub(super) async fn open_again(
                 code: code @ ErrorCode::StartBeyondEnd,
                 message,
             }) if params.reports_rollback => return Err(SubscribeError::Refused { code, message }),
-            // A restart of the leader causes no error. If it stays unavailable, the user has to learn of that.
+            // A restart of the leader or a short lack of room causes no error. If either lasts, the user has to learn of that.
             Err(OpenFailure::Broker {
-                code: code @ ErrorCode::NotLeader,
+                code: code @ (ErrorCode::NotLeader | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions),
                 message,
             }) => {
                 if unavailable.is_none() {
@@ -180,7 +180,7 @@ pub(super) async fn open_again(
                         stream = %params.stream,
                         shard = shard.0,
                         reason = message,
-                        "the subscription waits for the leader of a shard"
+                        "the subscription waits for a shard that no broker serves"
                     );
                 }
                 if unavailable.get_or_insert_with(Instant::now).elapsed() >= params.delivery_timeout {
@@ -250,7 +250,8 @@ async fn open_at(
             .map_err(OpenFailure::Final)?;
         let (send, recv) = link.open(&first).await?;
         let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-        match (reader.next().await?, named) {
+        let unanswered = |end| OpenFailure::unanswered(end, &params.stream, shard);
+        match (reader.next().await.map_err(unanswered)?, named) {
             (Frame::Error(error), Some(named)) if named.raise_takeover_limit(&error) => {}
             (response, _) => break (send, reader, response),
         }
@@ -310,7 +311,10 @@ async fn take_response(
             if error.code == ErrorCode::UnknownShard {
                 params.count_shards().await?;
             }
-            let message = if error.code == ErrorCode::StartBeyondEnd {
+            let message = if matches!(
+                error.code,
+                ErrorCode::StartBeyondEnd | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions
+            ) {
                 format!("shard {} of {}: {}", shard.0, params.stream, error.message)
             } else {
                 error.message

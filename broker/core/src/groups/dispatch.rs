@@ -119,6 +119,9 @@ impl Group {
                         None if self.search.has_to_pause() => return,
                         None => continue,
                     };
+                    if self.delay_if_paused(range.start..end, run) {
+                        continue;
+                    }
                     self.give_records(id, range.start..end, run, batch)
                 }
                 Delivery::Gap(gap) => self.give_gap(id, range, gap),

@@ -1,8 +1,8 @@
 //! The requests that wait for a reply from the group of responders. A request whose requester is gone or has timed out is
 //! *abandoned*: it counts as acknowledged, and is not dispatched any more. One that has waited too long for a responder is *shed*: it
-//! counts as acknowledged too, and its requester is told.
+//! counts as acknowledged too, and its requester is told. The requests of a *paused* requester are delayed, and others pass them.
 
-use alloc::collections::BTreeMap;
+use alloc::collections::{BTreeMap, BTreeSet};
 use alloc::vec::Vec;
 use core::ops::Range;
 use core::time::Duration;
@@ -12,8 +12,8 @@ use felix_wire::{ErrorCode, GroupKind, Offset, Outcome, Reply, Settlement, Shed}
 use super::group::{Context, Group};
 use super::load::Load;
 use super::member::{Claims, Consumer, Member};
-use super::runs::Run;
-use super::{GroupRefusal, MAX_PENDING_REQUESTS, THROTTLED_LIMIT};
+use super::runs::{Run, State};
+use super::{GroupRefusal, MAX_PENDING_REQUESTS, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
 use crate::effect::{Answer, Effect, PublisherId};
 
 /// A batch of requests.
@@ -27,6 +27,11 @@ pub(super) struct Request {
 }
 
 impl Request {
+    /// The state of its records while their requester is paused.
+    const fn paused(&self) -> Run {
+        Run::NEW.with(State::Delayed(self.expires_at))
+    }
+
     fn waited(&self, now: Duration) -> Duration {
         (now + self.timeout).saturating_sub(self.expires_at)
     }
@@ -36,6 +41,7 @@ impl Request {
 pub(super) struct Requests {
     /// By their first offset.
     batches: BTreeMap<Offset, Request>,
+    paused: BTreeSet<PublisherId>,
     pub(super) load: Load,
 }
 
@@ -171,7 +177,63 @@ impl Group {
             && requests.any(|request| request.requester == Some(requester))
     }
 
+    pub(crate) fn requester_of(&self, offset: Offset) -> Option<PublisherId> {
+        self.requests.find(offset)?.requester
+    }
+
+    pub(crate) fn are_others_late(&self, offset: Offset) -> bool {
+        let own = self.requester_of(offset);
+        let is_other = |id| Some(id) != own && !self.requests.paused.contains(&id);
+        let is_late = |request: &Request| {
+            request.requester.is_some_and(is_other) && request.waited(self.now()) > request.timeout / 2
+        };
+        self.requests.batches.values().any(is_late)
+    }
+
+    pub(crate) fn abandon_request(&mut self, offset: Offset) {
+        if let Some(&Request { to, .. }) = self.requests.find(offset) {
+            self.abandon_requests(|request| request.to == to);
+        }
+    }
+
+    pub(crate) fn pause_requester(&mut self, requester: PublisherId) {
+        self.requests.paused.insert(requester);
+    }
+
+    pub(crate) fn resume_requester(&mut self, requester: PublisherId) {
+        self.requests.paused.remove(&requester);
+        for (&from, request) in self.requests.batches.range(..self.next) {
+            if request.requester == Some(requester) {
+                let resume = |run| Some(if run == request.paused() { Run::NEW } else { run });
+                self.runs.update(from..request.to, resume);
+            }
+        }
+    }
+
+    /// Delays records of one batch if they are requests of a paused requester. Returns whether it did.
+    pub(super) fn delay_if_paused(&mut self, range: Range<Offset>, run: Run) -> bool {
+        if self.requests.paused.is_empty() || run != Run::NEW {
+            return false;
+        }
+        // Delayed records count as in progress, and must leave room for the requests of others.
+        let in_progress = self.runs.records_in_progress() + range.start.distance_to(range.end);
+        if in_progress > MAX_UNACKNOWLEDGED / 2 || self.is_throttled() {
+            return false;
+        }
+        let is_paused = |request: &&Request| {
+            request
+                .requester
+                .is_some_and(|id| self.requests.paused.contains(&id))
+        };
+        let Some(request) = self.requests.find(range.start).filter(is_paused) else {
+            return false;
+        };
+        self.hold(range, request.paused());
+        true
+    }
+
     pub(crate) fn close_requester(&mut self, requester: PublisherId) {
+        self.requests.paused.remove(&requester);
         self.abandon_requests(|request| request.requester == Some(requester));
     }
 

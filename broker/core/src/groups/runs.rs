@@ -14,7 +14,7 @@ pub(super) const ALL_OFFSETS: Range<Offset> = Offset::ZERO..Offset(u64::MAX);
 pub(super) enum State {
     /// The records wait for a member.
     Ready,
-    /// They have failed, and become ready at this time.
+    /// They have failed, or their requester is paused. They become ready at this time.
     Delayed(Duration),
     /// They become due at this wall time.
     Postponed(Duration),

@@ -227,6 +227,40 @@ impl GroupAccess<'_> {
         }) == Ok(true)
     }
 
+    /// The requester that waits for this responder's reply to the request at `offset`.
+    pub fn requester_of(&mut self, consumer: &Consumer, offset: Offset) -> Option<PublisherId> {
+        self.with_group(&consumer.group, |group, _| Ok(group.requester_of(offset)))
+            .ok()?
+    }
+
+    /// Whether another requester than that of `offset` has waited for half of its timeout, although it is not paused.
+    pub fn are_others_late(&mut self, consumer: &Consumer, offset: Offset) -> bool {
+        self.with_group(&consumer.group, |group, _| Ok(group.are_others_late(offset))) == Ok(true)
+    }
+
+    /// Abandons the request at `offset` with the others of its batch, so that their replies are dropped.
+    pub fn abandon_request(&mut self, consumer: &Consumer, offset: Offset) -> Result<(), GroupRefusal> {
+        self.with_group(&consumer.group, |group, _| {
+            group.abandon_request(offset);
+            Ok(())
+        })
+    }
+
+    /// Stops or resumes the dispatch of a requester's requests. Their timeouts go on.
+    pub fn set_requester_paused(&mut self, requester: &Requester, is_paused: bool) {
+        let set = self.with_group(&requester.group, |group, context| {
+            if is_paused {
+                group.pause_requester(requester.publisher);
+            } else {
+                group.resume_requester(requester.publisher);
+            }
+            group.dispatch(context);
+            Ok(())
+        });
+        // Without the group there are no requests.
+        set.ok();
+    }
+
     /// Abandons the requests of a requester whose QUIC stream has ended.
     pub fn close_requester(&mut self, requester: &Requester) {
         let closed = self.with_group(&requester.group, |group, context| {

@@ -104,3 +104,48 @@ fn nothing_is_shed_that_can_be_answered_in_time() {
         assert_eq!((counts.answered, counts.shed_after), (counts.sent, vec![]));
     }
 }
+
+#[test]
+fn other_requests_pass_those_of_a_paused_requester() {
+    let mut leader = Leader::with_group(Some(SlowPolicy::Block), GroupKind::Responders);
+    let mut task = leader.open(&join_frame(1, GroupKind::Responders), 10);
+    let [slow, other] = [1, 2].map(|id| Requester {
+        publisher: PublisherId(id),
+        group: name(0),
+        timeout: Duration::from_millis(TIMEOUT_MS),
+    });
+    leader.groups(|groups| groups.set_requester_paused(&slow, true));
+    leader.publish(2, Some(&slow)).unwrap();
+    leader.publish(1, Some(&other)).unwrap();
+    assert_eq!(jobs_in(&leader.run(&mut task)), [(2, 1)]);
+    leader.groups(|groups| groups.set_requester_paused(&slow, false));
+    assert_eq!(jobs_in(&leader.run(&mut task)), [(0, 1), (1, 1)]);
+    assert_eq!(leader.reply(&task, Offset(0)), Ok(Some(slow.publisher)));
+    assert_eq!(leader.report(0).unwrap().redeliveries, 0);
+}
+
+#[test]
+fn a_reply_that_has_to_wait_is_given_up_before_other_requesters_time_out() {
+    let mut leader = Leader::with_group(Some(SlowPolicy::Block), GroupKind::Responders);
+    let mut task = leader.open(&join_frame(1, GroupKind::Responders), 10);
+    for id in [1, 2] {
+        let requester = Requester {
+            publisher: PublisherId(id),
+            group: name(0),
+            timeout: Duration::from_millis(TIMEOUT_MS * 2 / id),
+        };
+        leader.publish(1, Some(&requester)).unwrap();
+    }
+    leader.run(&mut task);
+    for expected in [false, true] {
+        leader.now += Duration::from_millis(TIMEOUT_MS / 3);
+        let mut delays =
+            |offset| leader.groups(|groups| groups.are_others_late(&task.consumer, Offset(offset)));
+        assert_eq!((delays(1), delays(0)), (false, expected));
+    }
+    leader
+        .groups(|groups| groups.abandon_request(&task.consumer, Offset(0)))
+        .unwrap();
+    assert_eq!(leader.reply(&task, Offset(0)), Ok(None));
+    assert_eq!(leader.reply(&task, Offset(1)), Ok(Some(PublisherId(2))));
+}

@@ -86,7 +86,7 @@ class Publisher(BasePublisher, ClosesOnExit):
             timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
             deliver_at: The time, or the delay, before which no member of a shared group gets the record. It has to lie
                 within the stream's `retention_age`, and replaces a time among the headers.
-            timeout: How long to wait while 8 MiB of the shard, or 64 records with an id, are unacknowledged. After it, the
+            timeout: How long to wait while the buffer is full, or 64 records with an id are unacknowledged. After it, the
                 record is not sent.
         """
         headers = check.with_deliver_at(headers, deliver_at)
@@ -112,4 +112,5 @@ class Publisher(BasePublisher, ClosesOnExit):
 
     def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
         id = None if id is None else check.data("id", id)
-        return Ack(self._native.try_send(record, id) or self._native.send(record, id).wait(timeout), self._lease)
+        attempt = self._native.try_send if timeout is None else self._native.try_buffer
+        return Ack(attempt(record, id) or self._native.send(record, id).wait(timeout), self._lease)

@@ -56,8 +56,8 @@ class BaseSubscription:
         return self._native.unreachable_shards()
 
     def _log_outage_or_raise(self, error: RetryError) -> None:
-        """A loop waits for a shard without a leader, as it waits for a lost connection."""
-        if error.code != "NotLeader":
+        """A loop waits for a shard that has no leader or a full one, as it waits for a lost connection."""
+        if error.code not in ("NotLeader", "Overloaded", "TooManySubscriptions"):
             raise error
         log.warning("the subscription keeps waiting for the shards %s: %s", self.unreachable_shards(), str(error))
 

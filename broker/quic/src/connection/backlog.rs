@@ -31,6 +31,10 @@ impl Backlog {
         self.streams_behind > 0
     }
 
+    pub(crate) fn has_unread_data(&self) -> bool {
+        self.streams.values().any(|unread| unread.gro_batches > 0)
+    }
+
     pub(crate) const fn record_gro_batch(&mut self) {
         self.gro_batch += 1;
     }
@@ -82,9 +86,10 @@ mod tests {
                 .for_each(|stream| backlog.record_data(stream));
         }
         backlog.record_empty(streams[0]);
-        assert!(backlog.is_behind());
+        assert!(backlog.is_behind() && backlog.has_unread_data());
         backlog.forget(streams[1]);
         backlog.record_data(streams[1]);
         assert!(!backlog.is_behind() && backlog.streams.len() == 1);
+        assert!(!backlog.has_unread_data());
     }
 }

@@ -1,40 +1,68 @@
-//! The frames that wait for flow control, and the order in which they get a connection's window. It has no IO and no clock.
+//! The frames that QUIC has not taken yet, and the order in which they get a connection's window. It has no IO and no clock.
 //!
-//! A frame is a unit of the application's protocol, which the peer can use only as a whole. The connection itself writes the queued
-//! frames when its window opens, so the shares of the streams do not depend on the order in which a runtime polls their tasks.
+//! A frame is what a writer hands over at once. The connection itself writes the queued frames when its window opens, so the shares of
+//! the streams do not depend on the order in which a runtime polls their tasks.
 
-use std::cmp::Reverse;
-use std::collections::{BinaryHeap, VecDeque};
+use std::collections::{BTreeSet, VecDeque};
+use std::mem;
 
 use bytes::{Buf, Bytes};
 use quinn_proto::StreamId;
 use rustc_hash::FxHashMap;
 
-use super::round_robin::QUANTUM_BYTES;
-
 /// A stream may queue frames until it has this many bytes in the queue. Peers open the window in large steps, and only queued frames get
 /// a part of a step. So one frame would be too little for a stream of small frames.
 const FULL_BYTES: usize = 64 << 10;
-/// While frames of both classes wait, bulk frames get one of this many quanta.
-const QUANTA_PER_ROUND: u64 = 4;
+/// The link's window is handed over in this many steps. Over TCP a single packet could take all of it, and the link would then be idle
+/// until that packet is acknowledged.
+const STEPS: usize = 8;
+const MIN_STEP_BYTES: usize = 4 << 10;
+/// The bytes of a stream's turn, unless a step is smaller.
+const QUANTUM_BYTES: usize = 32 << 10;
+/// The bytes that may be expedited for each byte that is not. So bulk frames keep a quarter of the link.
+const TOKENS_PER_BYTE: usize = 3;
 
-/// How a frame shares the connection's window with those of other streams. The frames of one stream always keep their order.
+/// How a frame shares the connection with those of other streams. The frames of one stream always keep their order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum FrameClass {
-    /// The peer has a short timeout for the stream. Such streams get most of the window, round robin and a quantum at a time.
+    /// The peer has a short timeout for the stream. Such streams go first, and take turns among themselves.
     Urgent,
-    /// The peer holds memory for the whole frame, so a begun frame goes before the other bulk frames. These follow by fair queueing: that
-    /// frame goes first which would end first if all streams shared the link evenly.
+    /// The peer holds memory for the whole frame, so a begun frame goes before the other bulk frames.
     Bulk,
+    /// Bulk data whose stream has to show steady progress. Such streams take turns within their frames.
+    Interleaved,
+}
+
+/// How bytes are handed to QUIC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Precedence {
+    /// They have to fit into the link's window.
+    Normal,
+    /// They may exceed it, and overtake what QUIC has not sent yet.
+    Expedited,
+}
+
+/// Where the frames go.
+pub(crate) trait Sink {
+    /// The bytes that the link needs to stay busy.
+    fn link_window(&self) -> usize;
+
+    /// Removes from `bytes` what the stream takes.
+    fn write(&mut self, stream: StreamId, bytes: &mut Bytes, precedence: Precedence);
 }
 
 /// The queued frames of one connection.
-#[derive(Default)]
 pub(crate) struct FrameQueue {
     /// Only the streams that have a queued frame.
     streams: FxHashMap<StreamId, StreamQueue>,
-    /// The bytes that have left the queue so far.
-    written_bytes: u64,
+    /// The streams that are not blocked, by their rank.
+    urgent: BTreeSet<(u64, StreamId)>,
+    bulk: BTreeSet<(u64, StreamId)>,
+    /// The bytes that were written so far. They are the clock of fair queueing: that frame or turn goes first which would end first if
+    /// all streams shared the link evenly.
+    clock: u64,
+    /// A token bucket: the bytes that may be expedited now.
+    tokens: usize,
 }
 
 struct StreamQueue {
@@ -44,23 +72,23 @@ struct StreamQueue {
     bytes: usize,
     /// Whether the first frame is partly written.
     is_within_frame: bool,
-    /// The value of [`FrameQueue::written_bytes`] when the stream's last turn ended, or else when it began to wait.
-    waits_since: u64,
-    /// The bytes that the stream has written since then. A turn lasts for a quantum, however small the frames are.
+    /// When the stream's turn would end with an even share.
+    turn_due: u64,
+    /// The bytes that the stream has written in this turn. A turn lasts for a quantum, however small the frames are.
     turn_bytes: usize,
 }
 
 struct QueuedFrame {
     rest: Bytes,
-    /// The value of [`FrameQueue::written_bytes`] at which the frame would end with an even share.
+    /// When the frame would end with an even share.
     due: u64,
 }
 
 impl StreamQueue {
-    /// Within a class, the stream with the lowest rank writes next.
+    /// The stream with the lowest rank writes next.
     fn rank(&self) -> u64 {
         match self.class {
-            FrameClass::Urgent => self.waits_since,
+            FrameClass::Urgent | FrameClass::Interleaved => self.turn_due,
             FrameClass::Bulk if self.is_within_frame => 0,
             FrameClass::Bulk => self.frames.front().map_or(0, |frame| frame.due),
         }
@@ -68,14 +96,22 @@ impl StreamQueue {
 }
 
 impl FrameQueue {
-    pub(crate) fn contains(&self, stream: StreamId) -> bool {
-        self.streams.contains_key(&stream)
+    pub(crate) fn new() -> Self {
+        Self {
+            streams: FxHashMap::default(),
+            urgent: BTreeSet::new(),
+            bulk: BTreeSet::new(),
+            clock: 0,
+            tokens: TOKENS_PER_BYTE * MIN_STEP_BYTES,
+        }
+    }
+
+    pub(crate) fn queued_bytes(&self, stream: StreamId) -> usize {
+        self.streams.get(&stream).map_or(0, |queue| queue.bytes)
     }
 
     pub(crate) fn is_full(&self, stream: StreamId) -> bool {
-        self.streams
-            .get(&stream)
-            .is_some_and(|queue| queue.bytes >= FULL_BYTES)
+        self.queued_bytes(stream) >= FULL_BYTES
     }
 
     /// Whether a frame of the stream is partly written.
@@ -85,185 +121,207 @@ impl FrameQueue {
             .is_some_and(|queue| queue.is_within_frame)
     }
 
-    /// Queues what follows the first `written` bytes of a frame, if anything does.
-    pub(crate) fn push(&mut self, stream: StreamId, frame: &Bytes, class: FrameClass, written: usize) {
-        if written == frame.len() {
-            return;
+    /// Whether a stream waits for its turn, and not for the peer's flow control.
+    pub(crate) fn has_ready_streams(&self) -> bool {
+        !self.urgent.is_empty() || !self.bulk.is_empty()
+    }
+
+    /// Takes the frames. It writes what need not wait for other streams, and queues the rest. Returns the bytes that are written.
+    pub(crate) fn push(
+        &mut self,
+        sink: &mut impl Sink,
+        stream: StreamId,
+        frames: &mut [Bytes],
+        class: FrameClass,
+    ) -> usize {
+        let length: usize = frames.iter().map(Bytes::len).sum();
+        let is_new = !self.streams.contains_key(&stream);
+        let mut may_write = is_new;
+        let mut written = 0;
+        for frame in frames {
+            let before = frame.len();
+            if may_write {
+                self.write_at_once(sink, stream, frame, class, length);
+                written += before - frame.len();
+            }
+            if frame.is_empty() {
+                continue;
+            }
+            may_write = false;
+            let streams = self.streams.len() as u64 + u64::from(!self.streams.contains_key(&stream));
+            let queue = self.streams.entry(stream).or_insert(StreamQueue {
+                class,
+                frames: VecDeque::new(),
+                bytes: 0,
+                is_within_frame: frame.len() < before,
+                turn_due: self.clock + length.min(quantum(sink)) as u64 * streams,
+                turn_bytes: 0,
+            });
+            queue.bytes += frame.len();
+            queue.frames.push_back(QueuedFrame {
+                rest: mem::take(frame),
+                due: self.clock + queue.bytes as u64 * streams,
+            });
         }
-        let rest = frame.slice(written..);
-        let streams = self.streams.len() + usize::from(!self.contains(stream));
-        let queue = self.streams.entry(stream).or_insert(StreamQueue {
-            class,
-            frames: VecDeque::new(),
-            bytes: 0,
-            is_within_frame: written > 0,
-            waits_since: self.written_bytes,
-            turn_bytes: 0,
-        });
-        queue.bytes += rest.len();
-        let due = self.written_bytes + queue.bytes as u64 * streams as u64;
-        queue.frames.push_back(QueuedFrame { rest, due });
+        if is_new {
+            self.unblock(stream);
+        }
+        written
+    }
+
+    /// Writes a frame that is part of a write of `length` bytes, if no other stream waits or the write is small.
+    fn write_at_once(
+        &mut self,
+        sink: &mut impl Sink,
+        stream: StreamId,
+        frame: &mut Bytes,
+        class: FrameClass,
+        length: usize,
+    ) {
+        let is_urgent = class == FrameClass::Urgent;
+        let reserved_for_urgent = if is_urgent { 0 } else { quantum(sink) };
+        let may_expedite = length <= quantum(sink) && frame.len() + reserved_for_urgent <= self.tokens;
+        let goes_first = is_urgent && may_expedite;
+        if !goes_first && !self.has_ready_streams() {
+            let most = step(sink);
+            while !frame.is_empty() && self.write(sink, stream, frame, most, Precedence::Normal) > 0 {}
+        }
+        if may_expedite && !frame.is_empty() {
+            self.write(sink, stream, frame, length, Precedence::Expedited);
+        }
     }
 
     /// Gives up all frames of the stream.
     pub(crate) fn remove(&mut self, stream: StreamId) {
-        self.streams.remove(&stream);
-    }
-
-    /// Offers the frames of the `writable` streams to `write`, which returns how many bytes it has taken.
-    pub(crate) fn flush(&mut self, writable: &[StreamId], mut write: impl FnMut(StreamId, &Bytes) -> usize) {
-        let mut urgent = BinaryHeap::new();
-        let mut bulk = BinaryHeap::new();
-        for stream in writable {
-            let Some(queue) = self.streams.get(stream) else {
-                continue;
-            };
-            let entry = Reverse((queue.rank(), *stream));
-            match queue.class {
-                FrameClass::Urgent => urgent.push(entry),
-                FrameClass::Bulk => bulk.push(entry),
-            }
-        }
-        loop {
-            let takes_bulk = urgent.is_empty() || (self.is_turn_of_bulk() && !bulk.is_empty());
-            let order = if takes_bulk { &mut bulk } else { &mut urgent };
-            let Some(Reverse((_, stream))) = order.pop() else {
-                return;
-            };
-            if let Some(rank) = self.write_quantum(stream, &mut write) {
-                order.push(Reverse((rank, stream)));
-            }
+        if let Some(queue) = self.streams.remove(&stream) {
+            self.order(queue.class).remove(&(queue.rank(), stream));
+            // Nothing counts the memory that a burst on thousands of streams would leave behind.
+            self.streams.shrink_to(4 * self.streams.len() + 1);
         }
     }
 
-    fn is_turn_of_bulk(&self) -> bool {
-        let quanta = self.written_bytes / QUANTUM_BYTES as u64;
-        quanta % QUANTA_PER_ROUND == QUANTA_PER_ROUND - 1
+    /// Lets a stream compete for the window, if it has a queued frame.
+    pub(crate) fn unblock(&mut self, stream: StreamId) {
+        if let Some(queue) = self.streams.get(&stream) {
+            let rank = queue.rank();
+            self.order(queue.class).insert((rank, stream));
+        }
     }
 
-    /// Offers up to a quantum of the stream's first frame. Returns the stream's new rank, unless it is blocked or has no frame left.
-    fn write_quantum(
+    const fn order(&mut self, class: FrameClass) -> &mut BTreeSet<(u64, StreamId)> {
+        match class {
+            FrameClass::Urgent => &mut self.urgent,
+            FrameClass::Bulk | FrameClass::Interleaved => &mut self.bulk,
+        }
+    }
+
+    /// Writes about one step, and calls `wake` for the streams whose writers have to know. If the sink refuses a stream, this stops
+    /// and returns that stream, which is blocked until [`Self::unblock`].
+    pub(crate) fn flush(&mut self, sink: &mut impl Sink, mut wake: impl FnMut(StreamId)) -> Option<StreamId> {
+        let end = self.clock + step(sink) as u64;
+        while self.clock < end {
+            let (order, precedence) = if self.tokens > 0 && !self.urgent.is_empty() {
+                (&mut self.urgent, Precedence::Expedited)
+            } else if self.bulk.is_empty() {
+                (&mut self.urgent, Precedence::Normal)
+            } else {
+                (&mut self.bulk, Precedence::Normal)
+            };
+            let (_, stream) = order.pop_first()?;
+            let mut queue = self.streams.remove(&stream)?;
+            let written = self.write_piece(sink, stream, &mut queue, precedence);
+            // The writers of bulk frames only wait for room. The others count their progress.
+            if written > 0 && (queue.class != FrameClass::Bulk || queue.bytes < FULL_BYTES) {
+                wake(stream);
+            }
+            let is_done = queue.frames.is_empty();
+            self.streams.insert(stream, queue);
+            if written == 0 {
+                return Some(stream);
+            } else if is_done {
+                self.remove(stream);
+            } else {
+                self.unblock(stream);
+            }
+        }
+        None
+    }
+
+    /// Writes a piece of the first frame of a queue that was taken out of `self.streams`. Returns the bytes that are written.
+    fn write_piece(
         &mut self,
+        sink: &mut impl Sink,
         stream: StreamId,
-        write: impl FnOnce(StreamId, &Bytes) -> usize,
-    ) -> Option<u64> {
-        let queue = self.streams.get_mut(&stream)?;
-        let rest = &mut queue.frames.front_mut()?.rest;
-        let offered = rest.len().min(QUANTUM_BYTES);
-        let written = write(stream, &rest.slice(..offered));
+        queue: &mut StreamQueue,
+        precedence: Precedence,
+    ) -> usize {
+        let Some(frame) = queue.frames.front_mut() else {
+            return 0;
+        };
+        let streams = self.streams.len() + 1;
+        let quantum = quantum(sink);
+        // QUIC interleaves the streams, and frees a piece only as a whole. With one piece each, it would free all at once and run dry.
+        let most = match streams {
+            1 => step(sink),
+            _ => (step(sink) / streams).clamp(quantum / 4, quantum),
+        };
+        let written = self.write(sink, stream, &mut frame.rest, most, precedence);
         if written == 0 {
-            return None;
+            return 0;
         }
-        rest.advance(written);
-        self.written_bytes += written as u64;
-        queue.bytes -= written;
-        queue.turn_bytes += written;
-        if queue.turn_bytes >= QUANTUM_BYTES {
-            queue.turn_bytes = 0;
-            queue.waits_since = self.written_bytes;
-        }
-        queue.is_within_frame = !rest.is_empty();
-        if rest.is_empty() {
+        queue.is_within_frame = !frame.rest.is_empty();
+        if frame.rest.is_empty() {
             queue.frames.pop_front();
         }
-        if queue.frames.is_empty() {
-            self.remove(stream);
-            return None;
+        queue.bytes -= written;
+        queue.turn_bytes += written;
+        if queue.turn_bytes >= quantum {
+            queue.turn_bytes = 0;
+            queue.turn_due = self.clock + (queue.bytes.min(quantum) * streams) as u64;
         }
-        (written == offered).then(|| queue.rank())
+        written
     }
+
+    /// Offers up to `most` of the bytes. It removes what the sink takes, and returns how much that is.
+    fn write(
+        &mut self,
+        sink: &mut impl Sink,
+        stream: StreamId,
+        bytes: &mut Bytes,
+        mut most: usize,
+        precedence: Precedence,
+    ) -> usize {
+        if precedence == Precedence::Expedited {
+            most = most.min(self.tokens);
+        }
+        let before = bytes.len();
+        if before <= most {
+            sink.write(stream, bytes, precedence);
+        } else {
+            let mut piece = bytes.slice(..most);
+            sink.write(stream, &mut piece, precedence);
+            bytes.advance(most - piece.len());
+        }
+        let written = before - bytes.len();
+        self.clock += written as u64;
+        match precedence {
+            Precedence::Expedited => self.tokens -= written,
+            Precedence::Normal => {
+                let room = (TOKENS_PER_BYTE * quantum(sink)).saturating_sub(self.tokens);
+                self.tokens += room.min(TOKENS_PER_BYTE * written);
+            }
+        }
+        written
+    }
+}
+
+fn step(sink: &impl Sink) -> usize {
+    (sink.link_window() / STEPS).max(MIN_STEP_BYTES)
+}
+
+fn quantum(sink: &impl Sink) -> usize {
+    step(sink).min(QUANTUM_BYTES)
 }
 
 #[cfg(test)]
-mod tests {
-    use quinn_proto::{Dir, Side};
-
-    use super::*;
-
-    fn stream(index: usize) -> StreamId {
-        StreamId::new(Side::Client, Dir::Bi, index as u64)
-    }
-
-    fn frame(length: usize) -> Bytes {
-        vec![0; length].into()
-    }
-
-    /// Opens the window by `free` bytes for the first `streams` streams. Returns the index and the bytes of each write.
-    fn open(queue: &mut FrameQueue, streams: usize, mut free: usize) -> Vec<(usize, usize)> {
-        let mut writes = Vec::new();
-        queue.flush(&Vec::from_iter((0..streams).map(stream)), |stream, rest| {
-            let bytes = rest.len().min(free);
-            free -= bytes;
-            if bytes > 0 {
-                writes.push((stream.index() as usize, bytes));
-            }
-            bytes
-        });
-        writes
-    }
-
-    #[test]
-    fn a_small_frame_overtakes_large_ones_but_not_one_that_is_begun() {
-        let mut queue = FrameQueue::default();
-        queue.push(stream(2), &frame(1000), FrameClass::Bulk, 0);
-        queue.push(stream(0), &frame(1000), FrameClass::Bulk, 0);
-        assert_eq!(open(&mut queue, 3, 100), [(2, 100)]);
-        queue.push(stream(1), &frame(10), FrameClass::Bulk, 0);
-        assert_eq!(open(&mut queue, 3, 5000), [(2, 900), (1, 10), (0, 1000)]);
-        assert!(queue.streams.is_empty());
-    }
-
-    #[test]
-    fn urgent_frames_overtake_a_begun_bulk_frame() {
-        let mut queue = FrameQueue::default();
-        queue.push(stream(0), &frame(100), FrameClass::Bulk, 50);
-        queue.push(stream(1), &frame(1000), FrameClass::Urgent, 0);
-        queue.push(stream(1), &frame(10), FrameClass::Urgent, 0);
-        assert_eq!(open(&mut queue, 2, 5000), [(1, 1000), (1, 10), (0, 50)]);
-    }
-
-    #[test]
-    fn large_urgent_frames_take_turns_and_leave_a_quarter_to_bulk_frames() {
-        let mut queue = FrameQueue::default();
-        for (index, class) in [FrameClass::Urgent, FrameClass::Bulk]
-            .repeat(2)
-            .into_iter()
-            .enumerate()
-        {
-            queue.push(stream(index), &frame(1 << 20), class, 0);
-        }
-        let expected = [0, 2, 0, 1, 2, 0, 2, 1].map(|index| (index, QUANTUM_BYTES));
-        assert_eq!(open(&mut queue, 4, 8 * QUANTUM_BYTES), expected);
-    }
-
-    /// The bytes that busy streams with frames of these `sizes` get while the window opens by `step` bytes at a time.
-    fn shares(class: FrameClass, sizes: &[usize], step: usize) -> Vec<usize> {
-        let mut queue = FrameQueue::default();
-        let mut shares = vec![0; sizes.len()];
-        for _ in 0..(64 << 20) / step {
-            for (index, size) in sizes.iter().enumerate() {
-                while !queue.is_full(stream(index)) {
-                    queue.push(stream(index), &frame(*size), class, 0);
-                }
-            }
-            for (index, bytes) in open(&mut queue, sizes.len(), step) {
-                shares[index] += bytes;
-            }
-        }
-        shares
-    }
-
-    #[test]
-    fn busy_streams_get_about_equal_bytes_whatever_the_sizes_of_frames_and_steps() {
-        for class in [FrameClass::Urgent, FrameClass::Bulk] {
-            for step in [10_000, 1 << 20] {
-                let shares = shares(class, &[300, 3000, 60_000, 500_000].repeat(4), step);
-                let even = shares.iter().sum::<usize>() / shares.len();
-                assert!(
-                    shares.iter().all(|bytes| *bytes > even / 2),
-                    "{class:?}, steps of {step}: {shares:?}"
-                );
-            }
-        }
-    }
-}
+mod tests;

@@ -5,13 +5,13 @@ use std::task::Waker;
 use std::time::Instant;
 
 use bytes::Bytes;
-use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt, WriteError};
+use quinn_proto::{ConnectionError, ConnectionHandle, Event, StreamEvent, StreamId, VarInt};
 use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
 use super::frame_queue::{FrameClass, FrameQueue};
-use super::round_robin::RoundRobin;
+use super::sink::ProtocolSink;
 use super::writes::Writes;
 use crate::busy_poll::record_traffic;
 use crate::lock;
@@ -62,10 +62,13 @@ pub(crate) struct State {
     pub(crate) end: Option<ConnectionError>,
     /// The tasks that wait for data.
     pub(crate) readers: FxHashMap<StreamId, Waker>,
-    /// The tasks that wait for flow control credit on a stream, or for its end.
+    /// The tasks that wait for the queue of a stream, or for its end.
     pub(crate) writers: FxHashMap<StreamId, Waker>,
-    pub(crate) round_robin: RoundRobin,
+    /// `None` while the window of the configuration applies, which quinn-proto does not reveal.
+    pub(super) send_window: Option<u64>,
     pub(crate) frame_queue: FrameQueue,
+    /// Since when data waits for an acknowledgement, and nothing has arrived.
+    pub(crate) unanswered_since: Option<Instant>,
 }
 
 impl Shared {
@@ -91,8 +94,9 @@ impl Shared {
                 end: None,
                 readers: FxHashMap::default(),
                 writers: FxHashMap::default(),
-                round_robin: RoundRobin::default(),
-                frame_queue: FrameQueue::default(),
+                send_window: None,
+                unanswered_since: None,
+                frame_queue: FrameQueue::new(),
             }),
             run_queue: Arc::clone(run_queue),
             sender,
@@ -131,7 +135,7 @@ impl Shared {
 
     /// Sends what was just written, if it fits into a packet and nothing else is likely to join it. That saves the wait for the
     /// driver, which may be on another thread or behind many tasks.
-    pub(crate) fn send_if_alone(&self, state: &mut State, bytes: usize) {
+    fn send_if_alone(&self, state: &mut State, bytes: usize) {
         // This packet must not overtake one that is built already.
         let is_alone = state.writes.add() && state.status != Status::Sending && state.unsent.is_none();
         if is_alone
@@ -160,6 +164,7 @@ impl Shared {
     /// Marks the connection as ended and wakes all waiting tasks. The first reason is kept.
     pub(crate) fn end(&self, state: &mut State, reason: ConnectionError) {
         state.end.get_or_insert(reason);
+        state.frame_queue = FrameQueue::new();
         for (_, task) in state.readers.drain().chain(state.writers.drain()) {
             task.wake();
         }
@@ -167,22 +172,50 @@ impl Shared {
         self.more_streams.notify_waiters();
     }
 
-    /// Wakes the tasks for which the protocol has events, and writes the queued frames that flow control now allows.
+    /// Writes what the connection takes at once of the frames, and queues the rest.
+    pub(crate) fn write(&self, state: &mut State, id: StreamId, frames: &mut [Bytes], class: FrameClass) {
+        let mut sink = ProtocolSink::new(&mut state.protocol, state.send_window);
+        let written = state.frame_queue.push(&mut sink, id, frames, class);
+        drop(sink);
+        if written > 0 {
+            state.unanswered_since.get_or_insert_with(Instant::now);
+            self.send_if_alone(state, written);
+        }
+    }
+
+    /// Wakes the tasks for which the protocol has events, and writes queued frames.
     pub(crate) fn wake_users(&self, state: &mut State) {
-        let mut writable = Vec::new();
-        let mut queued = Vec::new();
+        self.handle_events(state);
+        while state.frame_queue.has_ready_streams() {
+            let mut sink = ProtocolSink::new(&mut state.protocol, state.send_window);
+            let refused = state
+                .frame_queue
+                .flush(&mut sink, |id| wake(&mut state.writers, id));
+            drop(sink);
+            if refused.is_none() {
+                return;
+            }
+            // If the refused stream is writable again at once, the window is full, and the others need not try.
+            if self.handle_events(state) == refused {
+                state.unanswered_since.get_or_insert_with(Instant::now);
+                return;
+            }
+        }
+    }
+
+    /// Returns the last stream that has become writable.
+    fn handle_events(&self, state: &mut State) -> Option<StreamId> {
+        let mut writable = None;
         while let Some(event) = state.protocol.poll() {
             match event {
                 Event::Stream(StreamEvent::Readable { id }) => {
-                    // A task may read and write, and must not get ahead of the other writers because it has something to read.
-                    state.wake_writers(&mut writable);
                     state.backlog.record_data(id);
                     wake(&mut state.readers, id);
                 }
-                Event::Stream(StreamEvent::Writable { id }) if state.frame_queue.contains(id) => {
-                    queued.push(id);
+                Event::Stream(StreamEvent::Writable { id }) => {
+                    state.frame_queue.unblock(id);
+                    writable = Some(id);
                 }
-                Event::Stream(StreamEvent::Writable { id }) => writable.push(id),
                 Event::Stream(StreamEvent::Finished { id } | StreamEvent::Stopped { id, .. }) => {
                     state.frame_queue.remove(id);
                     wake(&mut state.writers, id);
@@ -197,54 +230,8 @@ impl Shared {
                 Event::HandshakeDataReady | Event::DatagramReceived | Event::DatagramsUnblocked => {}
             }
         }
-        state.wake_writers(&mut writable);
-        state.flush_frames(&queued);
+        writable
     }
-}
-
-impl State {
-    /// Writes as much of a frame as flow control allows, and queues the rest. Returns the bytes that are written.
-    pub(crate) fn write_frame(&mut self, id: StreamId, frame: &Bytes, class: FrameClass) -> usize {
-        let written = if self.frame_queue.contains(id) {
-            0
-        } else {
-            write_until_blocked(&mut self.protocol, id, frame)
-        };
-        self.frame_queue.push(id, frame, class, written);
-        written
-    }
-
-    fn flush_frames(&mut self, writable: &[StreamId]) {
-        let write = |id, rest: &Bytes| write_until_blocked(&mut self.protocol, id, rest);
-        self.frame_queue.flush(writable, write);
-        for id in writable {
-            if !self.frame_queue.is_full(*id) {
-                wake(&mut self.writers, *id);
-            }
-        }
-    }
-
-    fn wake_writers(&mut self, writable: &mut Vec<StreamId>) {
-        self.round_robin.order(writable);
-        for id in writable.drain(..) {
-            wake(&mut self.writers, id);
-        }
-    }
-}
-
-/// Returns how many of the bytes the stream has taken. A stream that has ended discards all of them.
-fn write_until_blocked(protocol: &mut quinn_proto::Connection, id: StreamId, bytes: &Bytes) -> usize {
-    let mut stream = protocol.send_stream(id);
-    let mut rest = [bytes.clone()];
-    // quinn-proto reports a stream as writable only after it has refused a write, so a partial write is not enough.
-    while !rest[0].is_empty() {
-        match stream.write_chunks(&mut rest) {
-            Ok(_) => {}
-            Err(WriteError::Blocked) => return bytes.len() - rest[0].len(),
-            Err(WriteError::Stopped(_) | WriteError::ClosedStream) => break,
-        }
-    }
-    bytes.len()
 }
 
 fn wake(tasks: &mut FxHashMap<StreamId, Waker>, stream: StreamId) {

@@ -219,6 +219,7 @@ impl Router {
             self.isolated(&connection, || {
                 connection.change(|state| {
                     state.backlog.record_gro_batch();
+                    state.unanswered_since = None;
                     events.for_each(|(_, event)| state.protocol.handle_event(event));
                     connection.wake_users(state);
                 });

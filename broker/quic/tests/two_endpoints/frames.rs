@@ -60,6 +60,7 @@ async fn a_blocked_stream_queues_many_small_frames_in_order() {
 async fn a_frame_that_its_own_stream_blocks_delays_no_other() {
     let server = Server::start(|config| config.stream_receive_window(WINDOW.into()));
     let (near, far) = server.connect(endpoint(None)).await;
+    near.set_send_window(2 * u64::from(WINDOW));
     let (mut first, mut read_last) = stream(&near, &far).await;
     let (mut second, mut read_first) = stream(&near, &far).await;
     within(first.write_frame(&LARGE)).await.unwrap();
@@ -95,4 +96,50 @@ async fn a_writer_behind_a_queued_frame_sees_a_stop() {
         within(send.write_frame(&LARGE)).await,
         Err(WriteError::Stopped(CODE))
     );
+}
+
+#[tokio::test]
+async fn a_write_reports_its_progress_and_leaves_nothing_queued_when_it_is_dropped() {
+    let (near, far) = narrow_connection().await;
+    near.set_send_window(1 << 20);
+    let (mut send, mut recv) = stream(&near, &far).await;
+    let mut taken = 0;
+    let mut chunks = [LARGE.clone(), Bytes::new(), LARGE.clone()];
+    tokio::select! {
+        biased;
+        _ = send.write_chunks(&mut chunks, FrameClass::Interleaved, |bytes| taken += bytes) => panic!("only half was read"),
+        () = read_large(&mut recv) => {}
+    }
+    send.finish();
+    assert_eq!(
+        send.write_chunk("late".into()).await,
+        Err(WriteError::ClosedStream)
+    );
+    let mut rest = Vec::new();
+    while within(recv.read(&mut rest)).await.unwrap().is_some() {}
+    assert_eq!(LARGE.len() + rest.len(), taken);
+}
+
+#[tokio::test]
+async fn a_peer_that_acknowledges_nothing_is_handed_little_but_a_heartbeat_still_passes() {
+    let server =
+        Server::start(|config| config.congestion_controller_factory(felix_quic::congestion_control(1200)));
+    let (near, far) = server.connect(endpoint(None)).await;
+    far.set_send_window(8 << 20);
+    let (mut bulk, _unread) = stream(&far, &near).await;
+    let (mut urgent, _unread) = stream(&far, &near).await;
+    let mut taken = 0;
+    let mut chunks = [vec![0; 1 << 20].into()];
+    // The drivers share this thread, so they do not run in between.
+    tokio::select! {
+        biased;
+        _ = bulk.write_chunks(&mut chunks, FrameClass::Bulk, |bytes| taken += bytes) => panic!("QUIC has taken all"),
+        written = urgent.write_chunk("heartbeat".into()) => written.unwrap(),
+        () = std::future::ready(()) => panic!("the heartbeat waits"),
+    }
+    assert!(taken <= 512 << 10, "{taken}");
+    assert!(far.unanswered_since().is_some());
+    urgent.finish();
+    within(urgent.stopped()).await;
+    assert_eq!(far.unanswered_since(), None);
 }

@@ -4,7 +4,7 @@
 
 use crate::{
     base::{
-        memory::{self, Budget},
+        memory::{self, Budget, shares},
         settings::Settings,
     },
     net::lanes,
@@ -41,7 +41,9 @@ impl Tuning {
     /// too little.
     fn new(lanes: u8, reserve: Option<u64>) -> Option<Self> {
         let arenas = u64::from(lanes) + OTHER_THREADS;
-        let kept = reserve.map_or(MAX_KEPT, |reserve| MAX_KEPT.min(reserve / 2 / arenas));
+        let kept = reserve.map_or(MAX_KEPT, |reserve| {
+            MAX_KEPT.min(shares::KEPT_BY_ALLOCATOR.of(reserve) / arenas)
+        });
         (kept >= MIN_KEPT).then_some(Self { arenas, kept })
     }
 

@@ -21,11 +21,10 @@ use crate::{
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
-        idlers::IdleHolders,
-        limiter::Limiter,
         limits::Limits,
-        memory::{self, Budget, InFlight},
+        memory::{self, Budget, ConnectionShare, shares},
         metrics::Metrics,
+        pool::Pool,
         session_clock::SessionClock,
         settings::Settings,
         shutdown::Stopping,
@@ -35,7 +34,6 @@ use crate::{
     clients::connections::{ConnectionPermits, Connections},
     cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
     context::{BrokerContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
-    kafka::reserves::reserved_permits,
     net::{
         lanes,
         reset_table::ResetTable,
@@ -64,7 +62,7 @@ pub(super) struct Broker {
     pub(super) readiness: Arc<Readiness>,
     pub(super) connections: Arc<Connections>,
     pub(super) unauthenticated: UnauthenticatedConnections,
-    pub(super) handshakes: Limiter,
+    pub(super) handshakes: Pool,
     pub(super) reset_table: Arc<ResetTable>,
     /// The runtime of each lane, in their order.
     pub(super) lanes: Vec<Handle>,
@@ -137,7 +135,8 @@ impl Basis {
             kafka_address: kafka.and_then(|kafka| kafka.advertised.clone()),
             kafka_external: kafka.and_then(KafkaPort::external),
             stored,
-            replication_memory: replication_memory(&budget),
+            replication_memory: usize::try_from(shares::REPLICATION_QUEUES.of(budget.peers))
+                .unwrap_or(usize::MAX),
             logs: Arc::clone(&metrics.log),
             tcp_fallbacks: metrics.cluster.tcp_fallbacks.clone(),
             applied: applied.clone(),
@@ -176,7 +175,7 @@ impl Basis {
         } = self;
         let storage = Storage::new(
             prepared.data_dir.path(),
-            budget.rings / 4,
+            shares::JOURNAL.of(budget.rings),
             Arc::clone(&metrics.log),
         )
         .with_offset_jumps(prepared.offset_jumps.clone());
@@ -210,16 +209,6 @@ fn budget(settings: &Settings, divide: fn(u64) -> Budget, udp_buffers: u64) -> B
     budget
 }
 
-/// Of the peers' share of the budget, replication gets three eighths and forwarding four. The last eighth is for handshakes and for
-/// data in flight on links.
-fn replication_memory(budget: &Budget) -> usize {
-    usize::try_from(budget.peers).unwrap_or(usize::MAX) / 8 * 3
-}
-
-fn forward_memory(budget: &Budget) -> usize {
-    usize::try_from(budget.peers).unwrap_or(usize::MAX) / 8 * 4
-}
-
 impl Broker {
     /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns. The caller
     /// has to run the follower.
@@ -249,9 +238,7 @@ impl Broker {
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
 
-        let idlers = Arc::new(IdleHolders::new());
-        let for_kafka = settings.kafka_bind.map_or(0, |_| reserved_permits(&budget));
-        let open_streams = Limiter::reclaiming(budget.max_streams() - for_kafka, idlers.clone());
+        let connection_share = ConnectionShare::new(budget.connections, settings.kafka_bind.is_some());
         let access = AccessMetrics::default();
         let context = BrokerContext {
             identity: prepared.data_dir.identity().clone(),
@@ -262,7 +249,7 @@ impl Broker {
             },
             catalogue,
             cluster,
-            sessions: Sessions::new(newest, open_streams.clone(), access.clone()),
+            sessions: Sessions::new(newest, connection_share.clone(), access.clone()),
             disk_reads,
             unpacker,
             limits: Limits::new(Arc::clone(&metrics), clock),
@@ -273,13 +260,12 @@ impl Broker {
             stopping: Stopping::new(),
             budget,
             memory,
-            open_streams,
-            idlers,
-            publishers: Limiter::new(MAX_PUBLISHERS),
-            subscriptions: Limiter::new(MAX_SUBSCRIPTIONS),
+            connection_share,
+            publishers: Pool::new(MAX_PUBLISHERS),
+            subscriptions: Pool::new(MAX_SUBSCRIPTIONS),
             forwarding: ForwardLimits {
-                memory: Limiter::new(forward_memory(&budget)),
-                streams: Limiter::new(usize::MAX),
+                memory: Pool::of_bytes(shares::FORWARDING.of(budget.peers)),
+                streams: Pool::new(usize::MAX),
             },
             max_record_bytes: usize::try_from(settings.max_record_bytes.0).unwrap_or(usize::MAX),
             block_timeout: settings.block_timeout_ms.0,
@@ -305,10 +291,10 @@ impl Broker {
         access: AccessMetrics,
     ) -> Self {
         let budget = &context.budget;
-        let permits = connection_permits(settings, *budget);
+        let permits = connection_permits(settings, *budget, context.connection_share.clone());
         let max_connections = permits.limit();
-        let in_flight = InFlight::new(budget.in_flight);
-        let handshakes = Limiter::new(budget.max_handshakes());
+        let in_flight = Pool::of_bytes(budget.in_flight);
+        let handshakes = Pool::new(budget.max_handshakes());
         let connections = Arc::new(Connections::new(
             permits,
             lanes::bounded(lanes.len()),
@@ -318,11 +304,11 @@ impl Broker {
         let readiness = Arc::new(Readiness::new(context.cluster.clone(), context.stopping.clone()));
         let coordinator = Arc::new(Coordinator::new(Arc::clone(&context)));
         let all = Arc::clone(&connections);
-        let open_streams = context.open_streams.clone();
+        let shared = Arc::clone(&context);
         Self {
             metrics_source: Arc::new(MetricsSource {
                 context: Arc::clone(&context),
-                connections: Box::new(move || usage(&all, open_streams.count())),
+                connections: Box::new(move || usage(&all, &shared)),
                 readiness: Arc::clone(&readiness),
                 access,
                 streams: StreamMetrics::default(),
@@ -331,7 +317,7 @@ impl Broker {
                 lanes: lanes.to_vec(),
                 certificates: Arc::clone(&prepared.certificates),
                 in_flight,
-                kafka_requests: InFlight::new(budget.sockets.requests),
+                kafka_requests: Pool::of_bytes(budget.sockets.requests),
                 handshakes: handshakes.clone(),
                 sizes: prepared.sizes,
                 client_sockets: Arc::downgrade(sockets),
@@ -351,26 +337,35 @@ impl Broker {
     }
 }
 
-fn usage(connections: &Connections, open_streams: usize) -> ConnectionUsage {
+fn usage(connections: &Connections, context: &BrokerContext) -> ConnectionUsage {
+    let share = &context.connection_share;
+    let numbers = [&context.subscriptions, &context.publishers].map(|pool| (pool.count(), pool.limit()));
+    let of_shards = share.used_ratio().max(memory::fullest(numbers));
     let totals = connections.totals();
     let (send, receive) = connections.windows();
     ConnectionUsage {
         quic: totals.quic,
         lanes: totals.lanes,
         limit: connections.permits.limit(),
-        used_ratio: connections.permits.used_ratio(),
+        used_ratio: connections.permits.used_ratio().max(of_shards),
         send,
         receive,
-        memory: connections.permits.memory_used(open_streams),
-        sockets: connections.permits.socket_bytes(),
+        memory: share.used() as u64,
+        sockets: connections.permits.small_sockets.count() as u64,
         large_buffers: connections.permits.buffers.used(),
     }
 }
 
-fn connection_permits(settings: &Settings, budget: Budget) -> ConnectionPermits {
+fn connection_permits(settings: &Settings, budget: Budget, share: ConnectionShare) -> ConnectionPermits {
     let wanted = usize::try_from(settings.max_connections).unwrap_or(usize::MAX);
     let buffers = TcpBuffers::new(budget.sockets.large, settings.block_timeout_ms.0);
-    let permits = ConnectionPermits::new(wanted, budget, getrlimit(Resource::Nofile).current, buffers);
+    let permits = ConnectionPermits::new(
+        wanted,
+        budget,
+        share,
+        getrlimit(Resource::Nofile).current,
+        buffers,
+    );
     let connections = permits.limit();
     if connections < wanted {
         tracing::info!(

@@ -15,7 +15,7 @@ use tracing::{Instrument as _, debug_span};
 use crate::{
     app::{broker::Broker, handshake_queue::HandshakeQueue},
     auth::unauthenticated::Admission,
-    base::{limiter::Permit, metrics::Limit, shutdown::Phase},
+    base::{memory::shares, metrics::Limit, pool::Permit, shutdown::Phase},
     clients::connection,
     net::{
         lanes::{self, Lane},
@@ -24,8 +24,6 @@ use crate::{
     },
 };
 
-/// A client must first prove its address (QUIC Retry) once the handshakes of all lanes reach their limit divided by this.
-const RETRY_ABOVE: usize = 8;
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Timeout for the last packets of closed connections.
@@ -80,7 +78,7 @@ impl Listener {
             return incoming.refuse();
         }
         let handshakes = &self.broker.handshakes;
-        let are_many = handshakes.count() >= handshakes.limit() / RETRY_ABOVE;
+        let are_many = handshakes.count() >= shares::UNVALIDATED_HANDSHAKES.of_usize(handshakes.limit());
         if are_many && !incoming.remote_address_validated() {
             return self.retry(incoming);
         }

@@ -5,11 +5,9 @@ use std::time::Duration;
 use felix_log::Volume;
 use tokio::time::sleep;
 
-use crate::{cluster::upgrade_gate::Feature, context::BrokerContext};
+use crate::{base::memory::shares, cluster::upgrade_gate::Feature, context::BrokerContext};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
-/// With a smaller share `rings`, the buffers for direct I/O would take too much of it.
-const MIN_RING_BUDGET: u64 = 8 * Volume::DIRECT_BUFFER_BYTES;
 
 /// Never completes.
 pub(super) async fn manage(context: &BrokerContext) {
@@ -27,7 +25,7 @@ pub(super) async fn manage(context: &BrokerContext) {
 async fn allow_if_possible(context: &BrokerContext, volume: &Volume) {
     let gate = &context.upgrade_gate;
     let is_wanted = volume.wants_direct_segments();
-    let is_allowed = context.memory.budget() >= MIN_RING_BUDGET
+    let is_allowed = shares::DIRECT_BUFFERS.of(context.memory.budget()) >= Volume::DIRECT_BUFFER_BYTES
         && if is_wanted {
             // If the upgrade cannot be finalized, the logs keep the older format, and a metric says so.
             gate.finalize_upgrade(Feature::DirectSegments).await.is_ok()

@@ -19,8 +19,14 @@ use crate::{
     admin::api::AdminToken,
     app::{broker::Broker, direct_segments},
     base::{
-        fatal::essential_blocking, memory::MemoryPressure, metrics::WatchedFile, request_error::close_code,
-        session_clock, shutdown::Phase, stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
+        fatal::essential_blocking,
+        memory::{ControlGroups, MemoryPressure},
+        metrics::WatchedFile,
+        request_error::close_code,
+        session_clock,
+        shutdown::Phase,
+        stall_timeout::MIN_BLOCKING_THROUGHPUT,
+        tls::RELOAD_INTERVAL,
     },
     clients::connections::POLLS_PER_ROUND,
     compaction,
@@ -80,10 +86,8 @@ pub(super) async fn tcp_buffers(broker: Arc<Broker>, stop: CancellationToken) {
 
 /// Closes connections that may hold more than their part of the budget, while the broker is about to run out of memory.
 pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
-    let Some(pressure) = MemoryPressure::of_this_process() else {
-        return stop.cancelled().await;
-    };
     let code = close_code(ErrorCode::Overloaded);
+    let groups = ControlGroups::of_this_process();
     let overcommits = || {
         let connections = &broker.connections;
         let mut all = connections.overcommits(code, "the broker is about to run out of memory");
@@ -91,8 +95,8 @@ pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
         all
     };
     loop {
-        let free = pressure.free();
-        let closed = pressure.relieve(free, overcommits);
+        let pressure = MemoryPressure::read(&groups);
+        let closed = pressure.relieve(overcommits);
         if closed > 0 {
             broker.context.metrics.evicted_clients.inc_by(closed);
             broker.context.warnings.warn(
@@ -101,7 +105,7 @@ pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
             );
         }
         let may_overcommit = broker.connections.permits.buffers.may_overcommit();
-        let pause = time::sleep(MemoryPressure::pause(free, broker.lanes.len(), may_overcommit));
+        let pause = time::sleep(pressure.pause(broker.lanes.len(), may_overcommit));
         if stop.run_until_cancelled(pause).await.is_none() {
             return;
         }
@@ -111,8 +115,28 @@ pub(super) async fn memory_limit(broker: Arc<Broker>, stop: CancellationToken) {
 /// The interval between two polls for dead clients.
 const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
+/// Closes the connections that serve nobody while others need their permits.
+pub(super) async fn unused_connections(broker: Arc<Broker>, stop: CancellationToken) {
+    tokio::join!(
+        dead_clients(&broker, &stop),
+        stop.run_until_cancelled(refused_readers(&broker))
+    );
+}
+
+/// Closes the connections of refused readers, which would take the room that is left for those of publishers.
+async fn refused_readers(broker: &Broker) {
+    let code = close_code(ErrorCode::Overloaded);
+    loop {
+        broker.context.limits.connection_refused().await;
+        broker
+            .connections
+            .close_refused(code, "nothing is open while others wait for a place");
+        time::sleep(POLL_INTERVAL).await;
+    }
+}
+
 /// Closes the connections of dead clients while others need their permits. They would otherwise stay until QUIC's idle timeout.
-pub(super) async fn dead_clients(broker: Arc<Broker>, stop: CancellationToken) {
+async fn dead_clients(broker: &Broker, stop: &CancellationToken) {
     let code = close_code(ErrorCode::Overloaded);
     let reason = "no sign of life while others wait for a place";
     while stop
@@ -147,7 +171,7 @@ const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
 /// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, the reports of short memory, the
-/// unpacker's tick, and the cuts of groups' compressed batches.
+/// ticks of the unpacker and of the connections' windows, and the cuts of groups' compressed batches.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let context = &broker.context;
     let streams = context.catalogue.streams();
@@ -160,6 +184,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
             }
             space_warning.check(streams);
             context.unpacker.tick();
+            broker.connections.tick();
         }
     };
     let positions = async {

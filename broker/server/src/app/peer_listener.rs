@@ -14,8 +14,8 @@ use tokio::{task::JoinSet, time};
 use crate::{
     app::broker::Broker,
     base::{
-        limiter::{Limiter, Permit},
         metrics::Limit,
+        pool::{Permit, Pool},
         request_error::RequestError,
     },
     clients::connection,
@@ -51,8 +51,8 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
     let router = Router {
         cluster: Arc::clone(cluster),
         broker: Arc::clone(broker),
-        links: Limiter::new(MAX_LINKS),
-        transfers: Limiter::new(MAX_TRANSFERS),
+        links: Pool::new(MAX_LINKS),
+        transfers: Pool::new(MAX_TRANSFERS),
     };
     tokio::select! {
         () = accept_udp(&router) => {}
@@ -61,7 +61,7 @@ pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
 }
 
 async fn accept_udp(router: &Router) {
-    let handshakes = Limiter::new(MAX_HANDSHAKES);
+    let handshakes = Pool::new(MAX_HANDSHAKES);
     let mut tasks = JoinSet::new();
     while let Some(incoming) = router.cluster.port.endpoint.accept().await {
         while tasks.try_join_next().is_some() {}
@@ -91,8 +91,8 @@ async fn read_opening(connection: &Connection) -> anyhow::Result<(Opening, PeerS
 struct Router {
     cluster: Arc<Cluster>,
     broker: Arc<Broker>,
-    links: Limiter,
-    transfers: Limiter,
+    links: Pool,
+    transfers: Pool,
 }
 
 impl Router {

@@ -328,7 +328,7 @@ fn spawn_maintenance(
         )),
         background.spawn(essential(
             "lost clients",
-            maintenance::dead_clients(Arc::clone(broker), stop.clone()),
+            maintenance::unused_connections(Arc::clone(broker), stop.clone()),
         )),
         background.spawn(essential(
             "logs",

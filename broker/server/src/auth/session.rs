@@ -26,7 +26,7 @@ use super::{
     report::{self, Detail},
     sessions::Sessions,
 };
-use crate::base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError};
+use crate::base::{memory::STREAM_BYTES, pool::Permit, request_error::RequestError};
 
 /// A client that has sent `Hello`.
 pub(crate) struct Session {
@@ -89,10 +89,8 @@ impl Token {
 
 /// Reserves memory for a token and the groups that it names. A token below 4 KiB is covered by the base allowance of each connection.
 fn reserve(sessions: &Sessions, bytes: usize) -> Result<Permit, RequestError> {
-    let stream_permits = sessions
-        .stream_permits
-        .try_acquire_many(2 * bytes / STREAM_BYTES as usize);
-    stream_permits.ok_or_else(|| {
+    let charged = 2 * bytes / STREAM_BYTES * STREAM_BYTES;
+    sessions.memory.try_for_connection(charged).ok_or_else(|| {
         RequestError::new(
             ErrorCode::Overloaded,
             "the broker has no memory for so long a token; try again, or raise memory_budget",

@@ -21,7 +21,7 @@ use super::{
 };
 use crate::{
     auth::metrics::AccessMetrics,
-    base::limiter::Limiter,
+    base::memory::ConnectionShare,
     shards::catalogue::{CatalogueError, CatalogueService},
 };
 
@@ -35,8 +35,8 @@ pub(crate) struct Sessions {
     pub(crate) policies: Policies,
     pub(super) audit: Audit,
     pub(super) unknown_keys: UnknownKeys,
-    /// The permits for open QUIC streams. Long tokens take some of them to account for their memory.
-    pub(super) stream_permits: Limiter,
+    /// Long tokens take their memory from this.
+    pub(super) memory: ConnectionShare,
     pub(super) by_identity: Arc<ConnectionsByIdentity>,
     /// By the ID of the connection.
     by_connection: Mutex<HashMap<usize, Weak<Session>>>,
@@ -45,14 +45,14 @@ pub(crate) struct Sessions {
 impl Sessions {
     pub(crate) fn new(
         catalogue: watch::Receiver<Arc<Catalogue>>,
-        stream_permits: Limiter,
+        memory: ConnectionShare,
         metrics: AccessMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {
             policies: Policies::new(catalogue),
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
-            stream_permits,
+            memory,
             by_identity: Arc::default(),
             by_connection: Mutex::default(),
         })

@@ -9,7 +9,7 @@ use std::{collections::HashMap, net::IpAddr, sync::Arc};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::base::limiter::Permit;
+use crate::base::{memory::shares, pool::Permit};
 
 /// The connections that have not sent a token yet. Clones share them.
 #[derive(Clone)]
@@ -45,7 +45,7 @@ pub(crate) struct Admission {
 
 impl UnauthenticatedConnections {
     pub(crate) fn new(connections: usize) -> Self {
-        Self::at_most((connections / 4).max(1))
+        Self::at_most(shares::UNAUTHENTICATED.of_usize(connections).max(1))
     }
 
     pub(crate) fn at_most(limit: usize) -> Self {
@@ -163,14 +163,14 @@ impl Drop for Admission {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::base::limiter::Limiter;
+    use crate::base::pool::Pool;
 
     const GOOD: [u8; 4] = [127, 0, 0, 1];
     const FLOODER: [u8; 4] = [127, 0, 0, 2];
 
     #[test]
     fn a_flood_through_a_relay_does_not_displace_its_other_clients() {
-        let permits = Limiter::new(200);
+        let permits = Pool::new(200);
         let direct = UnauthenticatedConnections::at_most(4);
         let relayed = RelayedLogins::default();
         let connect = |client: [u8; 4]| {
@@ -188,7 +188,7 @@ mod tests {
     #[test]
     fn a_flood_from_one_address_takes_a_quarter_and_displaces_only_itself() {
         let unauthenticated = UnauthenticatedConnections::new(16);
-        let permits = Limiter::new(16);
+        let permits = Pool::new(16);
         let good = unauthenticated.admit(GOOD.into(), permits.try_acquire()).unwrap();
         let flood: Vec<_> = (0..1000)
             .map(|_| {
@@ -210,7 +210,7 @@ mod tests {
     #[test]
     fn the_last_permit_is_taken_from_an_anonymous_client_but_not_from_an_accepted_client() {
         let unauthenticated = UnauthenticatedConnections::new(16);
-        let permits = Limiter::new(1);
+        let permits = Pool::new(1);
         let anonymous = unauthenticated
             .admit(FLOODER.into(), permits.try_acquire())
             .unwrap();

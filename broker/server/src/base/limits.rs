@@ -132,7 +132,9 @@ const fn advice(limit: Limit) -> &'static str {
         Limit::Forwarding => {
             "clients are sent to the leaders instead of being forwarded; if this lasts, let them reach every broker, or raise memory_budget"
         }
-        Limit::Streams => "publishers and subscriptions are refused; raise memory_budget",
+        Limit::Streams => {
+            "publishers and subscriptions are refused; raise memory_budget, or set many_connections"
+        }
         Limit::Publishers => {
             "publishers are refused; close those that are not needed, or use another cluster"
         }

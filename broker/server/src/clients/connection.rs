@@ -5,14 +5,15 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use bytes::Bytes;
 use felix_quic::{Connection, RecvStream, SendStream};
 use felix_wire::{ErrorCode, Frame, JoinGroup, MAX_REQUEST_BYTES, OpenPublish, Subscribe};
+use futures::future::BoxFuture;
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
     auth::unauthenticated::Admission,
     base::{
-        limiter::{Limiter, Permit},
         metrics::Limit,
+        pool::Permit,
         request_error::{RequestError, close_code},
     },
     clients::{
@@ -79,8 +80,8 @@ pub(crate) async fn serve(
     });
     let mut stream_limit = StreamLimit::new();
     loop {
-        let is_short = stream_limit.is_short(tasks.len())
-            && !stream_limit.grow(&connection, &connection_state, &context.open_streams);
+        let is_short =
+            stream_limit.is_short(tasks.len()) && !stream_limit.grow(&connection, &connection_state);
         let (mut send, mut recv) = tokio::select! {
             accepted = connection.accept_bi() => match accepted {
                 Ok(streams) => streams,
@@ -88,10 +89,10 @@ pub(crate) async fn serve(
             },
             // A finished task's memory is freed only when it is joined.
             Some(_) = tasks.join_next() => continue,
-            // The limiter does not signal free permits, so this polls.
+            // Idle publishers give memory back only when they are asked, so this polls.
             () = time::sleep(GROW_RETRY_DELAY), if is_short => continue,
         };
-        let Some(permit) = connection_state.stream_permit(&context.open_streams) else {
+        let Some(permit) = connection_state.stream_permit() else {
             // Refused without a task, because the memory for tasks is used up.
             context.limits.record_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
@@ -110,7 +111,14 @@ pub(crate) async fn serve(
             relays: relays.clone(),
             permit,
         };
-        tasks.spawn(task.serve(send, recv).in_current_span());
+        // Both steps are boxed, so that the task takes only the memory of its present step and role.
+        let opening = Box::pin(task.open(send, recv).in_current_span());
+        tasks.spawn(async move {
+            let serving = opening.await;
+            if let Some(serving) = serving {
+                serving.await;
+            }
+        });
     }
 }
 
@@ -135,8 +143,8 @@ impl StreamLimit {
     }
 
     /// Doubles the limit, if there are enough permits.
-    fn grow(&mut self, connection: &Connection, state: &ConnectionState, shared: &Limiter) -> bool {
-        let Some(held) = state.lasting_permit(self.streams as usize * CLOSED_STREAM_BYTES, shared) else {
+    fn grow(&mut self, connection: &Connection, state: &ConnectionState) -> bool {
+        let Some(held) = state.lasting_permit(self.streams as usize * CLOSED_STREAM_BYTES) else {
             return false;
         };
         self.held.push(held);
@@ -145,6 +153,9 @@ impl StreamLimit {
         true
     }
 }
+
+/// Serves a publisher, subscription or member until it ends.
+type Serving = BoxFuture<'static, ()>;
 
 /// Serves one QUIC stream of a connection, other than the control stream.
 struct StreamTask {
@@ -183,12 +194,24 @@ impl StreamTask {
             .await;
     }
 
-    async fn subscribe(self, request: Subscribe, named: Option<Named>, stream: ClientStream) {
-        let _task = self.context.stopping.subscription_tasks.token();
+    /// This is no `async fn`, which would keep a second copy of its arguments.
+    fn subscribe(mut self, request: Subscribe, named: Option<Named>, mut stream: ClientStream) -> Serving {
         let span = debug_span!("subscription", stream = %request.stream, shard = request.shard.0);
-        subscribe::serve(self.context, self.caller, request, named, stream)
-            .instrument(span)
+        let request = Box::new(request);
+        let named = named.map(Box::new);
+        let serving = async move {
+            let _task = self.context.stopping.subscription_tasks.token();
+            subscribe::serve(
+                &self.context,
+                &self.caller,
+                request,
+                named,
+                &mut stream,
+                &mut self.permit,
+            )
             .await;
+        };
+        Box::pin(serving.instrument(span))
     }
 
     /// If another broker leads the shard, forwards the QUIC stream until it ends. Returns whether nothing is left to do.
@@ -231,7 +254,7 @@ impl StreamTask {
 
     /// Reads the first frame of a QUIC stream. `None` if nothing is left to do, because the client is gone or was forwarded.
     async fn first_frame(
-        &self,
+        &mut self,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<Option<Frame>, RequestError> {
@@ -244,36 +267,36 @@ impl StreamTask {
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
         if !matches!(first, Frame::OpenPublish(_))
-            && publish::is_kept_for_publishers(&self.context, &self.permit)
+            && !self.caller.connection.try_admit_reader(&mut self.permit)
         {
             self.context.limits.record_refusal(Limit::Streams);
-            let message =
-                "the broker has no memory for more subscriptions, members or requesters; raise memory_budget";
+            let message = "the broker has no memory for more subscriptions, members or requesters; raise memory_budget, or set many_connections";
             return Err(RequestError::new(ErrorCode::Overloaded, message));
         }
         let was_forwarded = self.forward(&first, bytes, send, reader.stream()).await?;
         Ok((!was_forwarded).then_some(first))
     }
 
-    /// Serves the publisher, subscription or member that the first frame asks for.
-    async fn serve(self, mut send: SendStream, recv: RecvStream) {
+    /// Finds out what the first frame asks for. `None` if the QUIC stream was refused or forwarded, and has ended.
+    async fn open(mut self, mut send: SendStream, recv: RecvStream) -> Option<Serving> {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let refused = match self.first_frame(&mut send, &mut reader).await {
-            Ok(None) => return,
+            Ok(None) => return None,
             Ok(Some(Frame::OpenPublish(open))) => {
-                return self.publish(open, None, ClientStream { send, reader }).await;
+                let serving = self.publish(open, None, ClientStream { send, reader });
+                return Some(Box::pin(serving.in_current_span()));
             }
             Ok(Some(Frame::OpenRequest(open))) => {
                 let timeout = Duration::from_millis(open.timeout_ms.into());
-                return self
-                    .publish(open.publish, Some(timeout), ClientStream { send, reader })
-                    .await;
+                let serving = self.publish(open.publish, Some(timeout), ClientStream { send, reader });
+                return Some(Box::pin(serving.in_current_span()));
             }
             Ok(Some(Frame::JoinGroup(request))) => {
-                return self.join(request, ClientStream { send, reader }).await;
+                let serving = self.join(request, ClientStream { send, reader });
+                return Some(Box::pin(serving.in_current_span()));
             }
             Ok(Some(Frame::Subscribe(request))) => {
-                return self.subscribe(request, None, ClientStream { send, reader }).await;
+                return Some(self.subscribe(request, None, ClientStream { send, reader }));
             }
             Ok(Some(Frame::SubscribeNamed(request))) => {
                 let named = Named {
@@ -281,9 +304,7 @@ impl StreamTask {
                     generation: request.generation,
                     committed: request.committed,
                 };
-                return self
-                    .subscribe(request.subscribe, Some(named), ClientStream { send, reader })
-                    .await;
+                return Some(self.subscribe(request.subscribe, Some(named), ClientStream { send, reader }));
             }
             Ok(Some(other)) => out_of_place(other.kind()),
             Err(refused) => refused,
@@ -295,5 +316,6 @@ impl StreamTask {
             RequestError::new(ErrorCode::ProtocolViolation, "a stream broke the protocol")
                 .close(&self.connection);
         }
+        None
     }
 }

@@ -2,6 +2,7 @@
 //! their QUIC statistics.
 
 mod liveness;
+mod paused_requesters;
 mod permits;
 mod windows;
 
@@ -9,33 +10,31 @@ use std::{
     collections::HashMap,
     sync::{
         Arc,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Instant,
 };
 
 use bytes::Bytes;
-use felix_quic::{Connection, SendStream, VarInt, WriteError};
+use felix_quic::{Connection, FrameClass, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
-use tokio::sync::Semaphore;
 
 use crate::{
     base::{
-        limiter::{Limiter, Permit},
-        memory::{Budget, InFlight, OWN_STREAMS, Overcommit, STREAM_BYTES},
+        memory::{Budget, OWN_BYTES, Overcommit, STREAM_BYTES, shares},
         metrics::{LaneTotals, QuicTotals},
+        pool::{Permit, Pool},
         settings::MIN_MEMORY_BUDGET,
     },
-    clients::write_slots::{WriteQueue, WriteSlots},
+    clients::slices::SliceTurns,
     net::lanes::Lane,
     shards::shard::WakeGroup,
 };
 pub(crate) use liveness::ROUND as POLLS_PER_ROUND;
 use liveness::{Liveness, ProbeAction};
+use paused_requesters::PausedRequesters;
 pub(crate) use permits::{ConnectionPermits, MissingResource};
 use windows::{
-    Activity, BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, SendWindow, Streams, Windows,
-    beside_unwritten,
+    BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, SendWindow, Streams, Windows, beside_unwritten,
 };
 
 /// While a receive window has a debt (see [`ReceiveWindow`]), it is adjusted at the latest after this many bytes were read.
@@ -44,7 +43,7 @@ const ADJUST_AFTER_BYTES: u64 = 64 << 10;
 /// The part of the receive memory that is reserved for parked publishers. A publisher is parked while the broker does not read its
 /// QUIC stream; its connection then gets a larger window, so that the other QUIC streams can continue.
 const fn parking_share(receive: u64) -> u64 {
-    receive / 10 * 3
+    shares::PARKING.of(receive)
 }
 
 // With the smallest budget, one publisher can be parked.
@@ -54,7 +53,7 @@ const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= P
 #[derive(Clone, Debug)]
 pub(crate) struct Connections {
     pub(crate) permits: ConnectionPermits,
-    in_flight: InFlight,
+    in_flight: Pool,
     registry: Arc<Mutex<Registry>>,
 }
 
@@ -86,7 +85,9 @@ struct Entry {
     receive: ReceiveWindow,
     send: SendWindow,
     reads: Arc<Reads>,
+    traffic: Arc<Traffic>,
     liveness: Liveness,
+    was_refused_a_reader: bool,
 }
 
 /// Counts the bytes that are read from a connection.
@@ -99,14 +100,8 @@ struct Reads {
     due: AtomicU64,
 }
 
-/// Counts the bytes that a connection moves in one direction, until it is busy.
-#[derive(Debug, Default)]
-struct Traffic {
-    /// Bytes since the registry was last told.
-    bytes: AtomicU64,
-    /// Changes only under the registry's lock.
-    is_busy: AtomicBool,
-}
+/// For each [`Role`], the bytes that a connection has moved since the last tick.
+type Traffic = [AtomicU64; 2];
 
 /// What a client uses a QUIC stream for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,18 +116,18 @@ pub(crate) struct ConnectionState {
     connections: Connections,
     id: usize,
     pub(crate) lane: Lane,
-    in_flight: InFlight,
-    own_streams: Limiter,
-    write_slots: WriteSlots,
+    in_flight: Pool,
+    own_streams: Pool,
+    pub(super) slice_turns: SliceTurns,
+    pub(super) paused_requesters: PausedRequesters,
     wake_group: WakeGroup,
     reads: Arc<Reads>,
-    /// For each [`Role`].
-    traffic: [Traffic; 2],
+    traffic: Arc<Traffic>,
     _permit: Arc<Permit>,
 }
 
 impl Connections {
-    pub(crate) fn new(permits: ConnectionPermits, lanes: u8, budget: &Budget, in_flight: InFlight) -> Self {
+    pub(crate) fn new(permits: ConnectionPermits, lanes: u8, budget: &Budget, in_flight: Pool) -> Self {
         let limit = permits.limit();
         let parking = parking_share(budget.receive);
         let mut former = Totals::default();
@@ -160,6 +155,7 @@ impl Connections {
     ) -> Arc<ConnectionState> {
         let id = connection.stable_id();
         let reads = Arc::new(Reads::default());
+        let traffic = Arc::new(Traffic::default());
         let entry = Entry {
             lane,
             connection: connection.clone(),
@@ -169,27 +165,48 @@ impl Connections {
             receive: ReceiveWindow::new(),
             send: SendWindow::default(),
             reads: Arc::clone(&reads),
+            traffic: Arc::clone(&traffic),
             liveness: Liveness::default(),
+            was_refused_a_reader: false,
         };
         self.registry.lock().by_id.insert(id, entry);
         Arc::new(ConnectionState {
             connections: self.clone(),
             id,
             lane,
-            in_flight: self.in_flight.for_connection(),
-            own_streams: Limiter::new(OWN_STREAMS),
-            write_slots: WriteSlots::new(),
+            in_flight: self
+                .in_flight
+                .part(shares::IN_FLIGHT_OF_ONE.of_usize(self.in_flight.limit())),
+            own_streams: Pool::new(OWN_BYTES),
+            slice_turns: SliceTurns::new(),
+            paused_requesters: PausedRequesters::default(),
             wake_group: WakeGroup::default(),
             reads,
-            traffic: Default::default(),
+            traffic,
             _permit: permit,
         })
+    }
+
+    /// Passes the windows of connections that have become quiet on to the busy ones. Call it once a second.
+    pub(crate) fn tick(&self) {
+        for role in [Role::Publish, Role::Subscribe] {
+            self.registry.lock().tick(role);
+        }
     }
 
     /// Closes all with a code and a reason.
     pub(crate) fn close_all(&self, code: VarInt, reason: &str) {
         for entry in self.registry.lock().by_id.values() {
             entry.connection.close(code, reason.as_bytes());
+        }
+    }
+
+    /// Closes those that were refused a reader, and have nothing open.
+    pub(crate) fn close_refused(&self, code: VarInt, reason: &str) {
+        for entry in self.registry.lock().by_id.values() {
+            if entry.was_refused_a_reader && entry.subscriptions.count + entry.publishers.count == 0 {
+                entry.connection.close(code, reason.as_bytes());
+            }
         }
     }
 
@@ -274,10 +291,10 @@ fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
 }
 
 impl Registry {
-    /// Changes what is known of a connection's publishers or subscriptions, adjusts the windows, and returns its new activity.
-    fn change(&mut self, id: usize, role: Role, change: impl FnOnce(&mut Streams)) -> Activity {
+    /// Changes what is known of a connection's publishers or subscriptions, and adjusts the windows.
+    fn change(&mut self, id: usize, role: Role, change: impl FnOnce(&mut Streams)) {
         let Some(entry) = self.by_id.get_mut(&id) else {
-            return Activity::Idle;
+            return;
         };
         let (streams, windows) = match role {
             Role::Publish => (&mut entry.publishers, &mut self.receive),
@@ -287,7 +304,7 @@ impl Registry {
         change(streams);
         let to = streams.activity();
         if from == to {
-            return to;
+            return;
         }
         if windows.change(from, to) {
             // The share is divided into another number of parts.
@@ -295,7 +312,30 @@ impl Registry {
         } else {
             entry.set(role, windows);
         }
-        to
+    }
+
+    fn tick(&mut self, role: Role) {
+        let windows = match role {
+            Role::Publish => &mut self.receive,
+            Role::Subscribe => &mut self.send,
+        };
+        let mut has_changed = false;
+        for entry in self.by_id.values_mut() {
+            entry.traffic[role as usize].store(0, Relaxed);
+            let (streams, holds_data): (_, fn(&Connection) -> bool) = match role {
+                Role::Publish => (&mut entry.publishers, Connection::has_unread_data),
+                Role::Subscribe => (&mut entry.subscriptions, Connection::is_socket_full),
+            };
+            let from = streams.activity();
+            streams.tick(|| holds_data(&entry.connection));
+            if streams.activity() != from {
+                windows.change(from, streams.activity());
+                has_changed = true;
+            }
+        }
+        if has_changed {
+            self.by_id.values_mut().for_each(|entry| entry.set(role, windows));
+        }
     }
 
     /// Counts a publisher of a connection that is parked (`more`) or is read again.
@@ -356,8 +396,9 @@ impl Entry {
                 if self.connection.is_over_tcp() {
                     window = beside_unwritten(window);
                 }
-                self.send.change(window);
-                self.connection.set_send_window(window);
+                if self.send.change(window) {
+                    self.connection.set_send_window(window);
+                }
             }
         }
     }
@@ -365,7 +406,7 @@ impl Entry {
 
 impl ConnectionState {
     /// This connection's share of the memory for batches that are being read.
-    pub(crate) fn in_flight(&self) -> &InFlight {
+    pub(crate) fn in_flight(&self) -> &Pool {
         &self.in_flight
     }
 
@@ -374,28 +415,20 @@ impl ConnectionState {
         &self.wake_group
     }
 
-    /// Writes to one of the connection's QUIC streams; see [`WriteSlots::write`].
+    /// Writes to one of the connection's QUIC streams; see [`SendStream::write_chunks`].
     pub(crate) fn write(
         &self,
         send: &mut SendStream,
         chunks: &mut [Bytes],
-        queue: WriteQueue,
+        class: FrameClass,
         mut taken: impl FnMut(usize),
     ) -> impl Future<Output = Result<(), WriteError>> {
-        self.write_slots.write(send, chunks, queue, move |bytes| {
+        let writing = send.write_chunks(chunks, class, move |bytes| {
             self.count_traffic(Role::Subscribe, bytes as u64);
             taken(bytes);
-        })
-    }
-
-    /// See [`WriteSlots::share_progress`].
-    pub(super) async fn share_progress(&self, taken: &AtomicU64) {
-        self.write_slots.share_progress(taken).await;
-    }
-
-    /// The turns that the connection's [writes in slices](super::slices) take.
-    pub(super) const fn slice_turns(&self) -> &Semaphore {
-        &self.write_slots.slice_turns
+        });
+        // A task whose writes never wait still has to yield to the others.
+        tokio::task::coop::cooperative(writing)
     }
 
     /// Counts bytes that were read from one of the connection's QUIC streams. They reduce the debt of its receive window.
@@ -409,33 +442,64 @@ impl ConnectionState {
     }
 
     fn count_traffic(&self, role: Role, bytes: u64) {
-        let traffic = &self.traffic[role as usize];
-        if !traffic.is_busy.load(Relaxed) && traffic.bytes.fetch_add(bytes, Relaxed) + bytes >= BUSY_BYTES {
-            traffic.bytes.store(0, Relaxed);
-            self.change(role, |streams| streams.record_traffic(Instant::now()));
+        let before = self.traffic[role as usize].fetch_add(bytes, Relaxed);
+        if before < BUSY_BYTES && before + bytes >= BUSY_BYTES {
+            self.change(role, |streams| streams.record_traffic(before + bytes));
         }
     }
 
     fn change(&self, role: Role, change: impl FnOnce(&mut Streams)) {
-        let mut registry = self.connections.registry.lock();
-        let is_busy = registry.change(self.id, role, change) == Activity::Busy;
-        self.traffic[role as usize].is_busy.store(is_busy, Relaxed);
+        self.connections.registry.lock().change(self.id, role, change);
     }
 
-    /// A permit for another QUIC stream: one of the connection's own, or else one of those that all connections share.
-    pub(crate) fn stream_permit(&self, shared: &Limiter) -> Option<Permit> {
-        self.own_streams.try_acquire().or_else(|| shared.try_acquire())
+    /// A permit for another QUIC stream: from the connection's own memory, or else from what all connections share.
+    pub(crate) fn stream_permit(&self) -> Option<Permit> {
+        let shared = &self.connections.permits.share.open_shards;
+        let own = self.own_streams.try_acquire_many(STREAM_BYTES);
+        own.or_else(|| shared.try_acquire_many(STREAM_BYTES))
     }
 
-    /// Takes a permit for bytes that this connection keeps until it ends. Only a full broker takes it from the `shared` permits of streams.
-    pub(crate) fn lasting_permit(&self, bytes: usize, shared: &Limiter) -> Option<Permit> {
-        let charged = self.connections.permits.try_charge(bytes);
-        charged.or_else(|| shared.try_acquire_many(bytes.div_ceil(STREAM_BYTES as usize)))
+    /// Turns a [`Self::stream_permit`] into that of a reader, if there is room for another one.
+    pub(crate) fn try_admit_reader(&self, permit: &mut Permit) -> bool {
+        if self.own_streams.has_issued(permit) {
+            return true;
+        }
+        let Some(admitted) = self.connections.permits.share.try_for_reader(STREAM_BYTES) else {
+            if let Some(entry) = self.connections.registry.lock().by_id.get_mut(&self.id) {
+                entry.was_refused_a_reader = true;
+            }
+            return false;
+        };
+        *permit = admitted;
+        true
+    }
+
+    /// Shrinks the permit of a QUIC stream to `bytes`, which may now fit into the connection's own memory.
+    pub(crate) fn shrink_permit(&self, permit: &mut Permit, bytes: usize) {
+        match self.own_streams.try_acquire_many(bytes) {
+            Some(own) => *permit = own,
+            None => permit.shrink_to(bytes),
+        }
+    }
+
+    /// Takes a permit for bytes that this connection keeps until it ends, in the way that a socket is charged. Only a full broker takes
+    /// them from the room for publishers.
+    pub(crate) fn lasting_permit(&self, bytes: usize) -> Option<Permit> {
+        let ConnectionPermits {
+            small_sockets, share, ..
+        } = &self.connections.permits;
+        small_sockets
+            .try_acquire_many(bytes)
+            .or_else(|| share.try_for_connection(bytes))
+            .or_else(|| share.open_shards.try_acquire_many(bytes))
     }
 
     /// Counts a publisher or subscription until the guard is dropped, and adjusts the connection's windows.
     pub(crate) fn begin(self: &Arc<Self>, role: Role) -> RoleGuard {
-        self.change(role, |streams| streams.change(true));
+        self.change(role, |streams| {
+            streams.change(true);
+            streams.record_traffic(self.traffic[role as usize].load(Relaxed));
+        });
         RoleGuard {
             connection_state: Arc::clone(self),
             role,

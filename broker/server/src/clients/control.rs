@@ -8,9 +8,9 @@ use felix_quic::{Connection, SendStream};
 use felix_wire::{
     ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_KAFKA_PAYLOADS,
     FEATURE_LAST_RECORDS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS, FEATURE_PACING,
-    FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES, FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame,
-    FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, RenewToken,
-    VERSION, Welcome,
+    FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES, FEATURE_READ_REPORTS, FEATURE_RENEWAL, FEATURE_REQUESTS,
+    FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
+    MetadataRequest, RenewToken, VERSION, Welcome,
 };
 use tokio::time;
 
@@ -79,6 +79,7 @@ pub(super) async fn handshake(
             | FEATURE_PACING
             | FEATURE_PARTITIONER
             | FEATURE_PUNCTUATED_NAMES
+            | FEATURE_READ_REPORTS
             | FEATURE_REQUESTS
             | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
     let welcome = Frame::Welcome(Welcome {

@@ -7,7 +7,7 @@ mod relay;
 use std::{future::poll_fn, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_quic::{ReadError, RecvStream, SendStream, VarInt, WriteError};
+use felix_quic::{FrameClass, ReadError, RecvStream, SendStream, VarInt, WriteError};
 use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, MAX_REQUEST_BYTES};
 use tokio::time;
 
@@ -18,15 +18,15 @@ pub(crate) use relay::Relays;
 
 use crate::{
     base::{
-        limiter::{Limiter, Permit},
+        memory::shares,
         metrics::Limit,
+        pool::{Permit, Pool},
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
     clients::{
         connections::{ConnectionState, Role},
         route::OpenRequest,
-        write_slots::WriteQueue,
     },
     cluster::shard_leader::ShardLeader,
     context::BrokerContext,
@@ -39,6 +39,8 @@ const PIECE_BYTES: usize = 64 << 10;
 const SMALL_PIECE_BYTES: usize = 2 << 10;
 /// A publisher whose leader does not read it for this long is parked, as it would be at the leader.
 const PARKED_AFTER: Duration = Duration::from_millis(250);
+/// If a piece waits this long for the client, deliveries may have filled the relay's window.
+const SLOW_WRITE: Duration = Duration::from_millis(20);
 /// Timeout for the last responses to reach the client before its QUIC stream is stopped.
 const LAST_RESPONSES_TIMEOUT: Duration = Duration::from_secs(1);
 /// How long a `NotLeader` error is held back. The update that its sender has stepped down comes over another connection.
@@ -84,7 +86,7 @@ pub(crate) async fn forward_stream(
             opened => opened,
         }
     });
-    let Some(((_relay, mut to_leader, mut from_leader), response)) = opening.await? else {
+    let Some(((relay, mut to_leader, mut from_leader), response)) = opening.await? else {
         return Ok(Forwarded::LeaderLost);
     };
     let _role_guard = client.begin(request.role);
@@ -96,6 +98,7 @@ pub(crate) async fn forward_stream(
     let pump = Pump {
         context,
         client,
+        relay: &relay,
         memory: &context.forwarding.memory,
         role: request.role,
         is_requester,
@@ -195,7 +198,8 @@ enum Towards {
 struct Pump<'a> {
     context: &'a BrokerContext,
     client: &'a Arc<ConnectionState>,
-    memory: &'a Limiter,
+    relay: &'a Relay,
+    memory: &'a Pool,
     role: Role,
     is_requester: bool,
 }
@@ -214,7 +218,7 @@ impl Pump<'_> {
                 () = async { self.context.stopping.reached(Phase::Leaving).await }, if may_end => Ok(None),
                 read = self.read(from) => read,
                 // Only a write returns the code with which the stream was stopped.
-                () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_chunks(&mut []).await { code } else { lost },
+                () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_all_chunks(&mut []).await { code } else { lost },
             };
             let (piece, _memory) = match read {
                 Ok(Some(read)) => read,
@@ -235,11 +239,7 @@ impl Pump<'_> {
                 .inc_by(piece.len() as u64);
             let written = match towards {
                 Towards::Leader => self.write_to_leader(to, piece).await,
-                Towards::Client => {
-                    self.client
-                        .write(to, &mut [piece], WriteQueue::Normal, drop)
-                        .await
-                }
+                Towards::Client => self.write_to_client(to, piece).await,
             };
             match written {
                 Ok(()) => tokio::task::consume_budget().await,
@@ -256,7 +256,7 @@ impl Pump<'_> {
     /// holds no memory.
     async fn read(&self, from: &mut RecvStream) -> Result<Option<(Bytes, Option<Permit>)>, ReadError> {
         poll_fn(|cx| {
-            let has_capacity = self.memory.count() < self.memory.limit() / 4 * 3;
+            let has_capacity = self.memory.count() < shares::LARGE_PIECES.of_usize(self.memory.limit());
             let memory = has_capacity
                 .then(|| self.memory.try_acquire_many(PIECE_BYTES))
                 .flatten();
@@ -283,9 +283,28 @@ impl Pump<'_> {
         .await
     }
 
+    async fn write_to_client(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
+        let class = match self.role {
+            Role::Publish => FrameClass::Urgent,
+            Role::Subscribe => FrameClass::Interleaved,
+        };
+        let began = time::Instant::now();
+        let on_progress = |bytes| {
+            if began.elapsed() >= SLOW_WRITE {
+                self.relay.advance_credit(bytes);
+            }
+        };
+        self.client.write(to, &mut [piece], class, on_progress).await
+    }
+
     /// Writes to the leader. Fails if waiting for it would block the subscriptions of the client's connection.
     async fn write_to_leader(&self, to: &mut SendStream, piece: Bytes) -> Result<(), WriteError> {
         self.client.read(piece.len() as u64);
+        let class = match self.role {
+            Role::Publish => FrameClass::Interleaved,
+            Role::Subscribe => FrameClass::Urgent,
+        };
+        let mut chunks = [piece];
         let blocks_subscriptions = async {
             loop {
                 time::sleep(PARKED_AFTER).await;
@@ -298,7 +317,7 @@ impl Pump<'_> {
         };
         tokio::select! {
             biased;
-            written = to.write_chunk(piece) => written,
+            written = to.write_chunks(&mut chunks, class, drop) => written,
             () = blocks_subscriptions, if self.role == Role::Publish => Err(WriteError::Stopped(close_code(ErrorCode::Overloaded))),
         }
     }

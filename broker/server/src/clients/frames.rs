@@ -8,6 +8,9 @@ use felix_wire::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_F
 
 use crate::clients::connections::ConnectionState;
 
+/// The most bytes of a body that [`FrameReader::small_control`] keeps.
+const SMALL_BODY_BYTES: usize = 128;
+
 /// Both directions of a QUIC stream that a client has opened.
 pub(crate) struct ClientStream {
     pub(crate) send: SendStream,
@@ -90,6 +93,19 @@ impl FrameReader {
     pub(crate) async fn control(&mut self, limit: usize) -> Result<Frame, FrameError> {
         let head = self.head().await?;
         self.rest_of(head, limit).await
+    }
+
+    /// Like [`Self::control`], where only frames with a few bytes of known fields may come. It skips their other fields, so a client that
+    /// stops in the middle of a frame holds no buffer.
+    pub(crate) async fn small_control(&mut self, limit: usize) -> Result<Frame, FrameError> {
+        let head = self.head().await?;
+        let bytes = head.length as usize;
+        if bytes > limit {
+            return Err(DecodeError::FrameTooLarge { bytes, limit }.into());
+        }
+        let known = self.body(bytes.min(SMALL_BODY_BYTES)).await?;
+        self.skip(bytes - known.len()).await?;
+        Ok(Frame::decode(head.kind, known.freeze())?)
     }
 
     /// Reads the rest of a control frame whose head was read.

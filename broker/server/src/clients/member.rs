@@ -34,10 +34,10 @@ pub(crate) async fn serve(
     mut quic_stream: ClientStream,
 ) {
     let Some(_permit) = context.subscriptions.try_acquire() else {
-        return end(&context, quic_stream, Err(no_permit())).await;
+        return end(&context, &mut quic_stream, Err(no_permit())).await;
     };
     let ending = join_and_serve(&context, caller, &request, &mut quic_stream).await;
-    end(&context, quic_stream, ending).await;
+    end(&context, &mut quic_stream, ending).await;
 }
 
 /// Joins the group and serves the member until it ends. Fails if it cannot join.

@@ -29,7 +29,6 @@ use tokio::time;
 
 use acks::{PendingAcks, Sent};
 use lease::Lease;
-pub(super) use lease::is_kept_for_publishers;
 use pacing::Pacing;
 pub(super) use reading::read_body;
 use reading::{Incoming, Read};
@@ -39,7 +38,7 @@ use throttling::RateWaits;
 use crate::{
     auth::{report::Detail, session::Grant},
     base::{
-        limiter::Permit,
+        pool::Permit,
         request_error::{RequestError, close_code},
         shutdown::Phase,
     },
@@ -75,7 +74,7 @@ pub(crate) async fn serve(
     mut stream: ClientStream,
     permit: Permit,
 ) {
-    let (lease, taken) = Lease::begin(&context, permit, reply_timeout.is_some());
+    let (lease, taken) = Lease::begin(&context, permit);
     tokio::select! {
         biased;
         _ = taken => {}
@@ -115,7 +114,7 @@ async fn open_and_serve(
             Err(refused) => return refuse(context, send, reader.stream(), refused).await,
         };
     if let Some(timeout) = reply_timeout {
-        publisher.expect_replies(timeout);
+        publisher.expect_replies(open.producer, timeout);
         grant.show(Detail::Requester);
     }
     let unsealed = tokio::select! {
@@ -147,7 +146,11 @@ async fn open_and_serve(
     if !write_frame(context, send, &opened).await {
         return;
     }
-    let served = publisher.serve(send, reader, grant).await;
+    let served = tokio::select! {
+        biased;
+        served = publisher.serve(send, reader, grant) => served,
+        Some(never) = publisher.follow_pauses() => match never {},
+    };
     let is_revoked = served
         .as_ref()
         .is_err_and(|refused| refused.refusal.code == ErrorCode::Forbidden);

@@ -14,27 +14,61 @@ use std::{
 };
 
 use bytes::{Bytes, BytesMut};
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use felix_wire::ErrorCode;
-use tokio::time;
+use tokio::{
+    sync::{Semaphore, SemaphorePermit},
+    time,
+};
 
 use crate::{
-    base::request_error::RequestError,
-    clients::{connections::ConnectionState, write_slots::WriteQueue},
-    context::BrokerContext,
+    base::request_error::RequestError, clients::connections::ConnectionState, context::BrokerContext,
 };
 
 /// The bytes of a slice, unless memory is short. A write of up to this size needs no turn.
 const SLICE_BYTES: u64 = 256 << 10;
 /// A write has stalled when QUIC has taken nothing of it for this long.
 const STALLED_AFTER: Duration = Duration::from_millis(100);
+/// Number of writes that have their turn at a time. With two, one can unpack while the other writes.
+const TURNS: usize = 2;
+/// How often a write that waits for its turn takes over the progress of the others. It is far below any useful stall timeout.
+const PROGRESS_INTERVAL: Duration = Duration::from_millis(250);
+
+/// The turns of one connection.
+#[derive(Debug)]
+pub(super) struct SliceTurns {
+    permits: Semaphore,
+    /// The bytes that QUIC has taken of all slices.
+    written: AtomicU64,
+}
+
+impl SliceTurns {
+    pub(super) const fn new() -> Self {
+        Self {
+            permits: Semaphore::const_new(TURNS),
+            written: AtomicU64::new(0),
+        }
+    }
+
+    /// Waits for a turn. That is not the reader's fault, so the progress of the other writes is added to `taken`.
+    async fn wait(&self, taken: &AtomicU64) -> Option<SemaphorePermit<'_>> {
+        let mut acquiring = std::pin::pin!(self.permits.acquire());
+        loop {
+            let before = self.written.load(Relaxed);
+            if let Ok(acquired) = time::timeout(PROGRESS_INTERVAL, &mut acquiring).await {
+                // Acquiring fails only if the semaphore is closed, which nobody does.
+                return acquired.ok();
+            }
+            taken.fetch_add(self.written.load(Relaxed) - before, Relaxed);
+        }
+    }
+}
 
 /// One write in slices.
 pub(super) struct SliceWriter<'a> {
     context: &'a BrokerContext,
     connection: &'a ConnectionState,
-    queue: WriteQueue,
-    /// Counts the write's progress: the bytes that QUIC takes of it, or of the whole connection while it waits for its turn.
+    /// Counts the write's progress: the bytes that QUIC takes of it, or of the writes before it while it waits for its turn.
     taken: &'a AtomicU64,
 }
 
@@ -42,13 +76,11 @@ impl<'a> SliceWriter<'a> {
     pub(super) const fn new(
         context: &'a BrokerContext,
         connection: &'a ConnectionState,
-        queue: WriteQueue,
         taken: &'a AtomicU64,
     ) -> Self {
         Self {
             context,
             connection,
-            queue,
             taken,
         }
     }
@@ -61,24 +93,21 @@ impl<'a> SliceWriter<'a> {
         mut unpacked: Option<Vec<Bytes>>,
         mut unpack: impl FnMut() -> F,
     ) -> Result<(), RequestError> {
-        let (context, connection, queue, taken) = (self.context, self.connection, self.queue, self.taken);
-        let turns = connection.slice_turns();
+        let (context, connection, taken) = (self.context, self.connection, self.taken);
+        let turns = &connection.slice_turns;
         let count = |bytes: usize| {
             taken.fetch_add(bytes as u64, Relaxed);
+            turns.written.fetch_add(bytes as u64, Relaxed);
         };
         let mut turn = None;
         let mut position = 0;
         while position < len {
             if turn.is_none() && len as u64 > SLICE_BYTES {
-                turn = turns.try_acquire().ok();
+                turn = turns.permits.try_acquire().ok();
                 if turn.is_none() {
                     // A write holds no plain bytes while it waits.
                     drop(unpacked.take());
-                    turn = tokio::select! {
-                        // Acquiring fails only if the semaphore is closed, which nobody does.
-                        acquired = turns.acquire() => acquired.ok(),
-                        () = connection.share_progress(taken) => None,
-                    };
+                    turn = turns.wait(taken).await;
                 }
             }
             let chunks = match unpacked.take() {
@@ -103,7 +132,7 @@ impl<'a> SliceWriter<'a> {
             };
             tokio::select! {
                 biased;
-                written = connection.write(send, &mut slice, queue, count) => {
+                written = connection.write(send, &mut slice, FrameClass::Interleaved, count) => {
                     written.map_err(write_failed)?;
                 }
                 () = release => {}

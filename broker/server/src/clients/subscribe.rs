@@ -1,43 +1,50 @@
 //! Serves one subscription: polls its cursor, writes the batches to QUIC as they are stored, and waits for more.
+//!
+//! A broker may have tens of thousands of idle subscriptions. So every step but the wait is boxed, and takes memory only while it runs.
 
+mod blocking;
 mod filtered;
 mod unpacking;
+mod unreported;
 mod write;
 
 use std::{
-    future::Future,
+    future::poll_fn,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
+    task::Poll,
     time::Duration,
 };
 
 use bytes::Bytes;
-use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Source};
+use felix_core::Source;
 use felix_log::{Conversion, Unpacks};
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Offset, Subscribe, Subscribed, SubscribedNamed};
+use futures::future::OptionFuture;
 use tokio::time;
 
 use crate::{
     auth::report::{Detail, Progress},
     base::{
+        memory::{NAME_BYTES, SUBSCRIPTION_BYTES},
         metrics::{LaneCounters, Limit},
+        pool::Permit,
         request_error::{RequestError, close_code},
         shutdown::Phase,
-        stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallOutcome, StallTimeout},
+        stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
     },
     clients::{
         connections::{ConnectionState, Role, RoleGuard},
         frames::{ClientStream, FrameError, FrameReader},
         open::{Caller, Opened, open_shard},
         refusal::{encode, refuse, write_frame},
-        write_slots::WriteQueue,
     },
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    shards::{memory_account::Batches, shard::ShardHandle},
+    shards::{memory_account::Batches, shard::ShardHandle, streams::Stream},
     subscriptions::{
         cursor::{Cursor, ReadCredit},
         disasters::may_be_backup_of_0_4,
@@ -47,37 +54,35 @@ use crate::{
     },
 };
 use filtered::{check_partitioner, open_filter};
+use unreported::Unreported;
 pub(super) use write::COPIED_BELOW;
 use write::{MAX_HEADS_BYTES, Write};
 
 /// Maximum plain bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
 const MAX_WRITE_BYTES: u64 = 256 << 10;
-/// Maximum bytes of batches in one write while memory is full.
-const MAX_SHORT_WRITE_BYTES: u64 = 16 << 10;
+/// Maximum bytes of batches in one write while memory is full. Each subscription may hold this much beyond the budget.
+const MAX_SHORT_WRITE_BYTES: u64 = 4 << 10;
+/// Bytes of the boxed state of a write, which the permit of an idle subscription does not cover.
+const WRITE_STATE_BYTES: u64 = 2 << 10;
 /// After this time, a blocked write also counts the memory of the batches that it shares with other writes. That costs a lookup for
 /// each batch, and few writes are blocked that long.
 const COUNTED_AFTER: Duration = Duration::from_millis(50);
-/// For this many block timeouts, a blocked write with credit counts the progress of its whole connection. This has a limit because a
-/// client may grant more credit than its QUIC stream's window, and then hang.
-const SHARED_PROGRESS_TIMEOUTS: u32 = 4;
-/// The throughput that the broker has to see of a subscription with the policy `block`. It sees progress only in whole batches, so a
-/// reader with the minimum throughput may show little more than half of that within one timeout.
-const MIN_SEEN_THROUGHPUT: u64 = MIN_BLOCKING_THROUGHPUT / 2;
 
 /// Serves a subscription until its QUIC stream ends.
 pub(crate) async fn serve(
-    context: Arc<BrokerContext>,
-    caller: Caller,
-    mut request: Subscribe,
-    named: Option<Named>,
-    mut quic_stream: ClientStream,
+    context: &BrokerContext,
+    caller: &Caller,
+    request: Box<Subscribe>,
+    named: Option<Box<Named>>,
+    quic_stream: &mut ClientStream,
+    memory: &mut Permit,
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
     let Some(_permit) = context.subscriptions.try_acquire() else {
-        return end(&context, quic_stream, Err(no_permit())).await;
+        return Box::pin(end(context, quic_stream, Err(no_permit()))).await;
     };
-    let ending = open_and_serve(&context, caller, &mut request, named, &mut quic_stream).await;
-    end(&context, quic_stream, ending).await;
+    let ending = open_and_serve(context, caller, request, named, quic_stream, memory).await;
+    Box::pin(end(context, quic_stream, ending)).await;
 }
 
 pub(super) fn no_permit() -> RequestError {
@@ -90,7 +95,7 @@ pub(super) fn no_permit() -> RequestError {
 /// Ends the QUIC stream of a subscription or of a group's member. `ending` is an error if it could not be opened.
 pub(super) async fn end(
     context: &BrokerContext,
-    ClientStream { mut send, mut reader }: ClientStream,
+    ClientStream { send, reader }: &mut ClientStream,
     ending: Result<Ending, RequestError>,
 ) {
     let Ending {
@@ -103,7 +108,7 @@ pub(super) async fn end(
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
                 context.limits.record_refusal(Limit::Subscriptions);
             }
-            return refuse(context, &mut send, reader.stream(), refused).await;
+            return refuse(context, send, reader.stream(), refused).await;
         }
     };
     match served {
@@ -120,7 +125,7 @@ pub(super) async fn end(
             // The deliveries have to arrive before the connection is closed.
             send.stopped().await;
         }
-        Err(refused) => refuse(context, &mut send, reader.stream(), refused).await,
+        Err(refused) => refuse(context, send, reader.stream(), refused).await,
     }
 }
 
@@ -138,23 +143,75 @@ pub(super) struct Ending {
 /// Cursor and shard are released on return, before the last frame is written, because publishers may be waiting for the cursor.
 async fn open_and_serve(
     context: &BrokerContext,
-    caller: Caller,
-    request: &mut Subscribe,
-    mut named: Option<Named>,
+    caller: &Caller,
+    request: Box<Subscribe>,
+    mut named: Option<Box<Named>>,
     ClientStream { send, reader }: &mut ClientStream,
+    memory: &mut Permit,
 ) -> Result<Ending, RequestError> {
     let Opened {
         stream,
         shard,
         role_guard,
         mut grant,
-    } = open_shard(context, &caller, &request.stream, request.shard, Role::Subscribe).await?;
+    } = Box::pin(open_shard(
+        context,
+        caller,
+        &request.stream,
+        request.shard,
+        Role::Subscribe,
+    ))
+    .await?;
+    let (mut subscription, response) = Box::pin(open(
+        context,
+        caller,
+        stream,
+        &shard,
+        request,
+        named.as_deref_mut(),
+        send,
+    ))
+    .await?;
+    grant.show(Detail::Subscription(Arc::clone(&subscription.progress)));
+    subscription.record_report();
+    let may_block = subscription.cursor.blocking().is_some();
+    if !may_block && subscription.filter.is_none() {
+        let of_name = if named.is_some() { NAME_BYTES } else { 0 };
+        caller
+            .connection
+            .shrink_permit(memory, SUBSCRIPTION_BYTES + of_name);
+    }
+    let stall_timeout = may_block.then(|| Box::pin(subscription.stall_timeout(send.connection().clone())));
+    let served = tokio::select! {
+        refused = grant.revoked() => Err(refused),
+        served = subscription.begin(response, send, reader) => served,
+        refused = named::lost(named.as_deref(), &shard) => Err(refused),
+        Some(()) = OptionFuture::from(stall_timeout) => Err(blocking::too_slow()),
+    };
+    Ok(Ending {
+        served,
+        is_mid_frame: subscription.writing,
+        _role_guard: role_guard,
+    })
+}
+
+/// Opens the cursor and the filter, and makes the response to the request. The subscription keeps only its own shard in memory, not all
+/// shards of a deleted stream.
+async fn open<'a>(
+    context: &'a BrokerContext,
+    caller: &'a Caller,
+    stream: Arc<Stream>,
+    shard: &'a Arc<ShardHandle>,
+    mut request: Box<Subscribe>,
+    mut named: Option<&mut Named>,
+    send: &mut SendStream,
+) -> Result<(Subscription<'a>, Box<Frame>), RequestError> {
     if let Some(filter) = &request.filter {
         context.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
-    let searched_end = find_last_records(context, &shard, request, send).await?;
-    let (mut cursor, started) = Cursor::open(context, &stream, &shard, request, named.as_mut()).await?;
+    let searched_end = find_last_records(context, shard, &mut request, send).await?;
+    let (mut cursor, started) = Cursor::open(context, &stream, shard, &request, named.as_deref_mut()).await?;
     if let Some(cursor) = cursor.in_log() {
         cursor.set_conversion(Conversion {
             unpacks: Unpacks::All,
@@ -164,10 +221,8 @@ async fn open_and_serve(
             cursor.report_jumps();
         }
     }
-    let filter = open_filter(context, &shard, &cursor, started.from, request, caller.features)?;
+    let filter = open_filter(context, shard, &cursor, started.from, &request, caller.features)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
-    // A subscription keeps only its own shard in memory, not all shards of a deleted stream.
-    drop(stream);
     let end = searched_end.unwrap_or(shard.tail()?);
     let subscribed = Subscribed {
         incarnation: shard.incarnation,
@@ -185,38 +240,23 @@ async fn open_and_serve(
         }),
         None => Frame::Subscribed(subscribed),
     };
-    let mut subscription = Subscription {
+    let subscription = Subscription {
         context,
         connection: &caller.connection,
-        shard: &shard,
+        shard,
         counters,
         cursor,
         filter,
         features: caller.features,
-        progress: Progress::new(&shard, started.from),
+        progress: Progress::new(shard, started.from),
         taken: Arc::default(),
         credit: (request.credit > 0).then_some(request.credit),
         sent: 0,
+        unreported: None,
         writing: false,
         has_caught_up: started.from >= end,
-        deliveries: Vec::new(),
     };
-    grant.show(Detail::Subscription(Arc::clone(&subscription.progress)));
-    let stall_timeout = subscription.stall_timeout();
-    let served = tokio::select! {
-        refused = grant.revoked() => Err(refused),
-        served = subscription.begin(&response, send, reader) => served,
-        refused = named::lost(named.as_ref(), &shard) => Err(refused),
-        () = stall_timeout => Err(RequestError::new(
-            ErrorCode::TooSlow,
-            "the subscription reads too slowly for a policy that makes publishers wait",
-        )),
-    };
-    Ok(Ending {
-        served,
-        is_mid_frame: subscription.writing,
-        _role_guard: role_guard,
-    })
+    Ok((subscription, Box::new(response)))
 }
 
 /// Calls [`last_records::set_start`] if the request needs it, for as long as the subscriber waits.
@@ -254,25 +294,26 @@ struct Subscription<'a> {
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
     credit: Option<u64>,
     sent: u64,
+    /// Only with the policy `block`, and a client that reports its progress.
+    unreported: Option<Box<Unreported>>,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,
     /// It has once reached the end of the shard. Until then, the age of its records says nothing about latency.
     has_caught_up: bool,
-    /// Kept for its allocation.
-    deliveries: Vec<Delivery>,
 }
 
 impl Subscription<'_> {
     /// Sends the response to the subscribe request, then delivers.
     async fn begin(
         &mut self,
-        response: &Frame,
+        response: Box<Frame>,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<(), RequestError> {
         // This stays set if the future is dropped.
         self.writing = true;
-        let written = write_frame(self.context, send, response).await;
+        let written = Box::pin(write_frame(self.context, send, &response)).await;
+        drop(response);
         self.writing = false;
         if written {
             self.serve(send, reader).await
@@ -288,7 +329,7 @@ impl Subscription<'_> {
         tokio::pin!(draining);
         let mut drains = false;
         loop {
-            let frame = reader.control(MAX_REQUEST_BYTES);
+            let frame = reader.small_control(MAX_REQUEST_BYTES);
             tokio::pin!(frame);
             let frame = loop {
                 // Made before the poll, so that no wake-up between polling and waiting is missed.
@@ -305,9 +346,17 @@ impl Subscription<'_> {
                 if drains && !self.cursor.would_lose_records() {
                     return Err(RequestError::stopping());
                 }
+                let mut overdue = self.watch_reports();
+                // Credit that has arrived counts, however late it is read.
+                let next_frame = poll_fn(|cx| match (frame.as_mut().poll(cx), &mut overdue) {
+                    (Poll::Pending, Some(overdue)) => {
+                        overdue.as_mut().poll(cx).map(|()| Err(blocking::too_slow()))
+                    }
+                    (polled, _) => polled.map(Ok),
+                });
                 tokio::select! {
                     () = self.changed(woken) => {}
-                    frame = &mut frame => break frame,
+                    frame = next_frame => break frame?,
                     // The last records and the broker's shutdown may come at the same time. The records are sent first.
                     () = &mut draining, if !drains => {
                         drains = true;
@@ -318,7 +367,10 @@ impl Subscription<'_> {
                 }
             };
             match frame {
-                Ok(Frame::Credit(more)) => self.credit = self.credit.map(|limit| limit.max(more.limit)),
+                Ok(Frame::Credit(more)) => {
+                    self.credit = self.credit.map(|limit| limit.max(more.limit));
+                    self.record_report();
+                }
                 Ok(other) => {
                     let message = format!(
                         "a {:?} frame has no place on a subscription's stream",
@@ -353,19 +405,19 @@ impl Subscription<'_> {
         let ring = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
         let credit = ReadCredit { ring, log: credit };
         if self.filter.is_some() {
-            return self.deliver_filtered(send, credit).await;
+            return Box::pin(self.deliver_filtered(send, credit)).await;
         }
-        let source = self.cursor.poll(credit, &mut self.deliveries).await?;
-        if self.deliveries.is_empty() {
+        let mut deliveries = Vec::new();
+        let source = self.cursor.poll(credit, &mut deliveries).await?;
+        if deliveries.is_empty() {
             // The log also has nothing while a damaged batch waits for its repair.
             self.has_caught_up |= source == Source::Ring;
             return Ok(false);
         }
-        let write = Write::of(&mut self.deliveries, source, self.features);
-        // A read of the log may have brought thousands of small batches.
-        self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
+        let write = Write::of(&mut deliveries, source, self.features);
+        drop(deliveries);
         self.sent += write.deliver_bytes;
-        self.write(send, write, source).await?;
+        Box::pin(self.write(send, write, source)).await?;
         tokio::task::consume_budget().await;
         Ok(true)
     }
@@ -379,30 +431,28 @@ impl Subscription<'_> {
         if let Some(snapshot) = self.cursor.take_snapshot_frame() {
             write.prepend(encode(&Frame::Snapshot(snapshot)));
         }
-        let queue = if self.credit.is_some_and(|limit| self.sent <= limit) {
-            WriteQueue::Credited
-        } else {
-            WriteQueue::Normal
-        };
-        let own = write.own_bytes;
+        let own = write.own_bytes + WRITE_STATE_BYTES;
         let shared = std::mem::take(&mut write.shared);
         // This stays set if the future is dropped.
         self.writing = true;
         let writing = async {
             if write.to_unpack.is_empty() {
-                return self.write_chunks(send, &mut write.chunks, queue).await;
+                return self.write_chunks(send, &mut write.chunks).await;
             }
             // Boxed, so that the tasks of other subscriptions stay small.
-            Box::pin(self.write_unpacking(send, &mut write, queue)).await
+            Box::pin(self.write_unpacking(send, &mut write)).await
         };
         tokio::select! {
             biased;
             written = writing => written?,
             // This is polled only if QUIC cannot take the write at once.
-            () = self.hold(own, shared, source, queue) => return Err(self.too_slow_error()),
+            () = self.hold(own, shared, source) => return Err(self.too_slow_error()),
         }
         self.writing = false;
         self.taken.fetch_add(write.saved_bytes, Relaxed);
+        if let Some(unreported) = &mut self.unreported {
+            unreported.record_write(time::Instant::now(), self.sent);
+        }
         if let Some(next) = write.next {
             self.progress.advance(next);
         }
@@ -417,22 +467,20 @@ impl Subscription<'_> {
         Ok(())
     }
 
-    async fn write_chunks(
-        &self,
-        send: &mut SendStream,
-        chunks: &mut [Bytes],
-        queue: WriteQueue,
-    ) -> Result<(), RequestError> {
+    async fn write_chunks(&self, send: &mut SendStream, chunks: &mut [Bytes]) -> Result<(), RequestError> {
         // The number is only compared with earlier values of itself, so no order with other memory is needed.
         let taken = |bytes| {
             self.taken.fetch_add(bytes as u64, Relaxed);
         };
-        let written = self.connection.write(send, chunks, queue, taken).await;
+        let written = self
+            .connection
+            .write(send, chunks, FrameClass::Interleaved, taken)
+            .await;
         written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))
     }
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
-    async fn hold(&self, own_bytes: u64, shared: Batches, source: Source, queue: WriteQueue) {
+    async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
         let memory = &self.context.memory;
         let reads = &self.context.disk_reads;
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
@@ -442,19 +490,7 @@ impl Subscription<'_> {
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || held.is_needed() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
-        // On a slow link, the other writes of the connection may delay one with credit for long.
-        let waits_for_others = queue == WriteQueue::Credited && self.cursor.blocking().is_some();
-        let sharing = async {
-            let limit = self.context.block_timeout * SHARED_PROGRESS_TIMEOUTS;
-            time::timeout(limit, self.connection.share_progress(&self.taken))
-                .await
-                .ok();
-            std::future::pending().await
-        };
-        tokio::select! {
-            () = stall_timeout.expired(poll) => {}
-            () = sharing, if waits_for_others => {}
-        }
+        stall_timeout.expired(poll).await;
     }
 
     /// The error for a subscription that reads too slowly while memory is full. With the policy `block`, which loses nothing, its
@@ -465,26 +501,5 @@ impl Subscription<'_> {
             None => ErrorCode::Overloaded,
         };
         RequestError::new(code, "the subscription reads too slowly while memory is used up")
-    }
-
-    /// Completes when the subscription has blocked publishers for too long, which only the policy `block` can do.
-    fn stall_timeout(&self) -> impl Future<Output = ()> + use<> {
-        let attached = self.cursor.blocking().cloned();
-        let taken = Arc::clone(&self.taken);
-        let mut stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_SEEN_THROUGHPUT);
-        async move {
-            let Some(attached) = attached else {
-                return std::future::pending().await;
-            };
-            let mut waits = 0;
-            loop {
-                // Subscriptions have no timer until publishers wait. With thousands of them, timers would keep the lane busy.
-                attached.publishers_wait().await;
-                let poll = || (attached.blocks_publishers(&mut waits), taken.load(Relaxed));
-                if stall_timeout.watch(poll).await == StallOutcome::TooSlow {
-                    return;
-                }
-            }
-        }
     }
 }

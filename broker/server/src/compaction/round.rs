@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, Offset};
 use tokio::time::{sleep, timeout};
 
 use crate::{
-    base::request_error::RequestError,
+    base::{memory::shares, request_error::RequestError},
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
     shards::{
@@ -21,8 +21,6 @@ use crate::{
 const PART_BYTES: usize = 256 << 10;
 /// Maximum number of parts that wait for their sync. A publisher's batch may have to wait behind them.
 const PARTS_IN_FLIGHT: usize = 4;
-/// The table of keys takes the rings' memory divided by this, up to [`MAX_TABLE_BYTES`]. Marks may take half as much again.
-const TABLE_PART: u64 = 12;
 const MAX_TABLE_BYTES: u64 = 128 << 20;
 /// What a round holds beside its table: a read, the parts that it yields, and the copy of one.
 const BUFFER_BYTES: u64 = 3 << 20;
@@ -118,7 +116,7 @@ impl<'a> RunningRound<'a> {
     ) -> Result<Self, RoundError> {
         let log = shard.disk_log().ok_or(ControlStateError::NotDurable)?;
         let memory = &context.memory;
-        let table_bytes = (memory.budget() / TABLE_PART).min(MAX_TABLE_BYTES) as usize;
+        let table_bytes = shares::COMPACTION_TABLE.of(memory.budget()).min(MAX_TABLE_BYTES) as usize;
         let settings = RoundSettings {
             table_bytes,
             max_marks: table_bytes / 2 * 8,

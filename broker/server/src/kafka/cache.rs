@@ -7,8 +7,8 @@ use parking_lot::Mutex;
 
 use crate::{
     base::{
-        idlers::{IdleHolder, ReclaimablePermit},
-        memory::STREAM_BYTES,
+        memory::shares,
+        pool::{IdleHolder, Permit},
     },
     context::BrokerContext,
 };
@@ -16,13 +16,13 @@ use crate::{
 pub(super) struct Cache<K, V> {
     /// The number of entries that the connection's own memory covers.
     own: usize,
-    per_permit: usize,
+    entry_bytes: usize,
     entries: Arc<Mutex<Entries<K, V>>>,
 }
 
 struct Entries<K, V> {
     values: HashMap<K, Arc<V>>,
-    loans: Vec<ReclaimablePermit>,
+    loans: Vec<Permit>,
 }
 
 impl<K, V> Default for Entries<K, V> {
@@ -38,7 +38,7 @@ impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
     pub(super) fn new(own: usize, entry_bytes: usize) -> Self {
         Self {
             own,
-            per_permit: STREAM_BYTES as usize / entry_bytes,
+            entry_bytes,
             entries: Arc::default(),
         }
     }
@@ -47,24 +47,23 @@ impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         self.entries.lock().values.get(key).cloned()
     }
 
-    /// Keeps a value if there is memory for it, which is while less than half of the shared permits are taken. Now and then it drops the
-    /// values that are not `is_alive`.
+    /// Keeps a value if there is memory for it. Now and then it drops the values that are not `is_alive`.
     pub(super) fn offer(&self, broker: &BrokerContext, key: K, value: Arc<V>, is_alive: impl Fn(&V) -> bool) {
         let Entries { values, loans } = &mut *self.entries.lock();
         values.remove(&key);
         if values.len() == values.capacity() {
             values.retain(|_, value| is_alive(value));
         }
-        if values.len() >= self.own + loans.len() * self.per_permit {
-            let permits = &broker.open_streams;
-            let Some(permit) = permits.try_acquire_within(1, permits.limit() / 2) else {
+        if values.len() >= self.own + loans.len() {
+            let share = &broker.connection_share;
+            let Some(permit) = share.try_for_kafka(self.entry_bytes, shares::KAFKA_CACHES) else {
                 return;
             };
             if loans.is_empty() {
                 let idler = Arc::downgrade(&self.entries);
-                broker.idlers.add_first(idler);
+                share.idlers.add_first(idler);
             }
-            loans.push(broker.idlers.lend(permit));
+            loans.push(permit);
         }
         values.insert(key, value);
     }

@@ -6,21 +6,20 @@ use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
-use super::reserves::Reserves;
 use crate::{
     auth::passwords::Passwords,
-    base::{limiter::Limiter, memory::InFlight, metrics::KafkaMetrics},
+    base::{memory::shares, metrics::KafkaMetrics, pool::Pool},
     context::BrokerContext,
     service::{coordinator::Coordinator, publisher::batch_limit},
 };
 
 pub(crate) struct KafkaContext {
     pub(super) broker: Arc<BrokerContext>,
-    pub(super) in_flight: InFlight,
+    pub(super) in_flight: Pool,
     /// See [`RequestMemory::others`].
-    pub(super) other_requests: InFlight,
+    pub(super) other_requests: Pool,
     pub(super) reserves: Reserves,
-    pub(super) handshakes: Limiter,
+    pub(super) handshakes: Pool,
     pub(super) passwords: Arc<Passwords>,
     /// `None` with `kafka_plaintext`.
     pub(super) tls: Option<TlsAcceptor>,
@@ -33,9 +32,16 @@ pub(crate) struct KafkaContext {
 /// The memory for requests that are being read.
 pub(crate) struct RequestMemory {
     /// For Produce requests, and for all large ones.
-    pub(crate) batches: InFlight,
+    pub(crate) batches: Pool,
     /// For the others, so that consumers never wait for producers.
-    pub(crate) others: InFlight,
+    pub(crate) others: Pool,
+}
+
+/// The memory in which decoded requests take turns while the share for connections has none for them. Produce has a reserve of its own, so
+/// producers can neither delay a consumer's request nor end its connection.
+pub(super) struct Reserves {
+    pub(super) produce: Pool,
+    pub(super) others: Pool,
 }
 
 /// What the broker's settings say about topics.
@@ -52,13 +58,17 @@ impl KafkaContext {
         broker: Arc<BrokerContext>,
         coordinator: Arc<Coordinator>,
         memory: RequestMemory,
-        handshakes: Limiter,
+        handshakes: Pool,
         tls: Option<TlsAcceptor>,
         advertised: Option<String>,
         topics: TopicSwitches,
     ) -> Self {
+        let reserve = || Pool::of_bytes(shares::KAFKA_RESERVE.of(broker.budget.connections));
         Self {
-            reserves: Reserves::new(&broker.budget),
+            reserves: Reserves {
+                produce: reserve(),
+                others: reserve(),
+            },
             broker,
             in_flight: memory.batches,
             other_requests: memory.others,

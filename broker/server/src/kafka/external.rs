@@ -14,7 +14,7 @@ use tokio::{io::AsyncReadExt, net::TcpStream};
 use super::{closed::Closed, context::KafkaContext};
 use crate::{
     auth::unauthenticated::{Admission, RelayedLogins},
-    base::{limiter::Limiter, settings::BOOTSTRAP_LABEL},
+    base::{pool::Pool, settings::BOOTSTRAP_LABEL},
     cluster::Cluster,
     peers::protocol::KafkaExternal,
 };
@@ -25,7 +25,7 @@ use relay::Relay;
 pub(crate) struct External {
     /// This broker's port, as its peers know it.
     pub(super) own: KafkaExternal,
-    relays: Limiter,
+    relays: Pool,
     relayed_logins: RelayedLogins,
 }
 
@@ -45,7 +45,7 @@ impl External {
     pub(crate) fn new(own: KafkaExternal, sockets: usize) -> Self {
         Self {
             own,
-            relays: Limiter::new(sockets.div_ceil(2)),
+            relays: Pool::new(sockets.div_ceil(2)),
             relayed_logins: RelayedLogins::default(),
         }
     }

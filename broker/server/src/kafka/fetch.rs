@@ -18,7 +18,7 @@ use parking_lot::Mutex;
 use tokio::time::{self, Instant};
 
 use super::client::Client;
-use crate::{auth::policy::Action, service::partition::Partition};
+use crate::{auth::policy::Action, base::memory::shares, service::partition::Partition};
 pub(super) use caught_up::CaughtUpPartitions;
 use reading::{Reading, Room};
 
@@ -32,8 +32,6 @@ const READ_TIMEOUT: Duration = Duration::from_secs(5);
 const MAX_MIN_BYTES: usize = 64 << 10;
 /// Maximum bytes of records in a response, unless its first batch is larger. Throughput gains nothing from more.
 const MAX_RESPONSE_BYTES: u64 = 4 << 20;
-/// A response also takes no more than the share for rings divided by this.
-const RESPONSE_PART: u64 = 16;
 
 /// See [`Partition::key`].
 type Key = (Incarnation, ShardId);
@@ -58,13 +56,13 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
         };
     }
     let wait = Duration::from_millis(request.max_wait_ms.try_into().unwrap_or(0));
-    let longest = if client.context.reserves.others.is_short() {
+    let longest = if client.context.reserves.others.is_full() {
         MAX_CROWDED_WAIT
     } else {
         MAX_WAIT
     };
     let deadline = Instant::now() + wait.min(longest);
-    let most = MAX_RESPONSE_BYTES.min(client.broker.memory.budget() / RESPONSE_PART) as usize;
+    let most = MAX_RESPONSE_BYTES.min(shares::ONE_FETCH.of(client.broker.memory.budget())) as usize;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_MIN_BYTES);
 
@@ -136,7 +134,7 @@ async fn gather(
     // Others may begin to wait for the memory of this request long after it came.
     let mut crowded = pin!(async {
         time::sleep(MAX_CROWDED_WAIT).await;
-        while !client.context.reserves.others.is_short() {
+        while !client.context.reserves.others.is_full() {
             time::sleep(MAX_CROWDED_WAIT).await;
         }
     });

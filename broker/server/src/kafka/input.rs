@@ -1,21 +1,20 @@
 //! Reads the requests of one connection, within the memory for requests that are being read.
 
-use std::{
-    future::pending,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
-};
+use std::future::pending;
 
 use bytes::{Bytes, BytesMut};
 use felix_kafka::ApiKey;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
-    time,
+    time::{self, Instant},
 };
 
 use super::{closed::Closed, context::KafkaContext};
 use crate::base::{
-    memory::{InFlight, InFlightPermit},
-    stall_timeout::{BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, StallTimeout},
+    pool::{Permit, Pool},
+    stall_timeout::{
+        BATCH_CHECK, BATCH_GRACE, BATCH_TIMEOUT, BatchTimeout, MIN_BATCH_THROUGHPUT, StallTimeout,
+    },
 };
 
 /// The memory of a TCP socket covers a request of this size, so a heartbeat never waits for memory.
@@ -27,8 +26,8 @@ const BUFFER_BYTES: usize = 2 << 10;
 
 pub(super) struct Input<R> {
     socket: BufReader<R>,
-    in_flight: InFlight,
-    other_requests: InFlight,
+    in_flight: Pool,
+    other_requests: Pool,
     /// The caller has memory for the next request, which then takes none.
     pub(super) is_paid_for: bool,
 }
@@ -37,7 +36,9 @@ impl<R: AsyncRead + Unpin> Input<R> {
     pub(super) fn new(socket: R, context: &KafkaContext) -> Self {
         Self {
             socket: BufReader::with_capacity(BUFFER_BYTES, socket),
-            in_flight: context.in_flight.for_connection(),
+            in_flight: context
+                .in_flight
+                .part(context.broker.budget.max_batch_bytes() as usize),
             other_requests: context.other_requests.clone(),
             is_paid_for: false,
         }
@@ -49,7 +50,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
     }
 
     /// Waits for memory, and reads a request. Meanwhile TCP's flow control slows the client down.
-    pub(super) async fn request(&mut self, length: u32) -> Result<(Bytes, Option<InFlightPermit>), Closed> {
+    pub(super) async fn request(&mut self, length: u32) -> Result<(Bytes, Option<Permit>), Closed> {
         let mut api_key = None;
         let memory = if std::mem::take(&mut self.is_paid_for) || length <= SMALL_REQUEST_BYTES {
             None
@@ -65,38 +66,37 @@ impl<R: AsyncRead + Unpin> Input<R> {
             })
         };
         let permit = match &memory {
-            Some(memory) => Some(memory.take(length).await.ok_or(Closed::Overloaded)?),
+            Some(memory) => Some(memory.acquire(length as usize).await),
             None => None,
         };
         let mut bytes = BytesMut::with_capacity(length as usize);
         bytes.extend(api_key.into_iter().flat_map(i16::to_be_bytes));
-        let received = AtomicU64::new(0);
-        let mut rest = (&mut self.socket).take(u64::from(length) - bytes.len() as u64);
-        let reading = async {
-            while rest.limit() > 0 {
-                if rest.read_buf(&mut bytes).await? == 0 {
-                    return Err(Closed::Ended);
-                }
-                received.store(bytes.len() as u64, Relaxed);
+        let mut timeout = BatchTimeout::new(Instant::now());
+        // Unlike a QUIC stream, a request shares its connection with nothing. So a fast beginning excuses no pause.
+        let mut pause = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT);
+        loop {
+            if let Ok(filled) = time::timeout(BATCH_CHECK, self.fill(&mut bytes, length)).await {
+                return filled.map(|()| (bytes.freeze(), permit));
             }
-            Ok(())
-        };
-        let too_slow = async {
-            let poll = || {
-                (
-                    memory.as_ref().is_some_and(InFlight::is_short),
-                    received.load(Relaxed),
-                )
-            };
-            let blocks_others = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT).expired(poll);
-            time::timeout(BATCH_TIMEOUT, blocks_others).await.ok();
-        };
-        tokio::select! {
-            biased;
-            read = reading => read?,
-            () = too_slow => return Err(Closed::Slow),
+            let now = Instant::now();
+            let pool = memory.as_ref();
+            if timeout.record(now, bytes.len(), pool)
+                || pause.record(now, pool.is_some_and(Pool::is_short), bytes.len() as u64)
+            {
+                return Err(Closed::Slow);
+            }
         }
-        Ok((bytes.freeze(), permit))
+    }
+
+    /// Reads until `bytes` has this length. It is cancel safe.
+    async fn fill(&mut self, bytes: &mut BytesMut, length: u32) -> Result<(), Closed> {
+        let mut rest = (&mut self.socket).take(u64::from(length) - bytes.len() as u64);
+        while rest.limit() > 0 {
+            if rest.read_buf(bytes).await? == 0 {
+                return Err(Closed::Ended);
+            }
+        }
+        Ok(())
     }
 
     /// Completes if the client leaves without a further request.

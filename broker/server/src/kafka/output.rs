@@ -57,7 +57,7 @@ pub(super) async fn write_responses(
         };
         let written = AtomicU64::new(0);
         // The Produce requests in the queue keep their memory until this response is written.
-        let holds_up_producers = || !queue.is_empty() && context.reserves.produce.is_short();
+        let holds_up_producers = || !queue.is_empty() && context.reserves.produce.is_full();
         tokio::select! {
             biased;
             done = write(&mut socket, &chunks, &written) => done?,

@@ -287,7 +287,7 @@ impl Offer<'_> {
         let held = converted.map(|bytes| broker.memory.hold(bytes));
         loop {
             let others_wait = context.in_flight.is_short()
-                || context.reserves.produce.is_short()
+                || context.reserves.produce.is_full()
                 || (held.is_some() && broker.memory.keeps_publishers_out());
             if Instant::now() >= self.deadline || (others_wait && self.read_at.elapsed() >= HOLD_TIMEOUT) {
                 let message =

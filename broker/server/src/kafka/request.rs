@@ -1,37 +1,31 @@
 //! One request that was read: its header, its body, and the permits for the memory that they take.
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use felix_kafka::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response};
-use tokio::sync::OwnedSemaphorePermit;
+use tokio::time;
 
-use super::{
-    closed::Closed, context::KafkaContext, input::SMALL_REQUEST_BYTES, output::Response, reserves::Reserve,
-};
+use super::{closed::Closed, context::KafkaContext, input::SMALL_REQUEST_BYTES, output::Response};
 use crate::{
     base::{
-        limiter::{Limiter, Permit},
-        memory::{InFlightPermit, STREAM_BYTES},
+        memory::{STREAM_BYTES, shares},
         metrics::Limit,
+        pool::{Permit, Pool},
     },
     context::BrokerContext,
 };
 
+/// Timeout for a request's turn in its reserve. Kafka's clients have given the request up by then.
+const TURN_TIMEOUT: Duration = Duration::from_secs(60);
+
 /// The memory that all requests of one connection have without a shared permit, so that a heartbeat never waits for one. Clones share it.
 #[derive(Clone)]
-pub(super) struct ConnectionMemory(Limiter);
+pub(super) struct ConnectionMemory(Pool);
 
 impl ConnectionMemory {
     pub(super) fn new() -> Self {
-        Self(Limiter::new(STREAM_BYTES as usize))
-    }
-
-    /// The number of shared permits for these bytes, and the permit for the remainder if there is room for that here.
-    fn split(&self, bytes: usize) -> (usize, Option<Permit>) {
-        let remainder = self.0.try_acquire_many(bytes % STREAM_BYTES as usize);
-        let number = bytes / STREAM_BYTES as usize + usize::from(remainder.is_none());
-        (number, remainder)
+        Self(Pool::new(STREAM_BYTES))
     }
 }
 
@@ -43,11 +37,10 @@ pub(super) struct Request {
     uncounted_bytes: usize,
     context: Arc<BrokerContext>,
     own: ConnectionMemory,
-    reserve: Reserve,
+    reserve: Pool,
     /// Counts the request's bytes until other permits do.
-    in_flight: Option<InFlightPermit>,
+    in_flight: Option<Permit>,
     permits: Vec<Permit>,
-    reserved: Option<OwnedSemaphorePermit>,
 }
 
 impl Request {
@@ -70,13 +63,12 @@ impl Request {
             reserve: reserve.clone(),
             in_flight: None,
             permits: Vec::new(),
-            reserved: None,
         })
     }
 
     /// Moves the request's bytes to the share for connections, so that it holds up no producer while it waits. Without room there, they
     /// move when the request is decoded.
-    pub(super) fn count_bytes(&mut self, in_flight: Option<InFlightPermit>) {
+    pub(super) fn count_bytes(&mut self, in_flight: Option<Permit>) {
         let bytes = self.length.saturating_sub(SMALL_REQUEST_BYTES as usize);
         if !self.try_count(bytes) {
             self.uncounted_bytes += bytes;
@@ -98,18 +90,18 @@ impl Request {
             let body = T::decode(&mut reader, self.header.version)?;
             let own = self.uncounted_bytes + reader.memory_bytes();
             let needed = own + more_bytes(&body);
-            if own > self.reserve.bytes() {
+            if own > self.reserve.limit() {
                 self.count_or_close(needed)?;
             }
-            if own > self.reserve.bytes() || self.try_count(needed) {
+            if own > self.reserve.limit() || self.try_count(needed) {
                 self.in_flight = None;
                 return Ok(body);
             }
             needed
         };
         // The decoded body is not kept meanwhile, because nothing would count it. Boxed, so that the task of each connection stays small.
-        let reserved = Box::pin(self.reserve.take(needed.div_ceil(STREAM_BYTES as usize))).await?;
-        self.reserved = Some(reserved);
+        let turn = Box::pin(time::timeout(TURN_TIMEOUT, self.reserve.acquire(needed))).await;
+        self.permits.push(turn.map_err(|_| Closed::Overloaded)?);
         self.in_flight = None;
         Ok(T::decode(&mut Reader::new(bytes), self.header.version)?)
     }
@@ -124,8 +116,7 @@ impl Request {
 
     /// Takes shared permits for a request that is too large to wait for its reserve.
     fn count_or_close(&mut self, bytes: usize) -> Result<(), Closed> {
-        let number = bytes.div_ceil(STREAM_BYTES as usize);
-        let Some(permit) = self.context.open_streams.try_acquire_many(number) else {
+        let Some(permit) = self.context.connection_share.try_for_reader(bytes) else {
             self.context.limits.record_refusal(Limit::Streams);
             return Err(Closed::Overloaded);
         };
@@ -133,32 +124,14 @@ impl Request {
         Ok(())
     }
 
-    /// Takes permits for these bytes. Kafka's requests can wait, so they close no idle publisher, and leave a quarter of the shared permits
-    /// to Felix's clients.
+    /// Takes a permit for these bytes without waiting: from the connection's own memory, or else from the share for connections.
     fn try_count(&mut self, bytes: usize) -> bool {
-        let (number, remainder) = self.own.split(bytes);
-        if number > 0 {
-            let shared = &self.context.open_streams;
-            let Some(permit) = shared.try_acquire_within(number, shared.limit() / 4 * 3) else {
-                return false;
-            };
-            self.permits.push(permit);
-        }
-        self.permits.extend(remainder);
+        let share = &self.context.connection_share;
+        let own = self.own.0.try_acquire_many(bytes);
+        let Some(permit) = own.or_else(|| share.try_for_kafka(bytes, shares::KAFKA_REQUESTS)) else {
+            return false;
+        };
+        self.permits.push(permit);
         true
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn pending_requests_share_the_memory_of_their_connection() {
-        let own = ConnectionMemory::new();
-        let pending = [3 << 10, 3 << 10, 3 << 10, 17 << 10, 18 << 10].map(|bytes| own.split(bytes));
-        assert_eq!(pending.each_ref().map(|(shared, _)| *shared), [0, 0, 1, 2, 3]);
-        drop(pending);
-        assert_eq!(own.split((8 << 10) - 1).0, 0);
     }
 }

@@ -11,6 +11,7 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     base::{
         memory,
+        memory::shares,
         settings::{MAX_LANES, Settings},
     },
     net::udp,
@@ -18,9 +19,6 @@ use crate::{
 
 /// Maximum number of lanes if the setting `lanes` is unset.
 const MAX_DEFAULT_LANES: u8 = 16;
-/// If `lanes` is unset, the socket buffers of all lanes may take the process's memory limit divided by this. That is half of what
-/// the memory budget leaves.
-const BUFFERS_DIVISOR: u64 = 4;
 /// Bytes that the kernel may charge for each byte of a socket buffer that it grants, because its bookkeeping counts too.
 const CHARGED: u64 = 2;
 /// After how many polls a busy lane runs a task that another thread has woken, and checks its timers. Tokio's defaults of 31 and 61
@@ -52,7 +50,7 @@ pub(crate) fn count(settings: &Settings) -> u8 {
 /// the size of one lane's socket buffers, both in bytes.
 fn by_default(cores: usize, limit: Option<u64>, buffers: u64) -> u8 {
     let fit = limit.map_or(u64::MAX, |limit| {
-        limit / BUFFERS_DIVISOR / (CHARGED * buffers).max(1)
+        shares::UDP_BUFFERS.of(limit) / (CHARGED * buffers).max(1)
     });
     let lanes = (cores as u64).min(fit);
     u8::try_from(lanes).unwrap_or(u8::MAX).clamp(1, MAX_DEFAULT_LANES)

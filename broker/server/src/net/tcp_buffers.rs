@@ -25,8 +25,8 @@ use tokio::{
 };
 
 use crate::base::{
-    limiter::{Limiter, Permit},
     memory::Overcommit,
+    pool::{Permit, Pool},
 };
 use demand::{LARGEST, fair_size};
 pub(crate) use kernel::{begin_small, offer_small_window};
@@ -41,7 +41,7 @@ const ROUND_INTERVAL: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(crate) struct TcpBuffers {
     /// One permit for each byte.
-    memory: Limiter,
+    memory: Pool,
     /// The size up to which a buffer may grow at present.
     fair_size: AtomicUsize,
     /// Whether a buffer could not grow since the last round.
@@ -49,7 +49,7 @@ pub(crate) struct TcpBuffers {
     became_short: Notify,
     sockets: Mutex<Vec<Weak<Socket>>>,
     /// Counts the sockets whose receive buffer in the kernel is larger than what they have paid for.
-    leftovers: Limiter,
+    leftovers: Pool,
     /// How long a client that takes nothing may hold memory that others want.
     stall_timeout: Duration,
 }
@@ -77,12 +77,12 @@ impl SocketPermit {
 impl TcpBuffers {
     pub(crate) fn new(bytes: u64, stall_timeout: Duration) -> Arc<Self> {
         Arc::new(Self {
-            memory: Limiter::new(usize::try_from(bytes).unwrap_or(usize::MAX)),
+            memory: Pool::new(usize::try_from(bytes).unwrap_or(usize::MAX)),
             fair_size: AtomicUsize::new(LARGEST),
             is_short: AtomicBool::new(false),
             became_short: Notify::new(),
             sockets: Mutex::default(),
-            leftovers: Limiter::new(usize::MAX),
+            leftovers: Pool::new(usize::MAX),
             stall_timeout,
         })
     }

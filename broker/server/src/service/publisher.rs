@@ -18,8 +18,8 @@ use tokio::time;
 
 use crate::{
     base::{
-        limiter::Permit,
         metrics::{LaneCounters, Limit},
+        pool::Permit,
         request_error::RequestError,
     },
     context::BrokerContext,

@@ -9,11 +9,17 @@ use felix_log::{Read, Reader, ShardLog};
 use felix_wire::{Batch, Offset};
 use tokio::{
     runtime::Handle,
-    sync::{OwnedSemaphorePermit, Semaphore, watch},
+    sync::{OwnedSemaphorePermit, Semaphore},
     task::JoinHandle,
 };
 
-use crate::shards::memory_account::{HeldByWrite, MemoryAccount};
+use crate::{
+    base::{
+        memory::shares,
+        pool::{Permit, Pool},
+    },
+    shards::memory_account::{HeldByWrite, MemoryAccount},
+};
 
 /// Maximum number of concurrent reads, and of concurrent calls of [`DiskReads::run_blocking`]. Each takes a thread and a file descriptor.
 const MAX_CONCURRENT: usize = 4;
@@ -21,14 +27,6 @@ const MAX_CONCURRENT: usize = 4;
 const LARGE_READ: u64 = 1 << 20;
 /// Maximum bytes of one read while memory is full, or slow subscribers hold much of what was read for them.
 const SMALL_READ: u64 = 16 << 10;
-/// What was read and waits for QUIC may take the budget divided by this. Subscriptions that read a log lose nothing by waiting, so they
-/// must not take the memory of publishers and of memory streams.
-const UNSENT_PART: u64 = 2;
-/// While less than the budget divided by this waits for QUIC, reads go on even if memory is full. Whatever has filled it may need a
-/// read to finish.
-const RESERVED_PART: u64 = 32;
-/// Chunks are read ahead only while they and all waiting writes take no more than the budget divided by this.
-const READ_AHEAD_PART: u64 = 8;
 
 /// What a reader of a log remembers between two reads, apart from its offset.
 #[derive(Clone, Debug)]
@@ -51,19 +49,10 @@ pub(crate) struct DiskReads {
     reads: Arc<Semaphore>,
     /// The permits of [`Self::run_blocking`]. They are separate, because reads keep theirs while they wait for memory.
     other_work: Arc<Semaphore>,
-    /// Bytes that were read and wait for QUIC. The receivers are the reads that wait for this to fall.
-    unsent: watch::Sender<u64>,
+    /// Bytes that were read and wait for QUIC. It has no limit, because they exist already: further reads wait instead.
+    unsent: Pool,
     threads: Handle,
     memory: MemoryAccount,
-}
-
-/// Bytes that count as read and not yet sent until this is dropped.
-pub(crate) struct Unsent<'a>(&'a DiskReads, u64);
-
-impl Drop for Unsent<'_> {
-    fn drop(&mut self) {
-        self.0.unsent.send_modify(|unsent| *unsent -= self.1);
-    }
 }
 
 /// The read of a subscription's next chunk. Its bytes count in the budget until this is dropped.
@@ -91,7 +80,7 @@ impl DiskReads {
         Self {
             reads: Arc::new(Semaphore::new(MAX_CONCURRENT)),
             other_work: Arc::new(Semaphore::new(MAX_CONCURRENT)),
-            unsent: watch::Sender::new(0),
+            unsent: Pool::new(usize::MAX),
             threads,
             memory,
         }
@@ -116,18 +105,12 @@ impl DiskReads {
     /// The most bytes to read at once, while memory is full or slow subscribers hold much of it. With small reads, it takes thousands
     /// of them to hold up the others.
     pub(crate) fn limit_while_short(&self) -> Option<u64> {
-        (self.memory.is_full() || self.memory.held_by_writes() > self.memory.budget() / 4)
-            .then_some(SMALL_READ)
+        (self.memory.is_full() || self.memory.writes_hold_much()).then_some(SMALL_READ)
     }
 
     /// Waits until there is memory for more that may have to wait for its subscriber.
     pub(crate) async fn wait_for_capacity(&self) {
-        // The sender is a field of `self`, so the watch does not end.
-        self.unsent
-            .subscribe()
-            .wait_for(|unsent| self.has_capacity(*unsent))
-            .await
-            .ok();
+        self.unsent.wait_until_within(self.max_unsent()).await;
         self.wait_for_memory().await;
     }
 
@@ -141,7 +124,7 @@ impl DiskReads {
         let from = just_read.last()?.next_offset();
         let bytes = self.chunk_bytes();
         let has_memory = !self.memory.is_full()
-            && self.memory.held_by_writes() + bytes <= self.memory.budget() / READ_AHEAD_PART;
+            && self.memory.held_by_writes() + bytes <= shares::READ_AHEAD.of(self.memory.budget());
         // After a batch that is larger than a chunk, the next one is probably too large as well.
         if !has_memory || credit < 2 * LARGE_READ || bytes_of(just_read) > bytes {
             return None;
@@ -166,22 +149,21 @@ impl DiskReads {
     }
 
     fn chunk_bytes(&self) -> u64 {
-        LARGE_READ.min(self.memory.budget() / 32)
+        LARGE_READ.min(shares::ONE_READ.of(self.memory.budget()))
     }
 
     /// Counts bytes of a read that QUIC cannot take yet.
-    pub(crate) fn hold(&self, bytes: u64) -> Unsent<'_> {
-        self.unsent.send_modify(|unsent| *unsent += bytes);
-        Unsent(self, bytes)
+    pub(crate) fn hold(&self, bytes: u64) -> Permit {
+        let permit = self.unsent.try_acquire_many(bytes as usize);
+        permit.unwrap_or_else(|| self.unsent.empty_permit())
     }
 
     /// Like [`Self::hold`], for bytes that are about to be unpacked. It waits for capacity first, as a read does.
-    pub(crate) async fn reserve(&self, bytes: u64) -> Unsent<'_> {
+    pub(crate) async fn reserve(&self, bytes: u64) -> Permit {
         loop {
             self.wait_for_capacity().await;
             // Others may have taken the capacity while this waited for memory.
-            let unsent = *self.unsent.borrow();
-            if self.has_capacity(unsent) {
+            if self.unsent.count() <= self.max_unsent() {
                 return self.hold(bytes);
             }
         }
@@ -189,11 +171,11 @@ impl DiskReads {
 
     /// Whether reads wait until earlier ones are sent.
     pub(crate) fn are_held_up(&self) -> bool {
-        self.unsent.receiver_count() > 0 && !self.has_capacity(*self.unsent.borrow())
+        self.unsent.is_short() && self.unsent.count() > self.max_unsent()
     }
 
-    fn has_capacity(&self, unsent: u64) -> bool {
-        unsent <= self.memory.budget() / UNSENT_PART
+    fn max_unsent(&self) -> usize {
+        shares::UNSENT_READS.of(self.memory.budget()) as usize
     }
 
     /// Runs other work on a blocking thread: a search in a log, or a step of compaction. The caller counts the memory that the work keeps.
@@ -217,12 +199,12 @@ impl DiskReads {
     /// for these reads too.
     async fn wait_for_memory(&self) {
         self.memory.reclaim();
-        let is_reserved = |unsent: &u64| *unsent < self.memory.budget() / RESERVED_PART;
-        if !self.memory.is_full() || is_reserved(&self.unsent.borrow()) {
+        // The last byte of the assured part has to be free.
+        let assured = shares::ASSURED_READS.of(self.memory.budget()) as usize - 1;
+        if !self.memory.is_full() || self.unsent.count() <= assured {
             return;
         }
         let request = self.memory.request_memory();
-        let mut unsent = self.unsent.subscribe();
         loop {
             let freed = self.memory.freed();
             if request.poll() {
@@ -230,7 +212,7 @@ impl DiskReads {
             }
             tokio::select! {
                 () = freed => {}
-                _ = unsent.wait_for(is_reserved) => return,
+                () = self.unsent.wait_until_within(assured) => return,
             }
         }
     }

@@ -30,23 +30,16 @@ use felix_wire::Nanos;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, futures::Notified};
 
-use crate::base::{clock::Clock, metrics::MemoryKind};
+use crate::base::{clock::Clock, memory::shares, metrics::MemoryKind};
+use limits::fair_share;
 pub(crate) use limits::{Shortages, StateBytes, StateLimits};
-use limits::{fair_share, producers_part, state_limit, stream_reserve};
 pub(crate) use shard_memory::ShardMemory;
 use writes::Written;
 pub(crate) use writes::{Batches, HeldByWrite};
 
-/// When the account is full, rings shrink until only this fraction of the budget is used. So memory is reclaimed rarely.
-const RECLAIM_TARGET: (u64, u64) = (7, 8);
-/// Everything else is freed only down to this fraction, because users notice it: subscriptions lose records, and a publisher that comes
-/// back may be told that the outcome of a batch is unknown.
-const WINDOWS_RECLAIM_TARGET: (u64, u64) = (31, 32);
 /// For this time, in ns, the state of a producer that has left is worth more than records in rings. By default a client resends a batch
 /// for half as long.
 const PRODUCER_RETENTION_NANOS: u64 = 120 * 1_000_000_000;
-/// Unsynced batches may take the budget divided by this, so that a slow disk does not stop memory streams.
-const UNSYNCED_PART: u64 = 4;
 
 /// A shard or a cache whose memory is counted here, and which can free some of it.
 pub(crate) trait Holder: Debug + Send + Sync {
@@ -81,6 +74,8 @@ struct Inner {
     used: AtomicU64,
     /// The part of `used` that waiting writes hold.
     in_writes: AtomicU64,
+    /// The part of `used` that unsent replies hold.
+    in_replies: AtomicU64,
     /// The part of `used` that the log's buffers for direct I/O take.
     in_log_buffers: AtomicU64,
     /// The sum of the shards' [`StateBytes`], in the order of [`StateBytes::to_array`].
@@ -112,6 +107,7 @@ impl MemoryAccount {
             budget,
             used: AtomicU64::new(0),
             in_writes: AtomicU64::new(0),
+            in_replies: AtomicU64::new(0),
             in_log_buffers: AtomicU64::new(0),
             state: Default::default(),
             streams: Mutex::default(),
@@ -136,12 +132,17 @@ impl MemoryAccount {
     /// Bytes that are held.
     pub(crate) fn used(&self) -> u64 {
         let held = self.state_limits().state.held;
-        self.counted() + held.saturating_sub(state_limit(self.0.budget))
+        self.counted() + held.saturating_sub(shares::STATE.of(self.0.budget))
     }
 
     /// The part of the budget that the state of groups, named subscriptions and ids leaves for everything else.
     pub(crate) fn room_beside_state(&self) -> u64 {
-        self.0.budget - self.state_limits().state.held.min(state_limit(self.0.budget))
+        self.0.budget
+            - self
+                .state_limits()
+                .state
+                .held
+                .min(shares::STATE.of(self.0.budget))
     }
 
     fn counted(&self) -> u64 {
@@ -221,7 +222,7 @@ impl MemoryAccount {
         if before.of_groups() != after.of_groups() {
             let more = after.of_groups().wrapping_sub(before.of_groups());
             let was = stream.fetch_add(more, Relaxed);
-            let counted = |bytes: u64| bytes.min(stream_reserve(self.0.budget));
+            let counted = |bytes: u64| bytes.min(shares::RESERVE_OF_ONE.of(self.0.budget));
             let more_reserved = counted(was.wrapping_add(more)).wrapping_sub(counted(was));
             self.0.reserved.fetch_add(more_reserved, Relaxed);
         }
@@ -234,7 +235,7 @@ impl MemoryAccount {
         }
         if before.held != after.held {
             let more = after.held.wrapping_sub(before.held);
-            let limit = state_limit(self.0.budget);
+            let limit = shares::STATE.of(self.0.budget);
             let was = held.fetch_add(more, Relaxed);
             self.change(was.min(limit), was.wrapping_add(more).min(limit));
         }
@@ -259,6 +260,16 @@ impl MemoryAccount {
         }
     }
 
+    /// Like [`Self::change`], for unsent replies.
+    pub(crate) fn change_replies(&self, before: u64, after: u64) {
+        self.0.in_replies.fetch_add(after.wrapping_sub(before), Relaxed);
+        self.change(before, after);
+    }
+
+    pub(crate) fn is_full_for_replies(&self, ceiling: shares::Fraction) -> bool {
+        self.0.in_replies.load(Relaxed) > ceiling.of(self.0.budget) || self.is_full()
+    }
+
     /// Records a change in a shard's unsynced bytes.
     pub(crate) fn change_unsynced(&self, before: u64, after: u64) {
         self.0.unsynced.fetch_add(after.wrapping_sub(before), Relaxed);
@@ -266,7 +277,7 @@ impl MemoryAccount {
 
     /// Whether the unsynced bytes exceed their part of the budget.
     pub(crate) fn disk_is_behind(&self) -> bool {
-        self.0.unsynced.load(Relaxed) > self.0.budget / UNSYNCED_PART
+        self.0.unsynced.load(Relaxed) > shares::UNSYNCED.of(self.0.budget)
     }
 
     /// Records that holders can free something which they could not before.
@@ -298,25 +309,27 @@ impl MemoryAccount {
         let long_ago = Nanos(self.0.clock.now().0.saturating_sub(PRODUCER_RETENTION_NANOS));
         // An idle producer of Kafka cannot tell that it was forgotten, so a busy shard must not displace those of a quiet one.
         let tables = all.iter().flat_map(|holder| holder.producer_bytes());
-        let keep = fair_share(tables.collect(), producers_part(self.0.budget));
+        let keep = fair_share(tables.collect(), shares::FORMER_PRODUCERS.of(self.0.budget));
         let forget =
             |gone_before| move |holder: &dyn Holder, bytes| holder.forget_producers(gone_before, bytes, keep);
-        let is_enough = self.reclaim_until(&all, RECLAIM_TARGET, forget(long_ago))
-            || self.reclaim_until(&all, RECLAIM_TARGET, |holder, bytes| holder.shrink_ring(bytes))
-            || self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, forget(Nanos(u64::MAX)));
+        let is_enough = self.reclaim_until(&all, shares::AFTER_RECLAIM, forget(long_ago))
+            || self.reclaim_until(&all, shares::AFTER_RECLAIM, |holder, bytes| {
+                holder.shrink_ring(bytes)
+            })
+            || self.reclaim_until(&all, shares::AFTER_LOSSY_RECLAIM, forget(Nanos(u64::MAX)));
         if is_enough {
             return;
         }
         let mut largest_first = all.clone();
         largest_first.sort_by_cached_key(|holder| Reverse(holder.bytes_beside_ring()));
-        let is_enough = self.reclaim_until(&largest_first, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+        let is_enough = self.reclaim_until(&largest_first, shares::AFTER_LOSSY_RECLAIM, |holder, bytes| {
             holder.release_backlog(bytes);
         });
         if !is_enough && self.writes_hold_much() {
             self.0.displacements.fetch_add(1, Relaxed);
         }
         // The batch that has just filled the account goes last, because even a fast subscription has not read it yet.
-        self.reclaim_until(&all, WINDOWS_RECLAIM_TARGET, |holder, bytes| {
+        self.reclaim_until(&all, shares::AFTER_LOSSY_RECLAIM, |holder, bytes| {
             holder.release_memory(bytes);
         });
     }
@@ -326,10 +339,10 @@ impl MemoryAccount {
     fn reclaim_until(
         &self,
         holders: &[Arc<dyn Holder>],
-        (part, of): (u64, u64),
+        target: shares::Fraction,
         give_up: impl Fn(&dyn Holder, u64),
     ) -> bool {
-        let excess = || self.counted().saturating_sub(self.0.budget / of * part);
+        let excess = || self.counted().saturating_sub(target.of(self.0.budget));
         let mut holders = holders.iter();
         while excess() > 0 {
             let Some(holder) = holders.next() else {

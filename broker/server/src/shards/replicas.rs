@@ -24,7 +24,7 @@ use felix_replication::{Driver, Limits, Message, ReplicationBudget, TickSchedule
 use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{
-    base::fatal,
+    base::{fatal, memory::shares},
     peers::replication::Listener,
     shards::{backend::quorum::Assignment, slot::CreditSignals, storage::parse},
 };
@@ -32,10 +32,6 @@ pub(crate) use active::ActiveReplicas;
 pub(crate) use context::ReplicaContext;
 pub(crate) use local::LocalReplica;
 pub(crate) use reads::CatchUpReads;
-
-/// Followers' unsynced batches, and those cached for slow followers, may take the shards' memory divided by this. They never wait for
-/// memory: rings shrink, and publishers wait.
-const REPLICATION_PART: u64 = 3;
 
 type Table = BTreeMap<ShardKey, Arc<LocalReplica>>;
 
@@ -55,7 +51,7 @@ impl LocalReplicas {
     pub(crate) fn start(context: ReplicaContext) -> Arc<Self> {
         let replicas = Arc::new(Self {
             table: RwLock::default(),
-            budget: ReplicationBudget::new(Limits::new(context.memory.budget() / REPLICATION_PART)),
+            budget: ReplicationBudget::new(Limits::new(shares::REPLICATION.of(context.memory.budget()))),
             context: Arc::new(context),
             counted: AtomicU64::new(0),
             schedule: TickSchedule::default(),

@@ -1,16 +1,24 @@
 //! Replies on their way from responders to one requester. They count in the memory budget until QUIC has taken them.
 
+use std::{collections::VecDeque, time::Duration};
+
 use felix_core::Answer;
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use crate::shards::memory_account::MemoryAccount;
+use crate::{
+    base::memory::shares::{self, Fraction},
+    shards::memory_account::MemoryAccount,
+};
 
 /// Bytes that a reply costs besides its value: its entry in the queue, and its allocation.
 const REPLY_OVERHEAD: u64 = 128;
-/// The replies of one requester may take the budget divided by this, and one reply more.
-const REQUESTER_PART: u64 = 8;
-/// While memory is full, they may take this many bytes, and one reply more.
-const SHORT_BYTES: u64 = 64 << 10;
+/// However short memory is, a requester may have this many bytes of replies, and one reply more.
+const ASSURED_BYTES: u64 = 64 << 10;
+/// A requester with more is behind. This much keeps its link busy until the responders go on.
+const BEHIND_BYTES: u64 = 1 << 20;
+/// A write takes no further reply beyond this size, because it copies them, and frees their memory only at its end.
+const WRITE_BYTES: u64 = 256 << 10;
 
 #[derive(Debug)]
 pub(crate) struct Replies {
@@ -20,13 +28,12 @@ pub(crate) struct Replies {
 
 #[derive(Debug, Default)]
 struct State {
-    queue: Vec<Answer>,
-    /// Bytes in the queue.
-    queued: u64,
+    /// With the times of their arrival.
+    queue: VecDeque<(Instant, Answer)>,
+    /// Bytes in the queue and in the write.
+    unsent: u64,
     /// Bytes that the requester's task has taken and is writing.
     in_write: u64,
-    /// A reply was dropped, so the requester has to lose its QUIC stream.
-    has_overflowed: bool,
 }
 
 impl Replies {
@@ -37,50 +44,70 @@ impl Replies {
         }
     }
 
-    /// Queues an answer, and returns whether the requester has to be woken. A responder never waits for a requester that reads too
-    /// slowly.
+    /// Queues an answer, and returns whether the requester has to be woken.
     pub(super) fn put(&self, answer: Answer) -> bool {
-        let limit = if self.memory.is_full() {
-            SHORT_BYTES
-        } else {
-            self.memory.budget() / REQUESTER_PART
-        };
+        let bytes = cost(&answer);
         let mut state = self.state.lock();
-        state.has_overflowed |= state.queued + state.in_write > limit;
-        if state.has_overflowed {
-            return true;
-        }
-        let bytes = match &answer {
-            Answer::Reply(reply) => REPLY_OVERHEAD + reply.value.len() as u64,
-            Answer::Shed(_) => REPLY_OVERHEAD,
-        };
-        state.queued += bytes;
-        state.queue.push(answer);
-        self.memory.change(0, bytes);
+        state.unsent += bytes;
+        state.queue.push_back((Instant::now(), answer));
+        self.memory.change_replies(0, bytes);
         state.queue.len() == 1
     }
 
-    /// Takes the queued replies. They stay counted until [`Self::finish_write`].
-    pub(crate) fn begin_write(&self) -> Vec<Answer> {
-        let state = &mut *self.state.lock();
-        state.in_write += std::mem::take(&mut state.queued);
-        std::mem::take(&mut state.queue)
+    /// Takes the replies for one write, or `None` if the queue is empty. They stay counted until [`Self::finish_write`]. Those that
+    /// are older than the requester's `timeout` are left out, because nobody waits for them, and they would make the next ones late too.
+    pub(crate) fn begin_write(&self, timeout: Duration) -> Option<Vec<Answer>> {
+        let mut state = self.state.lock();
+        if state.queue.is_empty() {
+            // The capacity that a burst has left is not counted.
+            state.queue = VecDeque::new();
+            return None;
+        }
+        let now = Instant::now();
+        let mut answers = Vec::new();
+        while state.in_write < WRITE_BYTES
+            && let Some((arrived, answer)) = state.queue.pop_front()
+        {
+            state.in_write += cost(&answer);
+            if now - arrived <= timeout || matches!(answer, Answer::Shed(_)) {
+                answers.push(answer);
+            }
+        }
+        Some(answers)
     }
 
     pub(crate) fn finish_write(&self) {
-        self.memory
-            .change(std::mem::take(&mut self.state.lock().in_write), 0);
+        let mut state = self.state.lock();
+        let written = std::mem::take(&mut state.in_write);
+        state.unsent -= written;
+        self.memory.change_replies(written, 0);
     }
 
-    pub(crate) fn has_overflowed(&self) -> bool {
-        self.state.lock().has_overflowed
+    /// Whether responders should get no further requests of this requester.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.exceeds(shares::PAUSING_REPLIES) || self.state.lock().unsent > BEHIND_BYTES
+    }
+
+    /// Whether a responder has to wait with a further reply.
+    pub(crate) fn is_full(&self) -> bool {
+        self.exceeds(shares::UNSENT_REPLIES)
+    }
+
+    fn exceeds(&self, ceiling: Fraction) -> bool {
+        self.memory.is_full_for_replies(ceiling) && self.state.lock().unsent > ASSURED_BYTES
     }
 }
 
 impl Drop for Replies {
     fn drop(&mut self) {
-        let state = self.state.lock();
-        self.memory.change(state.queued + state.in_write, 0);
+        self.memory.change_replies(self.state.get_mut().unsent, 0);
+    }
+}
+
+fn cost(answer: &Answer) -> u64 {
+    match answer {
+        Answer::Reply(reply) => REPLY_OVERHEAD + reply.value.len() as u64,
+        Answer::Shed(_) => REPLY_OVERHEAD,
     }
 }
 
@@ -90,25 +117,41 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn unwritten_replies_are_counted_and_bounded() {
-        let memory = MemoryAccount::new(8 * 1500);
+    const TIMEOUT: Duration = Duration::from_secs(10);
+
+    fn put(replies: &Replies, bytes: usize) {
+        replies.put(Answer::Reply(Reply {
+            offset: Offset(0),
+            value: vec![0; bytes - REPLY_OVERHEAD as usize].into(),
+        }));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_burst_first_pauses_its_requester_and_then_its_responders() {
+        let memory = MemoryAccount::new(5 << 20);
+        let [slow, other] = [(); 2].map(|()| Replies::new(memory.clone()));
+        for (kibibytes, expected) in [(512, (false, false)), (512, (true, false)), (2048, (true, true))] {
+            put(&slow, kibibytes << 10);
+            assert_eq!((slow.is_behind(), slow.is_full()), expected);
+        }
+        assert!(!other.is_behind());
+        assert_eq!(slow.begin_write(TIMEOUT).unwrap().len(), 1);
+        assert!(slow.is_full());
+        slow.finish_write();
+        assert_eq!((memory.used(), slow.is_full()), (2560 << 10, false));
+        drop(slow);
+        assert_eq!(memory.used(), 0);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn replies_that_nobody_waits_for_are_not_sent() {
+        let memory = MemoryAccount::new(5 << 20);
         let replies = Replies::new(memory.clone());
-        let put = || {
-            replies.put(Answer::Reply(Reply {
-                offset: Offset(0),
-                value: vec![0; 1000 - REPLY_OVERHEAD as usize].into(),
-            }));
-        };
-        put();
-        assert_eq!(replies.begin_write().len(), 1);
-        put();
-        assert_eq!((memory.used(), replies.has_overflowed()), (2000, false));
-        put();
-        assert_eq!((memory.used(), replies.has_overflowed()), (2000, true));
+        put(&replies, 1000);
+        tokio::time::advance(2 * TIMEOUT).await;
+        put(&replies, 1000);
+        assert_eq!(replies.begin_write(TIMEOUT).unwrap().len(), 1);
         replies.finish_write();
-        assert_eq!(memory.used(), 1000);
-        drop(replies);
         assert_eq!(memory.used(), 0);
     }
 }

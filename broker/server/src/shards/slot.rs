@@ -360,6 +360,10 @@ impl Locked<'_> {
         self.state.mailboxes.insert(mailbox.publisher, mailbox);
     }
 
+    pub(super) fn mailbox(&self, publisher: PublisherId) -> Option<Arc<Mailbox>> {
+        self.state.mailboxes.get(&publisher).cloned()
+    }
+
     pub(super) fn remove_mailbox(&mut self, publisher: PublisherId) {
         self.state.mailboxes.remove(&publisher);
     }

@@ -12,14 +12,14 @@ use felix_core::list_keys;
 use felix_kafka::unpack_any;
 use felix_wire::{Batch, BatchError, ErrorCode, IncomingBatch, PlainBatch, UncheckedBatch};
 use prometheus_client::metrics::counter::Counter;
-use tokio::{
-    runtime::Handle,
-    sync::{Semaphore, SemaphorePermit},
-    task,
-};
+use tokio::{runtime::Handle, task};
 
 use crate::{
-    base::{memory::Budget, request_error::RequestError},
+    base::{
+        memory::{Budget, shares},
+        pool::{Permit, Pool},
+        request_error::RequestError,
+    },
     shards::memory_account::{HeldByWrite, MemoryAccount},
 };
 use cache::Cache;
@@ -32,16 +32,13 @@ const MAX_CONCURRENT: usize = 4;
 /// A publisher's task spends one of the 128 units of its turn for this many plain bytes. Reading the batches costs it next to nothing
 /// if they are full of zeros.
 const BYTES_PER_UNIT: usize = 2 << 10;
-/// The plain bytes that readers keep may take the share `rings` divided by this.
-const KEPT_PART: u64 = 8;
 
 pub(crate) struct Unpacker {
     threads: Handle,
     /// One for each plain byte of the large batches that are being unpacked.
-    permits: Arc<Semaphore>,
-    all_permits: usize,
+    permits: Pool,
     /// One for each plain byte that a reader keeps while it waits for its client.
-    kept: Semaphore,
+    kept: Pool,
     cache: Arc<Cache>,
     memory: MemoryAccount,
     unpacked_bytes: Counter,
@@ -55,12 +52,10 @@ impl Unpacker {
         unpacked_bytes: Counter,
     ) -> Self {
         let for_all_threads = MAX_CONCURRENT * felix_wire::MAX_BATCH_BYTES;
-        let all_permits = budget.in_flight.min(for_all_threads as u64) as usize;
         Self {
             threads,
-            permits: Arc::new(Semaphore::new(all_permits)),
-            all_permits,
-            kept: Semaphore::new((budget.rings / KEPT_PART) as usize),
+            permits: Pool::of_bytes(budget.in_flight.min(for_all_threads as u64)),
+            kept: Pool::of_bytes(shares::KEPT_PLAIN.of(budget.rings)),
             cache: Cache::new(memory.clone()),
             memory,
             unpacked_bytes,
@@ -136,8 +131,8 @@ impl Unpacker {
     }
 
     /// Lets a reader keep plain bytes while it waits for its client. `None` if it has to drop them, and unpack them again later.
-    pub(crate) fn try_keep(&self, bytes: usize) -> Option<(SemaphorePermit<'_>, HeldByWrite<'_>)> {
-        let permit = self.kept.try_acquire_many(u32::try_from(bytes).ok()?).ok()?;
+    pub(crate) fn try_keep(&self, bytes: usize) -> Option<(Permit, HeldByWrite<'_>)> {
+        let permit = self.kept.try_acquire_many(bytes)?;
         Some((permit, self.memory.hold(bytes as u64)))
     }
 
@@ -171,10 +166,8 @@ impl Unpacker {
         bytes: usize,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Option<T> {
-        // A broker with a larger budget may have accepted a batch that is larger than all permits.
-        let permits = bytes.clamp(self.all_permits / MAX_CONCURRENT, self.all_permits);
-        let acquired = Arc::clone(&self.permits).acquire_many_owned(permits as u32);
-        let permit = acquired.await.ok()?;
+        let of_one_thread = self.permits.limit() / MAX_CONCURRENT;
+        let permit = self.permits.acquire(bytes.max(of_one_thread)).await;
         let _counted = self.memory.hold(bytes as u64);
         let (done, _permit) = self.threads.spawn_blocking(move || (work(), permit)).await.ok()?;
         Some(done)

@@ -8,7 +8,7 @@ use felix_wire::{ErrorCode, KeyFilter, Offset};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::{
-    base::{limiter::Permit, memory::STREAM_BYTES, request_error::RequestError},
+    base::{pool::Permit, request_error::RequestError},
     context::BrokerContext,
     shards::{
         shard::{RegisteredFilter, ShardHandle},
@@ -63,12 +63,10 @@ impl<'a> Filter<'a> {
         filter: &KeyFilter,
         features: u64,
     ) -> Result<Self, RequestError> {
-        let permits = filter_bytes(filter)
-            .saturating_sub(COVERED_BYTES)
-            .div_ceil(STREAM_BYTES);
+        let bytes = filter_bytes(filter).saturating_sub(COVERED_BYTES);
         let memory = context
-            .open_streams
-            .try_acquire_many(permits as usize)
+            .connection_share
+            .try_for_reader(bytes as usize)
             .ok_or_else(|| {
                 let message =
                     "the broker has no memory for this filter; use fewer keys, or raise memory_budget";

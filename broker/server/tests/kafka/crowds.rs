@@ -21,7 +21,11 @@ use super::client::{EARLIEST, Kafka, batch, broker_of, broker_with, idempotent, 
 use crate::{
     authentication::setup::start,
     idle_publishers::subscribe_until_refused,
-    support::{STREAM, client_of, metric, until_metric, wire::greeted, within},
+    support::{
+        client_of, metric, until_metric,
+        wire::{greeted, publisher_of},
+        within,
+    },
 };
 
 const PARTITIONS: i32 = 96;
@@ -82,7 +86,7 @@ fn record_of(producer: u64, sequence: u64) -> Vec<Record> {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn producers_beyond_the_permits_store_once_and_in_order_and_give_way_to_subscribers() {
+async fn producers_beyond_the_permits_store_once_and_in_order_and_give_way_to_others() {
     const PRODUCERS: u64 = 8;
     let (broker, mut consumer) = small_broker().await;
     fetch_all(&mut consumer).await;
@@ -105,10 +109,12 @@ async fn producers_beyond_the_permits_store_once_and_in_order_and_give_way_to_su
     let publishers = || metric(&broker.metrics_text(), "felix_publishers").unwrap();
     let kept = publishers();
     assert!((100..PRODUCERS * PARTITIONS as u64).contains(&kept), "{kept}");
-    let client = client_of(&broker).await;
-    let subscribe = async || within(client.subscribe(STREAM).open()).await.unwrap();
-    let _subscriptions = [subscribe().await, subscribe().await];
-    assert!(publishers() < kept);
+    let (_endpoint, connection, _control, _answers) = greeted(&broker).await;
+    let mut others = subscribe_until_refused(&connection).await;
+    for producer in 0..150 {
+        others.push(publisher_of(&connection, producer).await);
+    }
+    assert!(publishers() < kept + 150);
 
     for (producer, kafka) in (0..).zip(&mut producers) {
         if producer % 2 == 0 {

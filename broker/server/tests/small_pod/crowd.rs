@@ -8,7 +8,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_client::Record;
+use felix_client::{Record, Transport};
 use serde_json::json;
 use tokio::runtime::{Builder, Runtime};
 
@@ -64,6 +64,51 @@ async fn as_many_idle_connections_fit_as_promised() {
             each(pod.charged_bytes(), before.1),
         );
         assert!(members.len() >= kind.promised());
+        pod.check().await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn subscribers_of_16_shards_take_no_more_than_they_are_charged_and_then_stop_reading() {
+    const SUBSCRIBERS: u64 = 1500;
+    const WIDE: &str = "wide";
+    for class in ["memory", "durable"] {
+        let (pod, port) = start(Kind::Udp).await;
+        pod.create_stream(WIDE, json!({ "class": class, "shards": 16 }))
+            .await;
+        let before = pod.resident_bytes();
+        let builder = pod.broker.client_builder().transport(Transport::Udp);
+        let stalling = Thread::new();
+        let subscribing = stalling.runtime().spawn(async move {
+            let mut subscribers = Vec::new();
+            for _ in 0..SUBSCRIBERS {
+                let client = within(builder.clone().connect()).await.unwrap();
+                let subscription = within(client.subscribe(WIDE).open()).await.unwrap();
+                subscribers.push((client, subscription));
+            }
+            subscribers
+        });
+        let subscribers = subscribing.await.unwrap();
+        pod.until_metric("felix_subscriptions", |open| open == 16 * SUBSCRIBERS)
+            .await;
+        let taken = (pod.resident_bytes() - before) / SUBSCRIBERS;
+        let charged = pod.metric("felix_memory_used_bytes{share=\"connections\"}").await / SUBSCRIBERS;
+        eprintln!("{class}: a subscriber of 16 shards takes {taken} bytes, and is charged {charged}");
+        assert!(taken <= charged);
+        let mut good = port.connect().await.unwrap();
+        within(good.write_and_read(0)).await;
+
+        // Small batches are copied for each subscription, so these block a write with bytes of its own in every one.
+        let frozen = stalling.freeze();
+        let client = pod.client(0).await;
+        let publisher = within(client.publisher(WIDE).open()).await.unwrap();
+        for key in 0..1000 {
+            let record = Record::new(vec![0; 2 << 10]).key(key.to_string());
+            publisher.send(record).await.unwrap().await.unwrap();
+        }
+        within(good.write_and_read(1)).await;
+        pod.check_memory().await;
+        drop((frozen, stalling, subscribers));
         pod.check().await;
     }
 }

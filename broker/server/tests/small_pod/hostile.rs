@@ -145,7 +145,7 @@ pub(crate) async fn streams_left(pod: &Pod) -> JoinSet<()> {
     ] {
         let (endpoint, connection, control, responses) = greeted(&pod.broker).await;
         let mut streams = Vec::new();
-        for _ in 0..600 {
+        for _ in 0..4000 {
             // A connection that breaks the protocol for too long is closed, and one that keeps refused streams gets no more.
             let opened = tokio::time::timeout(PAUSE, connection.open_bi()).await;
             let Ok(Ok((mut send, recv))) = opened else { break };

@@ -10,6 +10,12 @@ use super::shard::Shard;
 /// The member asks for nothing while this many bytes are prefetched. All shards together get as much credit.
 pub(super) const MAX_PREFETCHED_BYTES: u64 = 16 << 20;
 
+/// A responder prefetches the requests for this many bytes of replies. A shard can hold back only those requests of a slow requester
+/// that no responder has yet.
+const PREFETCHED_REPLY_BYTES: usize = 4 << 20;
+/// For the same reason, it takes no requests while more bytes of replies wait for QUIC.
+const MAX_UNWRITTEN_REPLY_BYTES: usize = 2 << 20;
+
 /// After this many ticks without the records that a shard has announced, its credit no longer counts against the capacity.
 const MAX_SILENT_TICKS: u8 = 2;
 
@@ -19,11 +25,16 @@ pub(super) struct Prefetch {
     /// The jobs that were done, halved with each tick in which the program was busy.
     recent: usize,
     limit: usize,
+    last_reply_bytes: usize,
 }
 
 impl Prefetch {
     pub(super) fn new(limit: usize) -> Self {
-        Self { recent: 0, limit }
+        Self {
+            recent: 0,
+            limit,
+            last_reply_bytes: 0,
+        }
     }
 
     pub(super) fn records(&self) -> usize {
@@ -43,7 +54,7 @@ impl Prefetch {
 impl State {
     /// How many records the member may have prefetched, given the number that it wants.
     fn within_limits(&self, wanted: usize) -> usize {
-        if self.is_closing {
+        if self.is_closing || self.unwritten_reply_bytes > MAX_UNWRITTEN_REPLY_BYTES {
             return 0;
         }
         wanted.min(self.settings.max_in_flight.saturating_sub(self.in_progress.len()))
@@ -194,6 +205,34 @@ impl State {
                 self.release(&prefetched.record);
             }
             self.revoke_excess_credit();
+        }
+    }
+
+    /// Lowers the prefetch after a reply of this size.
+    pub(super) fn count_reply(&mut self, index: usize, bytes: usize) {
+        let stream = &mut self.shards[index].stream;
+        if stream.is_open() {
+            stream.unwritten_reply_bytes += bytes;
+            self.unwritten_reply_bytes += bytes;
+        }
+        // A single large reply says nothing about the next ones.
+        let usual_bytes = bytes.min(std::mem::replace(&mut self.prefetch.last_reply_bytes, bytes));
+        let most = PREFETCHED_REPLY_BYTES.div_ceil(usual_bytes.max(1));
+        if self.prefetch.records() > most || self.unwritten_reply_bytes > MAX_UNWRITTEN_REPLY_BYTES {
+            self.prefetch.recent = self.prefetch.recent.min(2 * most);
+            self.release_excess();
+        }
+    }
+
+    /// Records that QUIC has all frames that were taken for a shard.
+    pub(in crate::group) fn frames_written(&mut self, index: usize) {
+        let was_full = self.unwritten_reply_bytes > MAX_UNWRITTEN_REPLY_BYTES;
+        let shard = &mut self.shards[index];
+        let left = shard.settlements.unsent_reply_bytes();
+        self.unwritten_reply_bytes -= std::mem::replace(&mut shard.stream.unwritten_reply_bytes, left);
+        self.unwritten_reply_bytes += left;
+        if was_full {
+            self.grant_credit();
         }
     }
 

@@ -67,6 +67,10 @@ impl Settlements {
         self.unsent_replies.push(Reply { offset, value });
     }
 
+    pub(super) fn unsent_reply_bytes(&self) -> usize {
+        self.unsent_replies.iter().map(|reply| reply.value.len()).sum()
+    }
+
     pub(super) fn has_unsent(&self) -> bool {
         !self.unsent.is_empty() || !self.unsent_until.is_empty() || !self.unsent_replies.is_empty()
     }

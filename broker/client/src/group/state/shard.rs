@@ -65,6 +65,7 @@ pub(super) struct StreamState {
     pub(super) silent_ticks: u8,
     /// The records that have come early and cannot be postponed, by their time. The shard limits them, since the member holds them.
     pub(super) early: BinaryHeap<Reverse<(Instant, u64)>>,
+    pub(super) unwritten_reply_bytes: usize,
     sends_credit: bool,
     /// The fetch that has to be sent.
     pub(super) fetch: Option<FetchIsolated>,
@@ -128,6 +129,7 @@ impl State {
         self.fetching.take_if(|fetching| *fetching == index);
         let shard = &mut self.shards[index];
         shard.prefetched = 0;
+        self.unwritten_reply_bytes -= shard.stream.unwritten_reply_bytes;
         let has_left =
             std::mem::take(&mut shard.stream).phase == Phase::Left && shard.settlements.is_stored();
         self.grant_credit();

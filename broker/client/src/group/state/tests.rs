@@ -147,6 +147,35 @@ fn slow_test_quick_jobs_come_in_large_frames_and_are_acknowledged_in_ranges() {
 }
 
 #[test]
+fn a_responder_gives_back_its_prefetch_when_its_replies_become_large() {
+    let mut world = filled(SETTINGS, 1, 300);
+    let mut held_after = |replies, bytes| {
+        for _ in 0..replies {
+            take(&mut world, 0);
+            world.settle(0, Verdict::Reply(vec![0; bytes].into()));
+        }
+        world.exchange();
+        world.count(Phase::Held)
+    };
+    assert!(held_after(100, 10) > 30);
+    assert!(held_after(1, 1 << 20) > 30);
+    assert!(held_after(1, 1 << 20) <= 8);
+}
+
+#[test]
+fn a_responder_takes_no_requests_while_its_replies_wait_for_the_link() {
+    let mut world = filled(SETTINGS, 4, 50);
+    for _ in 0..40 {
+        take(&mut world, 0);
+        world.settle(0, Verdict::Reply(Bytes::new()));
+    }
+    take(&mut world, 0);
+    world.settle(0, Verdict::Reply(vec![0; 3 << 20].into()));
+    assert!(!world.next(0));
+    take(&mut world, 0);
+}
+
+#[test]
 fn a_new_record_needs_no_round_trip_and_the_excess_goes_back() {
     let mut world = filled(SETTINGS, 8, 0);
     assert!(!world.next(0));

@@ -86,4 +86,5 @@ class Publisher(BasePublisher, ClosesOnExit):
 
     async def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
         id = None if id is None else check.data("id", id)
-        return Ack(self._native.try_send(record, id) or await wait(self._native.send(record, id), timeout), self._lease)
+        attempt = self._native.try_send if timeout is None else self._native.try_buffer
+        return Ack(attempt(record, id) or await wait(self._native.send(record, id), timeout), self._lease)

@@ -12,9 +12,9 @@ use crate::{
     admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
     base::{
-        limiter::Limiter,
-        memory::{Budget, InFlight},
+        memory::Budget,
         metrics::{LaneTotals, QuicTotals},
+        pool::Pool,
         tls::Certificates,
     },
     cluster::report::ClusterGauges,
@@ -41,9 +41,9 @@ pub(crate) struct MetricsSource {
     pub(crate) kafka: Arc<Coordinator>,
     pub(crate) lanes: Vec<Handle>,
     pub(crate) certificates: Arc<Certificates>,
-    pub(crate) in_flight: InFlight,
-    pub(crate) kafka_requests: InFlight,
-    pub(crate) handshakes: Limiter,
+    pub(crate) in_flight: Pool,
+    pub(crate) kafka_requests: Pool,
+    pub(crate) handshakes: Pool,
     pub(crate) sizes: DatagramSizes,
     /// Weak, because the port has to be free once the broker has stopped.
     pub(crate) client_sockets: Weak<BufferHandle>,
@@ -59,7 +59,7 @@ pub(crate) struct ConnectionUsage {
     pub(crate) send: u64,
     pub(crate) receive: u64,
     pub(crate) memory: u64,
-    /// Bytes that TCP sockets were charged at their admission, and for large buffers.
+    /// Bytes that TCP sockets were charged beside the budget at their admission, and for large buffers.
     pub(crate) sockets: u64,
     pub(crate) large_buffers: u64,
 }
@@ -133,9 +133,9 @@ impl MetricsSource {
         let memory = self.context.budget.sockets;
         let part = |name, budget, used| MemoryShare { name, budget, used };
         vec![
-            part("small", memory.small, connections.sockets.min(memory.small)),
+            part("small", memory.small, connections.sockets),
             part("large", memory.large, connections.large_buffers),
-            part("requests", memory.requests, self.kafka_requests.used()),
+            part("requests", memory.requests, self.kafka_requests.count() as u64),
         ]
     }
 
@@ -153,7 +153,7 @@ impl MetricsSource {
         });
         let shares = [
             share("rings", budget.rings, rings),
-            share("in_flight", budget.in_flight, self.in_flight.used()),
+            share("in_flight", budget.in_flight, self.in_flight.count() as u64),
             share("send", budget.send, connections.send),
             share("receive", budget.receive, connections.receive),
             share("connections", budget.connections, connections.memory),

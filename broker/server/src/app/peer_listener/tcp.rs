@@ -9,7 +9,7 @@ use tokio::{net::TcpStream, task::JoinSet, time};
 use super::{HANDSHAKE_TIMEOUT, MAX_LINKS, Router, read_opening};
 use crate::{
     auth::unauthenticated::{Admission, UnauthenticatedConnections},
-    base::limiter::Limiter,
+    base::pool::Pool,
     cluster::bulk::MAX_TRANSFERS,
     net::tcp,
     peers::{port::tcp::MAX_THREADS, protocol::Opening, replication::LinkReader},
@@ -27,8 +27,8 @@ pub(super) async fn run(router: &Router) {
     };
     let mut tasks = JoinSet::new();
     let unauthenticated = UnauthenticatedConnections::at_most(MAX_UNAUTHENTICATED);
-    let handshakes = Limiter::new(MAX_UNAUTHENTICATED);
-    let authenticated = Limiter::new(MAX_AUTHENTICATED);
+    let handshakes = Pool::new(MAX_UNAUTHENTICATED);
+    let authenticated = Pool::new(MAX_AUTHENTICATED);
     loop {
         let log = |error| tracing::debug!(%error, "the TCP connection of a peer was not accepted");
         let (stream, peer) = tcp::accept(listener, log).await;
@@ -50,7 +50,7 @@ impl Router {
         &self,
         stream: TcpStream,
         admission: Admission,
-        authenticated: &Limiter,
+        authenticated: &Pool,
     ) -> anyhow::Result<()> {
         let cluster = &self.cluster;
         let handshake = async {

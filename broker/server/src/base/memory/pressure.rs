@@ -4,10 +4,10 @@
 //! *overcommit*. Most never use it, and setting it aside would let idle clients slow down all others. So the broker watches its real
 //! memory instead. When little is left, it closes connections until the remaining overcommits fit.
 
-use std::{fs, path::PathBuf, time::Duration};
+use std::{fs, time::Duration};
 
-/// Memory is short when less than the limit divided by this is free.
-const SHORT_PART: u64 = 8;
+use super::{ControlGroups, shares};
+
 /// The most bytes that a lane can receive in a millisecond.
 const LANE_BYTES_PER_MILLI: u64 = 2 << 20;
 /// The most bytes that the kernel can receive in a millisecond, which needs no lane. That is 100 Gbit/s.
@@ -24,30 +24,31 @@ pub(crate) struct Overcommit {
     pub(crate) close: Box<dyn FnOnce()>,
 }
 
-/// The real memory of the broker's control group.
+/// The real memory of the broker's control group at one moment.
 #[derive(Debug)]
 pub(crate) struct MemoryPressure {
     limit: u64,
-    stat: PathBuf,
+    /// Bytes that are left below the limit. The page cache counts as free.
+    free: u64,
 }
 
 impl MemoryPressure {
-    /// `None` without a memory limit.
-    pub(crate) fn of_this_process() -> Option<Self> {
-        let (limit, group) = super::own_cgroup()?;
-        let stat = group.join("memory.stat");
-        Some(Self { limit, stat })
+    /// Reads the limit too, because a running pod can be resized.
+    pub(crate) fn read(groups: &ControlGroups) -> Self {
+        let Some((limit, group)) = groups.lowest_limit() else {
+            return Self {
+                limit: u64::MAX,
+                free: u64::MAX,
+            };
+        };
+        let stat = fs::read_to_string(group.join("memory.stat")).unwrap_or_default();
+        let free = limit.saturating_sub(unreclaimable(&stat));
+        Self { limit, free }
     }
 
-    /// Bytes that are left below the limit. The page cache counts as free.
-    pub(crate) fn free(&self) -> u64 {
-        let stat = fs::read_to_string(&self.stat).unwrap_or_default();
-        self.limit.saturating_sub(unreclaimable(&stat))
-    }
-
-    /// If memory is short, closes the largest overcommits until the others fit into half of what is `free`. Returns how many it closed.
-    pub(crate) fn relieve(&self, free: u64, overcommits: impl FnOnce() -> Vec<Overcommit>) -> u64 {
-        if free >= self.limit / SHORT_PART {
+    /// If memory is short, closes the largest overcommits until the others fit into half of what is free. Returns how many it closed.
+    pub(crate) fn relieve(&self, overcommits: impl FnOnce() -> Vec<Overcommit>) -> u64 {
+        if self.free >= shares::GUARD_FREE.of(self.limit) {
             return 0;
         }
         let mut overcommits = overcommits();
@@ -56,7 +57,7 @@ impl MemoryPressure {
         let mut closed = 0;
         for overcommit in overcommits {
             sum += overcommit.bytes;
-            if sum > free / 2 {
+            if sum > self.free / 2 {
                 (overcommit.close)();
                 closed += 1;
             }
@@ -64,13 +65,13 @@ impl MemoryPressure {
         closed
     }
 
-    /// The time until the next check, in which clients cannot fill more than half of what is `free`.
-    pub(crate) fn pause(free: u64, lanes: usize, sockets_may_overcommit: bool) -> Duration {
+    /// The time until the next check, in which clients cannot fill more than half of what is free.
+    pub(crate) fn pause(&self, lanes: usize, sockets_may_overcommit: bool) -> Duration {
         let mut rate = LANE_BYTES_PER_MILLI * lanes.max(1) as u64;
         if sockets_may_overcommit {
             rate = rate.max(NETWORK_BYTES_PER_MILLI);
         }
-        Duration::from_millis(free / 2 / rate).clamp(MIN_PAUSE, MAX_PAUSE)
+        Duration::from_millis(self.free / 2 / rate).clamp(MIN_PAUSE, MAX_PAUSE)
     }
 }
 
@@ -96,8 +97,7 @@ mod tests {
             let close = Box::new(move || sender.send(bytes).unwrap());
             Overcommit { bytes, close }
         };
-        let stat = PathBuf::new();
-        MemoryPressure { limit: 800, stat }.relieve(free, || overcommits.iter().map(overcommit).collect());
+        MemoryPressure { limit: 800, free }.relieve(|| overcommits.iter().map(overcommit).collect());
         closed.try_iter().collect()
     }
 
@@ -107,6 +107,25 @@ mod tests {
         assert!(closed(100, &overcommits).is_empty());
         assert_eq!(closed(99, &overcommits), [30, 5000]);
         assert_eq!(closed(0, &overcommits), [10, 20, 30, 5000]);
+    }
+
+    #[test]
+    fn it_follows_a_resized_pod_and_the_limit_for_throttling() {
+        let root = tempfile::tempdir().unwrap();
+        let write = |name, text| fs::write(root.path().join(name), text).unwrap();
+        write("memory.stat", "anon 700\n");
+        write("memory.max", "max\n");
+        write("memory.high", "max\n");
+        let groups = ControlGroups::new(root.path(), "0::/\n");
+        assert_eq!(MemoryPressure::read(&groups).pause(16, true), MAX_PAUSE);
+        for (name, limit, free) in [
+            ("memory.max", "800", 100),
+            ("memory.max", "2000", 1300),
+            ("memory.high", "900", 200),
+        ] {
+            write(name, limit);
+            assert_eq!(MemoryPressure::read(&groups).free, free);
+        }
     }
 
     #[test]

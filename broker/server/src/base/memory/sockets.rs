@@ -2,6 +2,8 @@
 
 use felix_quic::tcp;
 
+use super::shares;
+
 /// The size of each of a socket's two buffers in the kernel, until it is busy.
 pub(crate) const SMALL_BUFFER_BYTES: usize = 16 << 10;
 /// The kernel's memory for a socket with small buffers.
@@ -57,18 +59,17 @@ pub(crate) struct SocketMemory {
 impl SocketMemory {
     /// Half as much as the budget.
     pub(super) const fn beside(budget: u64) -> Self {
-        let part = budget / 128;
         Self {
-            small: 51 * part,
-            large: 12 * part,
-            requests: part,
+            small: shares::SMALL_SOCKETS.of(budget),
+            large: shares::LARGE_BUFFERS.of(budget),
+            requests: shares::MEDIUM_REQUESTS.of(budget),
         }
     }
 
     /// A quarter more, all of it for further sockets.
     pub(super) const fn enlarged(self) -> Self {
         Self {
-            small: self.small + self.total() / 4,
+            small: self.small + shares::MORE_SOCKETS.of(self.total()),
             ..self
         }
     }
@@ -80,7 +81,7 @@ impl SocketMemory {
     /// Lowers all parts if the memory limit has no room for them. `spare` is what the limit leaves beside the budget. A quarter of that
     /// stays for the program and its allocator, and `udp_buffers` for the sockets of the lanes.
     pub(crate) fn within(self, spare: u64, udp_buffers: u64) -> Self {
-        let room = (spare / 4 * 3).saturating_sub(udp_buffers);
+        let room = shares::ALL_SOCKETS.of(spare).saturating_sub(udp_buffers);
         // Even a budget that leaves no room must let a few clients in.
         let sixty_fourths = (room / (self.total() / 64)).clamp(16, 64);
         Self {
@@ -88,11 +89,6 @@ impl SocketMemory {
             large: self.large / 64 * sixty_fourths,
             requests: self.requests / 64 * sixty_fourths,
         }
-    }
-
-    /// What sockets of this many bytes take from the budget's share for connections.
-    pub(crate) const fn excess(self, socket_bytes: u64) -> u64 {
-        socket_bytes.saturating_sub(self.small)
     }
 }
 

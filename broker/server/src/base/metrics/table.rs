@@ -61,7 +61,7 @@ metrics! {
     CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
         "Highest number of connections of Felix's clients: max_connections, or less if memory_budget allows fewer";
     CONNECTIONS_USED = "gauge" "felix_connections_used_ratio" [""]
-        "How near the broker is to refusing connections of some kind, from 0 to 1: the fullest of memory, open files and max_connections";
+        "How near the broker is to refusing connections or the shards that they open, from 0 to 1: the fullest of memory, open files and max_connections";
     STALLED_CLIENTS = "counter" "felix_connections_stalled_total" [""]
         "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
     EVICTED_CLIENTS = "counter" "felix_connections_evicted_total" [""]

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use crate::{
     base::{
-        limiter::{Limiter, Permit},
-        memory::{Budget, CONNECTION_BYTES, SocketKind},
+        memory::{Budget, CONNECTION_BYTES, ConnectionShare, SocketKind, fullest, shares},
+        pool::{Permit, Pool},
     },
     net::tcp_buffers::{SocketPermit, TcpBuffers},
 };
@@ -16,9 +16,6 @@ use crate::{
 /// File descriptors that clients never get: the log keeps up to 480 segments open, each HTTP port has up to 128 connections, and
 /// each lane has a few.
 const RESERVED_DESCRIPTORS: u64 = 2048;
-
-/// The reserve for replacements is at most the connections that fit into memory divided by this. Each replacement soon frees another.
-const REPLACEMENT_PART: usize = 32;
 
 /// What a TCP socket is refused for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -33,12 +30,16 @@ pub(crate) enum MissingResource {
 pub(crate) struct ConnectionPermits {
     /// The setting, which counts all kinds together.
     max_connections: usize,
-    /// Connections of Felix's clients over both transports, and handshakes that may become one.
-    quic: Limiter,
-    kafka: Limiter,
-    quic_sockets: Limiter,
-    socket_bytes: Limiter,
-    descriptors: Limiter,
+    /// The bytes of the connections of Felix's clients over both transports, and handshakes that may become one.
+    quic: Pool,
+    kafka: Pool,
+    quic_sockets: Pool,
+    /// The bytes of TCP sockets beside the budget.
+    pub(crate) small_sockets: Pool,
+    /// The bytes of TCP sockets for which `small_sockets` had no room.
+    further_sockets: Pool,
+    pub(super) share: ConnectionShare,
+    descriptors: Pool,
     pub(crate) buffers: Arc<TcpBuffers>,
     budget: Budget,
 }
@@ -48,25 +49,34 @@ impl ConnectionPermits {
     pub(crate) fn new(
         max_connections: usize,
         budget: Budget,
+        share: ConnectionShare,
         open_files: Option<u64>,
         buffers: Arc<TcpBuffers>,
     ) -> Self {
-        let counter = || Limiter::new(usize::MAX);
+        let counter = || Pool::new(usize::MAX);
         Self {
             max_connections,
-            quic: Limiter::new(max_connections.min(budget.max_connections(0))),
+            quic: share
+                .connections
+                .part(max_connections.min(budget.max_connections(0)) * CONNECTION_BYTES),
             kafka: counter(),
             quic_sockets: counter(),
-            socket_bytes: counter(),
-            descriptors: Limiter::new(open_files.map_or(usize::MAX, max_descriptors)),
+            small_sockets: Pool::of_bytes(budget.sockets.small),
+            further_sockets: share.connections.part(usize::MAX),
+            share,
+            descriptors: Pool::new(open_files.map_or(usize::MAX, max_descriptors)),
             buffers,
             budget,
         }
     }
 
     /// The maximum number of connections of Felix's clients.
-    pub(crate) const fn limit(&self) -> usize {
-        self.quic.limit()
+    pub(crate) fn limit(&self) -> usize {
+        self.quic.limit() / CONNECTION_BYTES
+    }
+
+    fn quic_count(&self) -> usize {
+        self.quic.count() / CONNECTION_BYTES
     }
 
     /// The maximum number of connections if all are of this kind.
@@ -76,16 +86,21 @@ impl ConnectionPermits {
         self.max_connections.min(by_descriptors).min(by_memory)
     }
 
-    /// The maximum number of connections of Felix's clients beside the present sockets, with this many kept for replacements.
+    /// The maximum number of connections of Felix's clients beside the present sockets and readers, with this many kept for replacements.
     fn quic_limit(&self, reserve: usize) -> usize {
-        let by_memory = self.budget.max_connections(self.socket_bytes());
+        let of_others = self.share.connections.count().saturating_sub(self.quic.count());
+        let beside_readers = self.share.room_for_connections().saturating_sub(of_others) / CONNECTION_BYTES;
+        let by_memory = self
+            .budget
+            .max_connections(self.further_sockets.count())
+            .min(beside_readers);
         let by_setting = self.max_connections.saturating_sub(self.kafka.count());
         by_setting.min(by_memory.saturating_sub(reserve))
     }
 
     /// The same for new clients.
     fn present_limit(&self) -> usize {
-        let most = self.budget.max_connections(0) / REPLACEMENT_PART;
+        let most = shares::REPLACEMENTS.of_usize(self.budget.max_connections(0));
         self.quic_limit(self.quic_sockets.count().min(most))
     }
 
@@ -96,24 +111,16 @@ impl ConnectionPermits {
 
     /// How near the broker is to refusing a connection of some kind, from 0 to 1.
     pub(crate) fn used_ratio(&self) -> f64 {
-        let (quic_bytes, room) = self.tcp_memory(0);
-        let sockets = self.socket_bytes();
-        let counts = [
-            (self.quic.count(), self.present_limit()),
-            (self.quic.count() + self.kafka.count(), self.max_connections),
+        let (tcp_bytes, room) = self.tcp_memory(0);
+        let small = &self.small_sockets;
+        fullest([
+            (self.quic_count(), self.present_limit()),
+            (self.quic_count() + self.kafka.count(), self.max_connections),
             (self.descriptors.count(), self.descriptors.limit()),
-        ];
-        let bytes = [
-            (quic_bytes, room),
-            (quic_bytes + sockets, room + self.budget.sockets.small),
-        ];
-        let all = counts.map(|(used, limit)| (used as u64, limit as u64));
-        let ratio = |(used, limit): (u64, u64)| used as f64 / limit.max(1) as f64;
-        all.into_iter()
-            .chain(bytes)
-            .map(ratio)
-            .fold(0.0, f64::max)
-            .min(1.0)
+            (tcp_bytes, room),
+            (tcp_bytes + small.count(), room + small.limit()),
+            (self.share.connections.count(), self.share.room_for_connections()),
+        ])
     }
 
     /// About how many more connections of this kind fit.
@@ -123,21 +130,24 @@ impl ConnectionPermits {
 
     /// Takes a permit for a connection of a Felix client before its handshake, if one is left.
     pub(crate) fn try_acquire(&self) -> Option<Permit> {
-        let permit = self.quic.try_acquire()?;
-        (self.quic.count() <= self.present_limit()).then_some(permit)
+        let permit = self.quic.try_acquire_many(CONNECTION_BYTES)?;
+        (self.quic_count() <= self.present_limit()).then_some(permit)
     }
 
-    /// Like [`Self::try_acquire`], for a first packet whose sender may be forged. It gets none of the last quarter of the permits.
+    /// Like [`Self::try_acquire`], for a first packet whose sender may be forged. It gets none of the last permits, and closes no idle
+    /// publisher.
     pub(crate) fn try_acquire_unvalidated(&self) -> Option<Permit> {
-        let reserve = (self.limit() / 4).max(1);
-        let permit = self.quic.try_acquire()?;
-        (self.quic.count() + reserve <= self.present_limit()).then_some(permit)
+        let reserve = shares::VALIDATED.of_usize(self.limit()).max(1);
+        let permit = self
+            .quic
+            .try_acquire_within(CONNECTION_BYTES, self.quic.limit())?;
+        (self.quic_count() + reserve <= self.present_limit()).then_some(permit)
     }
 
     /// Like [`Self::try_acquire`], for a connection over UDP that replaces one over TCP. It may use the reserve.
     pub(crate) fn try_acquire_replacement(&self) -> Option<Permit> {
-        let permit = self.quic.try_acquire()?;
-        (self.quic.count() <= self.quic_limit(0)).then_some(permit)
+        let permit = self.quic.try_acquire_many(CONNECTION_BYTES)?;
+        (self.quic_count() <= self.quic_limit(0)).then_some(permit)
     }
 
     /// Like [`Self::try_acquire`], for the connection of a socket of this kind.
@@ -146,53 +156,42 @@ impl ConnectionPermits {
             return self.try_acquire();
         }
         let permit = self.kafka.try_acquire()?;
-        (self.quic.count() + self.kafka.count() <= self.max_connections).then_some(permit)
+        (self.quic_count() + self.kafka.count() <= self.max_connections).then_some(permit)
     }
 
     /// Takes a permit for a TCP socket. Its connection needs a permit too.
     pub(crate) fn try_acquire_tcp_socket(&self, kind: SocketKind) -> Result<SocketPermit, MissingResource> {
         let is_quic = usize::from(kind == SocketKind::Quic);
         let descriptors = self.descriptors.try_acquire_many(kind.descriptors());
-        let bytes = self.socket_bytes.try_acquire_many(kind.bytes() as usize);
+        let bytes = kind.bytes() as usize;
+        let small = self
+            .small_sockets
+            .try_acquire_many(bytes.min(self.small_sockets.free()));
+        let small = small.unwrap_or_else(|| self.small_sockets.empty_permit());
+        let further = self.further_sockets.try_acquire_many(bytes - small.number());
         let socket = self.quic_sockets.try_acquire_many(is_quic);
         let permits = [
             descriptors.ok_or(MissingResource::Descriptors)?,
-            bytes.ok_or(MissingResource::Memory)?,
+            small,
+            further.ok_or(MissingResource::Memory)?,
             socket.ok_or(MissingResource::Memory)?,
         ];
-        let (quic_bytes, room) = self.tcp_memory(is_quic);
-        if quic_bytes + self.budget.sockets.excess(self.socket_bytes()) > room {
+        let (tcp_bytes, room) = self.tcp_memory(is_quic);
+        if tcp_bytes > room || self.share.connections.count() > self.share.room_for_connections() {
             return Err(MissingResource::Memory);
         }
         Ok(self.buffers.permit(permits))
     }
 
-    /// Charges an admitted connection for memory that it keeps until it ends, in the way that a socket is charged.
-    pub(crate) fn try_charge(&self, bytes: usize) -> Option<Permit> {
-        let permit = self.socket_bytes.try_acquire_many(bytes)?;
-        (self.quic.count() <= self.budget.max_connections(self.socket_bytes())).then_some(permit)
-    }
-
-    /// What the QUIC connections over TCP take of the share for connections, and what all connections over TCP may take of it.
-    /// `new_sockets` of the former have no permit for their connection yet.
-    fn tcp_memory(&self, new_sockets: usize) -> (u64, u64) {
+    /// What the connections over TCP take of the share for connections, and what they may take of it. `new_sockets` for QUIC have no
+    /// permit for their connection yet.
+    fn tcp_memory(&self, new_sockets: usize) -> (usize, usize) {
         let sockets = self.quic_sockets.count();
-        let over_udp = (self.quic.count() + new_sockets).saturating_sub(sockets);
+        let over_udp = (self.quic_count() + new_sockets).saturating_sub(sockets);
         (
-            sockets as u64 * CONNECTION_BYTES,
+            sockets * CONNECTION_BYTES + self.further_sockets.count(),
             self.budget.room_for_tcp(over_udp),
         )
-    }
-
-    /// What all admitted sockets are charged, in bytes.
-    pub(crate) fn socket_bytes(&self) -> u64 {
-        self.socket_bytes.count() as u64
-    }
-
-    /// What connections, sockets and this number of QUIC streams take of the share for connections.
-    pub(crate) fn memory_used(&self, streams: usize) -> u64 {
-        self.budget
-            .connections_used(self.quic.count(), self.socket_bytes(), streams)
     }
 }
 
@@ -209,7 +208,7 @@ mod tests {
     use std::{iter::from_fn, time::Duration};
 
     use super::*;
-    use crate::base::memory::STREAM_BYTES;
+    use crate::base::memory::{OWN_BYTES, STREAM_BYTES, SUBSCRIPTION_BYTES};
 
     const KINDS: [SocketKind; 4] = [
         SocketKind::Quic,
@@ -222,6 +221,7 @@ mod tests {
         ConnectionPermits::new(
             max_connections,
             budget,
+            ConnectionShare::new(budget.connections, true),
             open_files,
             TcpBuffers::new(0, Duration::ZERO),
         )
@@ -270,7 +270,7 @@ mod tests {
     fn connections_and_sockets_share_their_memory() {
         let budget = Budget::new(64 << 20);
         let permits = permits(10_000, budget, None);
-        let share = budget.connections * 3 / 4;
+        let share = budget.connections as usize * 3 / 4;
         for kind in KINDS {
             for udp in [0, 100, permits.limit()] {
                 let _first: Vec<_> = from_fn(|| permits.try_acquire()).take(udp).collect();
@@ -282,12 +282,12 @@ mod tests {
                     last.len() >= (permits.limit() - udp) / 8,
                     "TCP leaves a reserve for UDP"
                 );
-                let used = permits.memory_used(0);
+                let used = permits.share.used();
                 assert!(share - CONNECTION_BYTES < used && used <= share);
                 assert!(permits.try_acquire_unvalidated().is_none() && permits.are_half_taken());
             }
         }
-        assert_eq!((permits.memory_used(0), permits.socket_bytes()), (0, 0));
+        assert_eq!((permits.share.used(), permits.small_sockets.count()), (0, 0));
     }
 
     #[test]
@@ -332,7 +332,43 @@ mod tests {
         for budget in [32 << 20, 512 << 20, 32 << 30] {
             let most = Budget::new(budget).for_many_connections();
             let connections = most.max_tcp_connections(SocketKind::KafkaPlaintext) as u64;
-            assert!(connections * STREAM_BYTES <= budget / 4 / 2, "{connections}");
+            assert!(
+                connections * STREAM_BYTES as u64 <= budget / 4 / 2,
+                "{connections}"
+            );
+        }
+    }
+
+    /// Connects subscribers of this many shards until one is refused. A publisher of 64 shards still has to fit then.
+    fn count_subscribers(budget: Budget, kind: Option<SocketKind>, shards: usize) -> usize {
+        let permits = permits(usize::MAX, budget, None);
+        let share = &permits.share;
+        let bytes = (shards * SUBSCRIPTION_BYTES).saturating_sub(OWN_BYTES);
+        let subscribers = Vec::from_iter(from_fn(|| {
+            connect(&permits, kind).zip(share.try_for_reader(bytes))
+        }));
+        assert!(share.used_ratio() > 0.98);
+        let _publisher = connect(&permits, kind).unwrap();
+        let _others = fill(&permits, None);
+        assert!(share.open_shards.try_acquire_many(64 * STREAM_BYTES).is_some());
+        subscribers.len()
+    }
+
+    #[test]
+    fn a_pod_of_1_gibibyte_takes_1500_subscribers_of_16_shards() {
+        for kind in [None, Some(SocketKind::Quic)] {
+            assert!(count_subscribers(Budget::new(512 << 20), kind, 16) >= 1500);
+        }
+    }
+
+    #[test]
+    fn the_guide_to_sizing_says_how_many_subscribers_fit() {
+        let page = include_str!("../../../../../docs/src/sizing.md").replace(',', "");
+        for shards in [16, 64, 256] {
+            let budgets = [Budget::new(512 << 20), Budget::with_peers(512 << 20)];
+            let [one, several] = budgets.map(|budget| count_subscribers(budget, None, shards));
+            let row = format!("| {shards} | {one} | {several} |");
+            assert!(page.contains(&row), "sizing.md lacks the row\n{row}");
         }
     }
 

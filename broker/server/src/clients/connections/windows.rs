@@ -1,11 +1,11 @@
 //! Computes the QUIC flow control windows of connections. The connections that use a window share its memory. It has no IO and no clock.
 
-use std::{
-    ops::RangeInclusive,
-    time::{Duration, Instant},
-};
+use std::ops::RangeInclusive;
 
-use crate::net::windows::{FIRST_WINDOW, STREAM_WINDOW};
+use crate::{
+    base::memory::shares,
+    net::windows::{FIRST_WINDOW, STREAM_WINDOW},
+};
 
 /// Bytes that a parked publisher adds to its connection's receive window. QUIC grants the client more credit only when an eighth of
 /// the whole window is free. Without an extra part for that, one publisher could block all others.
@@ -13,10 +13,11 @@ pub(super) const PARKED_WINDOW: u64 = (STREAM_WINDOW as u64).div_ceil(7) * 8;
 /// The range of a connection's window, in bytes. Even a fast path gains nothing from more.
 const RANGE: RangeInclusive<u64> = FIRST_WINDOW as u64..=8 << 20;
 
-/// A connection is busy once it has moved this many bytes in one direction within [`BUSY_WITHIN`]. The smallest window allows that
-/// up to a round trip of 250 ms.
+/// A connection is busy once it has moved this many bytes in one direction between two ticks, which are a second apart. The smallest
+/// window allows that up to a round trip of 250 ms.
 pub(super) const BUSY_BYTES: u64 = 32 << 10;
-const BUSY_WITHIN: Duration = Duration::from_secs(1);
+/// It stays busy for this many ticks, so that a short pause changes no window.
+const BUSY_TICKS: u8 = 3;
 
 /// How a connection uses one of its two windows.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -26,8 +27,7 @@ pub(super) enum Activity {
     Idle,
     /// It has publishers or subscriptions.
     Open,
-    /// These have been busy. It stays so until the last of them ends, because a client keeps the credit and QUIC the data that a
-    /// larger window has allowed. Passing that window on would leave an overcommit with each client that had one burst.
+    /// These have lately moved many bytes, or QUIC still holds bytes from that time.
     Busy,
 }
 
@@ -35,9 +35,8 @@ pub(super) enum Activity {
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Streams {
     pub(super) count: usize,
-    is_busy: bool,
-    /// When they had last moved [`BUSY_BYTES`].
-    moved_at: Option<Instant>,
+    /// The number of ticks for which they stay busy.
+    busy_ticks: u8,
 }
 
 impl Streams {
@@ -48,20 +47,30 @@ impl Streams {
         } else {
             self.count.saturating_sub(1)
         };
-        self.is_busy &= self.count > 0;
+        if self.count == 0 {
+            self.busy_ticks = 0;
+        }
     }
 
-    /// They have moved another [`BUSY_BYTES`].
-    pub(super) fn record_traffic(&mut self, now: Instant) {
-        let former = self.moved_at.replace(now);
-        self.is_busy |= self.count > 0 && former.is_some_and(|former| now - former <= BUSY_WITHIN);
+    /// They have moved this many bytes since the last tick.
+    pub(super) const fn record_traffic(&mut self, bytes: u64) {
+        if self.count > 0 && bytes >= BUSY_BYTES {
+            self.busy_ticks = BUSY_TICKS;
+        }
+    }
+
+    /// A stalled connection stays busy while it `holds_data`. Otherwise one blocked client after the other would fill the same part.
+    pub(super) fn tick(&mut self, holds_data: impl FnOnce() -> bool) {
+        if self.busy_ticks != 1 || !holds_data() {
+            self.busy_ticks = self.busy_ticks.saturating_sub(1);
+        }
     }
 
     pub(super) const fn activity(&self) -> Activity {
-        match (self.count, self.is_busy) {
+        match (self.count, self.busy_ticks) {
             (0, _) => Activity::Idle,
-            (_, false) => Activity::Open,
-            (_, true) => Activity::Busy,
+            (_, 0) => Activity::Open,
+            _ => Activity::Busy,
         }
     }
 }
@@ -112,10 +121,11 @@ impl Windows {
     /// Subtracts the initial windows of the maximum number of `connections` from the share.
     pub(super) const fn new(share: u64, connections: usize) -> Self {
         let first = connections as u64 * FIRST_WINDOW as u64;
-        let half = WindowPool::new(share.saturating_sub(first) / 2);
+        let rest = share.saturating_sub(first);
+        let busy = shares::BUSY_WINDOWS.of(rest);
         Self {
-            open: half,
-            busy: half,
+            open: WindowPool::new(rest - busy),
+            busy: WindowPool::new(busy),
         }
     }
 
@@ -219,9 +229,10 @@ pub(super) struct SendWindow {
 }
 
 impl SendWindow {
-    pub(super) fn change(&mut self, window: u64) {
-        self.present = window;
+    /// Returns whether the window has had another size.
+    pub(super) fn change(&mut self, window: u64) -> bool {
         self.largest = self.largest.max(window);
+        std::mem::replace(&mut self.present, window) != window
     }
 
     /// What QUIC may hold beyond the window.
@@ -255,7 +266,7 @@ impl Parking {
     /// Takes a permit only from the first half. A throttled publisher keeps it for as long as it floods, and the publishers of other
     /// streams need some too.
     pub(super) const fn enter_throttled(&mut self) -> bool {
-        self.taken < self.permits / 2 && self.enter()
+        self.taken < shares::THROTTLED_PARKING.of(self.permits) && self.enter()
     }
 
     pub(super) const fn leave(&mut self) {
@@ -303,22 +314,36 @@ mod tests {
     }
 
     #[test]
-    fn streams_are_busy_from_their_first_burst_until_the_last_of_them_ends() {
-        let start = Instant::now();
+    fn streams_are_busy_from_a_burst_until_the_last_of_them_ends() {
         let mut streams = Streams::default();
-        let after = |streams: &mut Streams, milliseconds| {
-            streams.record_traffic(start + Duration::from_millis(milliseconds));
-            streams.activity()
-        };
-        assert_eq!([0, 1].map(|at| after(&mut streams, at)), [Idle, Idle]);
+        streams.record_traffic(BUSY_BYTES);
         streams.change(true);
-        let activities = [2000, 4000, 4500, 60_000].map(|at| after(&mut streams, at));
-        assert_eq!(activities, [Open, Open, Busy, Busy]);
+        assert_eq!(streams.activity(), Open);
+        streams.record_traffic(BUSY_BYTES);
         let activities = [true, false, false, true].map(|more| {
             streams.change(more);
             streams.activity()
         });
         assert_eq!(activities, [Busy, Busy, Idle, Open]);
+    }
+
+    #[test]
+    fn quiet_streams_stop_being_busy_once_they_hold_no_data() {
+        let mut streams = Streams::default();
+        streams.change(true);
+        let mut tick = |bytes, holds_data| {
+            streams.record_traffic(bytes);
+            streams.tick(|| holds_data);
+            streams.activity()
+        };
+        let traffic = [BUSY_BYTES, 0, BUSY_BYTES, BUSY_BYTES - 1, BUSY_BYTES - 1];
+        assert_eq!(
+            traffic.map(|bytes| tick(bytes, false)),
+            [Busy, Busy, Busy, Busy, Open]
+        );
+        assert_eq!(tick(0, true), Open);
+        assert_eq!(traffic.map(|bytes| tick(bytes, true)), [Busy; 5]);
+        assert_eq!(tick(0, false), Open);
     }
 
     /// A model of a receive window in QUIC. `allowed` is what the client may have unread.

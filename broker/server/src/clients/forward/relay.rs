@@ -22,7 +22,8 @@ use tokio::{
 use crate::{
     auth::session::Session,
     base::{
-        limiter::{Limiter, Permit},
+        memory::shares,
+        pool::{Permit, Pool},
         request_error::{RequestError, error_code},
     },
     clients::{refusal::encode, route_updates::Redirects},
@@ -38,6 +39,8 @@ use crate::{
 const CONNECTION_BYTES: usize = 48 << 10;
 const MIN_WINDOW: usize = 32 << 10;
 const MAX_WINDOW: usize = 4 << 20;
+/// A relay may exceed its window by the pieces that wait for its client, divided by this.
+const ADVANCE_DIVISOR: usize = 8;
 /// Idle timeout of a relay.
 const LINGER: Duration = Duration::from_secs(2);
 /// Idle timeout of a relay while memory is short.
@@ -53,7 +56,7 @@ type Slot = Arc<Mutex<Weak<Relay>>>;
 /// The relays of one client.
 pub(crate) struct Relays {
     pub(crate) cluster: Arc<Cluster>,
-    memory: Limiter,
+    memory: Pool,
     client: Connection,
     session: Arc<Session>,
     features: u64,
@@ -64,6 +67,8 @@ pub(crate) struct Relays {
 
 pub(super) struct Relay {
     connection: Connection,
+    /// The bytes that may be in flight in each direction.
+    window: u32,
     /// The boot id of the leader's process that it is connected to.
     boot_id: u64,
     /// The feature bits of the leader's `welcome`.
@@ -214,6 +219,7 @@ impl Relays {
             .connect(link.connection.remote_address(), window as u32)
             .await
             .ok()?;
+        connection.set_send_window(window as u64);
         let (mut opening, _) = connection.open_bi().await.ok()?;
         protocol::write(
             &mut opening,
@@ -227,6 +233,7 @@ impl Relays {
         let control = Mutex::new(connection.open_bi().await.ok()?);
         let relay = Relay {
             connection,
+            window: window as u32,
             boot_id: link.boot_id,
             features: 0,
             control,
@@ -256,10 +263,12 @@ pub(super) fn takes_no_stream(what: &str) -> RequestError {
 
 /// Reserves the memory for a relay, and also returns the size of its window. It retries until the deadline, because clients
 /// that connect to their leaders directly soon free their relays.
-async fn reserve(share: &Limiter, deadline: Instant) -> Option<(Permit, usize)> {
+async fn reserve(share: &Pool, deadline: Instant) -> Option<(Permit, usize)> {
     loop {
-        // The first clients get large windows, and half of the memory is left for many with small ones.
-        let window = ((share.limit() / 2).saturating_sub(share.count()) / 16).clamp(MIN_WINDOW, MAX_WINDOW);
+        let free = shares::LARGE_RELAYS
+            .of_usize(share.limit())
+            .saturating_sub(share.count());
+        let window = shares::RELAY_WINDOW.of_usize(free).clamp(MIN_WINDOW, MAX_WINDOW);
         if let Some(memory) = share.try_acquire_many(CONNECTION_BYTES + 2 * window) {
             return Some((memory, window));
         }
@@ -271,6 +280,15 @@ async fn reserve(share: &Limiter, deadline: Instant) -> Option<(Permit, usize)> 
 }
 
 impl Relay {
+    /// Gives the leader a little credit for bytes that a slow client has taken. QUIC would wait until an eighth of the window is read,
+    /// and the client's acks would wait at the leader for as long. The next reads pay the advance off.
+    pub(super) fn advance_credit(&self, taken_bytes: usize) {
+        let advance = (taken_bytes / ADVANCE_DIVISOR) as u32;
+        // QUIC announces every growth of the window at once.
+        self.connection.set_receive_window((self.window + advance).into());
+        self.connection.set_receive_window(self.window.into());
+    }
+
     /// Sends a request. `None` if no response comes. The relay is then closed, because a late response would be mistaken for the
     /// next one.
     async fn request(&self, request: &Frame) -> Option<Result<Frame, RequestError>> {
@@ -320,9 +338,9 @@ impl Relay {
     }
 
     /// Keeps the relay open between two uses until its idle timeout, and closes it with the client's connection.
-    async fn linger(self: Arc<Self>, client: Connection, share: Limiter) {
+    async fn linger(self: Arc<Self>, client: Connection, share: Pool) {
         let pause = || {
-            if share.count() < share.limit() / 2 {
+            if share.count() < shares::LARGE_RELAYS.of_usize(share.limit()) {
                 LINGER
             } else {
                 SHORT_LINGER

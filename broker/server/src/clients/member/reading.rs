@@ -2,11 +2,15 @@
 
 use std::{
     future::pending,
-    sync::atomic::{AtomicU64, Ordering::Relaxed},
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
     time::Duration,
 };
 
-use felix_wire::{ErrorCode, Frame, FrameHead, FrameKind, MAX_REQUEST_BYTES, Reply};
+use bytes::Buf as _;
+use felix_wire::{ErrorCode, Frame, FrameHead, FrameKind, MAX_REQUEST_BYTES, Offset, Reply};
 use tokio::time;
 
 use super::postponing;
@@ -23,12 +27,16 @@ use crate::{
 
 /// The interval at which a large reply that is still arriving counts as a heartbeat.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_millis(100);
+/// How often a reply that waits for its requester checks whether there is room.
+const ROOM_CHECK: Duration = Duration::from_millis(5);
+/// How long a reply may wait if its connection cannot be parked. It then blocks the heartbeats and batches of other QUIC streams.
+const MAX_UNPARKED_WAIT: Duration = Duration::from_secs(1);
 /// Stands for the bytes of a reply that have arrived, while the broker does not read it for lack of memory.
 const AWAITS_PERMIT: u64 = u64::MAX;
 
 pub(super) struct Reading<'a> {
     pub(super) context: &'a BrokerContext,
-    pub(super) connection: &'a ConnectionState,
+    pub(super) connection: &'a Arc<ConnectionState>,
     pub(super) membership: &'a Membership<'a>,
     pub(super) max_reply_bytes: usize,
 }
@@ -83,26 +91,41 @@ impl Reading<'_> {
             Err(error) => Err(error),
         };
         match read {
+            Ok(Frame::Reply(reply)) if self.membership.reply_has_to_wait(reply.offset)? => {
+                Box::pin(self.wait_for_requester(reply.offset)).await?;
+                Ok(Some(Frame::Reply(reply)))
+            }
             Ok(frame) => Ok(Some(frame)),
             Err(FrameError::End | FrameError::Read(_)) => Ok(None),
             Err(error @ (FrameError::Cut | FrameError::Decode(_))) => Err(error.into()),
         }
     }
 
-    /// Reads a reply as a publisher's batch is read: with a memory permit, and within a time.
+    /// Reads a reply as a publisher's batch is read: with a memory permit, and with a timeout.
     async fn large_reply(&self, reader: &mut FrameReader, head: FrameHead) -> Result<Frame, RequestError> {
+        let offset = Offset(reader.body(Reply::FIXED_LEN).await?.get_u64_le());
+        let length = head.length as usize - Reply::FIXED_LEN;
         let arrived = AtomicU64::new(AWAITS_PERMIT);
         let mut counted = 0;
         let read = async {
-            let _permit = self.connection.in_flight().take(head.length).await;
+            let _permit = loop {
+                let permit = self.connection.in_flight().acquire(length).await;
+                if !self.membership.reply_has_to_wait(offset)? {
+                    break permit;
+                }
+                // Publishers must not wait for a slow requester.
+                drop(permit);
+                self.wait_for_requester(offset).await?;
+            };
             let on_progress = |bytes| arrived.store(bytes, Relaxed);
             on_progress(0);
-            read_body(self.connection, reader, head.length as usize, on_progress).await
+            read_body(self.connection, reader, length, on_progress).await
         };
         tokio::pin!(read);
         loop {
             if let Ok(body) = time::timeout(HEARTBEAT_INTERVAL, &mut read).await {
-                return Ok(Frame::decode(head.kind, body?.freeze()).map_err(FrameError::from)?);
+                let value = body?.freeze();
+                return Ok(Frame::Reply(Reply { offset, value }));
             }
             // The member's heartbeats wait behind the reply. A member that has died sends no more of it.
             let bytes = arrived.load(Relaxed);
@@ -111,6 +134,30 @@ impl Reading<'_> {
                 self.membership.apply(|groups, own| groups.heartbeat(own))?;
             }
         }
+    }
+
+    /// Waits until the requester has room for the reply to the request at `offset`, is gone, or has timed out. The replies to
+    /// other requesters wait behind it, so it is given up before those time out.
+    async fn wait_for_requester(&self, offset: Offset) -> Result<(), RequestError> {
+        let began = time::Instant::now();
+        let mut parked = None;
+        while self.membership.reply_has_to_wait(offset)? {
+            parked = parked.or_else(|| self.connection.park());
+            let blocks_connection = parked.is_none() && began.elapsed() > MAX_UNPARKED_WAIT;
+            let are_others_late = self
+                .membership
+                .apply(|groups, own| Ok(groups.are_others_late(own, offset)))?;
+            if blocks_connection || are_others_late {
+                tracing::debug!(offset = offset.0, "a reply to a slow requester is dropped");
+                self.membership
+                    .apply(|groups, own| groups.abandon_request(own, offset))?;
+                break;
+            }
+            // The member's heartbeats wait behind the reply.
+            self.membership.apply(|groups, own| groups.heartbeat(own))?;
+            time::sleep(ROOM_CHECK).await;
+        }
+        Ok(())
     }
 
     fn too_large(&self) -> RequestError {

@@ -12,7 +12,7 @@ use std::{
 use bytes::Bytes;
 use felix_core::MemberOutput;
 use felix_log::Read;
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use felix_wire::{ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
 use tokio::time::{self, Instant};
 
@@ -28,7 +28,6 @@ use crate::{
         connections::ConnectionState,
         refusal::encode,
         slices::{SliceWriter, write_failed},
-        write_slots::WriteQueue,
     },
     context::BrokerContext,
     shards::{shard::Membership, streams::Stream, unpacker::Unpacker},
@@ -210,7 +209,7 @@ impl<'a> MemberWriter<'a> {
         let stored_bytes = stored.batch_bytes();
         let stored = &stored;
         let taken = AtomicU64::new(0);
-        let slices = SliceWriter::new(context, self.connection, WriteQueue::Normal, &taken);
+        let slices = SliceWriter::new(context, self.connection, &taken);
         let unpack = move || plain_chunks(&context.unpacker, stored);
         // This stays set if the future is dropped, or fails between two slices.
         self.is_mid_frame = true;
@@ -233,7 +232,7 @@ impl<'a> MemberWriter<'a> {
         self.is_mid_frame = true;
         let written = tokio::select! {
             biased;
-            written = self.connection.write(send, chunks, WriteQueue::Normal, count) => written,
+            written = self.connection.write(send, chunks, FrameClass::Interleaved, count) => written,
             // This is polled only if QUIC cannot take the write at once.
             error = self.hold(bytes, &taken) => return Err(error),
         };

@@ -4,13 +4,13 @@
 use std::{
     collections::VecDeque,
     future::{Future, poll_fn},
-    sync::atomic::Ordering::Relaxed,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     task::Poll,
     time::Duration,
 };
 
 use bytes::{Bytes, BytesMut};
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use felix_wire::{AckEntry, Acks, ErrorCode, Frame, MAX_ACKS_PER_FRAME, MAX_UNACKED_BATCHES};
 use tokio::time::{self, Instant};
 
@@ -19,11 +19,13 @@ use crate::{
     base::{
         request_error::{RequestError, close_code},
         shutdown::Phase,
-        stall_timeout::{BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, StallTimeout},
+        stall_timeout::{
+            BATCH_CHECK, BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, MIN_BLOCKING_THROUGHPUT,
+            StallTimeout,
+        },
     },
-    clients::write_slots::WriteQueue,
     service::publisher::{Added, ShardPublisher},
-    shards::shard::Ended,
+    shards::{replies::Replies, shard::Ended},
 };
 
 /// If the batches have fewer bytes than this, about a packet, their deliveries are sent before their acks.
@@ -32,6 +34,8 @@ const DELIVERED_FIRST: usize = 2 << 10;
 const ACKS_GATHERED: usize = MAX_ACKS_PER_FRAME / 2;
 /// Timeout for the log's last syncs when a publisher ends.
 const LOG_TIMEOUT: Duration = BATCH_TIMEOUT;
+/// How long a requester that hardly reads may make responders wait. It is short, because other requests time out meanwhile.
+const REPLIES_GRACE: Duration = Duration::from_secs(2);
 
 /// A batch that was given to the shard and waits for its ack.
 #[derive(Debug, Default)]
@@ -180,10 +184,15 @@ impl Publisher {
     /// meanwhile, not even a batch that holds memory already.
     pub(super) async fn write_chunk(&self, send: &mut SendStream, chunk: Bytes) -> Result<(), RequestError> {
         let mut chunks = [chunk];
+        let taken = AtomicU64::new(0);
+        let count = |bytes| {
+            taken.fetch_add(bytes as u64, Relaxed);
+        };
         let written = tokio::select! {
             biased;
-            written = self.connection.write(send, &mut chunks, WriteQueue::Normal, |_| {}) => written,
-            () = self.acks_block_others() => {
+            written = self.connection.write(send, &mut chunks, FrameClass::Urgent, count) => written,
+            // Boxed only if the write waits, so that the task stays small.
+            () = async { Box::pin(self.acks_block_others(&taken)).await } => {
                 let refused = unread();
                 // An error frame cannot follow: the stream may be in the middle of a frame, and flow control blocks it anyway.
                 send.reset(close_code(refused.refusal.code));
@@ -244,22 +253,28 @@ impl Publisher {
         }
     }
 
-    /// Completes when a write of acks has been blocked for [`BATCH_TIMEOUT`], or for [`BATCH_GRACE`] while others wait for memory,
-    /// replies were dropped, or the broker is stopping.
-    async fn acks_block_others(&self) {
-        let poll = || {
-            let holds_memory = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
-            let replies = self.inner.mailbox.replies();
-            let holds_replies = replies.is_some_and(|replies| {
-                replies.has_overflowed() || self.inner.context.memory.keeps_publishers_out()
-            });
-            (
-                holds_memory || holds_replies || self.inner.context.stopping.has_reached(Phase::Leaving),
-                0,
-            )
-        };
-        let too_slow = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT).expired(poll);
-        time::timeout(BATCH_TIMEOUT, too_slow).await.ok();
+    /// Completes when a write has made no progress for [`BATCH_TIMEOUT`], or too little while others wait for its memory or the broker
+    /// is stopping.
+    async fn acks_block_others(&self, taken: &AtomicU64) {
+        let context = &self.inner.context;
+        let replies = self.inner.mailbox.replies();
+        let mut stopped = StallTimeout::new(BATCH_TIMEOUT, 1);
+        let mut for_publishers = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT);
+        let mut for_responders = StallTimeout::new(REPLIES_GRACE, MIN_BLOCKING_THROUGHPUT);
+        loop {
+            time::sleep(BATCH_CHECK).await;
+            let now = Instant::now();
+            let taken = taken.load(Relaxed);
+            let holds_batch = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
+            let holds_replies = replies.is_some() && context.memory.keeps_publishers_out();
+            let is_urgent = holds_batch || holds_replies || context.stopping.has_reached(Phase::Leaving);
+            if stopped.record(now, true, taken)
+                || for_publishers.record(now, is_urgent, taken)
+                || for_responders.record(now, replies.is_some_and(Replies::is_full), taken)
+            {
+                return;
+            }
+        }
     }
 }
 

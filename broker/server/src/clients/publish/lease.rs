@@ -17,8 +17,7 @@ use tokio::sync::oneshot;
 use crate::{
     base::{
         clock::Clock,
-        idlers::{IdleHolder, ReclaimablePermit},
-        limiter::Permit,
+        pool::{IdleHolder, Permit},
     },
     context::BrokerContext,
 };
@@ -26,8 +25,6 @@ use crate::{
 /// A publisher keeps its permit for this long after its last ack. Clients before 0.5.0 open it again at once, and may then take the
 /// permit of the next one, so this also bounds how often they do.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
-/// The shared permits divided by this stay for publishers, once any has given its permit back.
-const PUBLISHERS_PART: usize = 8;
 
 /// The state while a frame is read, or waits for the shard.
 const READING: u64 = u64::MAX;
@@ -38,48 +35,23 @@ pub(super) struct Lease {
     /// [`READING`], [`ANSWERING`], or the uptime in milliseconds at which the publisher became idle. Only its own task writes this.
     state: AtomicU64,
     clock: Clock,
-    held: Mutex<Option<Held>>,
-}
-
-/// Dropping the sender tells the publisher's task.
-enum Held {
-    Firm {
-        _permit: Permit,
-        _taken: oneshot::Sender<()>,
-    },
-    Lent {
-        _loan: ReclaimablePermit,
-        _taken: oneshot::Sender<()>,
-    },
+    /// Dropping the sender tells the publisher's task.
+    held: Mutex<Option<(Permit, oneshot::Sender<()>)>>,
 }
 
 impl Lease {
-    /// The receiver completes when the permit was taken. A requester keeps its permit, because replies come only on its QUIC stream.
-    pub(super) fn begin(
-        context: &BrokerContext,
-        permit: Permit,
-        is_requester: bool,
-    ) -> (Arc<Self>, oneshot::Receiver<()>) {
+    /// The receiver completes when the permit was taken. Nobody takes one from the connection's own memory, or that of a requester.
+    pub(super) fn begin(context: &BrokerContext, permit: Permit) -> (Arc<Self>, oneshot::Receiver<()>) {
         let (sender, taken) = oneshot::channel();
-        let is_lent = context.open_streams.has_issued(&permit) && !is_requester;
-        let held = if is_lent {
-            Held::Lent {
-                _loan: context.idlers.lend(permit),
-                _taken: sender,
-            }
-        } else {
-            Held::Firm {
-                _permit: permit,
-                _taken: sender,
-            }
-        };
+        let share = &context.connection_share;
+        let is_lent = share.open_shards.has_issued(&permit);
         let lease = Arc::new(Self {
             state: AtomicU64::new(ANSWERING),
             clock: context.clock,
-            held: Mutex::new(Some(held)),
+            held: Mutex::new(Some((permit, sender))),
         });
         if is_lent {
-            context.idlers.add_last(Arc::<Self>::downgrade(&lease));
+            share.idlers.add_last(Arc::<Self>::downgrade(&lease));
         }
         (lease, taken)
     }
@@ -109,14 +81,4 @@ impl IdleHolder for Lease {
         let idle_millis = self.uptime_millis().saturating_sub(self.state.load(Relaxed));
         Duration::from_millis(idle_millis) >= IDLE_AFTER && self.held.lock().take().is_some()
     }
-}
-
-/// Whether a client that will not give this permit back has to do without it. Otherwise subscriptions could take the permits of idle
-/// publishers one after the other, and leave them none to come back to.
-pub(crate) fn is_kept_for_publishers(context: &BrokerContext, permit: &Permit) -> bool {
-    let permits = &context.open_streams;
-    let never_returned = permits.count().saturating_sub(context.idlers.loans());
-    permits.has_issued(permit)
-        && context.metrics.closed_idle_publishers.get() > 0
-        && never_returned > permits.limit() - permits.limit() / PUBLISHERS_PART
 }

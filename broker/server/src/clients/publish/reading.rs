@@ -13,9 +13,9 @@ use tokio::time;
 use super::{Publisher, pacing::Notice};
 use crate::{
     base::{
-        memory::InFlightPermit,
+        pool::Permit,
         request_error::RequestError,
-        stall_timeout::{BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, StallTimeout},
+        stall_timeout::{BATCH_CHECK, BATCH_TIMEOUT, BatchTimeout, StallTimeout},
     },
     clients::{
         connections::ConnectionState,
@@ -27,8 +27,8 @@ use crate::{
 /// the others have sent may fill the connection's window, so that the rest of the batch cannot come. A slow rate is no reason here,
 /// because it may be that of the connection.
 const BATCH_STOPPED: Duration = Duration::from_secs(2);
-/// How often the progress of a batch is checked.
-const BATCH_CHECK: Duration = Duration::from_millis(BATCH_GRACE.as_millis() as u64 / 4);
+/// The timeout of a batch that is skipped begins again after this many bytes.
+const SKIPPED_AT_ONCE: usize = 16 << 10;
 /// A publisher that has waited for this long is parked: its connection gets a larger receive window for what the publisher has
 /// sent.
 const PARKED_AFTER: Duration = Duration::from_millis(50);
@@ -37,7 +37,7 @@ const PARKED_AFTER: Duration = Duration::from_millis(50);
 pub(super) enum Incoming {
     Batch {
         bytes: BytesMut,
-        permit: InFlightPermit,
+        permit: Permit,
         read_at: u64,
     },
     /// The batch was skipped. It gets this refusal, unless an earlier attempt has stored it.
@@ -130,10 +130,10 @@ impl Publisher {
     /// Waits until subscriptions, the log and the memory budget admit a batch. Meanwhile the publisher holds no memory. Returns
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
     /// connection. `admission` is what the shard has just said.
-    async fn admit(&self, length: u32, admission: Admission) -> Result<Option<InFlightPermit>, RequestError> {
+    async fn admit(&self, length: u32, admission: Admission) -> Result<Option<Permit>, RequestError> {
         if !self.inner.context.memory.is_full()
             && admission == Admission::Open
-            && let Some(permit) = self.connection.in_flight().try_take(length)
+            && let Some(permit) = self.connection.in_flight().try_acquire_many(length as usize)
         {
             return Ok(Some(permit));
         }
@@ -165,7 +165,7 @@ impl Publisher {
     }
 
     /// Sets `is_admitted` once only the permit is missing.
-    async fn wait_for_admission(&self, length: u32, is_admitted: &AtomicBool) -> Option<InFlightPermit> {
+    async fn wait_for_admission(&self, length: u32, is_admitted: &AtomicBool) -> Option<Permit> {
         let sheds = self.inner.stream.sheds();
         if !self.inner.shard.until_admitted(sheds).await {
             return None;
@@ -173,9 +173,9 @@ impl Publisher {
         is_admitted.store(true, Relaxed);
         let in_flight = self.connection.in_flight();
         if sheds {
-            return in_flight.try_take(length);
+            return in_flight.try_acquire_many(length as usize);
         }
-        in_flight.take(length).await
+        Some(in_flight.acquire(length as usize).await)
     }
 }
 
@@ -191,18 +191,18 @@ async fn refuse_batch(
 
 /// Skips a batch, and keeps only its header.
 async fn skip_batch(reader: &mut FrameReader, length: usize) -> Result<Option<BatchHeader>, RequestError> {
-    let reading = async {
-        let mut head = BytesMut::with_capacity(HEADER_LEN);
-        reader.fill(&mut head, length.min(HEADER_LEN)).await?;
-        reader.skip(length - head.len()).await?;
-        Ok::<_, FrameError>(BatchHeader::peek(&head))
-    };
-    Ok(time::timeout(BATCH_TIMEOUT, reading)
-        .await
-        .map_err(|_| late())??)
+    let head = time::timeout(BATCH_TIMEOUT, reader.body(length.min(HEADER_LEN))).await;
+    let head = head.map_err(|_| too_slow())??;
+    for skipped in (head.len()..length).step_by(SKIPPED_AT_ONCE) {
+        let piece = reader.skip(SKIPPED_AT_ONCE.min(length - skipped));
+        time::timeout(BATCH_TIMEOUT, piece)
+            .await
+            .map_err(|_| too_slow())??;
+    }
+    Ok(BatchHeader::peek(&head))
 }
 
-/// Reads a batch or a reply whose memory permit the caller holds, if it comes in time. While it is incomplete, `on_progress`
+/// Reads a batch or a reply whose memory permit the caller holds, unless it stalls. While it is incomplete, `on_progress`
 /// is told now and then how many bytes have come.
 pub(crate) async fn read_body(
     connection: &ConnectionState,
@@ -210,7 +210,7 @@ pub(crate) async fn read_body(
     length: usize,
     on_progress: impl Fn(u64),
 ) -> Result<BytesMut, RequestError> {
-    let begun = time::Instant::now();
+    let mut timeout = BatchTimeout::new(time::Instant::now());
     let mut body = BytesMut::with_capacity(length);
     let mut stall_timeout = StallTimeout::new(BATCH_STOPPED, 1);
     loop {
@@ -219,13 +219,12 @@ pub(crate) async fn read_body(
                 filled?;
                 return Ok(body);
             }
-            Err(_) if begun.elapsed() >= BATCH_TIMEOUT => return Err(late()),
             Err(_) => {
                 let now = time::Instant::now();
                 let moved = body.len() as u64;
                 on_progress(moved);
                 let in_flight = connection.in_flight();
-                let is_slow = in_flight.is_short() && is_too_slow(begun.elapsed(), body.len());
+                let is_slow = timeout.record(now, body.len(), Some(in_flight));
                 if is_slow || stall_timeout.record(now, in_flight.own_is_short(), moved) {
                     return Err(too_slow());
                 }
@@ -234,33 +233,9 @@ pub(crate) async fn read_body(
     }
 }
 
-/// Whether a batch of which `bytes` have arrived within `age` is too slow while others wait.
-fn is_too_slow(age: Duration, bytes: usize) -> bool {
-    let owed = age.saturating_sub(BATCH_GRACE).as_secs_f64() * MIN_BATCH_THROUGHPUT as f64;
-    (bytes as f64) < owed
-}
-
-fn late() -> RequestError {
-    RequestError::new(ErrorCode::Overloaded, "a batch was not complete in time")
-}
-
 fn too_slow() -> RequestError {
     RequestError::new(
         ErrorCode::Overloaded,
-        "a batch came too slowly while others waited for its memory",
+        "a batch has stopped arriving, or came too slowly while others waited for its memory",
     )
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_batch_that_does_not_come_is_given_up_when_others_need_its_memory() {
-        let seconds = Duration::from_secs;
-        assert!(!is_too_slow(seconds(1), 0), "a time of grace");
-        assert!(is_too_slow(seconds(2), (128 << 10) - 1));
-        assert!(!is_too_slow(seconds(2), 128 << 10));
-        assert!(!is_too_slow(seconds(20), 3 << 20), "a pause after much has come");
-    }
 }

@@ -1,10 +1,11 @@
 //! What a requester does beyond a publisher: its opening, the writing of its replies, and the wait for them when the broker stops.
 
-use std::time::Duration;
+use std::{convert::Infallible, pin::pin, time::Duration};
 
 use felix_core::{Answer, Requester};
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, Frame, RESPONDERS_GROUP, SubscriptionName};
+use felix_wire::{Frame, ProducerId, RESPONDERS_GROUP, SubscriptionName};
+use futures::future::{BoxFuture, FutureExt as _, OptionFuture};
 use tokio::time;
 
 use super::{Ending, Grant, Publisher, acks::PendingAcks};
@@ -14,6 +15,7 @@ use crate::{
         shutdown::{DRAIN_INTERVAL, Phase},
     },
     clients::connections::{Role, RoleGuard},
+    shards::replies::Replies,
 };
 
 /// A client that sends a request after each reply gets ack and reply in one packet, if the reply comes within this time. That also
@@ -21,17 +23,21 @@ use crate::{
 const MAX_ACK_WAIT: Duration = Duration::from_millis(50);
 /// An ack waits for at most the requester's timeout divided by this, because a client leaves a QUIC stream whose ack is overdue.
 const ACK_WAIT_DIVISOR: u32 = 8;
+/// While replies wait for their requester, this is how often the broker checks whether it is behind.
+const BACKLOG_CHECK: Duration = Duration::from_millis(10);
 
 /// The state of a publisher whose records are requests.
 pub(super) struct Requests {
     pub(super) requester: Requester,
+    /// The same in all shards of a client's requester.
+    producer: ProducerId,
     /// Replies need a send window, as deliveries do.
     _subscribes: RoleGuard,
 }
 
 impl Publisher {
     /// Makes the publisher a requester that waits this long for each reply.
-    pub(super) fn expect_replies(&mut self, timeout: Duration) {
+    pub(super) fn expect_replies(&mut self, producer: ProducerId, timeout: Duration) {
         let group = SubscriptionName::new(RESPONDERS_GROUP).expect("the name is valid");
         self.inner.shard.open_replies(&self.inner.mailbox);
         self.requests = Some(Box::new(Requests {
@@ -40,8 +46,31 @@ impl Publisher {
                 group,
                 timeout,
             },
+            producer,
             _subscribes: self.connection.begin(Role::Subscribe),
         }));
+    }
+
+    /// Tells the shard whenever this requester is paused or resumed. It is boxed, so that the tasks of other publishers stay small.
+    pub(super) fn follow_pauses(&self) -> OptionFuture<BoxFuture<'_, Infallible>> {
+        let Some(requests) = &self.requests else {
+            return None.into();
+        };
+        let following = async move {
+            let mut is_paused = false;
+            loop {
+                is_paused = !is_paused;
+                self.connection
+                    .paused_requesters
+                    .until(requests.producer, is_paused)
+                    .await;
+                let now = self.inner.context.session_clock.now();
+                self.inner
+                    .shard
+                    .set_requester_paused(&requests.requester, is_paused, now);
+            }
+        };
+        Some(following.boxed()).into()
     }
 
     /// Whether this is a requester, and the broker only waits for the replies to its earlier requests.
@@ -85,7 +114,8 @@ impl Publisher {
         }
     }
 
-    /// Writes the replies that have come, after the acks that gave their requests offsets.
+    /// Writes the replies that have come, after the acks that gave their requests offsets. Meanwhile no further request is read,
+    /// and a requester that is behind is paused.
     pub(super) async fn write_replies(
         &self,
         send: &mut SendStream,
@@ -94,8 +124,28 @@ impl Publisher {
         let (Some(requests), Some(replies)) = (&self.requests, self.inner.mailbox.replies()) else {
             return Ok(());
         };
-        let answers = replies.begin_write();
-        if !answers.is_empty() {
+        let mut pause = None;
+        let mut writing = pin!(self.drain_replies(send, pending, replies, requests.requester.timeout));
+        loop {
+            if let Ok(written) = time::timeout(BACKLOG_CHECK, &mut writing).await {
+                return written;
+            }
+            if replies.is_behind() {
+                pause.get_or_insert_with(|| self.connection.paused_requesters.pause(requests.producer));
+            } else {
+                pause = None;
+            }
+        }
+    }
+
+    async fn drain_replies(
+        &self,
+        send: &mut SendStream,
+        pending: &mut PendingAcks,
+        replies: &Replies,
+        timeout: Duration,
+    ) -> Result<(), RequestError> {
+        while let Some(answers) = replies.begin_write(timeout) {
             self.empty_mailbox(pending);
             let mut bytes = pending.encode();
             for answer in answers {
@@ -110,16 +160,12 @@ impl Publisher {
                     }
                 }
             }
-            self.write_chunk(send, bytes.freeze()).await?;
+            if !bytes.is_empty() {
+                self.write_chunk(send, bytes.freeze()).await?;
+            }
             self.observe_ack_time(pending);
             replies.finish_write();
-            pending.let_next_wait(MAX_ACK_WAIT.min(requests.requester.timeout / ACK_WAIT_DIVISOR));
-        }
-        if replies.has_overflowed() {
-            return Err(RequestError::new(
-                ErrorCode::Overloaded,
-                "the client does not read its replies fast enough",
-            ));
+            pending.let_next_wait(MAX_ACK_WAIT.min(timeout / ACK_WAIT_DIVISOR));
         }
         Ok(())
     }

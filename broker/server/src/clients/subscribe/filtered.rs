@@ -2,7 +2,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use felix_core::{MAX_BATCHES_PER_POLL, Source};
+use felix_core::Source;
 use felix_quic::SendStream;
 use felix_wire::{ErrorCode, FEATURE_PARTITIONER, KeyFilter, KeyPattern, Offset, Subscribe};
 use tokio::{sync::futures::Notified, task};
@@ -46,16 +46,13 @@ impl Subscription<'_> {
             ring: credit.ring.div_ceil(2),
             log: credit.log.div_ceil(2),
         };
-        let polled = filter
-            .poll(&mut self.cursor, credit, &mut self.deliveries)
-            .await?;
+        let polled = filter.poll(&mut self.cursor, credit, &mut Vec::new()).await?;
         if polled.items.is_empty() && polled.read_bytes == 0 {
             self.has_caught_up |= polled.source == Source::Ring;
             return Ok(false);
         }
         let is_parked = filter.is_parked();
         self.progress.advance(filter.lags_from());
-        self.deliveries.shrink_to(MAX_BATCHES_PER_POLL);
         let mut write = Write::of_selected(polled.items, polled.source, self.features);
         // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
         self.taken

@@ -9,10 +9,7 @@ use felix_wire::Batch;
 use super::{Subscription, write::Write};
 use crate::{
     base::request_error::RequestError,
-    clients::{
-        slices::{SliceWriter, slice_bytes},
-        write_slots::WriteQueue,
-    },
+    clients::slices::{SliceWriter, slice_bytes},
     shards::unpacker::Unpacker,
 };
 
@@ -22,7 +19,6 @@ impl Subscription<'_> {
         &self,
         send: &mut SendStream,
         write: &mut Write,
-        queue: WriteQueue,
     ) -> Result<(), RequestError> {
         let context = self.context;
         let mut written = 0;
@@ -34,15 +30,15 @@ impl Subscription<'_> {
                 let plain = plain_chunks(&context.unpacker, batch).await?;
                 chunks.extend(plain);
                 let _held = context.memory.hold(len as u64);
-                self.write_chunks(send, &mut chunks, queue).await?;
+                self.write_chunks(send, &mut chunks).await?;
             } else {
-                self.write_chunks(send, &mut chunks, queue).await?;
-                let slices = SliceWriter::new(context, self.connection, queue, &self.taken);
+                self.write_chunks(send, &mut chunks).await?;
+                let slices = SliceWriter::new(context, self.connection, &self.taken);
                 let unpack = move || plain_chunks(&context.unpacker, batch);
                 slices.write(send, len, None, unpack).await?;
             }
         }
-        self.write_chunks(send, &mut write.chunks[written..], queue).await
+        self.write_chunks(send, &mut write.chunks[written..]).await
     }
 }
 

@@ -15,8 +15,8 @@ use tokio::{
 use super::introduction;
 use crate::{
     base::{
-        limiter::Permit,
         memory::{KERNEL_BYTES, SMALL_BUFFER_BYTES, SocketKind},
+        pool::Permit,
         shutdown::Phase,
     },
     kafka::{closed::Closed, context::KafkaContext},

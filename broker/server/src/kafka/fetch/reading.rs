@@ -14,10 +14,10 @@ use tokio::sync::futures::Notified;
 use super::{Key, order::Outcome};
 use crate::{
     auth::policy::Action,
-    base::request_error::RequestError,
+    base::{pool::Permit, request_error::RequestError},
     kafka::client::Client,
     service::partition::{Partition, records_from},
-    shards::{disk_reads::Unsent, memory_account::HeldByWrite, unpacker::may_wait},
+    shards::{memory_account::HeldByWrite, unpacker::may_wait},
     subscriptions::cursor::ReadCredit,
 };
 
@@ -59,7 +59,7 @@ pub(super) struct Reading<'a> {
     /// There are more records than the response takes.
     is_full: bool,
     /// See [`Self::has_reserved`].
-    reserved: Option<Unsent<'a>>,
+    reserved: Option<Permit>,
     _held: Option<HeldByWrite<'a>>,
 }
 

@@ -16,7 +16,7 @@ use tokio::time::{self, Instant};
 
 use super::{adoption::PendingAdoptions, refusals::behind_refused_batch};
 use crate::{
-    base::{limiter::Permit, request_error::RequestError},
+    base::{pool::Permit, request_error::RequestError},
     kafka::{cache::Cache, client::Client},
     service::{
         partition::Partition,

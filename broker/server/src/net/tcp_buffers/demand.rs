@@ -19,6 +19,8 @@ const GROWTH: usize = 4;
 #[derive(Clone, Copy, Debug)]
 pub(super) struct BufferDemand {
     pub(super) size: usize,
+    /// The most that the kernel is known to grant.
+    largest: usize,
     /// Bytes that have passed `since` the last measurement.
     passed: usize,
     since: Instant,
@@ -29,10 +31,17 @@ impl BufferDemand {
     pub(super) const fn new(now: Instant) -> Self {
         Self {
             size: SMALL_BUFFER_BYTES,
+            largest: LARGEST,
             passed: 0,
             since: now,
             is_busy: false,
         }
+    }
+
+    /// Takes note of what the kernel has granted. A buffer that has got less than its size does not ask for more until it has shrunk.
+    pub(super) fn record_grant(&mut self, granted: usize) {
+        self.largest = if granted < self.size { granted } else { LARGEST };
+        self.size = self.size.min(granted);
     }
 
     /// Counts bytes that have passed. Returns a larger size if the buffer should grow. Most calls do not ask for the time.
@@ -53,7 +62,7 @@ impl BufferDemand {
         if now.duration_since(self.since) >= IDLE_AFTER {
             SMALL_BUFFER_BYTES
         } else if self.is_busy {
-            LARGEST.min(self.size * GROWTH)
+            self.largest.min(self.size * GROWTH)
         } else {
             SMALL_BUFFER_BYTES.max(self.size / 2)
         }
@@ -96,6 +105,16 @@ mod tests {
         assert_eq!(demand.record(LARGEST, || now), None);
         assert_eq!(demand.wanted(now), LARGEST);
         assert_eq!(demand.wanted(now + IDLE_AFTER), SMALL);
+    }
+
+    #[test]
+    fn a_buffer_wants_no_more_than_the_kernel_has_granted() {
+        let now = Instant::now();
+        let mut demand = BufferDemand::new(now);
+        demand.size = 1 << 20;
+        demand.record_grant(416 << 10);
+        assert_eq!(demand.record(LARGEST, || now), None);
+        assert_eq!([demand.size, demand.wanted(now)], [416 << 10; 2]);
     }
 
     #[test]

@@ -22,13 +22,15 @@ use super::{
     kernel::{self, Direction},
 };
 use crate::base::{
-    limiter::Permit,
+    pool::Permit,
     stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
 };
 
 /// How long the client of a closed socket has to take its last bytes, and how often the broker looks whether it has.
 const LINGER_TIMEOUT: Duration = Duration::from_secs(5);
 const LINGER_INTERVAL: Duration = Duration::from_millis(20);
+/// The kernel's bookkeeping for a write that gets a packet of its own.
+const WRITE_OVERHEAD_BYTES: usize = 1 << 10;
 
 /// The sending half of a socket, through which its reads are counted too. Dropping it closes the socket.
 #[derive(Debug)]
@@ -46,6 +48,8 @@ struct State {
     /// In the order of [`Direction`].
     buffers: [Buffer; 2],
     leftover: ReceiveBufferExcess,
+    /// What is left of [`kernel::send_room`]. `None` while the kernel itself keeps the send buffer to its size.
+    send_room: Option<usize>,
     /// All bytes that the kernel has taken.
     sent: u64,
     stall_timeout: StallTimeout,
@@ -79,6 +83,7 @@ impl SendHalf {
         let state = Mutex::new(State {
             buffers: [buffer(), buffer()],
             leftover: ReceiveBufferExcess::default(),
+            send_room: None,
             sent: 0,
             stall_timeout: StallTimeout::new(permit.buffers.stall_timeout, MIN_BLOCKING_THROUGHPUT),
             is_stalled: false,
@@ -107,6 +112,8 @@ impl SendHalf {
         let size = wanted.min(all.fair_size.load(Relaxed));
         if size > buffer.demand.size && all.memory.try_grow(&mut buffer.memory, charge(size)) {
             self.0.resize(state, direction, size);
+            self.0
+                .return_unused(&mut state.buffers[direction as usize], direction);
         }
         if state.buffers[direction as usize].demand.size < wanted {
             all.record_shortage();
@@ -126,7 +133,8 @@ impl tcp::SendHalf for SendHalf {
         loop {
             let most = kernel::max_write(state.buffers[Direction::Send as usize].demand.size);
             let flags = most.map_or(0, |_| kernel::END_OF_PACKET);
-            let length = most.unwrap_or(usize::MAX).min(total - sent);
+            let room = self.0.send_room(&mut state);
+            let length = most.unwrap_or(room).min(total - sent);
             let written = if length == total {
                 tcp::try_send(self.stream(), slices, flags)
             } else {
@@ -138,6 +146,9 @@ impl tcp::SendHalf for SendHalf {
                 Err(_) => return Ok(sent),
             };
             sent += written;
+            if let Some(room) = &mut state.send_room {
+                *room = room.saturating_sub(written + WRITE_OVERHEAD_BYTES);
+            }
             state.sent += written as u64;
             self.record(&mut state, Direction::Send, written);
             if sent == total || written < length {
@@ -197,7 +208,12 @@ impl Socket {
         let socket = self.options();
         let former = std::mem::replace(&mut state.buffers[direction as usize].demand.size, size);
         if direction == Direction::Send {
-            return kernel::resize(&socket, direction, size);
+            let granted = kernel::resize(&socket, direction, size);
+            state.buffers[direction as usize]
+                .demand
+                .record_grant(granted.size);
+            state.send_room = granted.is_unlocked.then_some(0);
+            return;
         }
         let mut old_window = state.leftover.old_window;
         let mut min_size = state.leftover.min_size;
@@ -210,7 +226,10 @@ impl Socket {
             kernel::lower_window(&socket, kept);
         } else {
             old_window = 0;
-            kernel::resize(&socket, direction, kept);
+            let granted = kernel::resize(&socket, direction, kept);
+            state.buffers[direction as usize]
+                .demand
+                .record_grant(granted.size);
         }
         let may_overcommit = old_window.max(min_size) > size;
         let counter = &self.permit.buffers.leftovers;
@@ -219,6 +238,15 @@ impl Socket {
             min_size,
             _counted: counter.try_acquire_many(usize::from(may_overcommit)),
         };
+    }
+
+    /// The most bytes that the next write may have.
+    fn send_room(&self, state: &mut State) -> usize {
+        if state.send_room == Some(0) {
+            let size = state.buffers[Direction::Send as usize].demand.size;
+            state.send_room = Some(kernel::send_room(&self.options(), size));
+        }
+        state.send_room.unwrap_or(usize::MAX)
     }
 
     fn is_drained(&self) -> bool {
@@ -244,12 +272,15 @@ impl Socket {
         self.options().shutdown(Shutdown::Both).ok();
     }
 
-    /// What its receive buffer holds beyond what it has paid for.
+    /// What its buffers hold beyond what it has paid for.
     pub(super) fn overcommit(&self) -> u64 {
         let state = self.state.lock();
-        let Buffer { demand, memory } = &state.buffers[Direction::Receive as usize];
-        let queued = kernel::queued(&self.options(), Direction::Receive);
-        queued.saturating_sub(demand.size.max(memory.number())) as u64
+        let excess = |direction| {
+            let Buffer { demand, memory } = &state.buffers[direction as usize];
+            let queued = kernel::queued(&self.options(), direction);
+            queued.saturating_sub(demand.size.max(memory.number())) as u64
+        };
+        excess(Direction::Receive) + state.send_room.map_or(0, |_| excess(Direction::Send))
     }
 
     /// The sizes that its buffers could use.
@@ -267,11 +298,15 @@ impl Socket {
             if size < demand.size {
                 self.resize(&mut state, direction, size);
             }
-            let Buffer { demand, memory } = &mut state.buffers[direction as usize];
-            if memory.number() > charge(demand.size) {
-                let queued = kernel::queued(&self.options(), direction);
-                memory.shrink_to(charge(demand.size.max(queued)));
-            }
+            self.return_unused(&mut state.buffers[direction as usize], direction);
+        }
+    }
+
+    /// Returns the memory that neither a buffer's size nor its contents need.
+    fn return_unused(&self, Buffer { demand, memory }: &mut Buffer, direction: Direction) {
+        if memory.number() > charge(demand.size) {
+            let queued = kernel::queued(&self.options(), direction);
+            memory.shrink_to(charge(demand.size.max(queued)));
         }
     }
 

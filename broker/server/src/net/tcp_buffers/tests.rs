@@ -16,9 +16,11 @@ use super::{
 use crate::base::memory::{KERNEL_BYTES, SMALL_BUFFER_BYTES};
 
 const TIMEOUT: Duration = Duration::from_secs(60);
+/// What a program gets with the default `rmem_max` and `wmem_max`.
+const USUAL_CAP: usize = 416 << 10;
 
 /// A client's socket and the broker's.
-async fn connect(buffers: &Arc<TcpBuffers>, sockets: &Limiter) -> (TcpStream, Stream) {
+async fn connect(buffers: &Arc<TcpBuffers>, sockets: &Pool) -> (TcpStream, Stream) {
     let listener = crate::net::tcp::listen_for_clients(([127, 0, 0, 1], 0).into()).unwrap();
     let listener = TcpListener::from_std(listener).unwrap();
     let client = TcpSocket::new_v4().unwrap();
@@ -55,7 +57,7 @@ async fn fill(stream: &mut Stream) -> usize {
 #[tokio::test]
 async fn without_room_a_socket_goes_on_with_small_buffers() {
     let buffers = TcpBuffers::new(0, TIMEOUT);
-    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    let (mut client, mut broker) = connect(&buffers, &Pool::new(1)).await;
     transfer(&mut client, &mut broker, 200_000).await;
     transfer(&mut broker, &mut client, 200_000).await;
     let sending = fill(&mut broker).await;
@@ -69,7 +71,7 @@ async fn without_room_a_socket_goes_on_with_small_buffers() {
 #[tokio::test]
 async fn a_busy_buffer_grows_and_an_idle_one_shrinks_to_two_segments_once_its_window_is_used() {
     let buffers = TcpBuffers::new(1 << 20, TIMEOUT);
-    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    let (mut client, mut broker) = connect(&buffers, &Pool::new(1)).await;
     transfer(&mut client, &mut broker, 2 << 20).await;
     let size = |broker: &mut Stream| {
         SockRef::from(broker.split().1.stream())
@@ -89,10 +91,45 @@ async fn a_busy_buffer_grows_and_an_idle_one_shrinks_to_two_segments_once_its_wi
 }
 
 #[tokio::test]
+async fn on_a_usual_node_a_receive_buffer_has_what_it_pays_for_also_after_it_has_shrunk() {
+    const MEMORY: usize = 1 << 20;
+    kernel::CAP.set(USUAL_CAP);
+    let buffers = TcpBuffers::new(MEMORY as u64, TIMEOUT);
+    let (mut client, mut broker) = connect(&buffers, &Pool::new(1)).await;
+    for _ in 0..2 {
+        transfer(&mut client, &mut broker, 4 << 20).await;
+        let socket = SockRef::from(broker.split().1.stream());
+        let size = socket.recv_buffer_size().unwrap();
+        assert!((MEMORY / 16 * 15..=MEMORY).contains(&size), "{size}");
+        assert_eq!(buffers.used(), MEMORY as u64);
+        transfer(&mut client, &mut broker, 1).await;
+        buffers.shrink(Instant::now() + TIMEOUT);
+        buffers.fair_size.store(SMALL_BUFFER_BYTES, Relaxed);
+        transfer(&mut client, &mut broker, 2 << 20).await;
+        buffers.fair_size.store(LARGEST, Relaxed);
+    }
+}
+
+#[tokio::test]
+async fn on_a_usual_node_a_send_buffer_holds_what_it_pays_for_and_no_more() {
+    const MEMORY: usize = 1 << 20;
+    kernel::CAP.set(USUAL_CAP);
+    let buffers = TcpBuffers::new(MEMORY as u64, TIMEOUT);
+    let (mut client, mut broker) = connect(&buffers, &Pool::new(1)).await;
+    transfer(&mut broker, &mut client, 4 << 20).await;
+    // These stand for a long path, on which the kernel enlarges the buffer for the bytes in flight.
+    let socket = SockRef::from(broker.split().1.stream());
+    socket.set_tcp_notsent_lowat(1 << 30).unwrap();
+    transfer(&mut broker, &mut client, 4 << 20).await;
+    let held = fill(&mut broker).await;
+    assert!((MEMORY / 4 * 3..=MEMORY).contains(&held), "{held}");
+}
+
+#[tokio::test]
 async fn a_burst_within_an_old_window_loses_no_packet_and_is_an_overcommit_that_closing_frees() {
     const BURST: usize = 150_000;
     let buffers = TcpBuffers::new(1 << 20, TIMEOUT);
-    let (mut client, mut broker) = connect(&buffers, &Limiter::new(1)).await;
+    let (mut client, mut broker) = connect(&buffers, &Pool::new(1)).await;
     transfer(&mut client, &mut broker, 2 << 20).await;
     buffers.shrink(Instant::now() + TIMEOUT);
     let overcommit = || buffers.overcommits().remove(0);
@@ -113,7 +150,7 @@ async fn a_burst_within_an_old_window_loses_no_packet_and_is_an_overcommit_that_
 #[tokio::test]
 async fn a_client_that_reads_nothing_keeps_its_memory_until_it_is_closed() {
     let buffers = TcpBuffers::new(4 << 20, TIMEOUT);
-    let sockets = Limiter::new(1);
+    let sockets = Pool::new(1);
     let (mut client, mut broker) = connect(&buffers, &sockets).await;
     transfer(&mut broker, &mut client, 2 << 20).await;
     while fill(&mut broker).await <= SMALL_BUFFER_BYTES {}
@@ -129,7 +166,7 @@ async fn a_client_that_reads_nothing_keeps_its_memory_until_it_is_closed() {
 #[tokio::test]
 async fn a_closed_socket_keeps_its_permit_until_the_client_has_its_last_bytes() {
     let buffers = TcpBuffers::new(4 << 20, TIMEOUT);
-    let sockets = Limiter::new(1);
+    let sockets = Pool::new(1);
     let (mut client, mut broker) = connect(&buffers, &sockets).await;
     while fill(&mut broker).await <= SMALL_BUFFER_BYTES {}
     drop(broker);

@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use felix_quic::SendStream;
+use felix_quic::{FrameClass, SendStream};
 use tokio::sync::Notify;
 
 use super::{frames::Frame, outbox::Outbox};
@@ -59,14 +59,12 @@ impl Queue {
                     shortages: peers.own_shortages.load(Relaxed),
                 })
             });
-            let mut rest = &mut chunks[..];
-            while !rest.is_empty() {
-                let written = match stream.write_chunks(rest).await {
-                    Ok(written) => written,
-                    Err(error) => return error.into(),
-                };
-                rest = &mut rest[written.chunks..];
-                self.change(|outbox| outbox.note_written(written.bytes));
+            let note_written = |bytes| self.change(|outbox| outbox.note_written(bytes));
+            if let Err(error) = stream
+                .write_chunks(&mut chunks, FrameClass::Interleaved, note_written)
+                .await
+            {
+                return error.into();
             }
         }
     }

@@ -10,6 +10,8 @@ use std::collections::BTreeMap;
 
 use felix_core::{MemoryPressure, StateSize};
 
+use crate::base::memory::shares;
+
 /// What the shards have of each kind of state, in bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct StateBytes {
@@ -116,21 +118,6 @@ impl Shortages {
     }
 }
 
-/// The part of `budget` that all state together may take.
-pub(super) const fn state_limit(budget: u64) -> u64 {
-    budget / 4 * 3
-}
-
-/// The part of `budget` in which producers that have left are remembered, however short memory is.
-pub(super) const fn producers_part(budget: u64) -> u64 {
-    budget / 16
-}
-
-/// The most bytes of one stream that count towards the reserve.
-pub(super) const fn stream_reserve(budget: u64) -> u64 {
-    budget / 96
-}
-
 /// The size to which the largest of `sizes` have to shrink, so that all together take at most `total`.
 pub(super) fn fair_share(mut sizes: Vec<u64>, mut total: u64) -> u64 {
     sizes.sort_unstable();
@@ -170,9 +157,9 @@ impl StateLimits {
         if self.followers.has(Shortages::RESERVE_IS_FULL) {
             return 0;
         }
-        let of_stream = self
-            .stream
-            .map_or(0, |bytes| stream_reserve(self.budget).saturating_sub(bytes));
+        let of_stream = self.stream.map_or(0, |bytes| {
+            shares::RESERVE_OF_ONE.of(self.budget).saturating_sub(bytes)
+        });
         of_stream.min(self.reserve().saturating_sub(self.reserved))
     }
 
@@ -186,7 +173,8 @@ impl StateLimits {
 
     /// Whether groups have to take few records at a time, so that memory is left for new members and names.
     pub(crate) fn is_short_for_groups(&self) -> bool {
-        self.state.led_control > self.led_control_limit() / 2 || self.lacks(Shortages::CONTROL_IS_SHORT)
+        self.state.led_control > shares::LED_CONTROL_SHORT.of(self.led_control_limit())
+            || self.lacks(Shortages::CONTROL_IS_SHORT)
     }
 
     /// Whether postponed jobs have used up their part.
@@ -202,7 +190,7 @@ impl StateLimits {
             MemoryPressure::High
         } else if self.lacks(Shortages::CONTROL_IS_FULL) {
             MemoryPressure::Exhausted
-        } else if self.state.led_control > self.led_control_limit() / 4 * 3
+        } else if self.state.led_control > shares::LED_CONTROL_NEARLY_FULL.of(self.led_control_limit())
             || self.lacks(Shortages::CONTROL_IS_NEARLY_FULL)
         {
             MemoryPressure::Critical
@@ -230,12 +218,14 @@ impl StateLimits {
 
     /// Bytes that the windows of all streams may ask of each broker, on average.
     pub(crate) const fn average_for_windows(&self) -> u64 {
-        self.budget / 4
+        shares::AVERAGE_IDS.of(self.budget)
     }
 
     /// By how many bytes the windows on this broker may grow beside the other state that it has now.
     pub(crate) const fn room_for_windows(&self) -> u64 {
-        let left = state_limit(self.budget).saturating_sub(self.state.control + self.state.postponed);
+        let left = shares::STATE
+            .of(self.budget)
+            .saturating_sub(self.state.control + self.state.postponed);
         if left >= self.most_for_ids() {
             return u64::MAX;
         }
@@ -245,10 +235,10 @@ impl StateLimits {
     /// What the leaders of this broker's replicas have to know.
     pub(crate) fn own_shortages(&self) -> Shortages {
         let mut bits = 0;
-        if self.state.control > self.control_limit() / 4 * 3 {
+        if self.state.control > shares::CONTROL_SHORT.of(self.control_limit()) {
             bits |= Shortages::CONTROL_IS_SHORT;
         }
-        if self.state.control > self.control_limit() / 8 * 7 {
+        if self.state.control > shares::CONTROL_NEARLY_FULL.of(self.control_limit()) {
             bits |= Shortages::CONTROL_IS_NEARLY_FULL;
         }
         if self.state.control >= self.control_limit() {
@@ -273,7 +263,7 @@ impl StateLimits {
     }
 
     const fn led_control_limit(&self) -> u64 {
-        self.budget / 8
+        shares::LED_CONTROL.of(self.budget)
     }
 
     fn control_limit(&self) -> u64 {
@@ -282,17 +272,20 @@ impl StateLimits {
 
     /// Beyond this part, each group may have only few postponed jobs.
     fn postponed_part(&self) -> u64 {
-        self.beside_ids() / 3
+        shares::POSTPONED.of(self.beside_ids())
     }
 
     /// Limits the bytes of postponed jobs. Beyond their own part they may take some of what control state does not use, but never all of
     /// it.
     fn most_for_postponed(&self, bytes: u64) -> u64 {
-        bytes.clamp(self.postponed_part(), self.beside_ids() / 2)
+        bytes.clamp(
+            self.postponed_part(),
+            shares::MOST_POSTPONED.of(self.beside_ids()),
+        )
     }
 
     fn reserve(&self) -> u64 {
-        self.beside_ids() / 8
+        shares::STATE_RESERVE.of(self.beside_ids())
     }
 
     /// What the limits of control state and of postponed jobs share.
@@ -303,13 +296,11 @@ impl StateLimits {
     /// What is left for other state beside the ids. Ids have priority, because the broker has promised to keep each window that it has
     /// accepted.
     fn beside_ids(&self) -> u64 {
-        state_limit(self.budget) - self.state.windows.min(self.most_for_ids())
+        shares::STATE.of(self.budget) - self.state.windows.min(self.most_for_ids())
     }
 
-    /// The most memory that ids can take in one of three brokers. Its durable shards may then use half of the budget, and the quorum shards
-    /// that it takes over use the rest of what the average allows.
     const fn most_for_ids(&self) -> u64 {
-        self.budget / 8 * 5
+        shares::MOST_IDS.of(self.budget)
     }
 }
 

@@ -9,6 +9,7 @@ use std::{
 use felix_wire::Offset;
 
 use super::{Holder, MemoryAccount};
+use crate::base::memory::shares;
 
 /// Batches of a shard, each by its end and its length in bytes.
 pub(crate) type Batches = Vec<(Offset, u64)>;
@@ -57,7 +58,7 @@ impl MemoryAccount {
     /// Whether waiting writes hold so much that a further one should keep little of its own: no long cut, and few plain bytes of a
     /// compressed batch.
     pub(crate) fn writes_hold_much(&self) -> bool {
-        self.held_by_writes() > self.budget() / 4
+        self.held_by_writes() > shares::LARGE_WRITES.of(self.budget())
     }
 
     /// The batches that waiting writes hold, by their shards.

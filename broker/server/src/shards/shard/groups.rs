@@ -18,7 +18,10 @@ use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, Subscri
 use tokio::sync::Notify;
 
 use super::{ControlStateError, Ended, ShardHandle};
-use crate::{base::session_clock::SessionClock, shards::disk_reads::ReadState};
+use crate::{
+    base::{memory::shares, session_clock::SessionClock},
+    shards::{disk_reads::ReadState, replies::Replies},
+};
 
 /// Why an operation on a group has failed.
 #[derive(Clone, Copy, Debug, thiserror::Error)]
@@ -271,6 +274,18 @@ impl ShardHandle {
         owes.unwrap_or(false)
     }
 
+    /// See [`GroupAccess::set_requester_paused`].
+    pub(crate) fn set_requester_paused(&self, requester: &Requester, is_paused: bool, now: Duration) {
+        if let Ok(locked) = self.lock() {
+            locked.update(|backend| {
+                backend
+                    .client_access()
+                    .groups(now)
+                    .set_requester_paused(requester, is_paused)
+            });
+        }
+    }
+
     /// See [`GroupAccess::close_requester`].
     pub(crate) fn close_requester(&self, requester: &Requester, now: Duration) {
         if let Ok(locked) = self.lock() {
@@ -320,6 +335,18 @@ impl Membership<'_> {
     ) -> Result<T, GroupError> {
         self.shard
             .with_groups(self.clock.now(), |groups| operation(groups, &self.consumer))
+    }
+
+    /// Whether the reply to the request at `offset` has to wait; see [`Replies::is_full`].
+    pub(crate) fn reply_has_to_wait(&self, offset: Offset) -> Result<bool, GroupError> {
+        if !self.shard.slot.memory.is_full_for_replies(shares::UNSENT_REPLIES) {
+            return Ok(false);
+        }
+        let Some(requester) = self.apply(|groups, own| Ok(groups.requester_of(own, offset)))? else {
+            return Ok(false);
+        };
+        let mailbox = self.shard.lock_served()?.mailbox(requester);
+        Ok(mailbox.is_some_and(|mailbox| mailbox.replies().is_some_and(Replies::is_full)))
     }
 
     /// See [`GroupAccess::poll`] and [`MemberProgress::sent_bytes`].

@@ -13,15 +13,10 @@ use felix_wire::{Batch, HEADER_LEN, Nanos, PlainBatch};
 use parking_lot::Mutex;
 
 use crate::{
-    base::metrics::MemoryKind,
+    base::{memory::shares, metrics::MemoryKind},
     shards::memory_account::{Holder, MemoryAccount},
 };
 
-/// The cache may always take what the state leaves of the share `rings`, divided by this. Without state, that holds two batches of the
-/// largest size. Nobody can reclaim this part, so a fixed one could keep publishers out while the state is at its limit.
-pub(super) const CACHE_PART: u64 = 5;
-/// The cache borrows only as long as the share divided by this stays free. So it never fills the account itself.
-pub(super) const FREE_PART: u64 = 4;
 /// The cache keeps this many batches, however large they are.
 const MIN_BATCHES: usize = 2;
 /// Bytes that an entry takes beside its batch, in two tables that may be half empty.
@@ -89,8 +84,8 @@ impl Cache {
     fn limit(&self, own: u64) -> u64 {
         let budget = self.memory.budget();
         let of_others = self.memory.used().saturating_sub(own);
-        let free = (budget - budget / FREE_PART).saturating_sub(of_others);
-        free.max(self.memory.room_beside_state() / CACHE_PART)
+        let free = (budget - shares::FREE_BESIDE_CACHE.of(budget)).saturating_sub(of_others);
+        free.max(shares::PLAIN_CACHE.of(self.memory.room_beside_state()))
     }
 
     /// Makes a change, evicts what exceeds the limit, and updates the account.

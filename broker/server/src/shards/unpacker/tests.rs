@@ -9,10 +9,7 @@ use bytes::BytesMut;
 use felix_wire::{BatchBuilder, Codec, Compression, Nanos, Offset, Origin, Stamp};
 use futures::future::join_all;
 
-use super::{
-    cache::{CACHE_PART, FREE_PART},
-    *,
-};
+use super::*;
 use crate::shards::memory_account::StateBytes;
 
 const BUDGET: Budget = Budget::new(64 << 20);
@@ -64,14 +61,14 @@ async fn readers_of_one_batch_share_the_work_and_idle_batches_are_freed() {
 #[tokio::test]
 async fn the_cache_stays_within_its_part_and_keeps_a_batch_that_is_read_again_and_again() {
     let unpacker = unpacker();
-    let of_others = BUDGET.rings - BUDGET.rings / FREE_PART;
+    let of_others = BUDGET.rings - shares::FREE_BESIDE_CACHE.of(BUDGET.rings);
     unpacker.memory.change(0, of_others);
     let (busy, plain) = zeros(0, 100_000);
     for offset in 1..=100 {
         unpacker.unpack(&busy).await.unwrap();
         let (stored, expected) = zeros(offset, 100_000);
         assert!(unpacker.unpack(&stored).await.unwrap() == expected);
-        assert!(unpacker.memory.used() - of_others <= BUDGET.rings / CACHE_PART);
+        assert!(unpacker.memory.used() - of_others <= shares::PLAIN_CACHE.of(BUDGET.rings));
     }
     assert_eq!(unpacker.unpacked_bytes.get(), 101 * plain.len() as u64);
 }
@@ -97,9 +94,9 @@ async fn the_cache_borrows_only_free_memory_and_gives_it_back_to_a_publisher() {
     let memory = &unpacker.memory;
     for offset in 0..80 {
         unpacker.unpack(&zeros(offset, 250_000).0).await.unwrap();
-        assert!(memory.used() <= BUDGET.rings - BUDGET.rings / FREE_PART);
+        assert!(memory.used() <= BUDGET.rings - shares::FREE_BESIDE_CACHE.of(BUDGET.rings));
     }
-    memory.change(0, BUDGET.rings - BUDGET.rings / CACHE_PART);
+    memory.change(0, BUDGET.rings - shares::PLAIN_CACHE.of(BUDGET.rings));
     assert!(memory.is_full());
     assert!(memory.request_memory().poll());
 }
@@ -132,7 +129,7 @@ async fn small_batches_pass_the_queue_of_large_ones_and_a_cancelled_reader_leave
     }
     drop(others);
     assert!(unpacker.unpack(&large).await.unwrap() == plain);
-    assert_eq!(unpacker.permits.available_permits(), unpacker.all_permits);
+    assert_eq!(unpacker.permits.count(), 0);
 }
 
 #[tokio::test]

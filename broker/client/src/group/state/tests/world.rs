@@ -208,6 +208,7 @@ impl World {
             let mut frames = Vec::new();
             self.state.take_frames(shard, &mut frames, self.now);
             self.shards[shard].stream.to_shard.extend(frames);
+            self.state.frames_written(shard);
         }
     }
 

@@ -134,11 +134,17 @@ fn all_state_stays_within_its_limit_when_one_broker_takes_over_all_shards() {
             let reserve = cluster.limits(broker, Shortages::default()).reserve();
             let held = cluster.state(broker, |_| true).held + reserve;
             // Each of the three leaders may take its last step twice: in its core, and in the replicated state.
-            assert!(held <= state_limit(BUDGET) + 12 * STEP, "seed {seed}: {held}");
+            assert!(
+                held <= shares::STATE.of(BUDGET) + 12 * STEP,
+                "seed {seed}: {held}"
+            );
             most = most.max(held);
         }
     }
-    assert!(most > state_limit(BUDGET) / 10 * 9, "no seed fills the limits");
+    assert!(
+        most > shares::STATE.of(BUDGET) / 10 * 9,
+        "no seed fills the limits"
+    );
 }
 
 #[test]
@@ -160,7 +166,7 @@ fn three_leaders_that_postpone_before_they_hear_of_each_other_share_the_limit() 
 #[test]
 fn state_producers_and_the_buffers_of_the_log_leave_memory_to_records() {
     // The buffers for direct I/O take at most an eighth.
-    assert!(state_limit(BUDGET) + producers_part(BUDGET) + BUDGET / 8 <= BUDGET / 16 * 15);
+    assert!(shares::STATE.of(BUDGET) + shares::FORMER_PRODUCERS.of(BUDGET) + BUDGET / 8 <= BUDGET / 16 * 15);
 }
 
 #[test]

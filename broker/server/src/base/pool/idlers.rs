@@ -4,49 +4,21 @@ use std::{collections::VecDeque, sync::Weak};
 
 use parking_lot::Mutex;
 
-use super::limiter::{Limiter, Permit, Reclaim};
-
 /// Maximum number of holders that one search asks. The next search goes on with the others.
 const MAX_ASKED: usize = 256;
 
 pub(crate) trait IdleHolder: Send + Sync {
-    /// Drops its [`ReclaimablePermit`]s unless it needs them now. If it returns true, it is not asked again.
+    /// Drops its permits unless it needs them now. If it returns true, it is not asked again.
     fn give_back(&self) -> bool;
 }
 
 /// The holders, in the order in which they are asked.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(crate) struct IdleHolders {
     queue: Mutex<VecDeque<Weak<dyn IdleHolder>>>,
-    loans: Limiter,
-}
-
-/// One permit that an [`IdleHolder`] holds.
-pub(crate) struct ReclaimablePermit {
-    _permit: Permit,
-    _counted: Option<Permit>,
 }
 
 impl IdleHolders {
-    pub(crate) fn new() -> Self {
-        Self {
-            queue: Mutex::default(),
-            loans: Limiter::new(usize::MAX),
-        }
-    }
-
-    pub(crate) fn lend(&self, permit: Permit) -> ReclaimablePermit {
-        ReclaimablePermit {
-            _permit: permit,
-            _counted: self.loans.try_acquire(),
-        }
-    }
-
-    /// The number of permits that come back if their holders are idle.
-    pub(crate) fn loans(&self) -> usize {
-        self.loans.count()
-    }
-
     /// Adds a holder that is asked before the others, because its client does not notice the loss.
     pub(crate) fn add_first(&self, idler: Weak<dyn IdleHolder>) {
         make_room(&mut self.queue.lock()).push_front(idler);
@@ -54,6 +26,22 @@ impl IdleHolders {
 
     pub(crate) fn add_last(&self, idler: Weak<dyn IdleHolder>) {
         make_room(&mut self.queue.lock()).push_back(idler);
+    }
+
+    /// Makes one holder drop its permits. Returns false if it has found none.
+    pub(super) fn reclaim(&self) -> bool {
+        let mut left = self.queue.lock().len().min(MAX_ASKED);
+        while left > 0
+            && let Some(next) = self.take_first()
+        {
+            let Some(idler) = next.upgrade() else { continue };
+            if idler.give_back() {
+                return true;
+            }
+            self.add_last(next);
+            left -= 1;
+        }
+        false
     }
 
     fn take_first(&self) -> Option<Weak<dyn IdleHolder>> {
@@ -70,32 +58,16 @@ fn make_room(queue: &mut VecDeque<Weak<dyn IdleHolder>>) -> &mut VecDeque<Weak<d
     queue
 }
 
-impl Reclaim for IdleHolders {
-    fn reclaim(&self) -> bool {
-        let mut left = self.queue.lock().len().min(MAX_ASKED);
-        while left > 0
-            && let Some(next) = self.take_first()
-        {
-            let Some(idler) = next.upgrade() else { continue };
-            if idler.give_back() {
-                return true;
-            }
-            self.add_last(next);
-            left -= 1;
-        }
-        false
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use std::sync::Arc;
 
     use super::*;
+    use crate::base::pool::{Permit, Pool};
 
     struct Holder {
         is_idle: bool,
-        loan: Mutex<Option<ReclaimablePermit>>,
+        loan: Mutex<Option<Permit>>,
     }
 
     impl IdleHolder for Holder {
@@ -104,8 +76,8 @@ mod tests {
         }
     }
 
-    fn holder(idlers: &IdleHolders, permits: &Limiter, is_idle: bool) -> Arc<Holder> {
-        let loan = Mutex::new(Some(idlers.lend(permits.try_acquire().unwrap())));
+    fn holder(idlers: &IdleHolders, permits: &Pool, is_idle: bool) -> Arc<Holder> {
+        let loan = Mutex::new(Some(permits.try_acquire().unwrap()));
         let holder = Arc::new(Holder { is_idle, loan });
         idlers.add_last(Arc::<Holder>::downgrade(&holder));
         holder
@@ -113,20 +85,25 @@ mod tests {
 
     #[test]
     fn only_idle_holders_give_back_and_only_what_is_needed() {
-        let idlers = Arc::new(IdleHolders::new());
-        let permits = Limiter::reclaiming(4, idlers.clone());
+        let idlers = Arc::new(IdleHolders::default());
+        let permits = Pool::new(4).reclaiming(&idlers);
         let holders = [false, true, true, true].map(|is_idle| holder(&idlers, &permits, is_idle));
         assert!(permits.try_acquire_within(1, 4).is_none() && permits.try_acquire_many(5).is_none());
-        let _two = permits.try_acquire_many(2).unwrap();
+        let part = permits.part(2);
+        let _two = part.try_acquire_many(2).unwrap();
+        assert!(
+            part.try_acquire().is_none(),
+            "no holder can make room in this part"
+        );
         let holds = holders.each_ref().map(|holder| holder.loan.lock().is_some());
-        assert_eq!((holds, idlers.loans()), ([true, false, false, true], 2));
+        assert_eq!(holds, [true, false, false, true]);
         assert!(permits.try_acquire_many(2).is_none());
     }
 
     #[test]
     fn searches_reach_every_holder() {
-        let idlers = Arc::new(IdleHolders::new());
-        let permits = Limiter::reclaiming(MAX_ASKED + 1, idlers.clone());
+        let idlers = Arc::new(IdleHolders::default());
+        let permits = Pool::new(MAX_ASKED + 1).reclaiming(&idlers);
         let _holders =
             Vec::from_iter((0..=MAX_ASKED).map(|index| holder(&idlers, &permits, index == MAX_ASKED)));
         assert!(permits.try_acquire().is_none() && permits.try_acquire().is_some());
@@ -134,8 +111,8 @@ mod tests {
 
     #[test]
     fn holders_that_have_ended_do_not_pile_up() {
-        let idlers = IdleHolders::new();
-        let permits = Limiter::new(1);
+        let idlers = IdleHolders::default();
+        let permits = Pool::new(1);
         for _ in 0..1000 {
             holder(&idlers, &permits, false);
         }
