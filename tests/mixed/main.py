@@ -12,8 +12,9 @@ import time
 from collections.abc import Iterable, Iterator
 from pathlib import Path
 
+import network
 from scene import Programs
-from seeds import FAULTS, NAMED, SHORT_FORM
+from seeds import FAULTS, NAMED, SHORT_FORM, plan_of
 
 OWN_MOUNTS = ["unshare", "--mount"]
 # Each makes the mounts private to a run, so that none is left behind if it is cut short.
@@ -27,6 +28,11 @@ def way_to_mount() -> list[str] | None:
             if shutil.which(way[0]) and subprocess.run(trial, capture_output=True).returncode == 0:
                 return way
     return None
+
+
+def can_limit_rates(mounting: list[str]) -> bool:
+    trial = [*mounting, "--net", *network.as_script(network.SET_UP, *network.limit([1], 1_000_000))]
+    return subprocess.run(trial, capture_output=True).returncode == 0
 
 
 def seeds_for(minutes: float) -> Iterator[str]:
@@ -45,6 +51,11 @@ def has_passed(seed: str, programs: Programs, mounting: list[str] | None) -> boo
     # sudo would drop the path, and root would leave files of its own in the cache of bytecode.
     python = ["env", f"PYTHONPATH={os.environ['PYTHONPATH']}", sys.executable, "-B"]
     command = [*python, str(Path(__file__).with_name("run.py")), seed, *(str(program.resolve()) for program in programs), folder]
+    if plan_of(seed) != plan_of(seed).without_own_network():
+        if mounting is not None and can_limit_rates(mounting):
+            command = ["unshare", "--net", *command, "--own-network"]
+        else:
+            print("SKIPPED: the fault SlowLink, which needs a network namespace, and tc with htb, tbf and u32", flush=True)
     if mounting is not None:
         command = [*mounting, *command, "--small-volumes"]
     if subprocess.run(command).returncode != 0:

@@ -38,6 +38,7 @@ class Fault(ABC):
     """A trouble that ends without anybody's help to the brokers."""
 
     needs_small_volumes: ClassVar[bool] = False
+    needs_own_network: ClassVar[bool] = False
 
     @classmethod
     @abstractmethod

@@ -17,6 +17,8 @@ class Promise(Enum):
     COMPRESSION = "a stream with a codec stores compressed batches"
     CLIENTS = "no client has to give up"
     SERVICE = "a small stream is served unless a fault hits its own brokers"
+    WIDE_STREAMS = "a subscriber gets all shards of a quorum stream while two brokers work"
+    LINKS = "no record fails on a link that is only slow"
     BROKERS = "no broker crashes"
     RECOVERY = "everything recovers by itself when the faults have ended"
     MEMORY = "a broker needs no more memory than the manual plans"

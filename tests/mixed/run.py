@@ -1,4 +1,4 @@
-"""Runs one seed: `run.py SEED BROKER CLI FOLDER [--small-volumes]`. main.py starts it, in a mount namespace for that flag."""
+"""Runs one seed: `run.py SEED BROKER CLI FOLDER [--small-volumes] [--own-network]`. main.py makes a namespace for each flag."""
 
 import logging
 import os
@@ -10,6 +10,7 @@ from contextlib import ExitStack, suppress
 from functools import partial
 from pathlib import Path
 
+import network
 import resources
 import volumes
 from brokers import DEADLINE_SECONDS, Brokers, running
@@ -76,6 +77,8 @@ def take_step(scene: Scene, canary: Canary, step: Step) -> None:
                 in_force.enter_context(fault.applied(scene))
             time.sleep(step.seconds)
             canary.wait_until_served()
+            for check in scene.checks_during_faults:
+                check()
         scene.full = frozenset()
         scene.brokers.wait_until_serving()
     except RunError as error:
@@ -125,8 +128,12 @@ def keep_evidence(brokers: Brokers) -> None:
             (brokers.folder / f"{number}.metrics").write_text(metrics(brokers, number, timeout=10))
 
 
-def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool) -> bool:
+def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool, has_own_network: bool) -> bool:
     plan = plan_of(seed) if has_small_volumes else plan_of(seed).without_small_volumes()
+    if has_own_network:
+        network.run(network.SET_UP)
+    else:
+        plan = plan.without_own_network()
     size = f"volumes of {resources.mib(plan.volume_bytes())}" if has_small_volumes else "no small volumes"
     print(f"seed {seed}, with {size}:\n{plan}", flush=True)
     logging.basicConfig(filename=folder / "clients.log", format="%(asctime)s %(name)s %(message)s")
@@ -149,8 +156,7 @@ def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool) ->
 
 
 if __name__ == "__main__":
-    has_passed = run(
-        sys.argv[1], Programs(Path(sys.argv[2]), Path(sys.argv[3])), Path(sys.argv[4]), "--small-volumes" in sys.argv[5:]
-    )
+    seed, broker, cli, folder, *flags = sys.argv[1:]
+    has_passed = run(seed, Programs(Path(broker), Path(cli)), Path(folder), "--small-volumes" in flags, "--own-network" in flags)
     # After a failure, clients still wait for the brokers that are gone, and would delay an ordinary exit.
     os._exit(0 if has_passed else 1)

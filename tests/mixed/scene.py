@@ -42,6 +42,8 @@ class Scene:
         """The brokers that a fault has ended or paused, until they serve again."""
         self.full: frozenset[int] = frozenset()
         """The brokers whose volumes a fault fills."""
+        self.checks_during_faults: list[Callable[[], None]] = []
+        """The faults of each step last until all of these have returned."""
         self.calm = threading.Event()
         """Is set when the last fault has ended."""
         self._outcomes: SimpleQueue[Exception | None] = SimpleQueue()

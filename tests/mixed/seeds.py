@@ -10,6 +10,7 @@ from faults.full_volume import FullVolume
 from faults.pause import Pause
 from faults.restart import Restart
 from faults.short_retention import ShortRetention
+from faults.slow_link import SlowLink
 from parts import BROKERS, Fault, Workload
 from stream_codecs import CODECS, KAFKA_CODECS
 from streams import KIB, MIB, Retention, Stream
@@ -25,6 +26,7 @@ from workloads.kafka_clients import KafkaClients
 from workloads.memory_flood import MemoryFlood
 from workloads.records import Records
 from workloads.table import Table
+from workloads.wide_stream import WideStream
 
 WORKLOADS: list[type[Workload]] = [
     Records,
@@ -39,9 +41,10 @@ WORKLOADS: list[type[Workload]] = [
     Backups,
     Deletions,
     Crowd,
+    WideStream,
 ]
 # Faults of one step begin in this order. So streams change while all brokers run, and no paused one is asked to stop.
-FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Restart, Pause]
+FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Restart, Pause, SlowLink]
 
 
 @dataclass(frozen=True)
@@ -67,6 +70,10 @@ class Plan:
 
     def without_small_volumes(self) -> "Plan":
         steps = [replace(step, faults=[fault for fault in step.faults if not fault.needs_small_volumes]) for step in self.steps]
+        return replace(self, steps=steps)
+
+    def without_own_network(self) -> "Plan":
+        steps = [replace(step, faults=[fault for fault in step.faults if not fault.needs_own_network]) for step in self.steps]
         return replace(self, steps=steps)
 
     def __str__(self) -> str:
@@ -99,6 +106,18 @@ NAMED = {
     "crowd": Plan(
         [Crowd("quorum", publishers=10, producers=12, silent_sockets=20), KafkaClients("quorum", 2), Deletions("quorum", 2)],
         [Step([Restart((2,), "SIGKILL")], 4), Step([Pause((1,))], 1)],
+    ),
+    # The survivors of a failover need room for the open shards of all subscribers.
+    "wide": Plan([WideStream(shards=48, subscribers=30)], [Step([Restart((3,), "SIGKILL")], 1)]),
+    # Wide streams fill a slow link beside a group, also during a failover.
+    "slow-link": Plan(
+        [WideStream(32, 1, "udp", value_bytes=10 * KIB), WideStream(32, 1, "tcp", value_bytes=10 * KIB), Jobs("quorum")],
+        [Step([SlowLink(500_000)], 0), Step([Restart((2,), "SIGKILL"), SlowLink(500_000)], 0)],
+    ),
+    # A plain loop sends more than the link carries within the delivery timeout. Clients before 0.6.0 fail this.
+    "send-loop": Plan(
+        [WideStream(32, 1, "udp", 64 * KIB, may_fail=False), WideStream(32, 1, "tcp", 64 * KIB, may_fail=False)],
+        [Step([SlowLink(500_000)], 0)],
     ),
 }
 SHORT_FORM = ["job-backlog", "full-volume"]
