@@ -19,6 +19,7 @@ class Promise(Enum):
     SERVICE = "a small stream is served unless a fault hits its own brokers"
     WIDE_STREAMS = "a subscriber gets all shards of a quorum stream while two brokers work"
     LINKS = "no record fails on a link that is only slow"
+    MOVES = "a client with the transport auto moves to TCP and back"
     BROKERS = "no broker crashes"
     RECOVERY = "everything recovers by itself when the faults have ended"
     MEMORY = "a broker needs no more memory than the manual plans"

@@ -21,6 +21,7 @@ from promises import BrokenPromiseError, Promise
 from scene import Programs, Scene
 from seeds import Plan, Step, plan_of
 from stream_codecs import metrics, saved_bytes
+from workloads.moves import EAGER_MOVES, Moves
 
 # A workload has several waits with a deadline each. This one only ends a call of a client that never returns.
 WORKLOAD_DEADLINE_SECONDS = 3 * DEADLINE_SECONDS
@@ -134,6 +135,8 @@ def run(seed: str, programs: Programs, folder: Path, has_small_volumes: bool, ha
         network.run(network.SET_UP)
     else:
         plan = plan.without_own_network()
+    if any(isinstance(workload, Moves) for workload in plan.workloads):
+        os.environ[EAGER_MOVES] = "1"
     size = f"volumes of {resources.mib(plan.volume_bytes())}" if has_small_volumes else "no small volumes"
     print(f"seed {seed}, with {size}:\n{plan}", flush=True)
     logging.basicConfig(filename=folder / "clients.log", format="%(asctime)s %(name)s %(message)s")

@@ -63,13 +63,13 @@ class Scene:
         self.brokers.call("PUT", f"streams/{stream.name}", {"owner": "test", "spec": spec})
 
     @contextmanager
-    def client(self, transport: Literal["udp", "tcp"] = "udp") -> Iterator[felix.Client]:
+    def client(self, transport: Literal["udp", "tcp", "auto"] = "udp") -> Iterator[felix.Client]:
         """An exception leaves the client open. Closing it would make other threads raise first, and hide the cause."""
         client = self.connect(transport)
         yield client
         client.close()
 
-    def connect(self, transport: Literal["udp", "tcp"] = "udp") -> felix.Client:
+    def connect(self, transport: Literal["udp", "tcp", "auto"] = "udp") -> felix.Client:
         return felix.Client(
             [self.brokers.address(number, "quic") for number in self.brokers.numbers],
             ca_file=self.brokers.ca,

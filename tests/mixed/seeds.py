@@ -24,6 +24,7 @@ from workloads.job_backlog import JobBacklog
 from workloads.jobs import Jobs
 from workloads.kafka_clients import KafkaClients
 from workloads.memory_flood import MemoryFlood
+from workloads.moves import Moves
 from workloads.records import Records
 from workloads.table import Table
 from workloads.wide_stream import WideStream
@@ -42,6 +43,7 @@ WORKLOADS: list[type[Workload]] = [
     Deletions,
     Crowd,
     WideStream,
+    Moves,
 ]
 # Faults of one step begin in this order. So streams change while all brokers run, and no paused one is asked to stop.
 FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Restart, Pause, SlowLink]
@@ -113,6 +115,11 @@ NAMED = {
     "slow-link": Plan(
         [WideStream(32, 1, "udp", value_bytes=10 * KIB), WideStream(32, 1, "tcp", value_bytes=10 * KIB), Jobs("quorum")],
         [Step([SlowLink(500_000)], 0), Step([Restart((2,), "SIGKILL"), SlowLink(500_000)], 0)],
+    ),
+    # Publishers, subscribers and members move to TCP and back, while brokers are killed, paused and stopped.
+    "moves": Plan(
+        [Moves("quorum", must_move=True), Moves("durable"), Jobs("quorum", transport="auto")],
+        [Step([], 0), Step([Restart((2,), "SIGKILL")], 1), Step([Pause((1,))], 4), Step([Restart((3,), "SIGTERM")], 1)],
     ),
     # A plain loop sends more than the link carries within the delivery timeout. Clients before 0.6.0 fail this.
     "send-loop": Plan(

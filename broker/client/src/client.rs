@@ -182,7 +182,7 @@ impl Client {
         })
     }
 
-    /// How often the client has lost its connection to the configured address, and has connected again. A return from TCP to UDP
+    /// How often the client has lost its connection to the configured address, and has connected again. A change of transport
     /// does not count, and neither does a move to the broker's own address.
     pub fn reconnects(&self) -> u64 {
         self.links.reconnects()

@@ -61,6 +61,7 @@ pub struct Builder {
     agent: String,
     preferred_lane: Option<u8>,
     transport: Transport,
+    moves_eagerly: bool,
     keep_alive: Duration,
     unpack_any: Option<Unpack>,
 }
@@ -82,6 +83,7 @@ impl Builder {
             agent: concat!("felix-client/", env!("CARGO_PKG_VERSION")).to_owned(),
             preferred_lane: None,
             transport: Transport::default(),
+            moves_eagerly: std::env::var_os("FELIX_TEST_EAGER_MOVES").is_some(),
             keep_alive: KEEP_ALIVE,
             unpack_any: None,
         }
@@ -227,6 +229,15 @@ impl Builder {
         self
     }
 
+    /// Only for Felix's own tests, as is the variable `FELIX_TEST_EAGER_MOVES`: almost any traffic counts as bulk, and a connection
+    /// for bulk is left after a second, however busy it is.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn eager_moves(mut self) -> Self {
+        self.moves_eagerly = true;
+        self
+    }
+
     /// The interval between pings on an idle connection (15 s unless set; 100 ms to 20 s). Behind a proxy that closes idle
     /// connections, set it to half of the proxy's timeout or less.
     #[must_use]
@@ -274,7 +285,8 @@ impl Builder {
             agent: self.agent.clone(),
             preferred_lane: self.preferred_lane,
             transport: self.transport,
-            replaces_tcp: false,
+            purpose: felix_quic::Purpose::Ordinary,
+            moves_eagerly: self.moves_eagerly,
             keep_alive: self.keep_alive,
             unpack_any: self.unpack_any,
             last_used_udp: Arc::clone(&last_used_udp),

@@ -28,6 +28,7 @@ pub(crate) struct Cursor {
     /// Whether the reader began at the earliest record, and so accepts a compacted shard's snapshot. The first response
     /// of a broker clears it.
     wants_snapshot: bool,
+    is_for_successor: bool,
 }
 
 impl Cursor {
@@ -39,7 +40,20 @@ impl Cursor {
             present: None,
             snapshot: Snapshot::default(),
             wants_snapshot: false,
+            is_for_successor: false,
         }
+    }
+
+    /// A cursor at the very end of the shard, even if the subscription has begun with its last records.
+    pub(crate) fn for_successor() -> Self {
+        Self {
+            is_for_successor: true,
+            ..Self::new(Start::Latest)
+        }
+    }
+
+    pub(crate) const fn is_for_successor(&self) -> bool {
+        self.is_for_successor
     }
 
     /// A cursor that resumes at a saved position.
@@ -54,6 +68,7 @@ impl Cursor {
                 first_horizon: position.first_horizon,
             },
             wants_snapshot: false,
+            is_for_successor: false,
         }
     }
 

@@ -8,7 +8,7 @@ mod leader_updates;
 mod leaders;
 mod metadata;
 mod renewal;
-mod return_to_udp;
+mod replacement;
 mod standby;
 
 use std::future::Future;
@@ -38,9 +38,9 @@ use crate::lock::lock;
 use crate::route::RouteTable;
 use crate::state::{Observer, TrackedShards};
 use crate::token::Tokens;
-use crate::transport::Transport;
 use control::{CONTROL_QUEUE, Control, Request, Response};
 use leaders::LeaderLinks;
+use replacement::Holdoff;
 
 /// Timeout for closing a connection. The close is sent at once, and is retransmitted within this time if it gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -91,6 +91,7 @@ struct Slot {
     failures: Failures,
     last_error: Option<ConnectError>,
     leaders: LeaderLinks,
+    holdoff: Holdoff,
     /// The connection that has responded in place of a silent one. Later requests use it.
     responsive: Weak<Link>,
     /// The brokers that were last reported as alive.
@@ -340,9 +341,7 @@ impl Connector {
         };
         let dialed = dial_any(dialers, preferred, token.as_ref()).await?;
         let link = Link::start(dialed, self);
-        if link.is_fallback() {
-            tokio::spawn(self.clone().return_to_udp(Arc::downgrade(&link)));
-        }
+        self.replace_when_due(&link);
         if link.welcome.features & FEATURE_LEADERS != 0 {
             tokio::spawn(leader_updates::run(
                 self.routes.followed(),
@@ -446,10 +445,11 @@ pub(crate) struct Link {
     pub(crate) begun_replies: Arc<Semaphore>,
     /// What has made the connection, with the address that was dialed.
     dialer: Dialer,
-    /// Cancelled when a connection over UDP has taken the place of this one.
+    /// Cancelled when another connection has taken the place of this one.
     replaced: CancellationToken,
     requests: mpsc::Sender<Request>,
-    /// Set when the broker has announced that it will close the connection. Nothing new is opened on it then.
+    /// Set when the broker has announced that it will close the connection, or when it is an unwanted replacement. Nothing new is
+    /// opened on it then.
     leaving: Arc<AtomicBool>,
     /// Whether the broker is suspected to be dead or cut off from its peers.
     suspected: watch::Sender<bool>,
@@ -511,11 +511,6 @@ impl Link {
             && !self.leaving.load(Ordering::Relaxed)
             // Without the control stream, requests get no response, and the broker's `go away` would be missed.
             && !self.requests.is_closed()
-    }
-
-    /// Whether `auto` has made this connection over TCP. It is replaced as soon as UDP works.
-    pub(crate) fn is_fallback(&self) -> bool {
-        self.dialer.transport == Transport::Auto && self.connection.is_over_tcp()
     }
 
     /// A token that is cancelled when the connection is replaced.

@@ -36,24 +36,23 @@ pub(crate) trait OpenError: From<ConnectError> {
     fn is_not_leader(&self) -> bool;
 }
 
-/// The route on which a shard is open, if there may ever be a better one.
+/// The route on which a shard is open.
 #[derive(Clone)]
 pub(crate) struct OpenRoute {
     /// A broker without peers names no leader.
     leader: Option<Owner>,
     link: Weak<Link>,
     is_direct: bool,
-    /// Whether the connection goes to the leader's own address, or there is no other.
-    is_shortest: bool,
-    replacement: CancellationToken,
-    /// Whether a [`Change::Shortcut`] should be reported.
+    /// While this is set, the replacement of the connection is reported as a [`Change::Shortcut`].
+    pub(crate) replacement: Option<CancellationToken>,
+    /// Whether a shorter way to the leader should be reported as one.
     pub(crate) seeks_shortcut: bool,
     suspicion: watch::Receiver<bool>,
 }
 
 /// Why a shard should be opened again.
 pub(crate) enum Change {
-    /// There is a better connection: one to the leader if the shard is forwarded, one to the leader's own address, or one over UDP.
+    /// There is a better connection: one to the leader if the shard is forwarded, one to the leader's own address, or a replacement.
     Shortcut,
     /// Another broker is reported to lead the shard.
     Leader,
@@ -186,10 +185,7 @@ impl Route {
 
     /// Opens the shard at its leader, or else at any broker. Only a refusal in the second case is returned. `attempt` also
     /// returns the leader that the response has named.
-    pub(crate) async fn open<T, E, F>(
-        &self,
-        attempt: impl Fn(Arc<Link>) -> F,
-    ) -> Result<(T, Option<OpenRoute>), E>
+    pub(crate) async fn open<T, E, F>(&self, attempt: impl Fn(Arc<Link>) -> F) -> Result<(T, OpenRoute), E>
     where
         E: OpenError,
         F: Future<Output = Result<(T, Option<Owner>), E>>,
@@ -263,7 +259,7 @@ impl Route {
         }
     }
 
-    fn opened(&self, link: &Arc<Link>, before: &ShardRoute, leader: Option<Owner>) -> Option<OpenRoute> {
+    fn opened(&self, link: &Arc<Link>, before: &ShardRoute, leader: Option<Owner>) -> OpenRoute {
         lock(&self.attempts).has_opened = true;
         self.watched.send_if_modified(|route| {
             // A leader that was pushed during the attempt may be newer than the one in the response.
@@ -276,19 +272,37 @@ impl Route {
             has_changed
         });
         let is_shortest = leader.as_ref().is_none_or(|leader| link.is_at(leader));
-        (leader.is_some() || link.is_fallback()).then(|| OpenRoute {
+        OpenRoute {
             link: Arc::downgrade(link),
             is_direct: leader.as_ref().is_none_or(|leader| link.leads_to(leader)),
-            is_shortest,
-            replacement: link.replacement(),
-            seeks_shortcut: !is_shortest || link.is_fallback(),
+            replacement: Some(link.replacement()),
+            seeks_shortcut: !is_shortest,
             suspicion: link.suspicion(),
             leader,
+        }
+    }
+
+    /// Waits until the connection with this [`OpenRoute::replacement`] is replaced, and the shard may move.
+    pub(crate) fn until_replaced(&self, replacement: Option<CancellationToken>) -> ChangeFuture {
+        let stays_until = self.stays_until();
+        Box::pin(async move {
+            match replacement {
+                Some(replacement) => replacement.cancelled().await,
+                None => std::future::pending().await,
+            }
+            if let Some(until) = stays_until {
+                sleep_until(until).await;
+            }
+            Change::Shortcut
         })
     }
 
     /// Waits until there is a better route. Meanwhile the client tries to connect to the own address of the shard's leader.
     pub(crate) fn change(&self, open_route: OpenRoute) -> ChangeFuture {
+        let replaced = self.until_replaced(open_route.replacement.clone());
+        if open_route.leader.is_none() {
+            return replaced;
+        }
         let links = self.links.clone();
         let mut watched = self.watched.subscribe();
         let stays_until = self.stays_until();
@@ -311,17 +325,13 @@ impl Route {
                     }
                 }
             };
-            let shorter = async {
+            let shortcut = async {
+                stay().await;
                 match &open_route.leader {
-                    Some(_) if open_route.is_shortest => std::future::pending().await,
                     Some(leader) if open_route.is_direct => links.reach_own_address(leader).await,
                     Some(leader) => links.reach(leader).await,
                     None => std::future::pending().await,
                 }
-            };
-            let shortcut = async {
-                stay().await;
-                open_route.replacement.run_until_cancelled(shorter).await;
             };
             if !is_quorum {
                 stay().await;
@@ -334,6 +344,7 @@ impl Route {
                 () = dead, if is_quorum => Change::Failover,
                 () = links.until_detour(&open_route.link, open_route.leader.as_ref()), if is_quorum && !open_route.is_direct => Change::Failover,
                 () = shortcut, if open_route.seeks_shortcut => Change::Shortcut,
+                change = replaced => change,
             }
         })
     }

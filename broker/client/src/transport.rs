@@ -20,7 +20,10 @@ const KNOWN_UDP_HEAD_START: Duration = Duration::from_secs(2);
 #[non_exhaustive]
 pub enum Transport {
     /// UDP, and TCP as well if UDP has not answered within 300 ms. The first handshake to finish wins. Each connection decides
-    /// anew, but UDP gets 2 s if the client's last connection used it. A connection over TCP is replaced as soon as UDP works.
+    /// anew, but UDP gets 2 s if the client's last connection used it. Such a connection over TCP is replaced as soon as UDP works.
+    ///
+    /// A connection that carries 10 MB/s in small packets to or from a nearby broker moves to TCP, which is faster there. It returns
+    /// after a quiet minute.
     #[default]
     Auto,
     /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.

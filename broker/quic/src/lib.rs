@@ -13,6 +13,7 @@ mod connection;
 mod driver;
 mod endpoint;
 mod link_window;
+mod purpose;
 mod recv_stream;
 mod run_queue;
 mod send_stream;
@@ -25,6 +26,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 pub use busy_poll::busy_poll;
 pub use connection::{Connecting, Connection, FrameClass};
 pub use endpoint::{Endpoint, Incoming};
+pub use purpose::Purpose;
 pub use quinn_proto::{
     AckFrequencyConfig, ClientConfig, ConnectError, ConnectionError, ConnectionId, ConnectionIdGenerator,
     ConnectionStats, EndpointConfig, IdleTimeout, InvalidCid, MtuDiscoveryConfig, ServerConfig,

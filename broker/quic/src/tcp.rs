@@ -25,9 +25,6 @@ use crate::settings::ack_frequency;
 /// The file descriptors of a TCP connection. It has only its socket, because the connections of a thread share a timer.
 pub const DESCRIPTORS: u64 = 1;
 
-/// The last bytes of the first destination connection id of a connection over UDP that is to replace one over TCP.
-pub const REPLACEMENT_MARK: [u8; 4] = *b"-tcp";
-
 /// A peer acknowledges at once when it has received more packets than this. That frees the sender's window, and large packets fill
 /// it quickly.
 const ACK_THRESHOLD: u32 = 4;

@@ -16,7 +16,7 @@ use crate::support::{
     until_metric, within,
 };
 
-const OVER_TCP: &str = "felix_transport_connections{transport=\"tcp\"}";
+pub(crate) const OVER_TCP: &str = "felix_transport_connections{transport=\"tcp\"}";
 const OVER_UDP: &str = "felix_transport_connections{transport=\"udp\"}";
 
 async fn connect(address: SocketAddr, broker: &EmbeddedBroker, transport: Transport) -> Client {
@@ -124,8 +124,8 @@ async fn a_subscription_that_is_not_read_while_it_returns_to_udp_is_told_of_ever
     let subscribe = client.subscribe(STREAM).policy(SlowPolicy::DropNew);
     let mut subscription = within(subscribe.open()).await.unwrap();
     forward.pass_udp();
-    // The subscription has a QUIC stream on each connection until it is read.
-    until_metric(&broker, "felix_subscriptions", |count| count == 2).await;
+    // The subscription stays on TCP until it is read.
+    until_metric(&broker, OVER_UDP, |count| count > 0).await;
     publish(&client, 0..RECORDS, 8192).await;
 
     let mut next = 0;

@@ -8,6 +8,7 @@ mod bad_members;
 mod bad_settings_are_refused;
 mod bad_tcp_sockets;
 mod budgets_hold;
+mod bulk_moves_between_connections;
 mod busy_connections_get_larger_windows;
 mod catching_up;
 mod certificates_and_tokens_are_reloaded;

@@ -103,7 +103,8 @@ pub use repack::{Packing, Repacked, repack};
 pub use request::{FEATURE_REQUESTS, OpenRequest, RESPONDERS_GROUP, Reply, Shed};
 pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};
 pub use session::{
-    ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
+    ALPN, AuthMethod, ErrorFrame, FEATURE_BULK, GoAway, Hello, Metadata, MetadataRequest, StreamClass,
+    VERSION, Welcome,
 };
 pub use shard_set::ShardSet;
 pub use snapshot::Snapshot;

@@ -13,6 +13,9 @@ use crate::limits::{MAX_SHARDS, MAX_TOKEN_BYTES};
 use crate::name::StreamName;
 use crate::token::Hidden;
 
+/// The feature bit of a broker that knows connections for bulk traffic by their first connection id, and declines them if it has no room.
+pub const FEATURE_BULK: u64 = 1 << 17;
+
 /// What both sides name in the TLS handshake.
 pub const ALPN: &[u8] = b"felix/1";
 

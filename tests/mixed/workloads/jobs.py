@@ -2,10 +2,10 @@
 
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 from functools import partial
 from random import Random
-from typing import ClassVar
+from typing import ClassVar, Literal
 
 import felix
 
@@ -41,6 +41,7 @@ class Jobs(Workload):
     stream_class: str
     shards: int = 3
     longest_delay_seconds: float = 2
+    transport: Literal["udp", "auto"] = field(default="udp", kw_only=True)
 
     name: ClassVar[str] = "jobs"
 
@@ -57,7 +58,7 @@ class Jobs(Workload):
     def run(self, scene: Scene, ready: threading.Event) -> None:
         history = scene.histories[self.name]
         chance = Random(f"{scene.seed} {self.name}")
-        with scene.client() as client:
+        with scene.client(self.transport) as client:
             writer = Writer(scene, client, history)
             backlog = self.publish_backlog(scene, history)
             not_due = 0 if backlog.is_due else backlog.count

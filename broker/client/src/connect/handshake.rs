@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use felix_quic::crypto::rustls::QuicClientConfig;
 use felix_quic::{
-    Connecting, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, IDLE_TIMEOUT,
+    Connecting, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, IDLE_TIMEOUT, Purpose,
     TransportConfig, VarInt, ack_frequency, congestion_control, first_round_trip, tcp,
 };
 use tokio::net::TcpStream;
@@ -61,9 +61,11 @@ impl Handshake<'_> {
             Transport::Tcp => self.over_tcp(dialer.step(self.connect_tcp()).await?).await?,
             Transport::Auto => self.over_either().await?,
         };
-        dialer
-            .last_used_udp
-            .store(!connection.is_over_tcp(), Ordering::Relaxed);
+        if !dialer.purpose.is_bulk() {
+            dialer
+                .last_used_udp
+                .store(!connection.is_over_tcp(), Ordering::Relaxed);
+        }
         Ok((endpoint, connection))
     }
 
@@ -120,10 +122,10 @@ impl Handshake<'_> {
         })?;
         let mut config = felix_quic::ClientConfig::new(self.tls.clone());
         let preferred_lane = self.dialer.preferred_lane;
-        let replaces_tcp = self.dialer.replaces_tcp;
+        let purpose = self.dialer.purpose;
         config
             .transport_config(Arc::new(settings))
-            .initial_dst_cid_provider(Arc::new(move || first_flight_id(preferred_lane, replaces_tcp)));
+            .initial_dst_cid_provider(Arc::new(move || first_flight_id(preferred_lane, purpose)));
         let connecting = endpoint
             .connect_with(config, self.address, &self.dialer.server_name.to_str())
             .map_err(|error| self.dialer.lost(error.to_string()))?;
@@ -145,15 +147,14 @@ impl Handshake<'_> {
 }
 
 /// The destination connection id of the first packets. The broker takes its first byte, modulo the number of lanes, as the
-/// requested lane; the other bytes are random, except for the mark of a replacement. Without a preferred lane, the connections of
+/// requested lane; the other bytes are random, except for the mark of the purpose. Without a preferred lane, the connections of
 /// one process request the lanes round-robin, starting at a random one.
-fn first_flight_id(preferred_lane: Option<u8>, replaces_tcp: bool) -> ConnectionId {
+fn first_flight_id(preferred_lane: Option<u8>, purpose: Purpose) -> ConnectionId {
     static NEXT: LazyLock<AtomicU8> = LazyLock::new(|| AtomicU8::new(rand::random()));
     let mut id: [u8; FIRST_ID_BYTES] = rand::random();
     id[0] = preferred_lane.unwrap_or_else(|| NEXT.fetch_add(1, Ordering::Relaxed));
-    if replaces_tcp {
-        id[FIRST_ID_BYTES - tcp::REPLACEMENT_MARK.len()..].copy_from_slice(&tcp::REPLACEMENT_MARK);
-    }
+    let mark = purpose.mark();
+    id[FIRST_ID_BYTES - mark.len()..].copy_from_slice(mark);
     ConnectionId::new(&id)
 }
 
@@ -215,11 +216,13 @@ mod tests {
 
     #[test]
     fn first_flights_ask_for_one_lane_after_the_other_and_are_random_otherwise() {
-        let ids: Vec<_> = (0..=u8::MAX).map(|_| first_flight_id(None, false)).collect();
+        let ids: Vec<_> = (0..=u8::MAX)
+            .map(|_| first_flight_id(None, Purpose::Ordinary))
+            .collect();
         for pair in ids.windows(2) {
             assert_eq!(pair[1][0], pair[0][0].wrapping_add(1));
             assert_ne!(pair[1][1..], pair[0][1..]);
         }
-        assert_eq!(first_flight_id(Some(77), true)[0], 77);
+        assert_eq!(first_flight_id(Some(77), Purpose::ReturnToUdp)[0], 77);
     }
 }

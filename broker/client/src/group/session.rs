@@ -1,7 +1,6 @@
 //! [`Session`]: the task of a member for one shard. It joins the group there, moves frames between the QUIC stream and the member's
 //! state, and joins again when the stream ends or the shard has a better route.
 
-use std::future::pending;
 use std::pin::pin;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -66,7 +65,7 @@ struct Joined {
     is_finished: bool,
 }
 
-type Opened = (Joined, Option<OpenRoute>);
+type Opened = (Joined, OpenRoute);
 
 /// The time at which the shard last refused a settlement. A new leader may not know the record of a late ack. It then
 /// refuses once, and accepts that ack when the member joins again with its claims. A second refusal soon after the
@@ -308,11 +307,8 @@ impl Session {
     }
 
     /// Reads and writes frames until the QUIC stream ends. `Ok` means that the shard has a better route.
-    async fn serve(&self, joined: &mut Joined, open_route: Option<OpenRoute>) -> Result<(), OpenFailure> {
-        let mut change = match open_route {
-            Some(open_route) => self.route.change(open_route),
-            None => Box::pin(pending()),
-        };
+    async fn serve(&self, joined: &mut Joined, open_route: OpenRoute) -> Result<(), OpenFailure> {
+        let mut change = self.route.change(open_route);
         let heartbeat_interval = self.params.settings.heartbeat_interval();
         let writer = FrameWriter::new(&mut joined.send, &joined.begun_replies, heartbeat_interval);
         let mut writing = pin!(self.write_due_frames(writer));

@@ -65,7 +65,7 @@ struct OpenedStream {
 
 impl ShardPublisher {
     /// Opens the publisher, at the shard's leader if possible.
-    async fn open(&self) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
+    async fn open(&self) -> Result<(FrameReader, OpenRoute), StreamEnd> {
         if self.lock().is_recreated {
             self.count_shards().await?;
         }
@@ -290,10 +290,7 @@ impl ShardPublisher {
     }
 
     /// Opens the publisher after a pause. Meanwhile it gives up batches that have timed out.
-    async fn open_while_expiring(
-        &self,
-        pause: Duration,
-    ) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
+    async fn open_while_expiring(&self, pause: Duration) -> Result<(FrameReader, OpenRoute), StreamEnd> {
         let mut opening = pin!(async {
             self.route.pause(pause).await;
             self.open().await
@@ -326,10 +323,10 @@ impl ShardPublisher {
     }
 
     /// Writes batches and reads acknowledgements until the QUIC stream ends.
-    async fn serve(&self, mut reader: FrameReader, open_route: Option<OpenRoute>) -> StreamEnd {
+    async fn serve(&self, mut reader: FrameReader, open_route: OpenRoute) -> StreamEnd {
         let first = self.lock().deadline(Instant::now(), self.delivery_timeout);
         let mut timer = pin!(tokio::time::sleep_until(first.into()));
-        let mut changing = open_route.map(|open_route| (self.route.change(open_route.clone()), open_route));
+        let mut changing = (self.route.change(open_route.clone()), open_route);
         poll_fn(|cx| match self.poll_serve(&mut reader, timer.as_mut(), cx) {
             Poll::Pending => self.poll_change(&mut changing, cx),
             stream_end @ Poll::Ready(_) => stream_end,
@@ -338,14 +335,8 @@ impl ShardPublisher {
     }
 
     /// Begins to leave the QUIC stream when there is a better route to the shard.
-    fn poll_change(
-        &self,
-        changing: &mut Option<(ChangeFuture, OpenRoute)>,
-        cx: &mut Context<'_>,
-    ) -> Poll<StreamEnd> {
-        let Some((change, open_route)) = changing else {
-            return Poll::Pending;
-        };
+    fn poll_change(&self, changing: &mut (ChangeFuture, OpenRoute), cx: &mut Context<'_>) -> Poll<StreamEnd> {
+        let (change, open_route) = changing;
         match ready!(change.as_mut().poll(cx)) {
             // Leave at once, because the former leader may never respond.
             Change::Leader | Change::Failover => Poll::Ready(StreamEnd::Reopen),
@@ -353,6 +344,7 @@ impl ShardPublisher {
             // outcome unknown.
             Change::Shortcut => {
                 open_route.seeks_shortcut = false;
+                open_route.replacement = None;
                 *change = self.route.change(open_route.clone());
                 let mut state = self.lock();
                 // A reply may take long, so a requester does not hold back its requests to get there.

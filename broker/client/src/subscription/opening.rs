@@ -81,7 +81,7 @@ impl SubscribeParams {
         }
         let (start, incarnation) = cursor.request();
         // Once a shard has been open, its cursor has an offset, also before the first record.
-        let last_records = if start == Start::Latest {
+        let last_records = if start == Start::Latest && !cursor.is_for_successor() {
             self.last_records
         } else {
             0
@@ -232,7 +232,10 @@ async fn try_open(params: &SubscribeParams, shard: ShardId, cursor: Cursor) -> R
     if opened.subscribed.incarnation != cursor.incarnation().unwrap_or(params.incarnation) {
         params.count_shards().await?;
     }
-    Ok(Opened { open_route, ..opened })
+    Ok(Opened {
+        open_route: Some(open_route),
+        ..opened
+    })
 }
 
 async fn open_at(

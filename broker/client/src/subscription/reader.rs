@@ -22,7 +22,7 @@ use crate::frames::{FrameReader, ReadEnd};
 use crate::inbox::{Inbox, Taken};
 use crate::position::ShardPosition;
 use crate::reopen::ReopenBackoff;
-use crate::route::OpenRoute;
+use crate::route::{ChangeFuture, OpenRoute};
 use crate::state::{Reopening, TrackedShard};
 use moving::Move;
 
@@ -54,6 +54,8 @@ pub(super) struct ShardReader {
     reopen_backoff: ReopenBackoff,
     open_route: Option<OpenRoute>,
     moving: Move,
+    /// Waits for the replacement of the connection.
+    replaced: Option<ChangeFuture>,
     state: State,
 }
 
@@ -76,6 +78,7 @@ impl ShardReader {
             reopen_backoff: ReopenBackoff::new(Instant::now()),
             open_route: None,
             moving: Move::None,
+            replaced: None,
             state: State::Opening(opening),
         }
     }
@@ -188,9 +191,10 @@ impl ShardReader {
                 State::Open(halves) => {
                     let StreamHalves { reader, credit } = &mut **halves;
                     credit.flush(cx);
-                    match ready!(reader.poll(cx)) {
-                        Ok((kind, body)) => self.take_frame(kind, body)?,
-                        Err(end) => self.ended(end)?,
+                    match reader.poll(cx) {
+                        Poll::Ready(Ok((kind, body))) => self.take_frame(kind, body)?,
+                        Poll::Ready(Err(end)) => self.ended(end)?,
+                        Poll::Pending => ready!(self.poll_replacement(cx)),
                     }
                 }
             }

@@ -8,7 +8,7 @@ use quinn_proto::{ConnectionError, ServerConfig};
 
 use super::Endpoint;
 use super::router::{Router, Routes};
-use crate::{Connecting, tcp};
+use crate::{Connecting, Purpose};
 
 /// A peer that wants to connect. Dropping this refuses it.
 pub struct Incoming {
@@ -39,11 +39,11 @@ impl Incoming {
             .is_some_and(quinn_proto::Incoming::remote_address_validated)
     }
 
-    /// Whether the peer says that this connection is to replace one over TCP. A Retry preserves that.
-    pub fn replaces_tcp(&self) -> bool {
+    /// What the peer says that this connection is for. A Retry preserves that.
+    pub fn purpose(&self) -> Purpose {
         self.first_packet
             .as_ref()
-            .is_some_and(|packet| packet.orig_dst_cid().ends_with(&tcp::REPLACEMENT_MARK))
+            .map_or(Purpose::Ordinary, |packet| Purpose::of(packet.orig_dst_cid()))
     }
 
     /// Begins the handshake, with the endpoint's configuration unless another one is given.

@@ -194,6 +194,12 @@ fn register_broker(registry: &mut Registry, scrape: &Scrape) {
         &TRANSPORT_CONNECTIONS,
         gauges(transports.map(|(name, count)| ([("transport", name)], count))),
     );
+    let carried = [("udp", scrape.quic.udp_bytes), ("tcp", scrape.quic.tcp_bytes)];
+    register(
+        registry,
+        &TRANSPORT_BYTES,
+        counters(carried.map(|(name, bytes)| ([("transport", name)], bytes))),
+    );
     register(registry, &CONNECTION_LIMIT, gauge(scrape.connection_limit));
     register(
         registry,

@@ -337,17 +337,25 @@ impl Broker {
     }
 }
 
+/// How near the broker is to any of its limits of connections and open shards, from 0 to 1.
+pub(super) fn used_ratio(connections: &Connections, context: &BrokerContext) -> f64 {
+    let numbers = [&context.subscriptions, &context.publishers].map(|pool| (pool.count(), pool.limit()));
+    let of_shards = context
+        .connection_share
+        .used_ratio()
+        .max(memory::fullest(numbers));
+    connections.permits.used_ratio().max(of_shards)
+}
+
 fn usage(connections: &Connections, context: &BrokerContext) -> ConnectionUsage {
     let share = &context.connection_share;
-    let numbers = [&context.subscriptions, &context.publishers].map(|pool| (pool.count(), pool.limit()));
-    let of_shards = share.used_ratio().max(memory::fullest(numbers));
     let totals = connections.totals();
     let (send, receive) = connections.windows();
     ConnectionUsage {
         quic: totals.quic,
         lanes: totals.lanes,
         limit: connections.permits.limit(),
-        used_ratio: connections.permits.used_ratio().max(of_shards),
+        used_ratio: used_ratio(connections, context),
         send,
         receive,
         memory: share.used() as u64,

@@ -4,7 +4,7 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_access::Mode;
-use felix_quic::{Endpoint, Incoming};
+use felix_quic::{Endpoint, Incoming, Purpose};
 use futures::FutureExt as _;
 use tokio::{
     task,
@@ -13,14 +13,17 @@ use tokio::{
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    app::{broker::Broker, handshake_queue::HandshakeQueue},
+    app::{
+        broker::{Broker, used_ratio},
+        handshake_queue::HandshakeQueue,
+    },
     auth::unauthenticated::Admission,
     base::{memory::shares, metrics::Limit, pool::Permit, shutdown::Phase},
     clients::connection,
     net::{
         lanes::{self, Lane},
         reset_table::Entry,
-        transport::ServerConfigs,
+        transport::{PathConfig, ServerConfigs},
     },
 };
 
@@ -110,7 +113,7 @@ impl Listener {
                 return self.retry(incoming);
             };
             Some(permit)
-        } else if incoming.replaces_tcp() {
+        } else if incoming.purpose() == Purpose::ReturnToUdp {
             permits.try_acquire_replacement()
         } else {
             permits.try_acquire()
@@ -135,7 +138,7 @@ impl Listener {
                 handshake,
                 admission: &admission,
             };
-            handshake_and_serve(&broker, incoming, config, permits).await;
+            handshake_and_serve(&broker, incoming, &config, permits).await;
         });
     }
 }
@@ -164,10 +167,17 @@ pub(super) struct Permits<'a> {
 pub(super) async fn handshake_and_serve(
     broker: &Broker,
     incoming: Incoming,
-    config: Arc<felix_quic::ServerConfig>,
+    config: &PathConfig,
     permits: Permits<'_>,
 ) {
     let peer = incoming.remote_address();
+    let purpose = incoming.purpose();
+    let used = used_ratio(&broker.connections, &broker.context);
+    let Some(_bulk_permit) = broker.connections.try_admit(purpose, used) else {
+        tracing::debug!(%peer, ?purpose, "there is no room for another connection for bulk");
+        return incoming.refuse();
+    };
+    let config = config.for_purpose(purpose);
     let (accepted, id) = lanes::with_generated_id(|| incoming.accept(Some(config)));
     let connected = match accepted {
         Ok(connecting) => tokio::select! {
@@ -185,7 +195,7 @@ pub(super) async fn handshake_and_serve(
     drop(permits.handshake);
     let entered = broker
         .connections
-        .enter(&connection, permits.lane, permits.admission.permit());
+        .enter(&connection, permits.lane, purpose, permits.admission.permit());
     // A client over TCP needs no stateless reset, because the kernel closes the sockets of a process that is killed.
     let _remembered = match id {
         Some(id) if !connection.is_over_tcp() => Some(broker.reset_table.remember(Entry {

@@ -191,7 +191,12 @@ impl Router {
             index: rand::random_range(0..of),
             of,
         };
-        let entered = broker.connections.enter(connection, lane, admission.permit());
+        let entered = broker.connections.enter(
+            connection,
+            lane,
+            felix_quic::Purpose::Ordinary,
+            admission.permit(),
+        );
         let context = Arc::clone(&broker.context);
         let connection = connection.clone();
         broker.lanes[usize::from(lane.index)].spawn(async move {

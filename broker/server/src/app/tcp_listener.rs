@@ -10,7 +10,7 @@ use std::{
     time::Duration,
 };
 
-use felix_quic::{Endpoint, ServerConfig, VarInt, tcp::Greeting};
+use felix_quic::{Endpoint, Purpose, VarInt, tcp::Greeting};
 use tokio::{
     net::{TcpListener, TcpStream},
     time::{self, Instant},
@@ -29,6 +29,7 @@ use crate::{
         lanes::{self, Lane},
         tcp,
         tcp_buffers::{self, SocketPermit},
+        transport::PathConfig,
     },
 };
 
@@ -40,7 +41,7 @@ const MIN_UNAUTHENTICATED: usize = 4;
 /// The tasks of all TCP sockets. Clones share them.
 #[derive(Clone)]
 pub(super) struct TcpClients {
-    config: Arc<ServerConfig>,
+    config: PathConfig,
     tasks: TaskTracker,
     closed: CancellationToken,
     /// The code and the reason with which the port was closed.
@@ -48,7 +49,7 @@ pub(super) struct TcpClients {
 }
 
 impl TcpClients {
-    pub(super) fn new(config: Arc<ServerConfig>) -> Self {
+    pub(super) fn new(config: PathConfig) -> Self {
         Self {
             config,
             tasks: TaskTracker::new(),
@@ -170,7 +171,7 @@ impl TcpClient {
 
     /// Serves the socket, and closes it.
     async fn run(self, greeting: Greeting, lane: Lane) {
-        let config = Arc::clone(&self.all.config);
+        let config = self.all.config.for_purpose(Purpose::Ordinary);
         let endpoint = match Endpoint::tcp_server_with(greeting, config, |half| self.socket.send_half(half)) {
             Ok(endpoint) => endpoint,
             Err(error) => {
@@ -214,7 +215,7 @@ impl TcpClient {
             handshake,
             admission: &self.admission,
         };
-        handshake_and_serve(&self.broker, incoming, Arc::clone(&self.all.config), permits).await;
+        handshake_and_serve(&self.broker, incoming, &self.all.config, permits).await;
     }
 
     /// Waits for a part of the first datagram. `None` if the socket has to be closed.

@@ -1,6 +1,7 @@
 //! The registry of client connections: limits their number, divides the memory for flow control windows among them, and adds up
 //! their QUIC statistics.
 
+mod bulk;
 mod liveness;
 mod paused_requesters;
 mod permits;
@@ -15,7 +16,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use felix_quic::{Connection, FrameClass, SendStream, VarInt, WriteError};
+use felix_quic::{Connection, FrameClass, Purpose, SendStream, VarInt, WriteError};
 use parking_lot::Mutex;
 
 use crate::{
@@ -54,6 +55,7 @@ const _: () = assert!(parking_share(Budget::new(MIN_MEMORY_BUDGET).receive) >= P
 pub(crate) struct Connections {
     pub(crate) permits: ConnectionPermits,
     in_flight: Pool,
+    bulk: Pool,
     registry: Arc<Mutex<Registry>>,
 }
 
@@ -81,7 +83,8 @@ struct Entry {
     connection: Connection,
     subscriptions: Streams,
     publishers: Streams,
-    parked: usize,
+    /// The permits for parking that its publishers hold.
+    parked: u64,
     receive: ReceiveWindow,
     send: SendWindow,
     reads: Arc<Reads>,
@@ -117,6 +120,7 @@ pub(crate) struct ConnectionState {
     id: usize,
     pub(crate) lane: Lane,
     in_flight: Pool,
+    purpose: Purpose,
     own_streams: Pool,
     pub(super) slice_turns: SliceTurns,
     pub(super) paused_requesters: PausedRequesters,
@@ -142,6 +146,7 @@ impl Connections {
         Self {
             permits,
             in_flight,
+            bulk: bulk::permits(budget),
             registry: Arc::new(Mutex::new(registry)),
         }
     }
@@ -151,6 +156,7 @@ impl Connections {
         &self,
         connection: &Connection,
         lane: Lane,
+        purpose: Purpose,
         permit: Arc<Permit>,
     ) -> Arc<ConnectionState> {
         let id = connection.stable_id();
@@ -177,6 +183,7 @@ impl Connections {
             in_flight: self
                 .in_flight
                 .part(shares::IN_FLIGHT_OF_ONE.of_usize(self.in_flight.limit())),
+            purpose,
             own_streams: Pool::new(OWN_BYTES),
             slice_turns: SliceTurns::new(),
             paused_requesters: PausedRequesters::default(),
@@ -279,6 +286,12 @@ impl Connections {
 fn add(totals: &mut Totals, lane: Lane, connection: &Connection) -> u16 {
     let stats = connection.stats();
     let quic = &mut totals.quic;
+    let bytes = stats.udp_rx.bytes + stats.udp_tx.bytes;
+    if connection.is_over_tcp() {
+        quic.tcp_bytes += bytes;
+    } else {
+        quic.udp_bytes += bytes;
+    }
     quic.sent_packets += stats.path.sent_packets;
     quic.lost_packets += stats.path.lost_packets;
     quic.congestion_events += stats.path.congestion_events;
@@ -339,14 +352,14 @@ impl Registry {
     }
 
     /// Counts a publisher of a connection that is parked (`more`) or is read again.
-    fn park(&mut self, id: usize, more: bool) {
+    fn park(&mut self, id: usize, permits: u64, more: bool) {
         let Some(entry) = self.by_id.get_mut(&id) else {
             return;
         };
         entry.parked = if more {
-            entry.parked + 1
+            entry.parked + permits
         } else {
-            entry.parked.saturating_sub(1)
+            entry.parked.saturating_sub(permits)
         };
         entry.set(Role::Publish, &self.receive);
     }
@@ -381,7 +394,7 @@ impl Entry {
     fn set(&mut self, role: Role, windows: &Windows) {
         match role {
             Role::Publish => {
-                let parked = self.parked as u64 * PARKED_WINDOW;
+                let parked = self.parked * PARKED_WINDOW;
                 let wanted = windows.of(self.publishers.activity()) + parked;
                 let read = self.reads.bytes.swap(0, Relaxed);
                 if let Some(window) = self.receive.change(wanted, read) {
@@ -517,24 +530,28 @@ impl ConnectionState {
         self.park_with(Parking::enter_throttled)
     }
 
-    fn park_with(self: &Arc<Self>, enter: fn(&mut Parking) -> bool) -> Option<Parked> {
+    fn park_with(self: &Arc<Self>, enter: fn(&mut Parking, u64) -> bool) -> Option<Parked> {
         let mut registry = self.connections.registry.lock();
-        if !enter(&mut registry.parking) {
+        let permits = bulk::parking_permits(self.purpose);
+        if !enter(&mut registry.parking, permits) {
             return None;
         }
-        registry.park(self.id, true);
+        registry.park(self.id, permits, true);
         Some(Parked(Arc::clone(self)))
     }
 
     /// Whether the connection has subscriptions, and publishers that are not parked could fill its whole receive window. The
     /// subscriptions could then send no more credit. That can deadlock, because the publishers may be waiting for these
-    /// subscriptions.
-    pub(crate) fn starves_subscriptions(&self) -> bool {
+    /// subscriptions. With large windows, few publishers can be parked, so its other publishers count too.
+    pub(crate) fn starves_others(&self) -> bool {
         let registry = self.connections.registry.lock();
         registry.by_id.get(&self.id).is_some_and(|entry| {
             let window = registry.receive.of(entry.publishers.activity());
-            let unparked = entry.publishers.count.saturating_sub(entry.parked) as u64;
-            entry.subscriptions.count > 0 && window <= unparked * PARKED_WINDOW
+            let publishers = entry.publishers.count as u64;
+            let unparked = (publishers * bulk::parking_permits(self.purpose)).saturating_sub(entry.parked);
+            let has_others =
+                entry.subscriptions.count > 0 || (self.purpose == Purpose::LargeWindows && publishers > 1);
+            has_others && window <= unparked * PARKED_WINDOW
         })
     }
 }
@@ -569,7 +586,8 @@ pub(crate) struct Parked(Arc<ConnectionState>);
 impl Drop for Parked {
     fn drop(&mut self) {
         let mut registry = self.0.connections.registry.lock();
-        registry.parking.leave();
-        registry.park(self.0.id, false);
+        let permits = bulk::parking_permits(self.0.purpose);
+        registry.parking.leave(permits);
+        registry.park(self.0.id, permits, false);
     }
 }

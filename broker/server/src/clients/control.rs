@@ -6,7 +6,7 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use felix_access::Credential;
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_KAFKA_PAYLOADS,
+    ErrorCode, FEATURE_BULK, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_KAFKA_PAYLOADS,
     FEATURE_LAST_RECORDS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS, FEATURE_PACING,
     FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES, FEATURE_READ_REPORTS, FEATURE_RENEWAL, FEATURE_REQUESTS,
     FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
@@ -69,6 +69,7 @@ pub(super) async fn handshake(
     };
     let features = hello.features
         & (FEATURE_NAMES
+            | FEATURE_BULK
             | FEATURE_RENEWAL
             | FEATURE_COMPRESSION
             | FEATURE_FILTERS

@@ -310,7 +310,7 @@ impl Pump<'_> {
                 time::sleep(PARKED_AFTER).await;
                 match self.client.park() {
                     Some(_parked) => std::future::pending().await,
-                    None if self.client.starves_subscriptions() => return,
+                    None if self.client.starves_others() => return,
                     None => {}
                 }
             }

@@ -3,7 +3,7 @@
 use std::{net::IpAddr, sync::Arc, time::Duration};
 
 use felix_quic::{
-    EndpointConfig, IDLE_TIMEOUT, IdleTimeout, MtuDiscoveryConfig, ServerConfig, TransportConfig,
+    EndpointConfig, IDLE_TIMEOUT, IdleTimeout, MtuDiscoveryConfig, Purpose, ServerConfig, TransportConfig,
     ack_frequency, congestion_control,
     crypto::rustls::{NoInitialCipherSuite, QuicServerConfig},
     first_round_trip, tcp,
@@ -19,7 +19,7 @@ use crate::{
     net::{
         lanes::{Lane, LaneIds},
         mtu::DatagramSizes,
-        windows::{FIRST_STREAMS, FIRST_WINDOW, STREAM_WINDOW},
+        windows::{FIRST_STREAMS, FIRST_WINDOW, LARGE_STREAM_WINDOW, STREAM_WINDOW},
     },
 };
 
@@ -71,9 +71,33 @@ pub(crate) fn reset_token(key: &hmac::Key, id: &[u8]) -> [u8; RESET_TOKEN_BYTES]
 /// Server configurations for peers on this machine and elsewhere, and for those over TCP.
 #[derive(Clone)]
 pub(crate) struct ServerConfigs {
-    loopback: Arc<ServerConfig>,
-    elsewhere: Arc<ServerConfig>,
-    tcp: Arc<ServerConfig>,
+    loopback: PathConfig,
+    elsewhere: PathConfig,
+    tcp: PathConfig,
+}
+
+/// The configurations for one kind of path. quinn-proto cannot change the window of a connection's streams later, so each size has one.
+#[derive(Clone)]
+pub(crate) struct PathConfig {
+    usual: Arc<ServerConfig>,
+    large_windows: Arc<ServerConfig>,
+}
+
+impl PathConfig {
+    fn new(with_stream_window: impl Fn(u32) -> ServerConfig) -> Self {
+        Self {
+            usual: Arc::new(with_stream_window(STREAM_WINDOW)),
+            large_windows: Arc::new(with_stream_window(LARGE_STREAM_WINDOW)),
+        }
+    }
+
+    pub(crate) fn for_purpose(&self, purpose: Purpose) -> Arc<ServerConfig> {
+        if purpose == Purpose::LargeWindows {
+            self.large_windows.clone()
+        } else {
+            self.usual.clone()
+        }
+    }
 }
 
 impl ServerConfigs {
@@ -88,7 +112,7 @@ impl ServerConfigs {
         tls.send_tls13_tickets = 0;
         let crypto = Arc::new(QuicServerConfig::try_from(tls)?);
         let token_key = Arc::new(hkdf::Salt::new(hkdf::HKDF_SHA256, &[]).extract(&keys.token));
-        let make = |loopback: bool, initial: u16, largest: u16| {
+        let make = |loopback: bool, initial: u16, largest: u16, stream_window: u32| {
             let mut transport = transport(ack_threshold);
             let mut discovery = MtuDiscoveryConfig::default();
             discovery.upper_bound(largest);
@@ -96,6 +120,7 @@ impl ServerConfigs {
                 discovery.black_hole_cooldown(LOOPBACK_COOLDOWN);
             }
             transport
+                .stream_receive_window(stream_window.into())
                 .initial_rtt(first_round_trip(loopback))
                 .initial_mtu(initial)
                 // No path has to carry more than this, because a loopback address may be that of a tunnel or a proxy.
@@ -108,23 +133,27 @@ impl ServerConfigs {
                 .max_incoming(MAX_INCOMING)
                 .incoming_buffer_size(INCOMING_BYTES)
                 .incoming_buffer_size_total(MAX_INCOMING as u64 * INCOMING_BYTES / 16);
-            Arc::new(config)
+            config
         };
-        let mut over_tcp = transport(ack_threshold);
-        tcp::configure(&mut over_tcp);
-        let mut tcp = ServerConfig::new(crypto.clone(), token_key.clone());
-        tcp.transport_config(Arc::new(over_tcp))
-            .migration(false)
-            .incoming_buffer_size(INCOMING_BYTES / 16);
+        let tcp = PathConfig::new(|stream_window| {
+            let mut over_tcp = transport(ack_threshold);
+            over_tcp.stream_receive_window(stream_window.into());
+            tcp::configure(&mut over_tcp);
+            let mut tcp = ServerConfig::new(crypto.clone(), token_key.clone());
+            tcp.transport_config(Arc::new(over_tcp))
+                .migration(false)
+                .incoming_buffer_size(INCOMING_BYTES / 16);
+            tcp
+        });
         Ok(Self {
-            tcp: Arc::new(tcp),
-            loopback: make(true, sizes.loopback, sizes.loopback),
-            elsewhere: make(false, sizes.initial, sizes.largest),
+            tcp,
+            loopback: PathConfig::new(|window| make(true, sizes.loopback, sizes.loopback, window)),
+            elsewhere: PathConfig::new(|window| make(false, sizes.initial, sizes.largest, window)),
         })
     }
 
     /// The configuration for a peer over UDP.
-    pub(crate) fn for_peer(&self, peer: IpAddr) -> Arc<ServerConfig> {
+    pub(crate) fn for_peer(&self, peer: IpAddr) -> PathConfig {
         if peer.to_canonical().is_loopback() {
             self.loopback.clone()
         } else {
@@ -133,13 +162,13 @@ impl ServerConfigs {
     }
 
     /// The configuration for a connection over TCP.
-    pub(crate) fn over_tcp(&self) -> Arc<ServerConfig> {
+    pub(crate) fn over_tcp(&self) -> PathConfig {
         self.tcp.clone()
     }
 
     /// The configuration that the endpoint begins with; each connection gets the one of its peer.
     pub(crate) fn any(&self) -> ServerConfig {
-        ServerConfig::clone(&self.elsewhere)
+        ServerConfig::clone(&self.elsewhere.usual)
     }
 }
 

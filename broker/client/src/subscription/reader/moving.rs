@@ -6,6 +6,9 @@
 //!
 //! The subscription's backlog from before the successor's start has to come over the old connection. So for a memory shard, a
 //! task opens the successor as early as it can, even while the program does not read.
+//!
+//! A connection that is only replaced keeps working, so the subscription leaves it when it has read all that has arrived. Behind a slow
+//! reader, the successor would stay unread for long, and the broker would take it for a subscription that hangs.
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -13,7 +16,7 @@ use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use felix_wire::{Offset, Start, Subscribed};
+use felix_wire::{Offset, Subscribed};
 use tokio::runtime::Handle;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -24,7 +27,7 @@ use crate::subscription::opening::{Opened, open_beside};
 
 /// The state of a move.
 pub(super) enum Move {
-    /// The broker has no peers, or the shard is not open.
+    /// The shard is not open.
     None,
     /// There is no better route yet.
     Awaited(ChangeFuture),
@@ -42,12 +45,14 @@ pub(super) enum Move {
 impl ShardReader {
     /// Begins to wait for a better route.
     pub(super) fn await_move(&mut self) {
-        let Some(open_route) = self.open_route.clone() else {
+        let Some(mut open_route) = self.open_route.clone() else {
             self.moving = Move::None;
             return;
         };
         let is_urgent = open_route.seeks_shortcut && self.in_current_incarnation().is_some_and(is_memory);
-        let changing = self.params.route(self.shard).change(open_route);
+        let route = self.params.route(self.shard);
+        self.replaced = Some(route.until_replaced(open_route.replacement.take()));
+        let changing = route.change(open_route);
         // There may be no runtime, because buffered records can be taken outside of one.
         self.moving = match Handle::try_current() {
             Ok(runtime) if is_urgent => self.in_background(changing, &runtime),
@@ -63,7 +68,7 @@ impl ShardReader {
         let task = runtime.spawn(async move {
             changing.await;
             flag.store(true, SeqCst);
-            open_beside(params, shard, Cursor::new(Start::Latest)).await
+            open_beside(params, shard, Cursor::for_successor()).await
         });
         let task = AbortOnDropHandle::new(task);
         Move::Background { task, is_opening }
@@ -110,13 +115,7 @@ impl ShardReader {
                         }
                         Poll::Ready(Change::Leader | Change::Shortcut) => {}
                     }
-                    let start = if in_memory {
-                        Cursor::new(Start::Latest)
-                    } else {
-                        self.cursor
-                    };
-                    self.moving =
-                        Move::Opening(Box::pin(open_beside(self.params.clone(), self.shard, start)));
+                    self.open_successor(in_memory);
                 }
                 Move::Background { task, is_opening } => match Pin::new(task).poll(cx) {
                     // A task that has failed was dropped with its runtime.
@@ -136,6 +135,29 @@ impl ShardReader {
             }
         }
         Poll::Ready(())
+    }
+
+    /// Is ready when it has begun to leave a connection that was replaced. Call it when nothing is left to read.
+    pub(super) fn poll_replacement(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        if !matches!(self.moving, Move::Ready(_))
+            && let Some(in_memory) = self.in_current_incarnation().map(is_memory)
+            && let Some(replaced) = &mut self.replaced
+        {
+            ready!(replaced.as_mut().poll(cx));
+            self.replaced = None;
+            self.open_successor(in_memory);
+            return Poll::Ready(());
+        }
+        Poll::Pending
+    }
+
+    fn open_successor(&mut self, in_memory: bool) {
+        let start = if in_memory {
+            Cursor::for_successor()
+        } else {
+            self.cursor
+        };
+        self.moving = Move::Opening(Box::pin(open_beside(self.params.clone(), self.shard, start)));
     }
 
     /// The offset at which the current QUIC stream is left, if a successor waits there.

@@ -56,6 +56,8 @@ metrics! {
     CONNECTIONS = "gauge" "felix_connections" [""] "Connections of Felix's clients. Those of Kafka's clients are in felix_kafka_connections";
     TRANSPORT_CONNECTIONS = "gauge" "felix_transport_connections" ["transport"]
         "Client connections by transport: udp or tcp. Those that other brokers forward count as udp";
+    TRANSPORT_BYTES = "counter" "felix_transport_bytes_total" ["transport"]
+        "Bytes sent to and received from Felix's clients by transport: udp or tcp";
     CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
         "Connections refused because there were too many or the broker was stopping";
     CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]

@@ -19,6 +19,9 @@ pub(crate) struct QuicTotals {
     pub(crate) lost_packets: u64,
     pub(crate) congestion_events: u64,
     pub(crate) black_holes: u64,
+    /// Sent and received over each transport.
+    pub(crate) udp_bytes: u64,
+    pub(crate) tcp_bytes: u64,
     /// Number of the present connections that are over TCP.
     pub(crate) tcp_connections: u64,
     /// Of the present connections over UDP, in bytes.

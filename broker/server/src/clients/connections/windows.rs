@@ -256,21 +256,27 @@ impl Parking {
         }
     }
 
-    /// Takes a permit, if one is left.
-    pub(super) const fn enter(&mut self) -> bool {
-        let free = self.taken < self.permits;
-        self.taken += free as u64;
-        free
+    pub(super) const fn has_room(&self, permits: u64) -> bool {
+        self.taken + permits <= self.permits
     }
 
-    /// Takes a permit only from the first half. A throttled publisher keeps it for as long as it floods, and the publishers of other
+    /// Takes the permits of one publisher, if they are left.
+    pub(super) const fn enter(&mut self, permits: u64) -> bool {
+        let has_room = self.has_room(permits);
+        if has_room {
+            self.taken += permits;
+        }
+        has_room
+    }
+
+    /// Takes them only from the first half. A throttled publisher keeps them for as long as it floods, and the publishers of other
     /// streams need some too.
-    pub(super) const fn enter_throttled(&mut self) -> bool {
-        self.taken < shares::THROTTLED_PARKING.of(self.permits) && self.enter()
+    pub(super) const fn enter_throttled(&mut self, permits: u64) -> bool {
+        self.taken + permits <= shares::THROTTLED_PARKING.of(self.permits) && self.enter(permits)
     }
 
-    pub(super) const fn leave(&mut self) {
-        self.taken = self.taken.saturating_sub(1);
+    pub(super) const fn leave(&mut self, permits: u64) {
+        self.taken = self.taken.saturating_sub(permits);
     }
 
     pub(super) const fn granted(&self) -> u64 {
@@ -436,16 +442,16 @@ mod tests {
     #[test]
     fn parking_is_bounded_and_permits_come_back() {
         let mut parking = Parking::new(5 << 19);
-        assert!(parking.enter() && parking.enter() && !parking.enter());
+        assert!(parking.enter(1) && parking.enter(1) && !parking.enter(1));
         assert!((2 << 20..=5 << 19).contains(&parking.granted()));
-        parking.leave();
-        assert!(parking.enter());
+        parking.leave(1);
+        assert!(!parking.enter(2) && parking.enter(1));
     }
 
     #[test]
     fn throttled_publishers_leave_half_of_the_parking_to_others() {
         let mut parking = Parking::new(5 * PARKED_WINDOW);
-        assert_eq!((0..9).filter(|_| parking.enter_throttled()).count(), 2);
-        assert_eq!((0..9).filter(|_| parking.enter()).count(), 3);
+        assert_eq!((0..9).filter(|_| parking.enter_throttled(1)).count(), 2);
+        assert_eq!((0..9).filter(|_| parking.enter(1)).count(), 3);
     }
 }

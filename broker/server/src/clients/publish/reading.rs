@@ -151,10 +151,10 @@ impl Publisher {
                 return Ok(waiting.await);
             }
             // Permits for batches come free whatever the subscriptions do. Giving up would lose the place in their queue, again and again.
-            if !is_admitted.load(Relaxed) && self.connection.starves_subscriptions() {
+            if !is_admitted.load(Relaxed) && self.connection.starves_others() {
                 return Err(RequestError::new(
                     ErrorCode::Overloaded,
-                    "there is no memory to let this publisher wait beside subscriptions of its connection",
+                    "there is no memory to let this publisher wait beside the other shards of its connection",
                 ));
             }
             if let Ok(permit) = time::timeout(pause, &mut waiting).await {

@@ -74,7 +74,7 @@ impl Publisher {
             .and_then(|before| before.parked)
             .or_else(|| leaves_unread.then(|| self.connection.park_throttled())?);
         let starves_others =
-            leaves_unread && has_lasted && parked.is_none() && self.connection.starves_subscriptions();
+            leaves_unread && has_lasted && parked.is_none() && self.connection.starves_others();
         let next_notice = Box::pin(time::sleep(NOTICE_INTERVAL));
         *throttling = Some(Throttling { parked, next_notice });
         let Some(bytes_per_second) = self.pacing_limit() else {

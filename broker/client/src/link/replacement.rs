@@ -1,0 +1,133 @@
+//! Replaces a connection with one that suits its traffic better: over the other transport, or with other windows. [`policy`] decides
+//! when.
+//!
+//! Shards move to the new connection as they move to their leader, so nothing is lost. The former one is closed when it is unused.
+
+mod policy;
+
+use std::sync::atomic::Ordering;
+use std::sync::{Arc, Weak};
+use std::time::Instant;
+
+use felix_quic::Connection;
+use felix_wire::FEATURE_BULK;
+use tokio::time::sleep;
+
+use super::{Connector, Link};
+use crate::backoff::Backoff;
+use crate::connect::Dialer;
+pub(super) use policy::Holdoff;
+use policy::{Kind, Policy, Sample, Thresholds};
+
+impl Connector {
+    /// Starts the task that watches a new connection. It ends with that connection.
+    pub(super) fn replace_when_due(self: &Arc<Self>, link: &Arc<Link>) {
+        let Some(configured) = self.dialers.first() else {
+            return;
+        };
+        let thresholds = if configured.moves_eagerly {
+            &Thresholds::EAGER
+        } else {
+            &Thresholds::USUAL
+        };
+        let kind = Kind {
+            is_over_tcp: link.connection.is_over_tcp(),
+            purpose: link.dialer.purpose,
+        };
+        let policy = Policy::new(thresholds, configured.transport, kind, sample(&link.connection));
+        let leaving = link.leaving.clone();
+        let link = Arc::downgrade(link);
+        let connector = self.clone();
+        tokio::spawn(async move {
+            let closed = &connector.closed;
+            if let Some(Some(former)) = closed.run_until_cancelled(connector.watch(link, policy)).await {
+                former.replaced.cancel();
+                closed.run_until_cancelled(until_unused(&former)).await;
+                former.close();
+            } else if kind.purpose.is_bulk() && !leaving.load(Ordering::Relaxed) {
+                connector.lock().holdoff.record_loss(thresholds, Instant::now());
+            }
+        });
+    }
+
+    /// Returns the connection once it is replaced, or `None` once it is lost.
+    async fn watch(self: &Arc<Self>, link: Weak<Link>, mut policy: Policy) -> Option<Arc<Link>> {
+        loop {
+            sleep(policy.pause()).await;
+            let link = link.upgrade().filter(|link| link.is_usable())?;
+            let sample = sample(&link.connection);
+            let allows_bulk =
+                link.welcome.features & FEATURE_BULK != 0 && self.lock().holdoff.has_passed(sample.at);
+            let Some(wanted) = policy.check(sample, allows_bulk) else {
+                continue;
+            };
+            // Boxed, because most connections never need the state of an attempt.
+            let is_replaced = Box::pin(self.try_replace(&link, wanted)).await;
+            tracing::debug!(
+                broker = link.dialer.address,
+                ?wanted,
+                is_replaced,
+                "tried to replace a connection"
+            );
+            if is_replaced {
+                return Some(link);
+            }
+            policy.record_failure(wanted, Instant::now(), rand::random());
+        }
+    }
+
+    /// Makes one attempt. Traffic stays on `former` meanwhile, so a failure costs the program nothing.
+    async fn try_replace(self: &Arc<Self>, former: &Arc<Link>, wanted: Kind) -> bool {
+        let dialers = [Dialer {
+            transport: wanted.transport(),
+            purpose: wanted.purpose,
+            ..former.dialer.clone()
+        }];
+        let peer = former.connection.remote_address();
+        let Ok(new) = self.attempt(&dialers, |address| address == peer).await else {
+            return false;
+        };
+        // A load balancer may lead to another broker.
+        let is_same_broker = new.welcome.cluster_id == former.welcome.cluster_id
+            && new.welcome.broker_id == former.welcome.broker_id;
+        if is_same_broker && self.swap(former, &new) {
+            return true;
+        }
+        new.leaving.store(true, Ordering::Relaxed);
+        new.close();
+        false
+    }
+
+    /// Puts `new` in the place of `former`. Returns false if the client no longer has that.
+    fn swap(&self, former: &Arc<Link>, new: &Arc<Link>) -> bool {
+        let slot = &mut *self.lock();
+        let mut links = slot.link.iter_mut().chain(slot.leaders.links_mut());
+        let Some(place) = links.find(|link| Arc::ptr_eq(link, former) && link.is_usable()) else {
+            return false;
+        };
+        *place = new.clone();
+        self.changed.notify_waiters();
+        true
+    }
+}
+
+fn sample(connection: &Connection) -> Sample {
+    let stats = connection.stats();
+    Sample {
+        at: Instant::now(),
+        sent_bytes: stats.udp_tx.bytes,
+        received_bytes: stats.udp_rx.bytes,
+        round_trip: stats.path.min_rtt,
+        mtu: stats.path.current_mtu,
+    }
+}
+
+/// Waits until no request is in flight on the connection, and only its control stream is open.
+async fn until_unused(link: &Arc<Link>) {
+    let mut pauses = Backoff::default();
+    while link.connection.close_reason().is_none()
+        && (Arc::strong_count(link) > 1 || link.connection.open_streams() > 1)
+    {
+        sleep(pauses.next_pause(rand::random())).await;
+    }
+}
