@@ -5,6 +5,7 @@
 //! and, except among workers, in order. Otherwise the run fails. In layout 1 everything runs in this process, on one runtime with two
 //! workers. In layout 2 the target, the publisher and the subscribers are three processes.
 
+mod carried;
 mod ends;
 mod forwarder;
 mod idle;
@@ -28,8 +29,9 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
 use crate::cli::{CaseArgs, Class};
+use crate::host::loopback::PATH_ENTRY;
 use crate::host::role::{Name, Role};
-use crate::plan::{Case, Pattern, Target};
+use crate::plan::{Case, Pattern, Target, Transport};
 use crate::servers;
 use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
@@ -146,6 +148,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
         path: path.map(|path| path.counts()),
         usage: usage.await??,
         compression_ratio: None,
+        tcp_share: None,
     })
 }
 
@@ -154,7 +157,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     let (target, rendezvous, path) = if case.target.has_server() {
         let (target, mut access) = TargetProcess::start(case, args, directory).await?;
         if args.has_ip_path() {
-            access.address.set_ip(ip_path::ENTRY);
+            access.address.set_ip(PATH_ENTRY);
         }
         let path = path_before(&mut access, case, args)?;
         (target, Rendezvous::Server(access), path)
@@ -188,6 +191,10 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     for copy in &mut copies {
         copy.publishers.send(&window).await?;
     }
+    let tcp_share = match case.transport {
+        Transport::Auto => carried::tcp_share(target.brokers(), window).await?,
+        Transport::Udp | Transport::Tcp => None,
+    };
     let mut sent = Vec::new();
     let work = Duration::from_secs_f64(args.warmup + args.seconds);
     for copy in &mut copies {
@@ -217,6 +224,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         path: path.map(|path| path.counts()),
         usage,
         compression_ratio,
+        tcp_share,
     })
 }
 
@@ -228,11 +236,16 @@ struct Clients {
     report_to: SocketAddr,
 }
 
+/// One thread cannot read more subscribers as fast as a server writes to them. A run would then measure that thread's backlog.
+const SUBSCRIBERS_PER_THREAD: usize = 250;
+
 impl Clients {
     async fn connect(case: &Case, args: &CaseArgs, rendezvous: &Rendezvous) -> anyhow::Result<Self> {
-        let start = |name| Role::start(name, args.workers, args.clients_network.as_deref());
-        let mut subscribers = start(Name::Subscribers).await?;
-        let mut publishers = start(Name::Publishers).await?;
+        let start = |name, threads| Role::start(name, threads, args.clients_network.as_deref());
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        let readers = args.workers.max(cores.min(case.fanout / SUBSCRIBERS_PER_THREAD));
+        let mut subscribers = start(Name::Subscribers, readers).await?;
+        let mut publishers = start(Name::Publishers, args.workers).await?;
         subscribers.ask::<()>(&(case, rendezvous), Duration::ZERO).await?;
         let report_to = publishers.ask(&(case, rendezvous), Duration::ZERO).await?;
         Ok(Self {

@@ -90,7 +90,7 @@ pub enum Pattern {
     Requests,
 }
 
-/// What carries the QUIC packets of Felix clients. There is no `auto`, with which a busy machine could mix both in one run.
+/// What carries the QUIC packets of Felix clients.
 #[derive(Clone, Copy, Debug, Default, Deserialize, Eq, PartialEq, Serialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum Transport {
@@ -99,6 +99,8 @@ pub enum Transport {
     Udp,
     /// QUIC over TCP.
     Tcp,
+    /// The clients' default, which moves bulk to TCP. Give it a warm-up of 0.8 s, or 1.5 s with many clients.
+    Auto,
 }
 
 impl From<Transport> for felix_client::Transport {
@@ -106,6 +108,7 @@ impl From<Transport> for felix_client::Transport {
         match transport {
             Transport::Udp => Self::Udp,
             Transport::Tcp => Self::Tcp,
+            Transport::Auto => Self::Auto,
         }
     }
 }
@@ -322,7 +325,7 @@ impl Case {
         if self.target == Target::Relay && self.rate.is_some() && !self.acked {
             return Err("the raw relay has send times only with --acked: add it, or leave out --rate".into());
         }
-        if self.transport == Transport::Tcp && matches!(self.target, Target::Relay | Target::RelayEnds) {
+        if self.transport != Transport::Udp && matches!(self.target, Target::Relay | Target::RelayEnds) {
             return Err("the relays listen on UDP alone: leave out --transport".into());
         }
         if self.target == Target::Relay && self.publishers > 1 {

@@ -28,6 +28,9 @@ fn felix_in_three_processes() {
 fn felix_over_tcp() {
     let tcp = format!("--target felix --transport TCP --batch 64 --broker {}", broker());
     assert_eq!(measured(&tcp)["transport"], "tcp");
+    let auto = measured(&tcp.replace("TCP", "auto"));
+    assert_eq!(auto["transport"], "auto");
+    assert!(auto["carriedBy"].is_string(), "{auto}");
     let refused = case(&format!("{tcp} --lost 1"), SECONDS);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("use --packet-loss"));
 }

@@ -92,3 +92,10 @@ fn nats_connects_with_small_packets() {
         }
     }
 }
+
+#[cfg(feature = "nats")]
+#[test]
+fn nats_with_tls_is_reached_through_the_lossy_path() {
+    let lossy = measured("--target nats --packet-loss 1 --batch 64 --in-flight 2000000");
+    assert_eq!(lossy["path"]["tcpCongestionControl"], "cubic");
+}

@@ -17,13 +17,13 @@ use anyhow::{Context, ensure};
 use rustix::ioctl::{Opcode, Updater, ioctl, opcode};
 use serde_json::{Value, json};
 
-use crate::host::loopback::USUAL_MTU;
+use crate::host::loopback::{PATH_ENTRY, USUAL_MTU};
 
 /// Where the server listens. RFC 5737 keeps these addresses out of real networks.
 pub(super) const SERVER: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 1));
 
-/// Where clients reach the server through the path.
-pub(super) const ENTRY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
+/// TCP gets the congestion control that QUIC has, whatever this machine's default is.
+const TCP_CONGESTION_CONTROL: &str = "cubic";
 
 const DEVICE: &str = "felix-path";
 
@@ -56,8 +56,9 @@ impl IpPath {
         ip(&format!(
             "link set {DEVICE} mtu {mtu} txqueuelen {QUEUE_PACKETS} up"
         ))?;
-        // TCP gets the congestion control that QUIC has, whatever this machine's default is.
-        ip(&format!("route add {ENTRY}/32 dev {DEVICE} congctl cubic"))?;
+        ip(&format!(
+            "route add {PATH_ENTRY}/32 dev {DEVICE} congctl {TCP_CONGESTION_CONTROL}"
+        ))?;
 
         let path = Arc::new(Self::default());
         let (queue, queued) = mpsc::sync_channel(QUEUE_PACKETS);
@@ -70,7 +71,11 @@ impl IpPath {
 
     /// The counters as a case prints them.
     pub(super) fn counts(&self) -> Value {
-        json!({"packets": self.packets.load(Ordering::Relaxed), "lost": self.lost.load(Ordering::Relaxed)})
+        json!({
+            "packets": self.packets.load(Ordering::Relaxed),
+            "lost": self.lost.load(Ordering::Relaxed),
+            "tcpCongestionControl": TCP_CONGESTION_CONTROL,
+        })
     }
 
     fn forward(

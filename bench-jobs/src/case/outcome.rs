@@ -6,6 +6,7 @@ use felix_latency::{Class, cpu};
 use felix_lossy_proxy::Counts;
 use serde_json::{Value, json};
 
+use super::carried;
 use super::ends::{Delivered, Sent};
 use super::usage::Usage;
 use crate::plan::{Case, Pattern, Target};
@@ -20,6 +21,8 @@ pub(super) struct Outcome {
     pub(super) usage: Usage,
     /// The uncompressed bytes of all batches divided by their stored bytes, if the case names a codec.
     pub(super) compression_ratio: Option<f64>,
+    /// The share of the bytes that TCP has carried, if the clients chose their transport.
+    pub(super) tcp_share: Option<f64>,
 }
 
 impl Outcome {
@@ -52,6 +55,9 @@ impl Outcome {
         });
         if matches!(case.target, Target::Felix | Target::Relay | Target::RelayEnds) {
             object["transport"] = json!(case.transport);
+        }
+        if let Some(share) = self.tcp_share {
+            extend(&mut object, carried::fields(share));
         }
         if case.idle_connections > 0 {
             object["idleConnections"] = case.idle_connections.into();

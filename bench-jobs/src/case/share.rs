@@ -72,6 +72,7 @@ pub(crate) async fn lead(order: &Order, job: &Job) -> Result<Value, String> {
             busy: (foreign > 0).then(|| "records of other publishers were on the stream".into()),
         },
         compression_ratio: None,
+        tcp_share: None,
     };
     let has_no_reply = order.case.pattern == Pattern::Requests && outcome.sent.round_trips.latencies == 0;
     if (outcome.delivered.window_bytes == 0 || has_no_reply) && outcome.delivered.faults.none() {

@@ -59,6 +59,6 @@ impl Processes {
     }
 }
 
-async fn sleep_until(ns: u64) {
+pub(super) async fn sleep_until(ns: u64) {
     tokio::time::sleep(Duration::from_nanos(ns.saturating_sub(now_ns()))).await;
 }

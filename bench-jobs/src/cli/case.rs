@@ -157,6 +157,7 @@ pub struct CaseArgs {
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
     pub in_flight: Option<u64>,
     /// Layout 2: threads of the publisher, of the subscribers, and of a relay. The workers of `--pattern work` are set by --fanout.
+    /// Each 250 subscribers get at least one thread, as far as there are cores.
     #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = threads)]
     pub workers: usize,
     /// Felix in layout 2: the broker's program. Without it, `felix-broker` beside this one.
@@ -282,9 +283,12 @@ impl CaseArgs {
             );
         }
         let has_server = self.layout == 2 && (self.target == Target::Felix || self.target.is_nats());
-        if self.transport == Transport::Tcp && self.faults().is_some() {
+        if self.transport == Transport::Auto && self.layout != 2 {
+            return Err("--transport auto needs --layout 2".into());
+        }
+        if self.transport != Transport::Udp && self.faults().is_some() {
             return Err(
-                "--lost, --late, --twice and --through-path are for datagrams: with TCP, use --packet-loss"
+                "--lost, --late, --twice and --through-path are for datagrams: with tcp or auto, use --packet-loss"
                     .into(),
             );
         }

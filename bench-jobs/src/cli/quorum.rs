@@ -94,6 +94,9 @@ impl QuorumArgs {
 
     /// Why it cannot be measured, if it cannot.
     pub(crate) fn check(&self) -> Result<(), &'static str> {
+        if self.target == QuorumTarget::Sink && self.transport == Transport::Auto {
+            return Err("the sink does not change its transport: give --transport udp or tcp");
+        }
         if self.target == QuorumTarget::Sink && self.publishers > 1 {
             return Err("the sink takes one stream of bytes: leave out --publishers");
         }

@@ -1,12 +1,16 @@
 //! Measuring on a loopback whose packets are as small as those of a pod's network. The machine's own loopback has packets of
 //! 65,536 bytes and stays as it is: this program starts itself again in a network namespace, which only Linux has.
 
+use std::net::{IpAddr, Ipv4Addr};
 use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
 use crate::host::child::this_program;
+
+/// Where clients reach a server through the path of `--packet-loss` and `--packet-delay`.
+pub(crate) const PATH_ENTRY: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 0, 2, 2));
 
 /// Bytes of a packet on the loopback of a Linux machine.
 pub(crate) const USUAL_MTU: u32 = 65_536;

@@ -61,7 +61,7 @@ pub(crate) async fn listen_for_one(
     }
     let (mut config, ca_pem) = server_config()?;
     let (address, port) = match transport {
-        Transport::Udp => {
+        Transport::Udp | Transport::Auto => {
             let endpoint = endpoint(Some(config))?;
             (endpoint.local_addr(), Port::Udp(endpoint))
         }
@@ -149,7 +149,7 @@ impl Dialer {
         transport: Transport,
         address: SocketAddr,
     ) -> anyhow::Result<Connection> {
-        if transport == Transport::Udp {
+        if transport != Transport::Tcp {
             return self.connect(address).await;
         }
         let mut config = self.0.clone();

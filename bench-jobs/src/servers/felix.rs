@@ -166,6 +166,18 @@ pub(crate) async fn compression_ratio(brokers: &[BrokerProcess]) -> anyhow::Resu
     Ok(plain / stored)
 }
 
+/// The bytes that the brokers have exchanged with clients over UDP and over TCP. Brokers of 0.5.0 count neither.
+pub(crate) async fn transport_bytes(brokers: &[BrokerProcess]) -> anyhow::Result<[f64; 2]> {
+    let mut sums = [0.0; 2];
+    for broker in brokers {
+        for line in broker.metrics().await?.lines() {
+            let is_tcp = line.contains("transport=\"tcp\"");
+            sums[usize::from(is_tcp)] += sum_of(line, "felix_transport_bytes_total");
+        }
+    }
+    Ok(sums)
+}
+
 /// The sum of a metric over all its labels.
 fn sum_of(metrics: &str, name: &str) -> f64 {
     let value = |line: &str| {

@@ -8,6 +8,7 @@ use anyhow::Context;
 use felix_latency::Class;
 
 use super::process::Server;
+use crate::host::loopback::PATH_ENTRY;
 use crate::plan::{Case, Target, WITHOUT_NATS};
 use crate::servers::access::Access;
 #[cfg(feature = "nats")]
@@ -153,7 +154,8 @@ pub(crate) fn nats_program(named: Option<&Path>) -> anyhow::Result<&Path> {
 
 /// Makes a certificate, and returns its file and that of its key.
 fn nats_certificate(ip: IpAddr, directory: &Path) -> anyhow::Result<(PathBuf, PathBuf)> {
-    let made = rcgen::generate_simple_self_signed(vec!["localhost".into(), ip.to_string()])?;
+    let names = vec!["localhost".into(), ip.to_string(), PATH_ENTRY.to_string()];
+    let made = rcgen::generate_simple_self_signed(names)?;
     let certificate = directory.join("nats.crt");
     let key = directory.join("nats.key");
     std::fs::write(&certificate, made.cert.pem())?;

@@ -177,6 +177,9 @@ const OVER_TCP: [(&str, f64, f64); 4] = [
     ("1to10-1024", 4.8, 1.35),
 ];
 
+/// The bound of these cases with the transport `auto`, against core NATS without TLS.
+const AUTO_BOUND: f64 = 1.2;
+
 /// The cases in which core NATS is also measured with each batch in one message.
 const PACKED_CASES: [&str; 2] = ["1to1-256", "1to1-1024"];
 
@@ -220,10 +223,11 @@ impl Comparison {
         if self.packet != USUAL_MTU {
             name += &format!("/mtu{}", self.packet);
         }
-        if self.transport == Transport::Tcp {
-            name += "/tcp";
+        name + match self.transport {
+            Transport::Udp => "",
+            Transport::Tcp => "/tcp",
+            Transport::Auto => "/auto",
         }
-        name
     }
 
     /// What its lines are called.
@@ -393,6 +397,16 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
                 vec![(Bytes, is_ethernet.then_some(bound))],
             )
         });
+    let with_auto = [(Nats, None), (NatsPlain, Some(AUTO_BOUND))]
+        .into_iter()
+        .filter(move |_| tcp_bounds.is_some())
+        .map(move |(against, bound)| {
+            comparison(
+                Transport::Auto,
+                against,
+                vec![(Bytes, bound.filter(|_| is_ethernet))],
+            )
+        });
     let packed = [Transport::Udp, Transport::Tcp]
         .into_iter()
         .filter(move |_| layout == 2 && PACKED_CASES.contains(&case.name))
@@ -402,6 +416,7 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
         });
     over_udp
         .chain(over_tcp)
+        .chain(with_auto)
         .chain(packed)
         .filter(|comparison| !comparison.figures.is_empty())
 }
@@ -485,8 +500,8 @@ mod tests {
             all.iter().filter(|it| one(it) == (packet, layout, nats)).count()
         };
         assert_eq!((of(USUAL_MTU, 1, false), of(USUAL_MTU, 2, false)), (17, 23));
-        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 36));
-        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 27));
+        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 44));
+        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 35));
     }
 
     #[test]
@@ -512,7 +527,8 @@ mod tests {
         };
         assert_eq!(
             only(&["layout2,1to1-256,nats/"]),
-            "layout2/1to1-256/nats/mtu1500 layout2/1to1-256/nats/mtu1500/tcp layout2/1to1-256/nats layout2/1to1-256/nats/tcp"
+            "layout2/1to1-256/nats/mtu1500 layout2/1to1-256/nats/mtu1500/tcp layout2/1to1-256/nats/mtu1500/auto \
+             layout2/1to1-256/nats layout2/1to1-256/nats/tcp layout2/1to1-256/nats/auto"
         );
         assert_eq!(
             only(&["layout1,1to500", "layout1,/relay/,1to10-1"]),

@@ -208,8 +208,11 @@ impl Commands<'_> {
 
     fn command(&self, program: &str, comparison: &Comparison, target: Target) -> String {
         // UDP is left to the default, because the build of --baseline may not know the flag.
-        let is_over_tcp = target == Target::Felix && comparison.transport == Transport::Tcp;
-        let transport = if is_over_tcp { " --transport tcp" } else { "" };
+        let transport = match comparison.transport {
+            Transport::Tcp if target == Target::Felix => " --transport tcp",
+            Transport::Auto if target == Target::Felix => " --transport auto --warmup 0.8",
+            Transport::Udp | Transport::Tcp | Transport::Auto => "",
+        };
         format!(
             "{program} case --target {} --layout {} --seconds {} {}{transport}{}",
             value_name(&target),

@@ -42,7 +42,8 @@ impl Names {
     fn workload(&self) -> String {
         let over = match self.transport {
             Transport::Tcp => ", over TCP",
-            Transport::Udp if self.section == Section::Memory => ", over UDP",
+            Transport::Auto => ", with auto",
+            Transport::Udp if matches!(self.section, Section::Memory | Section::Transports) => ", over UDP",
             Transport::Udp => "",
         };
         format!("{}{over}", self.title)

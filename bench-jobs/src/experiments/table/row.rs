@@ -19,9 +19,15 @@ pub(super) struct Row {
 impl Row {
     /// The transport of the first command, which is the one under test.
     pub(super) fn transport(&self) -> Transport {
-        let is_over_tcp = |command: &&str| command.contains("--transport tcp");
-        if self.commands.first().is_some_and(is_over_tcp) {
+        let has = |flag| {
+            self.commands
+                .first()
+                .is_some_and(|command| command.contains(flag))
+        };
+        if has("--transport tcp") {
             Transport::Tcp
+        } else if has("--transport auto") {
+            Transport::Auto
         } else {
             Transport::Udp
         }

@@ -192,13 +192,13 @@ async fn a_missed_bound_is_an_error() {
 }
 
 #[tokio::test]
-async fn both_transports_are_divided_by_the_same_runs_of_nats() {
+async fn all_transports_are_divided_by_the_same_runs_of_nats() {
     let directory = tempfile::tempdir().unwrap();
     let args = args(directory.path());
     let log = directory.path().join("log");
     let program = directory.path().join("program");
     let script = format!(
-        r#"echo "$3" >>'{}'; case $* in *tcp*) rate=8 ;; *felix\ *) rate=4 ;; *) rate=2 ;; esac
+        r#"echo "$3" >>'{}'; case $* in *tcp*) rate=8 ;; *auto*) rate=6 ;; *felix\ *) rate=4 ;; *) rate=2 ;; esac
         echo "{{\"deliveredBytesPerSecond\": $rate, \"cpuSecondsPerGigabyte\": 1}}""#,
         log.display()
     );
@@ -214,12 +214,16 @@ async fn both_transports_are_divided_by_the_same_runs_of_nats() {
     let of = |line: &ComparisonLine| (line.transport, line.measured.as_ref().unwrap().ratio, line.bound);
     assert_eq!(
         Vec::from_iter(result_lines(&args.json).iter().map(of)),
-        [(Transport::Udp, 2.0, None), (Transport::Tcp, 4.0, Some(3.0))]
+        [
+            (Transport::Udp, 2.0, None),
+            (Transport::Tcp, 4.0, Some(3.0)),
+            (Transport::Auto, 3.0, None)
+        ]
     );
     let log = std::fs::read_to_string(log).unwrap();
     assert_eq!(
         (log.matches("felix").count(), log.matches("nats").count()),
-        (6, 6)
+        (9, 6)
     );
 }
 

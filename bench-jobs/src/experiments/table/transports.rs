@@ -1,4 +1,5 @@
-//! QUIC over TCP against QUIC over UDP, on a path that loses or delays IP packets. These ratios have no bounds. Pure.
+//! QUIC over TCP against QUIC over UDP, and Felix against NATS, on a path that loses or delays IP packets.
+//! These ratios have no bounds. Pure.
 
 use super::against::Against;
 use super::figure::Figure::{Bytes, P50, P99};
@@ -7,6 +8,10 @@ use super::sides::Sides::Runs;
 
 const UDP: Against = Against::named("udp", "Felix over UDP").differs(
     "Both use Cubic. One process forwards each IP packet between clients and broker, which also limits the throughput.",
+);
+
+const NATS: Against = super::against::NATS.differs(
+    "QUIC and the kernel's TCP both use Cubic. Core NATS acknowledges nothing. One process forwards each IP packet.",
 );
 
 /// The same case over TCP and over UDP.
@@ -27,6 +32,24 @@ pub(super) const ROWS: &[Row] = &[
         lines: &[(UDP, Runs(0, 1), Bytes, None)],
     },
     Row {
+        name: "transports/loss/nats/udp",
+        title: "1 % of packets lost, batches of 64 records of 1 KiB",
+        commands: &[
+            "case --target felix --transport udp --packet-loss 1 --payload 1024 --batch 64",
+            "case --target nats --packet-loss 1 --payload 1024 --batch 64",
+        ],
+        lines: &[(NATS, Runs(0, 1), Bytes, None)],
+    },
+    Row {
+        name: "transports/loss/nats/auto",
+        title: "1 % of packets lost, batches of 64 records of 1 KiB",
+        commands: &[
+            "case --target felix --transport auto --packet-loss 1 --payload 1024 --batch 64 --warmup 0.8",
+            "case --target nats --packet-loss 1 --payload 1024 --batch 64",
+        ],
+        lines: &[(NATS, Runs(0, 1), Bytes, None)],
+    },
+    Row {
         name: "transports/loss/latency",
         title: "1 % of packets lost, one record of 256 B in flight",
         // At a fixed rate, the forwarder delays the generator on a small machine, and the run is invalid.
@@ -36,8 +59,8 @@ pub(super) const ROWS: &[Row] = &[
     Row {
         name: "transports/delay/throughput",
         title: "20 ms of delay in each direction, batches of 64 records of 1 KiB",
-        // The congestion windows need many round trips to grow.
-        commands: both!("--packet-delay 20 --payload 1024 --batch 64 --warmup 1.5"),
+        // The windows need many round trips to grow.
+        commands: both!("--packet-delay 20 --payload 1024 --batch 64 --warmup 3"),
         lines: &[(UDP, Runs(0, 1), Bytes, None)],
     },
     Row {
