@@ -43,6 +43,8 @@ class Comparison:
     bound: float | None = None
     # Whether the benchmark has warned of a busy machine in one of its runs.
     is_disturbed: bool = False
+    # Whether it was measured after the main run, with another build or processor.
+    is_later: bool = False
 
     def is_rate(self) -> bool:
         return self.unit in ("B/s", "1/s")
@@ -70,7 +72,19 @@ def has_busy_warning(warnings: Iterable[str]) -> bool:
     return any("other programs" in warning for warning in warnings)
 
 
-def of_line(line: Line) -> Comparison:
+def origin(line: Line) -> tuple[str, str]:
+    return line["tool"]["commit"], line["environment"]["cpuModel"]
+
+
+def first_of_each_origin(lines: list[Line]) -> list[Line]:
+    """The earliest comes first. `dev/measure/figures --only` adds the others."""
+    firsts: dict[tuple[str, str], Line] = {}
+    for line in sorted((line for line in lines if "environment" in line), key=lambda line: line["startedAt"]):
+        firsts.setdefault(origin(line), line)
+    return list(firsts.values())
+
+
+def of_line(line: Line, earliest: Line) -> Comparison:
     """The line must have been measured."""
     measured = line["measured"]
     workload = line["workload"].replace(", 1 subscriber", "").replace("near_shard", "clients on one lane")
@@ -87,6 +101,7 @@ def of_line(line: Line) -> Comparison:
         pairs=measured["pairs"],
         bound=line["bound"],
         is_disturbed=has_busy_warning(line["warnings"]),
+        is_later=origin(line) != origin(earliest),
     )
 
 

@@ -7,8 +7,8 @@ import matrix
 import sweeps
 from comparisons import Comparison
 from measured import Measured, cell
-from method import NOT_MEASURED
-from overview import KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, disturbed, label, mark, summary
+from method import LATER, NOT_MEASURED
+from overview import AUTO, KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, disturbed, label, mark, summary
 from results import FELIX, Spread, ratio
 from text import amount, digits, factor, listed, paragraphs, table
 
@@ -52,13 +52,13 @@ def apart(block: str) -> str:
 
 def claim(measured: Measured) -> str:
     sentences = []
-    if nats := measured.comparison(UDP):
+    if nats := measured.comparison(AUTO) or measured.comparison(UDP):
         times = factor(nats.ratio.median)
         sentences.append(f"With TLS and batches of 1 KiB records, a memory stream has {times} times the throughput of NATS.")
         if kafka := measured.comparison(KAFKA_UDP):
             times = factor(kafka.ratio.median)
             sentences.append(f"With fsync and three replicas, Felix has {times} times the throughput of Kafka.")
-    rivals = {PLAIN_NATS: "NATS", PLAIN_KAFKA: "Kafka"}
+    rivals = {f"{PLAIN_NATS}/auto" if measured.comparison(AUTO) else PLAIN_NATS: "NATS", PLAIN_KAFKA: "Kafka"}
     faster = [rival for name, rival in rivals.items() if (one := measured.comparison(name)) and one.verdict() == "worse"]
     if faster:
         sentences.append(f"Without TLS and fsync, [{listed(faster)} {'are' if len(faster) > 1 else 'is'} faster](#speed).")
@@ -78,7 +78,12 @@ def speed_table(measured: Measured) -> str:
         return [one.workload, rate(one.felix, one.unit), f"{rate(one.other, one.unit)}, {rival}", ratio]
 
     rows = summary(measured)
-    return paragraphs(table(["workload", "Felix:", "other side", "ratio:"], map(row, rows)), disturbed(rows))
+    later = f"{LATER} These rows are from [a later run](docs/src/figures.md#the-machine). Compare only their ratios with others."
+    return paragraphs(
+        table(["workload", "Felix:", "other side", "ratio:"], map(row, rows)),
+        disturbed(rows),
+        later if any(one.is_later for one in rows) else "",
+    )
 
 
 def latency(measured: Measured) -> str:

@@ -6,7 +6,7 @@ import tarfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
-from comparisons import Comparison, Line, of_disk, of_kafka, of_line
+from comparisons import Comparison, Line, first_of_each_origin, of_disk, of_kafka, of_line
 from results import Results
 from text import amount
 
@@ -55,7 +55,8 @@ def read(folder: Path) -> Measured:
                 lines += parsed
             elif path.suffix == ".jsonl":
                 comparisons.append(of_disk(path.stem, parsed))
-    comparisons += [of_line(line) for line in lines if line["kind"] == "comparison" and line["measured"]]
+    firsts = first_of_each_origin(lines)
+    comparisons += [of_line(line, firsts[0]) for line in lines if line["kind"] == "comparison" and line["measured"]]
     kafka = Results.from_json(files["kafka.json"]) if "kafka.json" in files else None
     return Measured(
         setup=dict(line.split("=", 1) for line in files["setup"].splitlines()),

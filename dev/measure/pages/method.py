@@ -2,31 +2,40 @@
 
 from datetime import date
 
-from comparisons import Line
+from comparisons import Line, first_of_each_origin
 from measured import Measured
 from text import size
 
 NOT_MEASURED = "This was not measured in the published run."
 SAME_MACHINE = "Brokers and clients share [one machine](figures.md#the-machine)"
+LATER = "‡"
 WANTED_UDP_BUFFER = 8 << 20
+
+
+def build_and_machine(line: Line, kind: str) -> str:
+    tool, environment = line["tool"], line["environment"]
+    day = date.fromisoformat(line["startedAt"][:10])
+    return (
+        f"Felix {tool['version']} (commit {tool['commit']}) was measured on {day.day} {day:%B %Y}, "
+        f"on one {kind} with {environment['cpus']} cores ({environment['cpuModel']})"
+    )
 
 
 def machine(measured: Measured) -> str:
     headers = [line for line in measured.lines if "environment" in line]
     if not headers:
         return NOT_MEASURED
-    first, setup = headers[0], measured.setup
+    first, *later = first_of_each_origin(headers)
     environment = first["environment"]
-    day = date.fromisoformat(min(line["startedAt"] for line in headers)[:10])
     is_debug = any(line["environment"]["profile"] == "debug" for line in headers)
-    builds = " and ".join(sorted({f"{line['tool']['version']} (commit {line['tool']['commit']})" for line in headers}))
     buffer = environment["udpReceiveGrantedBytes"]
     shortfall = f", less than the {size(WANTED_UDP_BUFFER)} that Felix asks for" if buffer < WANTED_UDP_BUFFER else ""
     return (
-        f"Felix {builds} was measured on {day.day} {day:%B %Y}, on one {setup['machine']} with {environment['cpus']} cores "
-        f"({environment['cpuModel']}). It has one disk, Linux {environment['kernel']}, and UDP buffers of "
+        f"{build_and_machine(first, measured.setup['machine'])}. "
+        f"It has one disk, Linux {environment['kernel']}, and UDP buffers of "
         f"{size(buffer)}{shortfall}. Brokers and clients share these cores and talk over loopback. "
         "Your rates will differ, and even the ratios depend on processor and disk. So [measure your own cluster](benchmark.md)."
+        + "".join(f" Rows with {LATER} are newer: {build_and_machine(line, 'machine')}." for line in later)
         + (" **This was a debug build, which is many times slower than a release.**" if is_debug else "")
     )
 

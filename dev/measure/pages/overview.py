@@ -9,11 +9,12 @@ import matrix
 import sweeps
 from comparisons import Comparison, has_busy_warning
 from measured import ARCHIVE, Measured, cell
-from method import NOT_MEASURED, machine
+from method import LATER, NOT_MEASURED, machine
 from plan import BROKERS, FORMS
 from results import Results, Spread, brokers_text
 from text import amount, bullets, capitalized, digits, listed, paragraphs, quoted, ratio_text, span, table
 
+AUTO = "layout2/1to1-1024/nats/auto"
 UDP = "layout2/1to1-1024/nats"
 TCP = "layout2/1to1-1024/nats/tcp"
 KAFKA_UDP = "kafka/synced/3/udp"
@@ -24,7 +25,8 @@ DISTURBED = "†"
 
 # The comparisons in which both sides encrypt, and in which both sync or neither does.
 SUMMARY = {
-    UDP: "in memory, records of 1 KiB, over UDP (the default)",
+    AUTO: "in memory, records of 1 KiB, with `auto` (the default)",
+    UDP: "in memory, records of 1 KiB, over UDP",
     TCP: "in memory, records of 1 KiB, over TCP",
     "durable/jetstream/batches": "on one disk, records of 4 KiB, over UDP",
     ONE_KAFKA_UDP: "on one disk, records of 1 KiB, over UDP",
@@ -67,8 +69,8 @@ together, and JetStream gets a message for each.""",
     "transports": (
         "UDP and TCP",
         "udp-and-tcp",
-        """Both sides are Felix, and the first uses TCP. A program between clients and broker drops or delays IP packets,
-which also limits the throughput.""",
+        """A program between clients and broker drops or delays IP packets, which also limits the throughput. QUIC's
+congestion control is Cubic. The route sets that of the kernel's TCP to Cubic too, whatever the machine's default is.""",
     ),
     "cluster": (
         "Three brokers against one",
@@ -117,7 +119,7 @@ def label(one: Comparison) -> str:
 
 
 def mark(one: Comparison) -> str:
-    return f" {DISTURBED}" if one.is_disturbed else ""
+    return (f" {DISTURBED}" if one.is_disturbed else "") + (f" {LATER}" if one.is_later else "")
 
 
 def disturbed(comparisons: Iterable[Comparison]) -> str:
@@ -285,7 +287,8 @@ def method(measured: Measured) -> str:
         f"`{command}` measured and wrote these pages. [Measurements](measurements.md) has the details.",
         bullets(
             [
-                f"**Packets have {int(setup['mtu']):,} bytes** on this page. Felix uses UDP, unless a workload says TCP.",
+                f"**Packets have {int(setup['mtu']):,} bytes** on this page. Felix uses UDP, unless a workload says TCP "
+                "or [`auto`](transports.md#bulk-moves-to-tcp).",
                 "**Every delivery is checked.** A run fails if a record is lost, duplicated, changed or out of order.",
                 f"**NATS {setup['nats']} gets [its fastest settings](measurements.md#nats-at-its-best).** With TLS it is "
                 "slow for small records, which favours Felix at 256 B and below.",

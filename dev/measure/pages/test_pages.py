@@ -12,7 +12,7 @@ import sweeps
 import write
 from comparisons import Comparison, Line, of_disk, of_kafka
 from measured import Measured, Row, read
-from method import trials
+from method import LATER, machine, trials
 from results import FELIX, KAFKA_SYNCED, Spread
 from test_results import COLD, WITH_CODECS, made_up, with_sample
 from text import NO_BREAK, amount, factor
@@ -140,6 +140,26 @@ def test_the_readme_names_the_largest_defeat_and_compares_the_default_transport(
     measured = Measured(SETUP, comparisons=[compared(*one) for one in ratios.items()])
     assert "1.1 times the throughput of Kafka" in excerpts.claim(measured)
     assert "Kafka without TLS and fsync is up to 2.5 times as fast. With one broker, Kafka is ahead" in excerpts.defeats(measured)
+
+
+def test_the_claim_is_that_of_auto_once_that_is_measured() -> None:
+    ratios = {
+        overview.UDP: (1.5, 1.4, 1.6),
+        overview.AUTO: (3.0, 2.9, 3.1),
+        excerpts.PLAIN_NATS: (0.7, 0.6, 0.8),
+        f"{excerpts.PLAIN_NATS}/auto": (1.3, 1.2, 1.4),
+    }
+    measured = Measured(SETUP, comparisons=[compared(*one) for one in ratios.items()])
+    assert "3.0 times the throughput of NATS. [Speed]" in excerpts.claim(measured)
+
+
+def test_a_later_run_names_its_own_machine() -> None:
+    first = read(CHECKOUT / "docs/src/figures").of_kind("comparison")[0]
+    later = first | {"startedAt": "2100-01-02T00:00:00Z", "environment": first["environment"] | {"cpuModel": "Other"}}
+    main, newer = machine(Measured(SETUP, lines=[later, first])).split(LATER)
+    assert first["environment"]["cpuModel"] in main
+    assert "2 January 2100" in newer
+    assert "(Other)" in newer
 
 
 def test_the_pages_tell_of_a_busy_machine() -> None:
