@@ -7,6 +7,7 @@
 mod decision;
 mod pacing;
 mod retry;
+mod spare_buffers;
 #[cfg(test)]
 mod tests;
 
@@ -14,7 +15,7 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use felix_wire::{
     BatchBuilder, Compression, ErrorCode, FRAME_HEAD_LEN, Incarnation, MAX_UNACKED_BATCHES, Origin,
     ProducerEpoch, ProducerId, PushError, SealedBatch, Sequence, ShardId,
@@ -26,6 +27,7 @@ use crate::record::{self, Record};
 use decision::Progress;
 use pacing::Pacing;
 pub(crate) use retry::{LINGER_DIVISOR, Next};
+use spare_buffers::SpareBuffers;
 
 /// The limits of one shard's outbox. They count bytes before compression.
 #[derive(Clone, Copy, Debug)]
@@ -120,6 +122,8 @@ pub(crate) struct Outbox {
     shard_error: Option<ErrorCode>,
     /// The initial size of the next batch's buffer, in bytes. It is large enough that the buffer usually does not grow.
     usual_bytes: usize,
+    /// Empty while no batch waits for an answer.
+    spare_buffers: SpareBuffers,
     /// The failed records that no [`Ack`] has reported to its user.
     unreported: Arc<UnreportedFailures>,
 }
@@ -150,6 +154,7 @@ impl Outbox {
             rewind: None,
             shard_error: None,
             usual_bytes: BUFFER_FIRST,
+            spare_buffers: SpareBuffers::default(),
             unreported: Arc::default(),
         }
     }
@@ -263,12 +268,12 @@ impl Outbox {
     }
 
     /// A builder for an explicit batch, for [`push_batch`](Self::push_batch).
-    pub(crate) fn builder(&self) -> BatchBuilder {
+    pub(crate) fn builder(&mut self) -> BatchBuilder {
         self.builder_of(self.usual_bytes)
     }
 
-    fn builder_of(&self, bytes: usize) -> BatchBuilder {
-        BatchBuilder::new(BytesMut::with_capacity(bytes), self.limits.sealed_bytes)
+    fn builder_of(&mut self, bytes: usize) -> BatchBuilder {
+        BatchBuilder::new(self.spare_buffers.take(bytes), self.limits.sealed_bytes)
     }
 
     fn batch_ack(&self) -> Arc<BatchAck> {

@@ -295,7 +295,7 @@ impl ShardPublisher {
 
     /// An empty batch for [`try_send_batch`](Self::try_send_batch), and the limits for its records.
     pub(crate) fn builder(&self) -> (BatchBuilder, RecordLimits) {
-        let state = self.lock();
+        let mut state = self.lock();
         let limits = RecordLimits {
             bytes: state.outbox.record_bytes(),
             retention: state.retention(),

@@ -48,6 +48,11 @@ impl Outbox {
                         self.answered = sealed.batch.origin().sequence.plus(1);
                     }
                     sealed.ack.acknowledged(ack);
+                    if !self.sealed.is_empty() {
+                        let frame = sealed.batch.frame().clone();
+                        drop(sealed);
+                        self.spare_buffers.keep(frame);
+                    }
                 }
                 Next::Continue
             }
@@ -133,6 +138,9 @@ impl Outbox {
         let sealed = self.sealed.pop_front()?;
         self.sealed_bytes -= sealed.plain_bytes;
         self.completed += 1;
+        if self.sealed.is_empty() {
+            self.spare_buffers.clear();
+        }
         Some(sealed)
     }
 

@@ -71,6 +71,21 @@ fn sequences(outbox: &Outbox) -> Vec<u64> {
 }
 
 #[test]
+fn buffers_are_kept_only_while_batches_wait_for_answers() {
+    let mut outbox = outbox(limits());
+    for _ in 0..3 {
+        let _ack = push(&mut outbox, &[0; 40_000]).unwrap();
+        assert!(outbox.seal_due());
+    }
+    write_all(&mut outbox);
+    let kept = [0, 1, 2].map(|offset| {
+        assert!(matches!(outbox.answer(stored(offset)), Next::Continue));
+        outbox.spare_buffers.count()
+    });
+    assert_eq!(kept, [1, 2, 0]);
+}
+
+#[test]
 fn a_batch_leaves_at_once_while_little_is_unacknowledged_and_grows_afterwards() {
     let mut outbox = outbox(limits());
     let value = [0; 600];

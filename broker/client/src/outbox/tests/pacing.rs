@@ -21,7 +21,7 @@ fn reservation_of(frames: &[Bytes]) -> Bytes {
         .iter()
         .map(|frame| (frame.len() - FRAME_HEAD_LEN) as u32)
         .sum();
-    let mut frame = BytesMut::new();
+    let mut frame = bytes::BytesMut::new();
     Frame::Reserve(Reserve { bytes }).encode(&mut frame);
     frame.freeze()
 }
