@@ -21,6 +21,7 @@ use crate::endpoint::Router;
 use crate::run_queue::{Priority, Queues};
 use crate::tcp;
 use crate::transmit::{Sender, Unsent, with_buffer};
+use crate::wake_affinity::{Placement, record_work};
 use deadlines::Deadlines;
 
 /// Bytes after which a connection yields to the next one.
@@ -54,6 +55,7 @@ pub(crate) struct Driver {
     held_back: Option<Unsent>,
     deadlines: Deadlines,
     alarm: Alarm,
+    placement: Placement,
     /// Whether the runtime has other threads. Then an iteration responds at once to what it has received, because a task that
     /// yields wakes one of these threads, which costs more than it saves.
     has_other_threads: bool,
@@ -72,10 +74,25 @@ impl Driver {
             held_back: None,
             deadlines: Deadlines::default(),
             alarm: Alarm::new()?,
+            placement: Placement::new(),
             has_other_threads: Handle::current().runtime_flavor() != RuntimeFlavor::CurrentThread,
             gro_batches: Vec::new(),
             events: Vec::new(),
         })
+    }
+
+    /// Moves a UDP socket and its timer to the thread that has borrowed the driver, or back. What the system refuses to move stays
+    /// where it is, which only costs wake-ups.
+    fn follow_thread(&mut self) {
+        if let Receiver::Udp(socket) = &mut self.receiver
+            && let Some(runtime) = self.placement.follow_thread(Instant::now)
+        {
+            let _entered = runtime.enter();
+            socket.move_to_current_runtime().ok();
+            if let Ok(alarm) = Alarm::new() {
+                self.alarm = alarm;
+            }
+        }
     }
 
     /// Runs one iteration, and returns whether work is left.
@@ -86,6 +103,7 @@ impl Driver {
         if sent + received > 0 {
             record_traffic();
         }
+        record_work(received);
         self.expire();
         if self.has_other_threads && sent == 0 {
             self.send();
@@ -167,6 +185,7 @@ impl Driver {
                 && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, gso_batch)
             {
                 drop(state);
+                record_work(transmit.size);
                 sent += transmit.size.max(MIN_SEND_COST);
                 if !self.sender.send(&transmit, gso_batch) {
                     self.held_back = Some((transmit, gso_batch.clone()));
@@ -268,6 +287,7 @@ impl Future for Driver {
     type Output = ();
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<()> {
+        self.follow_thread();
         // An iteration fails only when the runtime shuts down.
         let Ok(has_more) = self.iterate(cx) else {
             return Poll::Ready(());

@@ -17,7 +17,7 @@ use tokio::net::tcp::OwnedWriteHalf;
 
 use crate::driver::{Driver, Receiver};
 use crate::transmit::Sender;
-use crate::{Connecting, tcp};
+use crate::{Connecting, tcp, wake_affinity};
 pub use incoming::Incoming;
 pub(crate) use router::Router;
 
@@ -110,7 +110,8 @@ impl Endpoint {
     ) -> io::Result<Self> {
         let sender = Arc::new(sender);
         let router = Arc::new(Router::new(protocol, &sender));
-        tokio::spawn(Driver::new(receiver, sender, Arc::clone(&router))?);
+        let driver = Driver::new(receiver, sender, Arc::clone(&router))?;
+        tokio::spawn(wake_affinity::lend(Box::pin(driver)));
         Ok(Self(Arc::new(Held { router, address })))
     }
 

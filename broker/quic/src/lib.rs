@@ -20,6 +20,7 @@ mod send_stream;
 mod settings;
 pub mod tcp;
 mod transmit;
+pub mod wake_affinity;
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 

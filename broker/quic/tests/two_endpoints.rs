@@ -5,6 +5,8 @@
 mod busy_polling;
 #[path = "two_endpoints/frames.rs"]
 mod frames;
+#[path = "two_endpoints/lanes.rs"]
+mod lanes;
 #[path = "two_endpoints/migration.rs"]
 mod migration;
 #[path = "two_endpoints/over_tcp.rs"]

@@ -61,6 +61,15 @@ impl Socket {
         })
     }
 
+    /// Lets the current runtime watch the socket instead of its former one. The caller has to poll it again.
+    ///
+    /// # Errors
+    /// The system refuses to register the socket, which then stays with its former runtime.
+    pub fn move_to_current_runtime(&mut self) -> io::Result<()> {
+        self.watched = Watched::new(&self.sender.socket)?;
+        Ok(())
+    }
+
     /// The half that sends.
     pub const fn sender(&self) -> &Arc<Sender> {
         &self.sender

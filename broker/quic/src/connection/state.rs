@@ -17,6 +17,7 @@ use crate::busy_poll::record_traffic;
 use crate::lock;
 use crate::run_queue::{Priority, RunQueue};
 use crate::transmit::{Sender, Unsent, with_buffer};
+use crate::wake_affinity::record_work;
 
 /// The shared state of one connection.
 pub(crate) struct Shared {
@@ -178,6 +179,7 @@ impl Shared {
         let written = state.frame_queue.push(&mut sink, id, frames, class);
         drop(sink);
         if written > 0 {
+            record_work(written);
             state.unanswered_since.get_or_insert_with(Instant::now);
             self.send_if_alone(state, written);
         }

@@ -3,7 +3,7 @@
 use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_quic::{Connection, RecvStream, SendStream};
+use felix_quic::{Connection, RecvStream, SendStream, wake_affinity};
 use felix_wire::{ErrorCode, Frame, JoinGroup, MAX_REQUEST_BYTES, OpenPublish, Subscribe};
 use futures::future::BoxFuture;
 use tokio::{task::JoinSet, time};
@@ -116,7 +116,7 @@ pub(crate) async fn serve(
         tasks.spawn(async move {
             let serving = opening.await;
             if let Some(serving) = serving {
-                serving.await;
+                wake_affinity::lend(serving).await;
             }
         });
     }

@@ -3,7 +3,7 @@
 
 use std::{cell::Cell, io, num::NonZero, thread, time::Duration};
 
-use felix_quic::{ConnectionId, ConnectionIdGenerator, InvalidCid, busy_poll};
+use felix_quic::{ConnectionId, ConnectionIdGenerator, InvalidCid, busy_poll, wake_affinity};
 use ring::hmac;
 use tokio::runtime::{self, Handle};
 use tokio_util::sync::CancellationToken;
@@ -192,7 +192,9 @@ impl LaneThreads {
     /// # Errors
     /// The system refuses a thread or a runtime.
     pub fn start_for(settings: &Settings) -> io::Result<Self> {
-        let threads = Self::start_named((0..count(settings)).map(|index| format!("felix-lane-{index}")))?;
+        let lanes = count(settings);
+        let names = (0..lanes).map(|index| format!("felix-lane-{index}"));
+        let threads = Self::start_threads(names, lanes > 1)?;
         if let Some(micros @ 1..) = settings.busy_poll_us {
             for lane in &threads.handles {
                 lane.spawn(busy_poll(Duration::from_micros(micros.into())));
@@ -201,23 +203,30 @@ impl LaneThreads {
         Ok(threads)
     }
 
-    /// Starts one thread for each name.
+    /// Starts one thread for each name, which runs only its own tasks.
     pub(crate) fn start_named(names: impl IntoIterator<Item = String>) -> io::Result<Self> {
+        Self::start_threads(names, false)
+    }
+
+    fn start_threads(names: impl IntoIterator<Item = String>, lend_tasks: bool) -> io::Result<Self> {
         let mut threads = Self {
             handles: Vec::new(),
             stop: CancellationToken::new(),
         };
         for name in names {
-            let runtime = runtime::Builder::new_current_thread()
+            let runtime = wake_affinity::enable(&mut runtime::Builder::new_current_thread())
                 .global_queue_interval(OTHER_THREADS_EVERY)
                 .event_interval(TIMERS_EVERY)
                 .enable_all()
                 .build()?;
             threads.handles.push(runtime.handle().clone());
             let stop = threads.stop.clone();
-            thread::Builder::new()
-                .name(name)
-                .spawn(move || runtime.block_on(stop.cancelled()))?;
+            thread::Builder::new().name(name).spawn(move || {
+                if lend_tasks {
+                    wake_affinity::enter(runtime.handle());
+                }
+                runtime.block_on(stop.cancelled());
+            })?;
         }
         Ok(threads)
     }
