@@ -2,11 +2,14 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_core::MemberOutput;
-use felix_wire::{BatchHeader, Frame, Gap};
+use felix_wire::{BatchHeader, Frame, Gap, JobBatch};
 
 use crate::{
     base::request_error::RequestError, clients::subscribe::COPIED_BELOW, shards::unpacker::Unpacker,
 };
+
+/// Approximate bytes of the head of a frame, and of each batch in it.
+const HEAD_BYTES: usize = 16;
 
 /// The frames of one poll. The same poll always gives the same bytes.
 #[derive(Default)]
@@ -33,6 +36,7 @@ impl PollFrames {
                 frame.encode(&mut joined);
                 continue;
             };
+            joined.reserve(HEAD_BYTES + jobs.batches.iter().map(joined_bytes).sum::<usize>());
             jobs.encode_head(&mut joined);
             for entry in jobs.batches {
                 let length = entry.batch.len() as u64;
@@ -68,5 +72,13 @@ impl PollFrames {
     /// The bytes of all frames.
     pub(super) fn total_bytes(&self) -> usize {
         self.chunks.iter().map(Bytes::len).sum()
+    }
+}
+
+/// About how many bytes a batch adds to the chunks that are made for the write.
+fn joined_bytes(entry: &JobBatch) -> usize {
+    match entry.batch.len() {
+        copied @ ..COPIED_BELOW => HEAD_BYTES + copied,
+        _ => HEAD_BYTES,
     }
 }

@@ -32,6 +32,8 @@ use crate::{
 const DELIVERED_FIRST: usize = 2 << 10;
 /// Maximum number of acks that are gathered while batches keep coming: half of what a publisher may have unacknowledged.
 const ACKS_GATHERED: usize = MAX_ACKS_PER_FRAME / 2;
+/// Approximate bytes of an ack or of an empty reply, in a frame of its own.
+pub(super) const ENTRY_BYTES: usize = 32;
 /// Timeout for the log's last syncs when a publisher ends.
 const LOG_TIMEOUT: Duration = BATCH_TIMEOUT;
 /// How long a requester that hardly reads may make responders wait. It is short, because other requests time out meanwhile.
@@ -111,10 +113,10 @@ impl PendingAcks {
         self.waits_until.is_some()
     }
 
-    /// Removes the gathered acks, and encodes them in as many frames as they need.
-    pub(super) fn encode(&mut self) -> BytesMut {
+    /// Removes the gathered acks, and encodes them in as many frames as they need. The buffer has room for `more_bytes` behind them.
+    pub(super) fn encode(&mut self, more_bytes: usize) -> BytesMut {
         let acks = &mut self.gathered;
-        let mut bytes = BytesMut::new();
+        let mut bytes = BytesMut::with_capacity(acks.len() * ENTRY_BYTES + more_bytes);
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));
             frame.encode(&mut bytes);
@@ -209,7 +211,7 @@ impl Publisher {
         pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
         if pending.are_gathered() {
-            self.write_chunk(send, pending.encode().freeze()).await?;
+            self.write_chunk(send, pending.encode(0).freeze()).await?;
             self.observe_ack_time(pending);
         }
         Ok(())

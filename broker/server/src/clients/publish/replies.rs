@@ -8,7 +8,10 @@ use felix_wire::{Frame, ProducerId, RESPONDERS_GROUP, SubscriptionName};
 use futures::future::{BoxFuture, FutureExt as _, OptionFuture};
 use tokio::time;
 
-use super::{Ending, Grant, Publisher, acks::PendingAcks};
+use super::{
+    Ending, Grant, Publisher,
+    acks::{ENTRY_BYTES, PendingAcks},
+};
 use crate::{
     base::{
         request_error::RequestError,
@@ -147,7 +150,7 @@ impl Publisher {
     ) -> Result<(), RequestError> {
         while let Some(answers) = replies.begin_write(timeout) {
             self.empty_mailbox(pending);
-            let mut bytes = pending.encode();
+            let mut bytes = pending.encode(answers.iter().map(frame_bytes).sum());
             for answer in answers {
                 match answer {
                     Answer::Reply(reply) => Frame::Reply(reply).encode(&mut bytes),
@@ -168,5 +171,13 @@ impl Publisher {
             pending.let_next_wait(MAX_ACK_WAIT.min(timeout / ACK_WAIT_DIVISOR));
         }
         Ok(())
+    }
+}
+
+/// About how many bytes the frame of an answer has.
+const fn frame_bytes(answer: &Answer) -> usize {
+    match answer {
+        Answer::Reply(reply) => ENTRY_BYTES + reply.value.len(),
+        Answer::Shed(_) => ENTRY_BYTES,
     }
 }
