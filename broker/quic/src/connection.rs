@@ -1,6 +1,7 @@
 //! The public handles of a QUIC connection: during the handshake, and once it is established.
 
 mod backlog;
+mod early_ack;
 mod frame_queue;
 mod sink;
 mod state;

@@ -180,16 +180,24 @@ impl Driver {
             // Behind a full TCP socket the connection is idle, so its timers run and it can end, even if the peer never reads again.
             let has_space = !self.sender.is_full() || state.protocol.is_closed();
             gso_batch.clear();
+            let now = Instant::now();
             if may_send
                 && has_space
-                && let Some(transmit) = state.protocol.poll_transmit(Instant::now(), datagrams, gso_batch)
+                && let Some(transmit) = state.protocol.poll_transmit(now, datagrams, gso_batch)
             {
+                state.early_ack.record_sent(now);
                 drop(state);
                 record_work(transmit.size);
                 sent += transmit.size.max(MIN_SEND_COST);
                 if !self.sender.send(&transmit, gso_batch) {
                     self.held_back = Some((transmit, gso_batch.clone()));
                 }
+                continue;
+            }
+            let round_trip = state.protocol.min_rtt();
+            if may_send && state.early_ack.take_due(now, round_trip) {
+                // quinn-proto has no call that sends an acknowledgement, but it adds one to a ping.
+                state.protocol.ping();
                 continue;
             }
             if let Some(at) = state.protocol.poll_timeout() {

@@ -11,6 +11,8 @@ mod lanes;
 mod migration;
 #[path = "two_endpoints/over_tcp.rs"]
 mod over_tcp;
+#[path = "two_endpoints/small_windows.rs"]
+mod small_windows;
 
 use std::net::UdpSocket;
 use std::sync::Arc;

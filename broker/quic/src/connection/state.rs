@@ -10,6 +10,7 @@ use rustc_hash::FxHashMap;
 use tokio::sync::Notify;
 
 use super::backlog::Backlog;
+use super::early_ack::EarlyAck;
 use super::frame_queue::{FrameClass, FrameQueue};
 use super::sink::ProtocolSink;
 use super::writes::Writes;
@@ -54,6 +55,7 @@ pub(crate) struct State {
     pub(crate) priority: Priority,
     pub(crate) backlog: Backlog,
     pub(crate) writes: Writes,
+    pub(crate) early_ack: EarlyAck,
     /// A packet that a writer has built while the socket's send buffer was full.
     pub(crate) unsent: Option<Unsent>,
     pub(crate) is_connected: bool,
@@ -89,6 +91,7 @@ impl Shared {
                 priority: Priority::Normal,
                 backlog: Backlog::default(),
                 writes: Writes::default(),
+                early_ack: EarlyAck::default(),
                 unsent: None,
                 is_connected: false,
                 open_streams: 0,
@@ -146,7 +149,9 @@ impl Shared {
         {
             record_traffic();
             state.unsent = with_buffer(|packet| {
-                let transmit = state.protocol.poll_transmit(Instant::now(), 1, packet)?;
+                let now = Instant::now();
+                let transmit = state.protocol.poll_transmit(now, 1, packet)?;
+                state.early_ack.record_sent(now);
                 (!sender.send(&transmit, packet)).then(|| (transmit, packet.clone()))
             });
         }

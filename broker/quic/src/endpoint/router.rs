@@ -208,6 +208,8 @@ impl Router {
         gro_batch: GroBatch,
         events: &mut Vec<(ConnectionHandle, ConnectionEvent)>,
     ) {
+        let bytes = gro_batch.bytes.len();
+        let stride = gro_batch.meta.stride;
         self.route(now, gro_batch, events);
         // A GRO batch nearly always belongs to one connection.
         while let Some(&(handle, _)) = events.first() {
@@ -219,6 +221,9 @@ impl Router {
             self.isolated(&connection, || {
                 connection.change(|state| {
                     state.backlog.record_gro_batch();
+                    if !self.is_over_tcp {
+                        state.early_ack.record_received(now, bytes, stride);
+                    }
                     state.unanswered_since = None;
                     events.for_each(|(_, event)| state.protocol.handle_event(event));
                     connection.wake_users(state);
