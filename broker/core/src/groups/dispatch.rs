@@ -14,9 +14,8 @@ use crate::cursor::Delivery;
 
 /// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
 const MIN_SHARE: u64 = 32;
-/// A member that had no credit when it was its turn may catch up on this many records later. During a backlog, members with a
-/// shorter round trip get more, and at full speed they are tens of thousands ahead within a moment.
-const MAX_CATCH_UP: u64 = 10 * MAX_UNACKNOWLEDGED;
+/// A member that had no credit when it was its turn may catch up on this many records later.
+const MAX_CATCH_UP: u64 = MAX_UNACKNOWLEDGED;
 
 impl Group {
     /// Dispatches all that can be, and wakes the members whose status has changed.

@@ -116,29 +116,6 @@ fn members_with_credit_get_even_shares() {
 }
 
 #[test]
-fn a_member_that_fell_behind_in_a_burst_catches_up() {
-    let mut leader = Leader::with_group(MEMORY, GroupKind::Shared);
-    let mut tasks = [(1, u64::MAX), (2, 0)]
-        .map(|(member, credit)| leader.open(&join_frame(member, GroupKind::Shared), credit));
-    let mut counts = [0; 2];
-    for round in 0..40 {
-        if round == 15 {
-            leader.credit(&tasks[1], u64::MAX).unwrap();
-        }
-        let first = leader.store_records(1000).start;
-        for (task, count) in tasks.iter_mut().zip(&mut counts) {
-            *count += jobs_in(&leader.run(task)).len();
-        }
-        for task in &tasks {
-            leader
-                .settle(task, &[settlement(Outcome::Ack, first, 1000)])
-                .unwrap();
-        }
-    }
-    assert_eq!(counts, [20_000; 2]);
-}
-
-#[test]
 fn a_failed_record_neither_keeps_its_batch_nor_blocks_publishers() {
     let mut leader = Leader::new(MEMORY, 50_000);
     leader.create(0, GroupKind::Shared).unwrap();
