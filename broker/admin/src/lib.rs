@@ -50,8 +50,8 @@ pub use self::{
         Shard, ShardList, ShardOffset, Subscription, SubscriptionList,
     },
     stream::{
-        CatalogueVersion, Compaction, Compression, KAFKA_OWNER, NO_REVISION, Overload, Partitioner,
-        PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass, StreamList,
-        StreamResponse, StreamSpec, state_allowance,
+        CatalogueVersion, Compaction, Compression, Growth, KAFKA_OWNER, NO_REVISION, Overload, Partitioner,
+        PutOptions, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass,
+        StreamList, StreamResponse, StreamSpec, state_allowance,
     },
 };

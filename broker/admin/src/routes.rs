@@ -10,9 +10,9 @@ use tokio::sync::mpsc;
 
 use crate::{
     AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus,
-    DeleteRecords, DeletedRecords, Error, GroupList, LimitsResponse, MayStop, PutAuthentication, PutLimits,
-    PutStream, PutZone, RedriveGroup, Redriven, ResetGroup, Restore, ShardList, StreamList, StreamResponse,
-    SubscriptionList, UnfinishedJobs, Upload,
+    DeleteRecords, DeletedRecords, Error, GroupList, Growth, LimitsResponse, MayStop, PutAuthentication,
+    PutLimits, PutOptions, PutStream, PutZone, RedriveGroup, Redriven, ResetGroup, Restore, ShardList,
+    StreamList, StreamResponse, SubscriptionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -53,8 +53,31 @@ impl Client {
         revision: Option<&str>,
         request: &PutStream<impl Serialize>,
     ) -> Result<StreamResponse, Error> {
-        let query = revision.map(|revision| format!("?revision={}", encode(revision)));
-        let path = paths::stream(name) + &query.unwrap_or_default();
+        let options = PutOptions {
+            revision,
+            ..PutOptions::default()
+        };
+        self.put_stream_with(name, options, request).await
+    }
+
+    /// Like [`Self::put_stream`], with options.
+    pub async fn put_stream_with(
+        &self,
+        name: &str,
+        options: PutOptions<'_>,
+        request: &PutStream<impl Serialize>,
+    ) -> Result<StreamResponse, Error> {
+        let mut query = Vec::new();
+        if let Some(revision) = options.revision {
+            query.push(format!("revision={}", encode(revision)));
+        }
+        if options.discard_records {
+            query.push("discardRecords=true".to_owned());
+        }
+        let mut path = paths::stream(name);
+        if !query.is_empty() {
+            path = format!("{path}?{}", query.join("&"));
+        }
         self.call_with(Method::PUT, &path, request).await
     }
 
@@ -165,8 +188,8 @@ impl Client {
         origin: u64,
         request: &BeginRestore<impl Serialize>,
     ) -> Result<Restore, Error> {
-        let path = format!("{}?origin={origin}", paths::restore(name));
-        self.call_with(Method::PUT, &path, request).await
+        self.call_with(Method::PUT, &begin_path(name, origin, None), request)
+            .await
     }
 
     /// Like [`Self::begin_restore_from`], but Kafka's clients own the stream, which has these
@@ -178,13 +201,24 @@ impl Client {
         settings: &BTreeMap<String, String>,
         request: &BeginRestore<impl Serialize>,
     ) -> Result<Restore, Error> {
-        let settings = serde_json::json!(settings).to_string();
-        let path = format!(
-            "{}?origin={origin}&topicSettings={}",
-            paths::restore(name),
-            encode(&settings)
-        );
-        self.call_with(Method::PUT, &path, request).await
+        self.call_with(Method::PUT, &begin_path(name, origin, Some(settings)), request)
+            .await
+    }
+
+    /// Like [`Self::begin_restore_from`] or [`Self::begin_restore_of_topic`], for a stream that has had these `growths`. They are in
+    /// the body, so that a broker before 0.6.0 refuses them.
+    pub async fn begin_grown_restore(
+        &self,
+        name: &str,
+        origin: u64,
+        topic_settings: Option<&BTreeMap<String, String>>,
+        request: &BeginRestore<impl Serialize>,
+        growths: &[Growth],
+    ) -> Result<Restore, Error> {
+        let mut body = serde_json::json!(request);
+        body["growths"] = serde_json::json!(growths);
+        self.call_with(Method::PUT, &begin_path(name, origin, topic_settings), &body)
+            .await
     }
 
     /// Uploads the [`Piece`](crate::Piece)s of a shard, in chunks of any size. The caller has to bound how long that takes.
@@ -325,6 +359,17 @@ impl Client {
 fn owner_query(owner: &str, version: Option<u64>) -> String {
     let version = version.map(|version| format!("&catalogueVersion={version}"));
     format!("?owner={}{}", encode(owner), version.unwrap_or_default())
+}
+
+fn begin_path(name: &str, origin: u64, topic_settings: Option<&BTreeMap<String, String>>) -> String {
+    let path = format!("{}?origin={origin}", paths::restore(name));
+    match topic_settings {
+        Some(settings) => format!(
+            "{path}&topicSettings={}",
+            encode(&serde_json::json!(settings).to_string())
+        ),
+        None => path,
+    }
 }
 
 fn restore_path(restore: &Restore, rest: &str) -> String {

@@ -80,6 +80,31 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// When it was restored from a backup: RFC 3339, UTC. A restore that the brokers have not recorded counts in `losses` instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub restored_at: Option<String>,
+    /// Each rise of its number of shards, oldest first.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub growths: Vec<Growth>,
+}
+
+/// One rise of a stream's number of shards.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Growth {
+    /// The number of shards before.
+    pub from: u32,
+    /// The number of shards after.
+    pub to: u32,
+    /// When it began, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// For each former shard, the offset below which the records of its moved keys lie; `None` until its leader has reported that.
+    /// The list is empty if the growth does not keep the order of keys.
+    pub cuts: Vec<Option<u64>>,
+}
+
+impl<Spec: Default> Stream<Spec> {
+    /// Whether some added shards take no records yet, because a cut is missing.
+    pub fn is_growing(&self) -> bool {
+        self.growths.iter().any(|growth| growth.cuts.contains(&None))
+    }
 }
 
 impl Stream {
@@ -101,6 +126,15 @@ pub struct PutStream<Spec = StreamSpec> {
     pub spec: Spec,
 }
 
+/// The query of `PUT /api/v1/streams/{name}`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct PutOptions<'a> {
+    /// See [`Client::put_stream_at`](crate::Client::put_stream_at).
+    pub revision: Option<&'a str>,
+    /// Lets a memory stream grow, which discards its records.
+    pub discard_records: bool,
+}
+
 /// The configuration of a stream. In a request, `None` selects the broker's default.
 ///
 /// [`felix_fields::STREAM_FIELDS`] says which release knows each field.
@@ -109,7 +143,7 @@ pub struct PutStream<Spec = StreamSpec> {
 pub struct StreamSpec {
     /// What an ack means. Cannot change.
     pub class: StreamClass,
-    /// Number of shards. Cannot change.
+    /// Number of shards. It can only rise.
     pub shards: u32,
     /// How keys are placed. Cannot change.
     #[serde(skip_serializing_if = "is_default")]

@@ -4,6 +4,7 @@
 mod access;
 mod change;
 mod cluster;
+mod growth;
 mod limits;
 mod moves;
 mod placement;
@@ -25,6 +26,7 @@ use crate::{Release, Requirement, SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
+pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
 pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
@@ -122,6 +124,9 @@ pub struct StreamEntry {
     pub created_at_ms: u64,
     /// One entry for each shard, in order.
     pub shards: Vec<ShardEntry>,
+    /// Each rise of the number of shards, oldest first.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub growths: Vec<Growth>,
 }
 
 /// Fields with their default value are not serialised, so that brokers which do not know them can read the document.
@@ -140,7 +145,7 @@ pub struct PutStream<'a> {
     pub expected_version: Option<u64>,
     /// The desired configuration.
     pub spec: StreamSpec,
-    /// The incarnation to use if the stream is new.
+    /// The incarnation to use if the stream is new, or is a memory stream that grows.
     pub incarnation: &'a str,
     /// The time, in milliseconds since 1970.
     pub now_ms: u64,
@@ -198,6 +203,9 @@ pub enum ChangeError {
     /// A step of a restore is refused, or a restore has the name.
     #[error(transparent)]
     Restore(#[from] RestoreRefusal),
+    /// The number of shards cannot change like this, or not now.
+    #[error(transparent)]
+    Growth(#[from] GrowthRefusal),
 }
 
 impl Catalogue {
@@ -319,8 +327,17 @@ impl Catalogue {
             return Ok(PutOutcome::Created);
         };
         entry.check_owner(put.owner)?;
-        if let Some(field) = entry.spec.immutable_difference(&put.spec) {
+        // `check_growth` has a better message for fewer shards.
+        if put.spec.shards >= entry.spec.shards
+            && let Some(field) = entry.spec.immutable_difference(&put.spec)
+        {
             return Err(ChangeError::Immutable { field });
+        }
+        entry.check_growth(&put.spec)?;
+        if put.spec.shards > entry.spec.shards {
+            let entry = entry.clone();
+            self.grow(entry, put, unreachable)?;
+            return Ok(PutOutcome::Changed);
         }
         finalized?;
         let before = entry.clone();
@@ -456,6 +473,7 @@ impl StreamEntry {
             topic_settings: BTreeMap::new(),
             created_at_ms: put.now_ms,
             shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
+            growths: Vec::new(),
         };
         entry.set_spec(put.spec.clone());
         entry
@@ -540,14 +558,14 @@ mod tests {
     }
 
     #[test]
-    fn shards_cannot_change_and_ring_bytes_can() {
+    fn the_class_cannot_change_and_ring_bytes_can() {
         let mut catalogue = Catalogue::new("c");
         catalogue.put_stream(put("orders", "a")).unwrap();
-        let mut wider = put("orders", "a");
-        wider.spec.shards = 2;
+        let mut durable = put("orders", "a");
+        durable.spec.class = StreamClass::Durable;
         assert_eq!(
-            catalogue.put_stream(wider),
-            Err(ChangeError::Immutable { field: "spec.shards" })
+            catalogue.put_stream(durable),
+            Err(ChangeError::Immutable { field: "spec.class" })
         );
         let mut larger = put("orders", "a");
         larger.spec.ring_bytes *= 2;

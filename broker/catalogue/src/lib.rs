@@ -13,10 +13,10 @@ mod store;
 mod zones;
 
 pub use catalogue::{
-    Announcement, BeginRestore, Catalogue, Change, ChangeError, Contact, Limits, MAX_BROKERS, Member, Move,
-    PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas,
-    Restore, RestoreRefusal, RestoredShard, ShardEntry, ShardRef, StreamEntry, TopicExtras, UpgradeError,
-    ZONE_GRAMMAR, is_zone, kafka_node_id,
+    Announcement, BeginRestore, Catalogue, Change, ChangeError, Contact, Growth, GrowthRefusal, Limits,
+    MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR,
+    REPLICATION_LEVEL, ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard, ShardEntry, ShardRef,
+    StreamEntry, TopicExtras, UpgradeError, ZONE_GRAMMAR, is_zone, kafka_node_id,
 };
 pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};

@@ -187,7 +187,7 @@ impl Default for SlowSubscriberSpec {
 pub struct StreamSpec {
     /// What an acknowledgement means. Cannot change.
     pub class: StreamClass,
-    /// Number of ordered logs, 1 to [`MAX_SHARDS`]. Cannot change.
+    /// Number of ordered logs, 1 to [`MAX_SHARDS`]. It can only rise.
     pub shards: u16,
     /// How keys are placed. Cannot change.
     #[serde(skip_serializing_if = "crate::catalogue::is_default")]
@@ -374,6 +374,7 @@ impl StreamSpec {
             .iter()
             .find(|field| !field.can_change && field.read(&before) != field.read(&after))
             .map(|field| field.path)
+            .or((next.shards < self.shards).then_some("spec.shards"))
     }
 
     /// What the fields that are set require. A field with its default is not stored, and so requires nothing.

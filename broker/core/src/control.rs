@@ -14,6 +14,7 @@ use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
 
 use crate::compaction::{PART_KEY, Snapshots};
 use crate::deletion::Deletions;
+use crate::fence::Fences;
 use crate::groups::Groups;
 use crate::named_subscriptions::NamedSubscriptions;
 use crate::summary::{CONTROL_SIZES, write_section};
@@ -66,32 +67,35 @@ pub(crate) struct ControlStates {
     pub(crate) table: Table,
     pub(crate) snapshots: Snapshots,
     pub(crate) deletions: Deletions,
+    pub(crate) fences: Fences,
     pub(crate) sizes: ControlSizes,
 }
 
 impl ControlStates {
-    fn all(&self) -> [&dyn ControlState; 5] {
+    fn all(&self) -> [&dyn ControlState; 6] {
         let Self {
             named_subscriptions,
             groups,
             table,
             snapshots,
             deletions,
+            fences,
             sizes: _,
         } = self;
-        [named_subscriptions, groups, table, snapshots, deletions]
+        [named_subscriptions, groups, table, snapshots, deletions, fences]
     }
 
-    fn all_mut(&mut self) -> [&mut dyn ControlState; 5] {
+    fn all_mut(&mut self) -> [&mut dyn ControlState; 6] {
         let Self {
             named_subscriptions,
             groups,
             table,
             snapshots,
             deletions,
+            fences,
             sizes: _,
         } = self;
-        [named_subscriptions, groups, table, snapshots, deletions]
+        [named_subscriptions, groups, table, snapshots, deletions, fences]
     }
 
     pub(crate) fn apply(&mut self, batch: &Batch, tail: Offset) {
@@ -171,9 +175,15 @@ impl ControlStates {
             table,
             snapshots,
             deletions,
+            fences,
             sizes: _,
         } = self;
-        named_subscriptions.bytes() + groups.bytes() + table.bytes() + snapshots.bytes() + deletions.bytes()
+        named_subscriptions.bytes()
+            + groups.bytes()
+            + table.bytes()
+            + snapshots.bytes()
+            + deletions.bytes()
+            + fences.bytes()
     }
 
     pub(crate) fn written_to(&self) -> Offset {

@@ -251,6 +251,12 @@ impl Groups {
         }
     }
 
+    /// The offset below which a group of this generation has acknowledged all records. That may not be stored yet.
+    pub fn position(&self, name: &SubscriptionName, generation: Generation) -> Option<Offset> {
+        let group = self.groups.get(name)?;
+        (group.config.generation >= generation).then(|| group.position())
+    }
+
     /// Whether a group has this member, connected or not.
     pub fn has_member(&self, name: &SubscriptionName, member: MemberId) -> bool {
         self.groups

@@ -58,6 +58,7 @@ mod cursor;
 mod cursors;
 mod deletion;
 mod effect;
+mod fence;
 mod filters;
 mod groups;
 mod history;
@@ -88,6 +89,7 @@ pub use cursor::{CursorId, Delivery};
 pub use cursors::Dropped;
 pub use deletion::{Deleted, DeletionStep};
 pub use effect::{Answer, Effect, PublisherId, sync_at_once};
+pub use fence::FenceStep;
 pub use filters::{FilterId, FilterStatus};
 pub use groups::{
     Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits,

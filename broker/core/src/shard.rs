@@ -2,6 +2,7 @@
 
 mod client_access;
 mod control;
+mod fence;
 mod filters;
 mod groups;
 mod ids;

@@ -4,6 +4,7 @@
 pub(crate) mod access;
 pub(crate) mod coordinator;
 pub(crate) mod deletion;
+pub(crate) mod growth;
 pub(crate) mod log_health;
 pub(crate) mod partition;
 pub(crate) mod peers;

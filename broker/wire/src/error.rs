@@ -115,6 +115,8 @@ errors! {
     TooManyMembers = 0x010f;
     /// The shard has reached its stream's rate limit, which is the detail in bytes a second; slow down, or raise publishBytesPerSecond.
     RateLimited = 0x0110;
+    /// The stream has grown to the number of shards in the detail; fetch its metadata, and open it again.
+    ShardsGrown = 0x0111;
 
     /// The peer broke the protocol: a frame that has no place here, or one that cannot be decoded.
     ProtocolViolation = 0x0201;

@@ -8,6 +8,7 @@ use crate::deliver_at::Retention;
 use crate::error::ErrorCode;
 use crate::filter::FilterError;
 use crate::group::{Assignment, GroupJoined, JoinGroup};
+use crate::growth::GrownMetadata;
 use crate::jobs::{FetchIsolated, GroupStatus, Jobs, MemberCredit, Settle};
 use crate::name::NameError;
 use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
@@ -79,6 +80,8 @@ frame_kinds! {
     Brokers = 0x09,
     /// [`Metadata`] of a stream with Kafka's partitioner, broker to client.
     KafkaMetadata = 0x0a,
+    /// [`GrownMetadata`], broker to client.
+    GrownMetadata = 0x0b,
     /// [`OpenPublish`], client to broker.
     OpenPublish = 0x10,
     /// [`PublishOpened`], broker to client.
@@ -219,6 +222,8 @@ pub enum Frame {
     Metadata(Metadata),
     /// The same for a stream with [`Partitioner::Kafka`](crate::Partitioner::Kafka).
     KafkaMetadata(Metadata),
+    /// The same for a stream that has grown.
+    GrownMetadata(GrownMetadata),
     /// A new token for the connection.
     RenewToken(RenewToken),
     /// The broker has accepted the new token.
@@ -319,6 +324,7 @@ impl Frame {
             FrameKind::MetadataRequest => Self::MetadataRequest(MetadataRequest::decode(body)?),
             FrameKind::Metadata => Self::Metadata(Metadata::decode(body)?),
             FrameKind::KafkaMetadata => Self::KafkaMetadata(Metadata::decode(body)?),
+            FrameKind::GrownMetadata => Self::GrownMetadata(GrownMetadata::decode(body)?),
             FrameKind::RenewToken => Self::RenewToken(RenewToken::decode(body)?),
             FrameKind::TokenRenewed => Self::TokenRenewed,
             FrameKind::Routes => Self::Routes(Routes::decode(body)?),
@@ -372,6 +378,7 @@ impl Frame {
             Self::MetadataRequest(_) => FrameKind::MetadataRequest,
             Self::Metadata(_) => FrameKind::Metadata,
             Self::KafkaMetadata(_) => FrameKind::KafkaMetadata,
+            Self::GrownMetadata(_) => FrameKind::GrownMetadata,
             Self::RenewToken(_) => FrameKind::RenewToken,
             Self::TokenRenewed => FrameKind::TokenRenewed,
             Self::Routes(_) => FrameKind::Routes,
@@ -426,6 +433,7 @@ impl Frame {
             Self::Welcome(frame) => frame.encode(out),
             Self::MetadataRequest(frame) => frame.encode(out),
             Self::Metadata(frame) | Self::KafkaMetadata(frame) => frame.encode(out),
+            Self::GrownMetadata(frame) => frame.encode(out),
             Self::RenewToken(frame) => frame.encode(out),
             Self::Routes(frame) => frame.encode(out),
             Self::Leaders(frame) => frame.encode(out),

@@ -43,6 +43,7 @@ mod error;
 mod filter;
 mod frame;
 mod group;
+mod growth;
 mod hash;
 mod header;
 mod ids;
@@ -79,6 +80,7 @@ pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_f
 pub use group::{
     Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
 };
+pub use growth::{FEATURE_GROWTH, GrownMetadata, Growth, Growths, Parent};
 pub use hash::{FEATURE_PARTITIONER, KEY_HASH_SEED, Partitioner, shard_of_key};
 pub use header::{BatchHeader, HEADER_LEN, Origin, Stamp};
 pub use ids::{

@@ -30,6 +30,8 @@ pub struct OpenPublish {
     /// The sequence after the last batch of this epoch that was acknowledged as a duplicate, or 0. Duplicates leave nothing in the
     /// log, so a new leader would wait for their sequences.
     pub answered: Sequence,
+    /// The number of shards among which all batches on this QUIC stream were placed. With 0, no growth concerns the publisher.
+    pub shards: u32,
 }
 
 impl OpenPublish {
@@ -42,6 +44,7 @@ impl OpenPublish {
             epoch: ProducerEpoch(fields.u32("producer epoch")?),
             sent_before: fields.flag("sent before")?,
             answered: Sequence(fields.trailing(Fields::u64, "answered")?),
+            shards: fields.trailing(Fields::u32, "shards")?,
         })
     }
 
@@ -51,8 +54,11 @@ impl OpenPublish {
         out.put_u128_le(self.producer.0);
         out.put_u32_le(self.epoch.0);
         out.put_u8(self.sent_before.into());
-        if self.answered > Sequence(0) {
+        if self.answered > Sequence(0) || self.shards > 0 {
             out.put_u64_le(self.answered.0);
+        }
+        if self.shards > 0 {
+            out.put_u32_le(self.shards);
         }
     }
 }

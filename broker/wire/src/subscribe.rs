@@ -103,6 +103,8 @@ pub struct Subscribe {
     /// Moves [`Start::Latest`] back by this many records that match the filter. It is 0 with any other start, and for a group. It needs
     /// [`FEATURE_LAST_RECORDS`].
     pub last_records: u64,
+    /// The number of shards that the reader knows. With 0, no growth concerns it.
+    pub shards: u32,
 }
 
 impl Subscribe {
@@ -125,6 +127,7 @@ impl Subscribe {
             horizon: Offset::ZERO,
             takeover_limit: Generation(0),
             last_records: 0,
+            shards: 0,
         }
     }
 
@@ -161,6 +164,7 @@ impl Subscribe {
             horizon: Offset(fields.trailing(Fields::u64, "horizon")?),
             takeover_limit: Generation(fields.trailing(Fields::u64, "takeover limit")?),
             last_records: fields.trailing(Fields::u64, "last records")?,
+            shards: fields.trailing(Fields::u32, "shards")?,
         };
         if subscribe.last_records > 0 && start != Start::Latest {
             return Err(DecodeError::Value {
@@ -217,7 +221,7 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        // The frame ends with the last of these numbers that is not 0.
+        // The frame ends with the last of these numbers that is not 0, unless `shards` follows.
         let numbers = [
             self.first_horizon.0,
             self.horizon.0,
@@ -226,7 +230,7 @@ impl Subscribe {
         ];
         let count = numbers
             .iter()
-            .rposition(|number| *number > 0)
+            .rposition(|number| *number > 0 || self.shards > 0)
             .map_or(0, |last| last + 1);
         match &self.filter {
             Some(filter) => filter.encode(out),
@@ -235,6 +239,9 @@ impl Subscribe {
         }
         for number in &numbers[..count] {
             out.put_u64_le(*number);
+        }
+        if self.shards > 0 {
+            out.put_u32_le(self.shards);
         }
     }
 }

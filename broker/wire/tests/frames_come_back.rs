@@ -142,6 +142,7 @@ fn publishing() -> impl Strategy<Value = Frame> {
                     epoch: ProducerEpoch(epoch),
                     sent_before,
                     answered: felix_wire::Sequence(answered.unwrap_or(0)),
+                    shards: 0,
                 })
             }),
         (
@@ -270,6 +271,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     horizon: Offset(horizon),
                     takeover_limit: Generation(takeover_limit),
                     last_records: if start == Start::Latest { last } else { 0 },
+                    shards: 0,
                 })
             }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(

@@ -115,6 +115,7 @@ fn requesting() -> impl Strategy<Value = Frame> {
             epoch: ProducerEpoch(epoch),
             sent_before,
             answered: felix_wire::Sequence(0),
+            shards: 0,
         };
         Frame::OpenRequest(OpenRequest { timeout_ms, publish })
     });

@@ -63,6 +63,8 @@ pub struct Requirement {
 impl Requirement {
     /// The compression of a stream, and compressed batches.
     pub const COMPRESSION: Self = Self::new("compressed streams", Release::V0_5);
+    /// More shards for a stream that exists.
+    pub const GROWTH: Self = Self::new("more shards for a stream", Release::V0_6);
     /// The limits of a cluster, and the rate limit of a stream.
     pub const LIMITS: Self = Self::new("limits", Release::V0_3);
     /// Access rules with a prefix, or with the right `manage`.

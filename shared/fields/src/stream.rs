@@ -10,9 +10,7 @@ pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.class", Kind::Word { default: "memory" })
         .flag("--class")
         .immutable(),
-    Field::new("spec.shards", Kind::Number)
-        .flag("--shards")
-        .immutable(),
+    Field::new("spec.shards", Kind::Number).flag("--shards"),
     Field::new("spec.partitioner", Kind::Word { default: "felix" })
         .flag("--partitioner")
         .immutable()

@@ -180,7 +180,7 @@ mod tests {
             Err(ChangeError::NotFinalized(Requirement::LIMITS))
         );
         let invalid = [
-            put(&mut catalogue, "a", rate(MIB, 2)).map(drop),
+            put(&mut catalogue, "a", rate(MIB, 0)).map(drop),
             put(&mut catalogue, "a", rate(1023, 1)).map(drop),
             set(&mut catalogue, json!({"connectionsPerIdentity": 0})),
             set(&mut catalogue, json!({"defaultRetentionBytes": MIB - 1})),

@@ -120,7 +120,7 @@ impl Catalogue {
         }
     }
 
-    /// Assigns the replicas of a new quorum stream round-robin, beginning with the brokers that have the fewest. A broker
+    /// Assigns the replicas of a quorum stream's new shards round-robin, beginning with the brokers that have the fewest. A broker
     /// whose zone has a replica of the shard already keeps its turn for the next shard.
     pub(super) fn place_replicas(
         &self,
@@ -130,9 +130,9 @@ impl Catalogue {
     ) -> Result<(), SpecError> {
         let mut queue = self.brokers_for_replicas(unreachable)?;
         let zones = self.zones();
-        let mut of_stream = Counts::default();
+        let mut of_stream = Counts::leaders(&*shards);
         let mut of_class = Counts::leaders(self.shards_of(StreamClass::Quorum));
-        for shard in shards {
+        for shard in shards.iter_mut().filter(|shard| shard.replicas.is_none()) {
             let group = zones.choose_group(REPLICATION_FACTOR, &queue);
             queue.sort_by_key(|node_id| group.contains(node_id));
             let mut chosen: [u64; REPLICATION_FACTOR] =

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError, PutStream, ShardRef, StreamEntry, is_default};
+use super::{Catalogue, ChangeError, Growth, PutStream, ShardRef, StreamEntry, is_default};
 use crate::{Release, Requirement, SpecError};
 
 /// A stream whose logs are being uploaded, each to the broker in [`super::ShardEntry::broker`].
@@ -45,6 +45,18 @@ impl StreamEntry {
         let restored = self.shards.iter().filter_map(|shard| shard.restored.as_ref());
         restored.map(|restored| restored.at_ms).max()
     }
+
+    /// A restored log may end before its cut, which readers might then never reach. And the backup of a growing stream lacks cuts. In
+    /// both cases, the shard's restored records are all that it has of the moved keys.
+    fn fit_cuts_to_logs(&mut self) {
+        for growth in &mut self.growths {
+            for (cut, shard) in growth.cuts.iter_mut().zip(&self.shards) {
+                if let Some(restored) = &shard.restored {
+                    *cut = Some(restored.jump_from.min(cut.unwrap_or(u64::MAX)));
+                }
+            }
+        }
+    }
 }
 
 /// A request to begin a restore.
@@ -56,6 +68,8 @@ pub struct BeginRestore<'a> {
     pub default_retention_bytes: Option<u64>,
     /// For each shard, the number of the offset epoch in which its backup ends.
     pub epochs: &'a [u32],
+    /// The [`StreamEntry::growths`] that the stream had.
+    pub growths: &'a [Growth],
 }
 
 /// Why a step of a restore is refused.
@@ -131,12 +145,14 @@ impl Catalogue {
         } else if begin.epochs.len() != usize::from(spec.shards) {
             return invalid("ends", "must have one offset for each shard");
         }
+        let growth = (!begin.growths.is_empty()).then_some(Requirement::GROWTH);
         self.check_finalized(
             begin
                 .put
                 .requirements()
                 .into_iter()
-                .chain([Requirement::RESTORES]),
+                .chain([Requirement::RESTORES])
+                .chain(growth),
         )?;
         let mut next = self.clone();
         next.cancel_restore(name);
@@ -146,6 +162,7 @@ impl Catalogue {
         stream.default_retention_bytes = begin.default_retention_bytes;
         stream.set_spec(spec);
         stream.spec.check()?;
+        stream.set_restored_growths(begin.growths.to_vec())?;
         for (shard, epoch) in stream.shards.iter_mut().zip(begin.epochs) {
             if let Some(replicas) = &shard.replicas {
                 // The upload needs a broker that runs.
@@ -217,12 +234,13 @@ impl Catalogue {
         {
             return Ok(());
         }
-        let Restore { stream, uploaded } = self.restore(name, incarnation)?.clone();
+        let Restore { mut stream, uploaded } = self.restore(name, incarnation)?.clone();
         for (number, shard) in (0..).zip(&stream.shards) {
             if !uploaded.contains(&number) || !shard.holders().all(|broker| self.has_broker(broker)) {
                 return Err(RestoreRefusal::Incomplete(number).into());
             }
         }
+        stream.fit_cuts_to_logs();
         self.restores.remove(name);
         self.streams.insert(name.to_owned(), stream.clone());
         self.version += 1;

@@ -89,6 +89,7 @@ impl ShardPublisher {
                 epoch: outbox.epoch(),
                 sent_before: outbox.has_sent(),
                 answered: outbox.answered(),
+                shards: 0,
             }
         };
         let epoch = publish.epoch;

@@ -102,6 +102,7 @@ impl SubscribeParams {
             horizon: cursor.later_horizon(),
             takeover_limit: Generation(0),
             last_records,
+            shards: 0,
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));

@@ -54,9 +54,11 @@ impl Group {
         }
     }
 
-    /// Whether all former members have made their claims, and no member of an ordered group holds a record.
+    /// Whether all former members have made their claims, and an ordered group waits neither for another shard nor for an ack.
     fn may_dispatch(&self) -> bool {
-        !(self.awaits_claims() || (self.is_ordered() && self.runs.held_records() > 0))
+        !(self.awaits_claims()
+            || self.awaits_ancestors()
+            || (self.is_ordered() && self.runs.held_records() > 0))
     }
 
     pub(super) fn awaits_claims(&self) -> bool {
@@ -328,7 +330,7 @@ impl Group {
         } else {
             self.next.distance_to(tail)
         };
-        if ready + new == 0 || is_held_up || self.awaits_claims() {
+        if ready + new == 0 || is_held_up || self.awaits_claims() || self.awaits_ancestors() {
             return 0;
         }
         ready + new

@@ -10,6 +10,7 @@ use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, Subscrip
 use super::clocks::{Clocks, to_nanos};
 use super::deliver_at::{Scheduling, Search};
 use super::member::Member;
+use super::order::AncestorWait;
 use super::postponed::AtLimit;
 use super::records::Records;
 use super::requests::Requests;
@@ -72,6 +73,7 @@ pub(crate) struct Group {
     pub(super) first_horizon: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
     pub(super) last_holder: Option<MemberId>,
+    pub(super) ancestor_wait: AncestorWait,
     /// The value of `next` before acks were undone. Members may still have jobs below it.
     pub(super) former_next: Offset,
     /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
@@ -133,6 +135,7 @@ impl Group {
             begins_at: None,
             first_horizon: Offset::ZERO,
             last_holder: None,
+            ancestor_wait: AncestorWait::NotBegun,
             former_next: Offset::ZERO,
             began_at: None,
             former_gap: None,
@@ -270,6 +273,7 @@ impl Group {
         self.config.start = None;
         self.begins_at = time_of(start, wall);
         self.last_holder = None;
+        self.ancestor_wait = AncestorWait::NotBegun;
         self.runs = Runs::default();
         self.schedule = Schedule::default();
         self.search = Search::new();

@@ -1,4 +1,5 @@
-//! Keeps the order of an ordered group when acks come late: whenever a record is handled again, so are all after it.
+//! Keeps the order of an ordered group when acks come late: whenever a record is handled again, so are all after it. In a shard
+//! that a growth has added, the group also waits for the older records of its keys.
 
 use alloc::vec::Vec;
 
@@ -6,8 +7,37 @@ use felix_wire::MemberId;
 
 use super::group::Group;
 use super::runs::{ALL_OFFSETS, Run, State};
+use super::{Consumer, GroupRefusal};
+
+/// Whether a group waits for the ancestors of its shard. It is not stored, so each leader asks them again.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AncestorWait {
+    NotBegun,
+    Waiting,
+    Over,
+}
 
 impl Group {
+    /// See [`GroupAccess::wait_for_ancestors`](crate::GroupAccess::wait_for_ancestors).
+    pub(crate) fn wait_for_ancestors(&mut self) -> bool {
+        if self.is_ordered() && self.ancestor_wait == AncestorWait::NotBegun {
+            self.ancestor_wait = AncestorWait::Waiting;
+        }
+        self.awaits_ancestors()
+    }
+
+    /// See [`GroupAccess::end_wait_for_ancestors`](crate::GroupAccess::end_wait_for_ancestors).
+    pub(crate) fn end_wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        // A reset removes all members, so an answer from before it ends no later wait.
+        self.connection(consumer)?;
+        self.ancestor_wait = AncestorWait::Over;
+        Ok(())
+    }
+
+    pub(super) fn awaits_ancestors(&self) -> bool {
+        self.ancestor_wait == AncestorWait::Waiting
+    }
+
     /// Whether the member's acks count only for the records that it holds, because another member has got records since. That one
     /// may have handled an older record after this member's.
     pub(super) fn is_superseded(&self, member: MemberId) -> bool {

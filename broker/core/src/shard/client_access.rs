@@ -70,6 +70,11 @@ impl<'a> ClientAccess<'a> {
         self.shard.refuse_unread(publisher, batch, refusal, self.effects);
     }
 
+    /// See [`Shard::refuse_fenced`].
+    pub fn refuse_fenced(self, publisher: PublisherId, batch: UnreadBatch) {
+        self.shard.refuse_fenced(publisher, batch, self.effects);
+    }
+
     /// See [`Shard::lower_first_horizons`].
     pub fn lower_first_horizons(self, offset: Offset) {
         self.shard.lower_first_horizons(offset);

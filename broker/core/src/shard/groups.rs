@@ -156,6 +156,21 @@ impl GroupAccess<'_> {
         })
     }
 
+    /// Lets an ordered group dispatch nothing until [`Self::end_wait_for_ancestors`], and returns whether it still waits. In a shard
+    /// that has a parent, the caller does this between each join and the member's first frame.
+    pub fn wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<bool, GroupRefusal> {
+        self.with_group(&consumer.group, |group, _| Ok(group.wait_for_ancestors()))
+    }
+
+    /// The group's synced position has reached the cut in each ancestor of the shard.
+    pub fn end_wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
+        self.with_group(&consumer.group, |group, context| {
+            group.end_wait_for_ancestors(consumer)?;
+            group.dispatch(context);
+            Ok(())
+        })
+    }
+
     /// Returns what the member has to be sent. The frames of the previous poll have to be written by then.
     pub fn poll(
         &mut self,

@@ -184,6 +184,7 @@ impl EmbeddedBroker {
                 expected_version: None,
                 expected_revision: None,
                 keeps_codec: false,
+                discards_records: false,
             },
         };
         let put = streams::put(&self.server.broker().context, new);

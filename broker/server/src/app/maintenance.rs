@@ -31,6 +31,7 @@ use crate::{
     clients::connections::POLLS_PER_ROUND,
     compaction,
     net::udp::BufferHandle,
+    service::growth,
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
 };
@@ -170,7 +171,7 @@ const TICK: Duration = Duration::from_secs(1);
 const DELETION_PAUSE: Duration = Duration::from_secs(30);
 
 /// Ticks the logs, writes the committed offsets of named subscriptions to them, removes those of deleted streams, and allows direct
-/// segments and the deltas of groups. It also runs compaction, the coordinator of Kafka's groups, the reports of short memory, the
+/// segments and the deltas of groups. It also runs compaction, growth, the coordinator of Kafka's groups, the reports of short memory, the
 /// ticks of the unpacker and of the connections' windows, and the cuts of groups' compressed batches.
 pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
     let context = &broker.context;
@@ -223,6 +224,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = deletions => {}
         () = broker.coordinator.run() => {}
         () = compaction::run(context) => {}
+        () = growth::run(context) => {}
         () = memory_report::watch(streams, &context.metrics) => {}
         () = direct_segments::manage(context) => {}
         () = groups::storage::switch_formats(context) => {}

@@ -348,6 +348,7 @@ impl Router {
             Request::Claim(request) => request.encode(named::creator_for_peer(context, &request).await?),
             Request::Traces(request) => request.encode(name_recovery::traces(context, &request)),
             Request::Group(request) => request.encode(groups::lookup::for_peer(context, &request).await?),
+            Request::Cut(request) => request.encode(groups::ancestors::confirm_cut(context, &request).await?),
             Request::Kafka(request) => self.broker.coordinator.respond(request).await?,
             Request::Admin(request) => service::peers::respond(context, request).await?,
         })

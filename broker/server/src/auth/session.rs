@@ -3,12 +3,13 @@
 //! Both are kept in every authentication mode, so that open connections can be checked again when the mode changes. The policy is always
 //! read under the session's lock, so the next review sees everything that was opened under an older policy.
 
+mod growth;
 mod topics;
 
 use std::{
-    collections::HashMap,
+    collections::{HashMap, VecDeque},
     net::SocketAddr,
-    sync::Arc,
+    sync::{Arc, Weak},
     time::{Duration, Instant},
 };
 
@@ -26,7 +27,10 @@ use super::{
     report::{self, Detail},
     sessions::Sessions,
 };
-use crate::base::{memory::STREAM_BYTES, pool::Permit, request_error::RequestError};
+use crate::{
+    base::{memory::STREAM_BYTES, pool::Permit, request_error::RequestError},
+    shards::streams::{KnownShards, Stream},
+};
 
 /// A client that has sent `Hello`.
 pub(crate) struct Session {
@@ -49,6 +53,8 @@ struct State {
     identity_permit: Option<IdentityPermit>,
     open: HashMap<u64, Open>,
     next_id: u64,
+    /// See [`Session::delay_growth`].
+    fixed_streams: VecDeque<Weak<Stream>>,
 }
 
 /// A client's token, or the result of checking its password.
@@ -67,6 +73,7 @@ struct Open {
     /// Whether no rule allows it, which audit mode has logged and tolerates.
     is_tolerated: bool,
     detail: Option<Detail>,
+    shards: KnownShards,
 }
 
 /// The permission of a publisher or subscription to continue. Its session lists it until this is dropped.
@@ -142,6 +149,7 @@ impl Session {
                 identity_permit: None,
                 open: HashMap::new(),
                 next_id: 0,
+                fixed_streams: VecDeque::new(),
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
@@ -257,6 +265,7 @@ impl Session {
                 revoke,
                 is_tolerated,
                 detail: None,
+                shards: KnownShards::Any,
             },
         );
         Ok(Grant {

@@ -25,7 +25,11 @@ pub(crate) async fn commit(
     commit: &Commit,
 ) -> Result<(), RequestError> {
     refresh_catalogue(context, session, &commit.stream, Action::Subscribe, |stream| {
-        stream.incarnation() == commit.incarnation
+        let has_all_shards = commit
+            .positions
+            .iter()
+            .all(|(shard, _)| shard.0 < stream.shard_count());
+        stream.incarnation() == commit.incarnation && has_all_shards
     })
     .await?;
     let stream = find_stream(context, session, &commit.stream, Action::Subscribe)?;

@@ -6,11 +6,11 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 use felix_access::Credential;
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_KAFKA_PAYLOADS,
+    ErrorCode, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GROUPS, FEATURE_GROWTH, FEATURE_KAFKA_PAYLOADS,
     FEATURE_LAST_RECORDS, FEATURE_LEADERS, FEATURE_NAMES, FEATURE_ORDERED_GROUPS, FEATURE_PACING,
     FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES, FEATURE_READ_REPORTS, FEATURE_RENEWAL, FEATURE_REQUESTS,
-    FEATURE_ROUTES, Frame, FrameKind, GoAway, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata,
-    MetadataRequest, RenewToken, VERSION, Welcome,
+    FEATURE_ROUTES, Frame, FrameKind, GoAway, GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES,
+    Metadata, MetadataRequest, Partitioner, RenewToken, VERSION, Welcome,
 };
 use tokio::time;
 
@@ -28,7 +28,7 @@ use crate::{
     },
     context::BrokerContext,
     service::access::find_stream,
-    shards::streams::Stream,
+    shards::streams::{KnownShards, Stream},
 };
 
 /// Minimum time between two token renewals on a connection, because each costs the check of a signature.
@@ -73,6 +73,7 @@ pub(super) async fn handshake(
             | FEATURE_COMPRESSION
             | FEATURE_FILTERS
             | FEATURE_GROUPS
+            | FEATURE_GROWTH
             | FEATURE_LAST_RECORDS
             | FEATURE_KAFKA_PAYLOADS
             | FEATURE_ORDERED_GROUPS
@@ -177,18 +178,32 @@ impl Writer {
 
     fn metadata(&mut self, stream: &Arc<Stream>, features: u64) -> Frame {
         self.routes.add(stream);
-        let is_kafka = stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER != 0;
-        let frame = if is_kafka {
-            Frame::KafkaMetadata
-        } else {
-            Frame::Metadata
-        };
-        frame(Metadata {
+        let mut metadata = Metadata {
             stream: stream.name().clone(),
             incarnation: stream.incarnation(),
             class: stream.class(),
             shards: stream.shard_count(),
-        })
+        };
+        // The growths change before the spec, so they are read after it.
+        let growths = stream.growths().all();
+        if let Some(last) = growths.0.last()
+            && features & FEATURE_GROWTH != 0
+        {
+            metadata.shards = last.to;
+            let partitioner = match stream.spec().partitioner {
+                felix_catalogue::Partitioner::Felix => Partitioner::Felix,
+                felix_catalogue::Partitioner::Kafka => Partitioner::Kafka,
+            };
+            Frame::GrownMetadata(GrownMetadata {
+                metadata,
+                partitioner,
+                growths,
+            })
+        } else if stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER != 0 {
+            Frame::KafkaMetadata(metadata)
+        } else {
+            Frame::Metadata(metadata)
+        }
     }
 }
 
@@ -204,7 +219,10 @@ impl Control {
             // The work is boxed, so that the task of an idle connection stays small.
             let response = match writer.send_updates_during(context, request).await {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
-                    .send_updates_during(context, Box::pin(lookup_stream(context, session, request)))
+                    .send_updates_during(
+                        context,
+                        Box::pin(lookup_stream(context, session, self.features, request)),
+                    )
                     .await
                     .map_or_else(RequestError::frame, |stream| {
                         writer.metadata(&stream, self.features)
@@ -262,8 +280,11 @@ async fn renew(session: &Session, relays: Option<&Relays>, renewal: RenewToken) 
 async fn lookup_stream(
     context: &BrokerContext,
     session: &Session,
+    features: u64,
     request: MetadataRequest,
 ) -> Result<Arc<Stream>, RequestError> {
     refresh_catalogue(context, session, &request.stream, Action::Metadata, |_| true).await?;
-    find_stream(context, session, &request.stream, Action::Metadata)
+    let stream = find_stream(context, session, &request.stream, Action::Metadata)?;
+    session.check_shards(&stream, KnownShards::of(features, 0))?;
+    Ok(stream)
 }

@@ -9,6 +9,7 @@ mod writing;
 use std::sync::Arc;
 
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
+use futures::future::OptionFuture;
 
 use crate::{
     auth::report::Detail,
@@ -21,7 +22,7 @@ use crate::{
     },
     context::BrokerContext,
     shards::lookup::confirmed,
-    subscriptions::groups,
+    subscriptions::groups::{self, ancestors::AncestorWait},
 };
 use reading::Reading;
 use writing::MemberWriter;
@@ -57,6 +58,7 @@ async fn join_and_serve(
         &caller,
         &request.subscribe.stream,
         request.subscribe.shard,
+        request.subscribe.shards,
         Role::Subscribe,
     )
     .await?;
@@ -69,6 +71,9 @@ async fn join_and_serve(
         // Boxed, so that its state is freed once the member has joined.
         joined = Box::pin(groups::join(context, &stream, &shard, request)) => joined?,
     };
+    let ancestor_wait = AncestorWait::begin(context, &stream, request.subscribe.shard, &membership)?;
+    // Boxed, so that the tasks of other members stay small.
+    let ancestor_wait = ancestor_wait.map(|wait| Box::pin(wait.run()));
     let counters = stream.counters().of_lane(caller.connection.lane.index);
     // A member keeps only its own shard in memory, not all shards of a deleted stream.
     let weak_stream = Arc::downgrade(&stream);
@@ -101,6 +106,7 @@ async fn join_and_serve(
     );
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
+        Some(Err(refused)) = OptionFuture::from(ancestor_wait) => Err(refused),
         served = reading.run(reader) => served,
         served = writing.run(&response, request.kind, send) => served,
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, ShardId, StreamName};
+use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName};
 
 use crate::{
     auth::{
@@ -13,7 +13,11 @@ use crate::{
     clients::connections::{ConnectionState, Role, RoleGuard},
     context::BrokerContext,
     service::access::find_allowed,
-    shards::{lookup::find_shard, shard::ShardHandle, streams::Stream},
+    shards::{
+        lookup::find_shard,
+        shard::ShardHandle,
+        streams::{KnownShards, Stream},
+    },
 };
 
 /// The client behind a request.
@@ -44,12 +48,14 @@ impl From<Role> for Action {
     }
 }
 
-/// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered.
+/// Authorizes a publisher or subscription, finds its shard, and waits until the shard's log is recovered. `shards` is the number of shards
+/// that the request names.
 pub(crate) async fn open_shard(
     context: &BrokerContext,
     caller: &Caller,
     name: &StreamName,
     shard: ShardId,
+    shards: u32,
     role: Role,
 ) -> Result<Opened, RequestError> {
     // A stopping broker refuses publishers first, and delivers the stored records for some more time.
@@ -61,6 +67,14 @@ pub(crate) async fn open_shard(
         return Err(RequestError::stopping());
     }
     let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, role.into()))?;
+    let known = match KnownShards::of(caller.features, shards) {
+        // The publisher has to learn which of its batches the log has. The shard's fence refuses the others.
+        KnownShards::Count(_) if role == Role::Publish && stream.class() != StreamClass::Memory => {
+            KnownShards::Any
+        }
+        known @ (KnownShards::Fixed | KnownShards::Count(_) | KnownShards::Any) => known,
+    };
+    grant.bind_to_shards(&stream, known)?;
     let shard = find_shard(&stream, shard)?;
     tokio::select! {
         biased;

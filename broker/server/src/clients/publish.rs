@@ -2,6 +2,7 @@
 //! the order of the batches. There is no queue between reading a batch and the ring.
 
 mod acks;
+mod growth;
 mod lease;
 mod pacing;
 mod reading;
@@ -110,7 +111,7 @@ async fn open_and_serve(
     };
     let (mut publisher, _permit) =
         match ShardPublisher::open(context, stream, shard, &open, caller.connection.lane.index) {
-            Ok((inner, permit)) => (Publisher::new(inner, caller, Arc::clone(lease)), permit),
+            Ok((inner, permit)) => (Publisher::new(inner, &open, caller, Arc::clone(lease)), permit),
             Err(refused) => return refuse(context, send, reader.stream(), refused).await,
         };
     if let Some(timeout) = reply_timeout {
@@ -151,9 +152,12 @@ async fn open_and_serve(
         served = publisher.serve(send, reader, grant) => served,
         Some(never) = publisher.follow_pauses() => match never {},
     };
-    let is_revoked = served
-        .as_ref()
-        .is_err_and(|refused| refused.refusal.code == ErrorCode::Forbidden);
+    let is_revoked = served.as_ref().is_err_and(|refused| {
+        matches!(
+            refused.refusal.code,
+            ErrorCode::Forbidden | ErrorCode::UnsupportedVersion
+        )
+    });
     // The publisher leaves the shard before its client sees the end of the QUIC stream.
     drop(publisher);
     match served {
@@ -187,7 +191,17 @@ async fn open_for_publisher(
     open: &OpenPublish,
     is_requester: bool,
 ) -> Result<Opened, RequestError> {
-    let opened = open_shard(context, caller, &open.stream, open.shard, Role::Publish).await?;
+    let opened = open_shard(
+        context,
+        caller,
+        &open.stream,
+        open.shard,
+        open.shards,
+        Role::Publish,
+    )
+    .await?;
+    // Boxed, so that its state is freed once the publisher is open.
+    Box::pin(growth::wait_for_cut(&opened.stream, open)).await?;
     if is_requester {
         check_requests_allowed(context, &opened.stream)?;
     }
@@ -201,6 +215,8 @@ struct Publisher {
     lease: Arc<Lease>,
     max_batch_bytes: usize,
     max_record_bytes: usize,
+    /// See [`OpenPublish::shards`].
+    shards: u32,
     /// The client does not know the stream's partitioner, and would put keys into the wrong shards.
     misplaces_keys: bool,
     /// The retention of jobs that the client was told.
@@ -222,6 +238,7 @@ impl Publisher {
     /// The stream's spec is read after the publisher is registered, so that it is woken for every change that it has not seen.
     fn new(
         inner: ShardPublisher,
+        open: &OpenPublish,
         Caller {
             connection, features, ..
         }: Caller,
@@ -237,6 +254,7 @@ impl Publisher {
             lease,
             max_batch_bytes,
             max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
+            shards: growth::known_shards(stream, open, features),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             retention: stream.job_retention(),
             compression: stream.compression(),
@@ -427,8 +445,11 @@ impl Publisher {
             shard.refuse_unread(mailbox, batch.header(), refusal, out);
             return Added::default();
         }
+        if self.is_outdated() {
+            Box::pin(self.ensure_fence()).await;
+        }
         let publish = |batch, wall| match &self.requests {
-            None => shard.publish(mailbox, batch, wall, out),
+            None => shard.publish_unless_fenced(mailbox, self.shards, batch, wall, out),
             Some(requests) => {
                 let monotonic = context.session_clock.now();
                 let now = RequestTime { wall, monotonic };

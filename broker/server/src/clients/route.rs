@@ -27,6 +27,8 @@ pub(crate) struct OpenRequest<'a> {
     pub(crate) feature: u64,
     /// The incarnation of the shard that the client has read before, or 0.
     incarnation: Incarnation,
+    /// The number of shards that the client knows, or 0.
+    shards: u32,
 }
 
 impl<'a> OpenRequest<'a> {
@@ -58,6 +60,7 @@ impl<'a> OpenRequest<'a> {
             role: Role::Publish,
             feature,
             incarnation: Incarnation(0),
+            shards: open.shards,
         }
     }
 
@@ -68,11 +71,15 @@ impl<'a> OpenRequest<'a> {
             role: Role::Subscribe,
             feature,
             incarnation: open.incarnation,
+            shards: open.shards,
         }
     }
 
     /// Whether this broker's view of the stream explains the request. If not, the client may have seen a newer catalogue.
     fn is_explained_by(&self, stream: &Stream, own_id: u64, may_forward: bool) -> bool {
+        if self.shards > stream.shard_count() {
+            return false;
+        }
         let Some(location) = stream.location(self.shard) else {
             return false;
         };

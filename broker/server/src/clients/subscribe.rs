@@ -159,6 +159,7 @@ async fn open_and_serve(
         caller,
         &request.stream,
         request.shard,
+        request.shards,
         Role::Subscribe,
     ))
     .await?;

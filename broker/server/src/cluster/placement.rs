@@ -1,4 +1,4 @@
-//! Finds the brokers that get no shards of a new stream.
+//! Finds the brokers that get no new shards.
 
 use std::time::Duration;
 
@@ -13,12 +13,12 @@ use crate::peers::replication::TICK;
 /// Its requests time out after 5 s.
 const WAIT_FOR_BROKERS: Duration = Duration::from_secs(3);
 
-/// The members without heartbeats. If `stream` is new, this first gives them a moment to be heard.
-pub(crate) async fn brokers_to_avoid(cluster: Option<&Cluster>, stream: &str) -> Vec<u64> {
+/// The members without heartbeats. If a change `adds_shards`, this first gives them a moment to be heard.
+pub(crate) async fn brokers_to_avoid(cluster: Option<&Cluster>, adds_shards: bool) -> Vec<u64> {
     let Some(cluster) = cluster else {
         return Vec::new();
     };
-    if !cluster.catalogue().streams().contains_key(stream) {
+    if adds_shards {
         let until_all_are_heard = async {
             while awaits_a_broker(cluster) {
                 time::sleep(TICK).await;

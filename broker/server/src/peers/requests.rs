@@ -2,7 +2,10 @@
 //!
 //! The names of variants and fields are part of the format: released brokers read them. The names of the types are not.
 
-use std::{collections::BTreeMap, ops::Range};
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
 
 use felix_admin::{
     ClientList, FirstOffset, Group, RedriveGroup, Redriven, Restore, ShardList, Storage, Subscription,
@@ -69,6 +72,8 @@ pub(crate) enum Request {
     Traces(ListTraces),
     /// Asks the leader of a shard what it knows of a consumer group.
     Group(GroupQuery),
+    /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
+    Cut(CutQuery),
     Admin(AdminRequest),
     Kafka(KafkaRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
@@ -85,6 +90,7 @@ request!(Follow { version: u64 } -> (), Request::Follow);
 request!(ConfirmClaim { stream: String, incarnation: String, name: String, generation: u64 } -> u64, Request::Claim);
 request!(ListTraces { stream: String, incarnation: String, name: String } -> BTreeMap<usize, Trace>, Request::Traces);
 request!(GroupQuery { stream: String, incarnation: String, shard: u32, name: String } -> GroupResponse, Request::Group);
+request!(CutQuery { stream: String, incarnation: String, shard: u32, name: String, generation: u64, cut: u64 } -> bool, Request::Cut);
 request!(StatusQuery { version: u64 } -> BrokerStatus, Request::BrokerStatus);
 request!(CountFullyReplicated -> usize, Request::FullyReplicatedShards);
 
@@ -109,9 +115,12 @@ pub(crate) enum AdminRequest {
     DeleteRecords(DeleteRecords),
     /// One page of the unfinished jobs of a group in one shard.
     UnfinishedJobs(ListJobs),
+    /// Names some clients that use a stream, and could not follow its growth.
+    OlderClients(ListOlderClients),
 }
 
 request!(ListClients -> ClientList, AdminRequest::Clients);
+request!(ListOlderClients(String) -> BTreeSet<String>, AdminRequest::OlderClients);
 request!(CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
 request!(ListShards(String) -> ShardList, AdminRequest::Shards);
 request!(ListNames(String) -> Vec<Subscription>, AdminRequest::Names);

@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
-const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request that a broker may also send to itself. `By` is the part of the broker that serves it.
 pub(crate) trait Serve<By>: PeerRequest {
@@ -87,6 +87,7 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::Shards(request) => {
             request.encode(shard_report::local(context, &*find(context, &request.0)?).await)
         }
+        AdminRequest::OlderClients(request) => request.encode(request.serve(context).await?),
         AdminRequest::Names(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteName(request) => request.encode(request.serve(context).await?),
         AdminRequest::Groups(request) => request.encode(request.serve(context).await?),

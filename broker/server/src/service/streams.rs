@@ -1,6 +1,7 @@
 //! Creates, changes and deletes streams. The admin API, restores, Kafka's topics, the stream of Kafka's groups and the embedded broker
 //! all come through here, so none of them can miss a check.
 
+mod growth;
 mod id_memory;
 
 use std::{
@@ -37,7 +38,11 @@ pub(crate) enum PutMode<'a> {
         expected_revision: Option<&'a str>,
         /// A stream that exists keeps its `compression`, whatever the spec says.
         keeps_codec: bool,
+        /// A memory stream may grow, which discards its records.
+        discards_records: bool,
     },
+    /// A stream that exists takes only the number of shards from the spec.
+    Grow,
     /// A stream that exists stays as it is, and the outcome is [`PutOutcome::Same`].
     Create,
     /// The same, but if the cluster cannot have this stream, a durable one with this other name is created.
@@ -49,14 +54,23 @@ pub(crate) enum PutMode<'a> {
         incarnation: &'a str,
         default_retention_bytes: Option<u64>,
         epochs: &'a [u32],
+        growths: &'a [felix_catalogue::Growth],
     },
 }
 
 impl PutMode<'_> {
+    const fn may_change(self) -> bool {
+        matches!(self, Self::CreateOrChange { .. } | Self::Grow)
+    }
+
     fn expected_version(self) -> Option<u64> {
         match self {
             Self::CreateOrChange { expected_version, .. } => expected_version,
-            Self::Create | Self::CreateOrDurable(_) | Self::CreateTopic(_) | Self::Restore { .. } => None,
+            Self::Grow
+            | Self::Create
+            | Self::CreateOrDurable(_)
+            | Self::CreateTopic(_)
+            | Self::Restore { .. } => None,
         }
     }
 }
@@ -68,32 +82,64 @@ pub(crate) struct PutError {
     pub(crate) upgrade: Option<RequestError>,
 }
 
+impl<E: Into<CatalogueError>> From<E> for PutError {
+    fn from(error: E) -> Self {
+        Self {
+            error: error.into(),
+            upgrade: None,
+        }
+    }
+}
+
+impl<'a> NewStream<'a> {
+    fn to_put(&self, context: &BrokerContext, incarnation: &'a str) -> PutStream<'a> {
+        PutStream {
+            name: self.name,
+            owner: self.owner,
+            expected_version: self.mode.expected_version(),
+            spec: self.spec.clone(),
+            incarnation,
+            now_ms: context.clock.now().0 / 1_000_000,
+        }
+    }
+}
+
 /// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
 pub(crate) async fn put(
     context: &BrokerContext,
     new: NewStream<'_>,
 ) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
-    let failed = |error| PutError { error, upgrade: None };
-    id_memory::check(context, &new).map_err(|error| failed(ChangeError::Invalid(error).into()))?;
-    let away = brokers_to_avoid(context.cluster.as_deref(), new.name).await;
-    let put = PutStream {
-        name: new.name,
-        owner: new.owner,
-        expected_version: None,
-        spec: new.spec,
-        incarnation: &new_incarnation(),
-        now_ms: context.clock.now().0 / 1_000_000,
-    };
+    id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
     let mode = new.mode;
-    let away = away.as_slice();
+    let incarnation = new_incarnation();
+    let seen = if mode.may_change() {
+        growth::newest_catalogue(context).await?
+    } else {
+        context.catalogue.current()
+    };
+    let requested = new.to_put(context, &incarnation);
+    let grows = growth::is_requested(&seen, &requested, mode);
+    if grows {
+        growth::check(context, &seen, &requested, mode).await?;
+    }
+    let adds_shards = grows || !seen.streams().contains_key(new.name);
+    let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
+    let seen_version = seen.version();
     let change = |expected_version: Option<u64>| {
         let put = PutStream {
             expected_version,
-            ..put.clone()
+            ..new.to_put(context, &incarnation)
         };
-        context
-            .catalogue
-            .change(move |next| apply(next, put.clone(), mode, away))
+        context.catalogue.change(move |next| {
+            // Another request has created the stream meanwhile, so this growth was not checked.
+            if !grows && growth::is_requested(next, &put, mode) {
+                return Err(ChangeError::VersionConflict {
+                    expected: seen_version,
+                    actual: next.version(),
+                });
+            }
+            apply(next, put.clone(), mode, away)
+        })
     };
     let expected_version = mode.expected_version();
     match context
@@ -101,13 +147,39 @@ pub(crate) async fn put(
         .change_with_upgrade(expected_version, change)
         .await
     {
-        Ok(changed) => changed.map_err(failed),
+        Ok(changed) => Ok(changed?),
         // The catalogue says which field has to wait for the upgrade.
         Err(refusal) => change(expected_version).await.map_err(|error| PutError {
             error,
             upgrade: Some(refusal),
         }),
     }
+}
+
+/// Raises a stream's number of shards, and keeps its other fields. With `validate_only`, it only makes the checks.
+pub(crate) async fn grow(
+    context: &BrokerContext,
+    name: &str,
+    owner: &str,
+    shards: u16,
+    validate_only: bool,
+) -> Result<(), PutError> {
+    let catalogue = growth::newest_catalogue(context).await?;
+    let entry = catalogue.streams().get(name).ok_or(ChangeError::NotFound)?;
+    let new = NewStream {
+        name,
+        owner,
+        spec: StreamSpec {
+            shards,
+            ..entry.requested_spec()
+        },
+        mode: PutMode::Grow,
+    };
+    if validate_only {
+        let put = new.to_put(context, &entry.incarnation);
+        return growth::check(context, &catalogue, &put, new.mode).await;
+    }
+    put(context, new).await.map(drop)
 }
 
 /// Makes the change in `next`. The brokers that are `away` get no new shards.
@@ -135,6 +207,14 @@ fn apply<'a>(
             }
             next.put_stream_avoiding(put, away)
         }
+        PutMode::Grow => {
+            let entry = next.streams().get(put.name).ok_or(ChangeError::NotFound)?;
+            put.spec = StreamSpec {
+                shards: put.spec.shards,
+                ..entry.requested_spec()
+            };
+            next.put_stream_avoiding(put, away)
+        }
         PutMode::Create | PutMode::CreateTopic(_) if next.streams().contains_key(put.name) => {
             Ok(PutOutcome::Same)
         }
@@ -149,12 +229,14 @@ fn apply<'a>(
             incarnation,
             default_retention_bytes,
             epochs,
+            growths,
         } => {
             put.incarnation = incarnation;
             let begin = BeginRestore {
                 put,
                 default_retention_bytes,
                 epochs,
+                growths,
             };
             next.begin_restore(begin, away).map(|()| PutOutcome::Created)
         }

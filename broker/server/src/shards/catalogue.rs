@@ -257,13 +257,23 @@ async fn until_applied(
     }
 }
 
-/// Puts `next` in the place of `seen`. A new durable stream gets its folders first, so that a missing folder always means a loss.
+/// Puts `next` in the place of `seen`. New durable shards get their folders first, so that a missing folder always means a loss.
 async fn swap(
     store: &dyn Store,
     storage: &Arc<Storage>,
     seen: &Catalogue,
     next: Catalogue,
 ) -> Result<Arc<Catalogue>, CatalogueError> {
+    for (name, entry) in next.durable_streams() {
+        if let Some(former) = seen.streams().get(name)
+            && former.spec.shards < entry.spec.shards
+        {
+            // If the change fails, the folders stay empty until the next attempt.
+            let added = former.spec.shards.into()..entry.spec.shards.into();
+            let created = storage.add_shards(&entry.incarnation, added).await;
+            created.map_err(CatalogueError::Logs)?;
+        }
+    }
     let new = next
         .durable_streams()
         .find(|(name, _)| seen.stream_or_restore(name).is_none());

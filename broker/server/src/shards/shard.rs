@@ -3,6 +3,7 @@
 mod attached;
 mod control_state;
 mod deletion;
+mod fence;
 mod filter;
 mod groups;
 mod log;
@@ -230,7 +231,25 @@ impl ShardHandle {
         now: Nanos,
         out: &mut Vec<AckEntry>,
     ) -> Publish {
+        self.publish_unless_fenced(own, 0, batch, now, out)
+    }
+
+    /// Like [`Self::publish`], for a batch that was placed among this number of `shards`; see [`Shard::is_fenced`].
+    pub(crate) fn publish_unless_fenced(
+        &self,
+        own: &Mailbox,
+        shards: u32,
+        batch: IncomingBatch,
+        now: Nanos,
+        out: &mut Vec<AckEntry>,
+    ) -> Publish {
         self.offer((own, out), bytes_of(&batch), now, |backend| {
+            if backend.core().is_fenced(shards) {
+                let unread = UnreadBatch::of(batch.header());
+                backend.client_access().refuse_fenced(own.publisher, unread);
+                // If the core acknowledges the batch, an earlier try has stored it.
+                return Publish::Known;
+            }
             if batch.header().has_id {
                 let may_grow = self.slot.memory.has_room_for_ids();
                 backend.client_access().let_ids_grow(may_grow);

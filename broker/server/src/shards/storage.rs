@@ -6,6 +6,7 @@ mod offset_jump;
 use std::{
     collections::{BTreeSet, HashMap},
     io,
+    ops::Range,
     path::{Path, PathBuf},
     sync::{Arc, OnceLock},
 };
@@ -179,6 +180,17 @@ impl Storage {
             })
         })
         .await?
+    }
+
+    /// Makes the folders for the shards that a stream gains on a broker without peers.
+    pub(crate) async fn add_shards(
+        self: &Arc<Self>,
+        incarnation: &str,
+        shards: Range<u32>,
+    ) -> io::Result<()> {
+        let this = Arc::clone(self);
+        let incarnation = parse(incarnation)?;
+        spawn_blocking(move || this.open()?.create(incarnation, shards)).await?
     }
 
     /// Closes the logs of a stream and removes their folders.

@@ -1,5 +1,6 @@
 //! The live streams: those that the catalogue names, with the shards that this broker serves.
 
+mod growth;
 mod stream;
 
 use std::{
@@ -18,6 +19,7 @@ use crate::{
         storage::Storage,
     },
 };
+pub(crate) use growth::KnownShards;
 use stream::Logs;
 pub(crate) use stream::{BeyondRetention, ShardLocation, Stream};
 
@@ -167,8 +169,9 @@ impl LiveStreams {
                     .volume()
                     .map(|volume| Logs::On(volume, credit_signals)),
             };
-            stream.change_spec(&entry.spec);
+            // Added shards have their locations before the spec counts them.
             abandoned += stream.follow(entry, logs, &self.memory);
+            stream.change_spec(&entry.spec);
         }
         drop(live);
         if let Some((replicas, volume)) = self.replicas().zip(self.storage.volume()) {

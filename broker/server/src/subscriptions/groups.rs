@@ -2,6 +2,7 @@
 //!
 //! Shard 0 decides that a group exists, and what its settings are. A shard that does not know a member's generation asks it.
 
+pub(crate) mod ancestors;
 pub(crate) mod lookup;
 pub(crate) mod storage;
 
@@ -10,8 +11,8 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use felix_core::{Delivery, GroupConfig, GroupRefusal, SnapshotCursor, StallLimit, split_into_runs};
 use felix_wire::{
-    Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, Nanos, Offset, RESPONDERS_GROUP,
-    ShardId, Start, StreamClass, Subscribe,
+    Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, MemberId, Nanos, Offset,
+    RESPONDERS_GROUP, ShardId, ShardSet, Start, StreamClass, Subscribe, SubscriptionName,
 };
 
 use crate::{
@@ -66,6 +67,39 @@ pub(crate) async fn join<'a>(
     let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;
     shard.store_groups(context.clock.now()).await?;
     Ok(membership)
+}
+
+/// Gives an added shard a group that shard 0 has, as the join of a member would.
+pub(crate) async fn extend_to(
+    context: &BrokerContext,
+    stream: &Stream,
+    number: ShardId,
+    shard: &Arc<ShardHandle>,
+    name: &SubscriptionName,
+) -> Result<(), RequestError> {
+    if shard
+        .lookup_group(name, context.session_clock.now())?
+        .group
+        .is_some()
+    {
+        return Ok(());
+    }
+    let first = lookup::in_shard(context, stream, ShardId(0), name).await?;
+    let Some(config) = first.lookup.group else {
+        return Ok(());
+    };
+    let request = JoinGroup {
+        group: name.clone(),
+        kind: config.kind,
+        generation: config.generation,
+        member: MemberId(0),
+        session_timeout_ms: 0,
+        resumes: false,
+        assigned: ShardSet::default(),
+        subscribe: Subscribe::new(stream.name().clone(), number, Start::Offset(Offset::ZERO)),
+    };
+    create(context, stream, shard, &request).await?;
+    Ok(shard.store_groups(context.clock.now()).await?)
 }
 
 /// Refuses requests and responders on a stream that has a log.
@@ -131,6 +165,12 @@ async fn create(
     if config.start == Some(Start::Latest) && !request.resumes {
         after_restore = latest_after_restore(context, &request.subscribe);
     }
+    if config.start == Some(Start::Latest)
+        && let Some(time) = begins_at
+        && may_precede_shard(context, &request.subscribe, time)
+    {
+        config.start = Some(Start::Time(time));
+    }
     config.start = start_in_shard(config.start, begins_at, request, context.clock.now());
     let subscribe = Subscribe {
         start: match config.kind {
@@ -156,6 +196,17 @@ async fn create(
     storage::prepare(context, shard)?;
     let created = shard.create_group(&request.group, config, started.from, context.session_clock.now());
     confirmed(shard, created).await
+}
+
+/// Whether a group that began at this time may not have known the shard, because a growth has added that. Its members then join the
+/// shard late, however new the group is.
+fn may_precede_shard(context: &BrokerContext, request: &Subscribe, begins_at: Nanos) -> bool {
+    let catalogue = context.catalogue.current();
+    let entry = catalogue.streams().get(request.stream.as_str());
+    let growth = entry.and_then(|entry| entry.growth_of(request.shard.0));
+    growth.is_some_and(|growth| {
+        Duration::from_nanos(begins_at.0) < Duration::from_millis(growth.at_ms) + LATE_JOIN
+    })
 }
 
 /// Where a shard begins a group that it does not have, from what shard 0 knows. `None` stands for offset 0.

@@ -188,6 +188,7 @@ pub(crate) fn open_publish(producer: u128) -> Frame {
         epoch: ProducerEpoch(0),
         sent_before: false,
         answered: Sequence(0),
+        shards: 0,
     })
 }
 

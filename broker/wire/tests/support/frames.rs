@@ -208,6 +208,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 epoch: ProducerEpoch(3),
                 sent_before: true,
                 answered: Sequence(0),
+                shards: 0,
             }),
         ),
         (

@@ -163,6 +163,7 @@ fn requests() -> Vec<(&'static str, Frame)> {
             epoch: ProducerEpoch(3),
             sent_before: false,
             answered: felix_wire::Sequence(0),
+            shards: 0,
         },
     };
     let reply = Reply {

@@ -37,6 +37,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         epoch: ProducerEpoch(3),
         sent_before: true,
         answered: Sequence(40),
+        shards: 0,
     };
     let opened = PublishOpened {
         incarnation: LIFE,

@@ -43,6 +43,7 @@ fn begin(catalogue: &mut Catalogue, class: StreamClass, incarnation: &str) -> Re
         put: put(class, incarnation),
         default_retention_bytes: None,
         epochs: &[0, 2],
+        growths: &[],
     };
     catalogue.begin_restore(begin, &[])
 }
@@ -126,6 +127,7 @@ fn no_upload_goes_to_a_broker_that_is_down() {
                     put,
                     default_retention_bytes,
                     epochs: &[0, 0],
+                    growths: &[],
                 },
                 &[down],
             )
@@ -214,5 +216,38 @@ fn a_restore_is_no_loss_once_all_brokers_can_read_that() {
         upload(&mut catalogue, 1, true).unwrap();
         catalogue.finish_restore("orders", "a").unwrap();
         assert_eq!(catalogue.shard(&at).unwrap().losses_since_restore(), losses);
+    }
+}
+
+#[test]
+fn a_grown_stream_waits_for_its_level_and_gets_cuts_within_its_logs() {
+    for (cut, expected) in [(Some(5), 5), (Some(50), 9), (None, 9)] {
+        let mut catalogue = with_brokers(1);
+        let begin = BeginRestore {
+            put: put(StreamClass::Durable, "a"),
+            default_retention_bytes: None,
+            epochs: &[0, 0],
+            growths: &[Growth {
+                from: 1,
+                to: 2,
+                version: 0,
+                at_ms: 3,
+                cuts: vec![cut],
+            }],
+        };
+        catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();
+        assert!(catalogue.begin_restore(begin.clone(), &[]).is_err());
+        catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
+        catalogue.begin_restore(begin, &[]).unwrap();
+        for shard in 0..2 {
+            let at = ShardRef::new("orders", &catalogue.restores()["orders"].stream, shard);
+            let restored = RestoredShard {
+                jump_from: 9,
+                ..RestoredShard::default()
+            };
+            catalogue.complete_upload(&at, restored).unwrap();
+        }
+        catalogue.finish_restore("orders", "a").unwrap();
+        assert_eq!(catalogue.streams()["orders"].growths[0].cuts, [Some(expected)]);
     }
 }

@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_admin::ErrorBody;
-use felix_catalogue::{ChangeError, RestoreRefusal, SwapError};
+use felix_catalogue::{ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
 use felix_wire::{ErrorCode, ErrorKind};
 
 use crate::{
@@ -205,6 +205,7 @@ impl From<ChangeError> for ApiError {
                 response.body.field = Some(field.to_owned());
                 response
             }
+            ChangeError::Growth(refusal) => refusal.into(),
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::NotFinalized(_) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
@@ -215,6 +216,28 @@ impl From<ChangeError> for ApiError {
             ChangeError::Access(error) => Self::invalid(&error.field, error.message),
             ChangeError::NotFound => Self::no_such_stream(),
         }
+    }
+}
+
+impl From<GrowthRefusal> for ApiError {
+    fn from(refusal: GrowthRefusal) -> Self {
+        let code = match refusal {
+            // Releases without growth answer these requests with the same code.
+            GrowthRefusal::Fewer { .. } | GrowthRefusal::NeedsConsent => "Immutable",
+            GrowthRefusal::NoMultiple { .. } | GrowthRefusal::HasIds | GrowthRefusal::Compacted => {
+                "GrowthRefused"
+            }
+            GrowthRefusal::InProgress { .. } => "Growing",
+            GrowthRefusal::OlderClients(_) | GrowthRefusal::Unanswered(_) => "OlderClients",
+        };
+        let kind = if refusal.is_transient() {
+            ErrorKind::Retry
+        } else {
+            ErrorKind::DoNotRetry
+        };
+        let mut response = Self::new(StatusCode::CONFLICT, code, kind, refusal.to_string());
+        response.body.field = Some("spec.shards".to_owned());
+        response
     }
 }
 

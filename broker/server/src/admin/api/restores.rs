@@ -8,8 +8,8 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
-use felix_admin::{BeginRestore, KAFKA_OWNER, Restore, Upload};
-use felix_catalogue::{ShardRef, StreamSpec};
+use felix_admin::{KAFKA_OWNER, Restore, Upload};
+use felix_catalogue::{Growth, ShardRef, StreamSpec};
 use felix_kafka::topic_settings::protects_records;
 use felix_log::losses_before;
 use felix_wire::{Incarnation, Offset, StreamName};
@@ -42,6 +42,17 @@ pub(super) struct BeginQuery {
     topic_settings: Option<String>,
 }
 
+/// A [`felix_admin::BeginRestore`], with the growths of a stream that has had any.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct BeginBody {
+    spec: StreamSpec,
+    default_retention_bytes: Option<u64>,
+    ends: Vec<u64>,
+    #[serde(default)]
+    growths: Vec<felix_admin::Growth>,
+}
+
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct IncarnationQuery {
@@ -72,11 +83,23 @@ fn parse_topic_settings(text: &str) -> Result<BTreeMap<String, String>, ApiError
         })
 }
 
+fn to_stored(growth: felix_admin::Growth) -> Growth {
+    // The catalogue refuses a count that is too high.
+    let count = |shards: u32| shards.try_into().unwrap_or(u16::MAX);
+    Growth {
+        from: count(growth.from),
+        to: count(growth.to),
+        version: 0,
+        at_ms: growth.at_ms,
+        cuts: growth.cuts,
+    }
+}
+
 pub(super) async fn begin(
     State(api): State<Api>,
     Path(name): Path<String>,
     query: Result<Query<BeginQuery>, QueryRejection>,
-    JsonBody(body): JsonBody<BeginRestore<StreamSpec>>,
+    JsonBody(body): JsonBody<BeginBody>,
 ) -> Result<Json<Restore>, ApiError> {
     StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
     let Query(query) = query?;
@@ -88,6 +111,7 @@ pub(super) async fn begin(
     let origin = query.origin.unwrap_or_else(rand::random);
     let incarnation = Incarnation((u128::from(rand::random::<u64>()) << 64) | u128::from(origin)).to_string();
     let epochs = Vec::from_iter(body.ends.iter().map(|end| losses_before(Offset(*end))));
+    let growths = Vec::from_iter(body.growths.into_iter().map(to_stored));
     let new = NewStream {
         name: &name,
         owner: "restore",
@@ -96,6 +120,7 @@ pub(super) async fn begin(
             incarnation: &incarnation,
             default_retention_bytes: body.default_retention_bytes,
             epochs: &epochs,
+            growths: &growths,
         },
     };
     streams::put(&api.broker, new).await?;

@@ -5,7 +5,7 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
-use felix_admin::{CatalogueVersion, Stream, StreamList, StreamResponse};
+use felix_admin::{CatalogueVersion, Growth, Stream, StreamList, StreamResponse};
 use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
@@ -64,10 +64,13 @@ pub(super) struct PutBody {
     spec: StreamSpec,
 }
 
-/// The query of a `PUT`. The revision is no field of the body, because older brokers would reject it there.
+/// The query of a `PUT`. These are no fields of the body, because older brokers would reject them there.
 #[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
 pub(super) struct PutQuery {
     revision: Option<String>,
+    #[serde(default)]
+    discard_records: bool,
 }
 
 pub(super) async fn put(
@@ -91,6 +94,7 @@ pub(super) async fn put(
             expected_revision: query.revision.as_deref(),
             // Clients of 0.4.0 do not know the field, and leave it out when they change another.
             keeps_codec: sent["spec"]["compression"].is_null(),
+            discards_records: query.discard_records,
         },
     };
     let (outcome, catalogue) = streams::put(&api.broker, new).await?;
@@ -174,6 +178,12 @@ fn describe(
         .shards
         .iter()
         .map(|shard| u64::from(shard.losses_since_restore()));
+    let growths = entry.growths.iter().map(|growth| Growth {
+        from: growth.from.into(),
+        to: growth.to.into(),
+        at_ms: growth.at_ms,
+        cuts: growth.cuts.clone(),
+    });
     Stream {
         name: name.to_owned(),
         incarnation: entry.incarnation.clone(),
@@ -189,6 +199,7 @@ fn describe(
         waiting_shards: waiting.map(|(number, _)| number).collect(),
         losses: Some(losses.sum()).filter(|losses| *losses > 0),
         restored_at: entry.restored_at_ms().map(format_time),
+        growths: growths.collect(),
         created_at: format_time(entry.created_at_ms),
     }
 }

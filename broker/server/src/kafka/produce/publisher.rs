@@ -146,6 +146,7 @@ impl Publisher {
             epoch: ProducerEpoch(producer.map_or(0, |producer| producer.epoch.into())),
             sent_before: producer.is_some_and(|producer| producer.sequence > 0),
             answered: Sequence(0),
+            shards: 0,
         };
         let stream = Arc::clone(&partition.stream);
         let shard = Arc::clone(&partition.shard);

@@ -144,6 +144,11 @@ impl ShardHandle {
         Ok(self.lock_served()?.core().groups().lookup(name, now))
     }
 
+    /// See [`felix_core::Groups::position`].
+    pub(crate) fn group_position(&self, name: &SubscriptionName, generation: Generation) -> Option<Offset> {
+        self.read_core(|core| core.groups().position(name, generation))
+    }
+
     /// See [`GroupAccess::create`]. The first member's join stores the group.
     pub(crate) fn create_group(
         &self,

@@ -46,6 +46,7 @@ pub(crate) fn of(producer: u128) -> OpenPublish {
         epoch: ProducerEpoch(0),
         sent_before: false,
         answered: Sequence(0),
+        shards: 0,
     }
 }
 

@@ -19,6 +19,7 @@ use felix_wire::{
     is_within_retention,
 };
 
+use super::growth::LiveGrowths;
 use crate::{
     base::{fatal, metrics::StreamCounters},
     shards::{
@@ -35,6 +36,7 @@ pub(crate) struct Stream {
     name: StreamName,
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
+    growths: LiveGrowths,
     locations: RwLock<Vec<ShardLocation>>,
     /// `Some` for a quorum stream. The replicas know its leaders, which the catalogue does not.
     replicas: Option<Arc<LocalReplicas>>,
@@ -113,6 +115,7 @@ impl Stream {
             name: name.clone(),
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
+            growths: LiveGrowths::default(),
             locations: RwLock::new(vec![ShardLocation::default(); entry.shards.len()]),
             replicas: if is_quorum { replicas.cloned() } else { None },
             formerly_dropped: Mutex::default(),
@@ -214,6 +217,10 @@ impl Stream {
         self.spec.load().shards.into()
     }
 
+    pub(crate) const fn growths(&self) -> &LiveGrowths {
+        &self.growths
+    }
+
     /// The shards that this broker serves, with their numbers.
     pub(crate) fn shards(&self) -> Vec<(usize, Arc<ShardHandle>)> {
         if self.replicas.is_some() {
@@ -306,6 +313,8 @@ impl Stream {
         memory: &MemoryAccount,
     ) -> u64 {
         let mut locations = self.locations.write().unwrap_or_else(fatal::poisoned);
+        locations.resize(entry.shards.len(), ShardLocation::default());
+        self.growths.follow(entry);
         let mut abandoned = 0;
         for ((number, wanted), location) in (0..).zip(&entry.shards).zip(locations.iter_mut()) {
             if (location.broker, location.incarnation_version) != (wanted.broker, wanted.incarnation_version)

@@ -1,0 +1,252 @@
+//! The rules by which a stream gets more shards, and what the catalogue keeps about each growth.
+//!
+//! Keys are placed by a hash modulo the number of shards. If that number becomes a multiple, all keys of an added shard come from one
+//! former shard, its parent. The parent's cut is the offset below which it has their records.
+
+use serde::{Deserialize, Serialize};
+
+use super::{Catalogue, ChangeError, PutStream, ShardEntry, ShardRef, StreamEntry};
+use crate::{MAX_SHARDS, Partitioner, Requirement, SpecError, StreamClass, StreamSpec};
+
+/// One rise of a stream's number of shards.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct Growth {
+    /// The number of shards before.
+    pub from: u16,
+    /// The number of shards after.
+    pub to: u16,
+    /// The first version of the catalogue with that number; 0 if the growth was restored from a backup.
+    pub version: u64,
+    /// When it began, in milliseconds since 1970.
+    pub at_ms: u64,
+    /// The cut of each former shard; `None` until its leader has reported it. The list is empty if the growth does not keep the order
+    /// of keys.
+    pub cuts: Vec<Option<u64>>,
+}
+
+/// Why a stream does not get another number of shards.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum GrowthRefusal {
+    /// The number would fall.
+    #[error(
+        "spec.shards cannot change from {present} to {wanted}, because it can only rise; keep {present}, or create another stream"
+    )]
+    Fewer {
+        /// The number that the stream has.
+        present: u16,
+        /// The number in the request.
+        wanted: u16,
+    },
+    /// An added shard would get keys of several others.
+    #[error("spec.shards is {wanted}, but must be a multiple of the present {present} to keep each key in order; {}", nearest_counts(*.present, *.wanted))]
+    NoMultiple {
+        /// The number that the stream has.
+        present: u16,
+        /// The number in the request.
+        wanted: u16,
+    },
+    /// The stream has a window of ids, or would get one.
+    #[error(
+        "spec.shards cannot rise with a deduplicationWindow, because added shards would not know the stored ids; remove the window, then raise shards, then set the window again"
+    )]
+    HasIds,
+    /// The stream is compacted, and has Felix's partitioner.
+    #[error(
+        "spec.shards of a compacted stream cannot rise, because a moved key's old value would stay in its former shard; create a stream with more shards, and copy the records"
+    )]
+    Compacted,
+    /// The request lacks the consent that a memory stream needs.
+    #[error(
+        "a memory stream discards its records when spec.shards rises, and its readers get a gap; allow that with discardRecords=true"
+    )]
+    NeedsConsent,
+    /// The last growth lacks a cut.
+    #[error(
+        "the growth to {to} shards still waits for shard {shard}; try again when that shard has a leader that can write"
+    )]
+    InProgress {
+        /// The number of shards after that growth.
+        to: u16,
+        /// The first shard without a cut.
+        shard: usize,
+    },
+    /// These clients could not go on.
+    #[error(
+        "spec.shards cannot rise while clients before 0.6.0 use the stream, or while Kafka's producers send keys to a stream without `partitioner: kafka`; upgrade or stop {0}"
+    )]
+    OlderClients(String),
+    /// The broker of this name may have such clients.
+    #[error("broker {0} has not said whether clients before 0.6.0 use the stream; try again")]
+    Unanswered(String),
+}
+
+impl GrowthRefusal {
+    /// Whether the same request may succeed later.
+    pub const fn is_transient(&self) -> bool {
+        matches!(
+            self,
+            Self::InProgress { .. } | Self::OlderClients(_) | Self::Unanswered(_)
+        )
+    }
+}
+
+fn nearest_counts(present: u16, wanted: u16) -> String {
+    let below = wanted - wanted % present;
+    let above = below + present;
+    match (below > present, above <= MAX_SHARDS) {
+        (true, true) => format!("use {below} or {above}"),
+        (true, false) => format!("use {below}"),
+        (false, true) => format!("keep {present}, or use {above}"),
+        (false, false) => format!(
+            "no multiple is within the limit of {MAX_SHARDS}, so keep {present}, or create another stream"
+        ),
+    }
+}
+
+/// How many cuts a growth has.
+fn cut_count(class: StreamClass, from: u16, to: u16) -> usize {
+    if class.has_logs() && to.is_multiple_of(from) {
+        from.into()
+    } else {
+        0
+    }
+}
+
+impl StreamEntry {
+    /// The number of shards that the stream had at a version of the catalogue.
+    pub fn shards_at(&self, version: u64) -> u16 {
+        let later = self.growths.iter().find(|growth| growth.version > version);
+        later.map_or(self.spec.shards, |growth| growth.from)
+    }
+
+    /// The shards whose cuts the last growth lacks.
+    pub fn uncut_shards(&self) -> impl Iterator<Item = usize> {
+        let cuts = self.growths.last().into_iter().flat_map(|growth| &growth.cuts);
+        cuts.enumerate()
+            .filter_map(|(shard, cut)| cut.is_none().then_some(shard))
+    }
+
+    /// Whether the last growth lacks a cut.
+    pub fn is_growing(&self) -> bool {
+        self.uncut_shards().next().is_some()
+    }
+
+    /// The growth that has added a shard, if one has.
+    pub fn growth_of(&self, shard: u32) -> Option<&Growth> {
+        let has_added = |growth: &&Growth| (u32::from(growth.from)..u32::from(growth.to)).contains(&shard);
+        self.growths.iter().find(has_added)
+    }
+
+    /// Gives a stream that is being restored the growths of its backup.
+    ///
+    /// # Errors
+    /// No stream with this spec can have had them.
+    pub fn set_restored_growths(&mut self, mut growths: Vec<Growth>) -> Result<(), SpecError> {
+        let invalid = |message: &str| Err(SpecError::new("growths", message));
+        let mut count = self.spec.shards;
+        for growth in growths.iter_mut().rev() {
+            if growth.to != count || !(1..growth.to).contains(&growth.from) {
+                return invalid(
+                    "must rise, each from the end of the one before, and the last to spec.shards",
+                );
+            }
+            if growth.cuts.len() != cut_count(self.spec.class, growth.from, growth.to) {
+                return invalid(
+                    "must have a cut for each former shard if `to` is a multiple of `from`, and otherwise none",
+                );
+            }
+            if growth.to < self.spec.shards && growth.cuts.contains(&None) {
+                return invalid("may lack cuts only in the last growth");
+            }
+            growth.version = 0;
+            count = growth.from;
+        }
+        self.growths = growths;
+        Ok(())
+    }
+
+    /// Checks the rules of growth for the stream's next spec.
+    pub(super) fn check_growth(&self, next: &StreamSpec) -> Result<(), GrowthRefusal> {
+        let present = self.spec.shards;
+        let wanted = next.shards;
+        if wanted < present {
+            return Err(GrowthRefusal::Fewer { present, wanted });
+        }
+        // A memory stream begins anew, so it has no order and no ids to keep.
+        if wanted > present && next.class.has_logs() {
+            // Kafka's tools expect Kafka's rules.
+            let is_felix = next.partitioner == Partitioner::Felix;
+            if is_felix && next.compaction.is_some() {
+                return Err(GrowthRefusal::Compacted);
+            }
+            if is_felix && !wanted.is_multiple_of(present) {
+                return Err(GrowthRefusal::NoMultiple { present, wanted });
+            }
+            if self.spec.deduplication_window.is_some() || next.deduplication_window.is_some() {
+                return Err(GrowthRefusal::HasIds);
+            }
+        }
+        // A shard without a cut still takes keys that are about to move, and their ids would stay behind.
+        let gets_window = self.spec.deduplication_window.is_none() && next.deduplication_window.is_some();
+        match self.uncut_shards().next() {
+            Some(shard) if wanted > present || gets_window => {
+                Err(GrowthRefusal::InProgress { to: present, shard })
+            }
+            Some(_) | None => Ok(()),
+        }
+    }
+}
+
+impl Catalogue {
+    /// Replaces a stream's `entry` by one with the spec of `put`, which has more shards and was checked.
+    pub(super) fn grow(
+        &mut self,
+        mut entry: StreamEntry,
+        put: PutStream<'_>,
+        unreachable: &[u64],
+    ) -> Result<(), ChangeError> {
+        let version = self.version + 1;
+        let class = entry.spec.class;
+        let from = entry.spec.shards;
+        let to = put.spec.shards;
+        if class == StreamClass::Memory {
+            put.incarnation.clone_into(&mut entry.incarnation);
+            entry.shards.clear();
+        }
+        entry.shards.resize(to.into(), ShardEntry::NEW);
+        if class == StreamClass::Quorum {
+            self.place_replicas(&mut entry.shards, version, unreachable)?;
+        }
+        self.check_finalized(put.requirements().into_iter().chain([Requirement::GROWTH]))?;
+        entry.growths.push(Growth {
+            from,
+            to,
+            version,
+            at_ms: put.now_ms,
+            cuts: vec![None; cut_count(class, from, to)],
+        });
+        entry.owner = Some(put.owner.to_owned());
+        entry.set_spec(put.spec);
+        self.streams.insert(put.name.to_owned(), entry);
+        self.version = version;
+        self.place_shards_avoiding(unreachable);
+        Ok(())
+    }
+
+    /// Records a shard's cut in the growth to `shards`. A cut that is known stays, because readers rely on it.
+    pub fn record_cut(&mut self, at: &ShardRef, shards: u16, offset: u64) {
+        if let Some(entry) = self.streams.get_mut(&at.stream)
+            && entry.incarnation == at.incarnation
+            && let Some(growth) = entry.growths.last_mut()
+            && growth.to == shards
+            && let Some(cut @ None) = growth.cuts.get_mut(at.shard as usize)
+        {
+            *cut = Some(offset);
+            self.version += 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,94 @@
+//! What each broker does after the catalogue has raised a stream's number of shards: it ends the outdated readers, fences the former
+//! shards that it leads, and reports their cuts. Every step may be repeated, so the next leader finishes what a lost one has begun.
+
+mod consumers;
+
+use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
+
+use felix_catalogue::{Catalogue, ShardRef};
+use felix_wire::{Incarnation, ShardId};
+use tokio::time;
+
+use crate::{context::BrokerContext, shards::lookup::find_shard};
+
+/// While a cut is missing, the pause between two attempts begins at this, and doubles. Publishers wait for the cut.
+const FIRST_PAUSE: Duration = Duration::from_millis(5);
+const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+
+/// Never returns.
+pub(crate) async fn run(context: &BrokerContext) {
+    tokio::join!(follow_catalogue(context), consumers::run(context));
+}
+
+async fn follow_catalogue(context: &BrokerContext) {
+    let mut newest = context.catalogue.watch();
+    let mut handled = BTreeSet::new();
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let catalogue = Arc::clone(&newest.borrow_and_update());
+        let is_applied = context
+            .catalogue
+            .until_applied(catalogue.version())
+            .await
+            .is_some();
+        handled = end_outdated_clients(context, &handled).await;
+        report_cuts(context, &catalogue).await;
+        let is_growing = catalogue.streams().values().any(|entry| entry.is_growing());
+        tokio::select! {
+            Ok(()) = newest.changed() => pause = FIRST_PAUSE,
+            () = time::sleep(pause), if is_growing || !is_applied => pause = LONGEST_PAUSE.min(2 * pause),
+            // The broker has left its cluster.
+            else => return pending().await,
+        }
+    }
+}
+
+/// Handles each growth that is not `handled` yet, and returns all grown streams with their numbers of shards.
+async fn end_outdated_clients(
+    context: &BrokerContext,
+    handled: &BTreeSet<(Incarnation, u32)>,
+) -> BTreeSet<(Incarnation, u32)> {
+    let mut grown = BTreeSet::new();
+    // A memory stream gets a new incarnation, which ends all its clients.
+    for stream in context.catalogue.streams().durable() {
+        let Some(count) = stream.growths().last_count() else {
+            continue;
+        };
+        let growth = (stream.incarnation(), count);
+        if !handled.contains(&growth) {
+            context.sessions.end_outdated(&stream).await;
+        }
+        grown.insert(growth);
+    }
+    grown
+}
+
+/// Fences the shards without a cut that this broker leads, and stores the cuts of those whose fences are synced. It waits for no log,
+/// so that a slow one delays no other.
+async fn report_cuts(context: &BrokerContext, catalogue: &Catalogue) {
+    let streams = context.catalogue.streams();
+    let mut cuts = Vec::new();
+    for (name, entry) in catalogue.streams() {
+        for number in entry.uncut_shards().map(|number| number as u32) {
+            if let Some(stream) = streams.get_incarnation(name, &entry.incarnation)
+                && let Ok(shard) = find_shard(&stream, ShardId(number))
+                && let Ok(Some(cut)) = shard.try_fence(entry.spec.shards.into(), context.clock.now())
+            {
+                cuts.push((ShardRef::new(name, entry, number), entry.spec.shards, cut));
+            }
+        }
+    }
+    if cuts.is_empty() {
+        return;
+    }
+    let stored = context.catalogue.update(|next| {
+        for (at, shards, cut) in &cuts {
+            next.record_cut(at, *shards, cut.0);
+        }
+    });
+    if let Err(error) = stored.await {
+        let message =
+            format_args!("added shards take no records until the catalogue can be changed: {error}");
+        context.warnings.warn("cuts", message);
+    }
+}

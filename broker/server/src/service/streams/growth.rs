@@ -1,0 +1,114 @@
+//! The checks before a stream grows that the catalogue cannot make: the consent for a memory stream, and the clients of all brokers.
+
+use std::{collections::BTreeSet, sync::Arc};
+
+use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement};
+use futures::future::join_all;
+use tokio::time;
+
+use super::{PutError, PutMode, apply};
+use crate::{
+    base::request_error::RequestError,
+    context::BrokerContext,
+    peers::requests::ListOlderClients,
+    service::peers::{PEER_TIMEOUT, Serve},
+    shards::catalogue::CatalogueError,
+};
+
+/// Maximum number of clients that a refusal names.
+const MAX_NAMED: usize = 3;
+
+/// Whether a request would raise the number of shards of a stream that exists.
+pub(super) fn is_requested(catalogue: &Catalogue, put: &PutStream<'_>, mode: PutMode<'_>) -> bool {
+    let entry = catalogue.streams().get(put.name);
+    mode.may_change() && entry.is_some_and(|entry| entry.spec.shards < put.spec.shards)
+}
+
+/// The catalogue with all changes that any broker has made so far.
+pub(super) async fn newest_catalogue(context: &BrokerContext) -> Result<Arc<Catalogue>, CatalogueError> {
+    context.catalogue.catch_up().await?;
+    Ok(context.catalogue.current())
+}
+
+/// Makes all checks of a growth, and changes nothing. So a request that is refused does not end the possibility of a rollback.
+pub(super) async fn check(
+    context: &BrokerContext,
+    catalogue: &Catalogue,
+    put: &PutStream<'_>,
+    mode: PutMode<'_>,
+) -> Result<(), PutError> {
+    match apply(&mut catalogue.clone(), put.clone(), mode, &[]) {
+        Ok(_) | Err(ChangeError::NotFinalized(_)) => {}
+        Err(refused) => return Err(refused.into()),
+    }
+    if !is_requested(catalogue, put, mode) {
+        return Ok(());
+    }
+    context
+        .upgrade_gate
+        .check(Requirement::GROWTH)
+        .map_err(|refusal| PutError {
+            error: ChangeError::NotFinalized(Requirement::GROWTH).into(),
+            upgrade: Some(refusal),
+        })?;
+    let has_consent = matches!(
+        mode,
+        PutMode::CreateOrChange {
+            discards_records: true,
+            ..
+        }
+    );
+    if !put.spec.class.has_logs() && !has_consent {
+        return Err(ChangeError::from(GrowthRefusal::NeedsConsent).into());
+    }
+    check_clients(context, catalogue, put.name)
+        .await
+        .map_err(|refusal| ChangeError::from(refusal).into())
+}
+
+/// Fails unless every running broker says that it has no client which the growth would end.
+async fn check_clients(
+    context: &BrokerContext,
+    catalogue: &Catalogue,
+    name: &str,
+) -> Result<(), GrowthRefusal> {
+    let mut clients = own_clients(context, name).await;
+    let mut unanswered = None;
+    if let Some(cluster) = &context.cluster {
+        let request = &ListOlderClients(name.to_owned());
+        let mut asked = Vec::new();
+        for (&node_id, member) in catalogue.members() {
+            if node_id != cluster.node_id && !member.silent && member.boot_id != 0 {
+                let response = time::timeout(PEER_TIMEOUT, cluster.peers.request(node_id, request));
+                asked.push(async move { (member, response.await) });
+            }
+        }
+        for (member, response) in join_all(asked).await {
+            match response {
+                Ok(Some(Ok(more))) => clients.extend(more),
+                Ok(Some(Err(_)) | None) | Err(_) => unanswered = Some(member.contact.name.clone()),
+            }
+        }
+    }
+    if clients.is_empty() {
+        return unanswered.map_or(Ok(()), |broker| Err(GrowthRefusal::Unanswered(broker)));
+    }
+    let mut named = Vec::from_iter(clients.iter().take(MAX_NAMED).map(String::as_str));
+    if clients.len() > MAX_NAMED {
+        named.push("and others");
+    }
+    Err(GrowthRefusal::OlderClients(named.join(", ")))
+}
+
+async fn own_clients(context: &BrokerContext, name: &str) -> BTreeSet<String> {
+    match context.catalogue.streams().get(name) {
+        Some(stream) => context.sessions.delaying_growth(&stream, MAX_NAMED + 1).await,
+        None => BTreeSet::new(),
+    }
+}
+
+impl Serve<BrokerContext> for ListOlderClients {
+    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        Ok(own_clients(context, &self.0).await)
+    }
+}
