@@ -1,7 +1,8 @@
 //! A model test. A seed plays a random history of publishing, backups, deleted records, failed shards, lost volumes, recreated streams, drills, wrong
 //! clocks, pruning and restores. The runs and the choices are the real ones; the clusters and the clock are fakes.
 //!
-//! Each restore has all that its line of backups was given and that is within its retention, or fails.
+//! Each restore has all that its line of backups was given and that is within its retention, or fails. Each seed is also played with
+//! streams that grow, between the runs and during them.
 //!
 //! Other histories have a group that delays and deletes jobs, also during the runs. Each job's result is in the restored streams, or the
 //! job comes again, or the restore warns. No job that was finished before the run comes again, and a restore that lacks nothing does not warn.
@@ -66,6 +67,22 @@ fn a_restore_has_all_that_its_line_was_given_or_fails() {
         counts.assert_that_every_case_occurred();
     }
     assert!(deleting < SEEDS_WITH_DELETIONS || counts.restores_of_deleted_records > 0);
+}
+
+#[test]
+fn a_restore_has_all_that_its_line_was_given_across_growths() {
+    let seeds = seeds();
+    let runs = seeds.len() as u64;
+    let mut counts = Counts::default();
+    for seed in seeds {
+        let mut world = World::new(seed, runs == 1, counts);
+        world.clusters.has_growths = true;
+        counts = play(seed, world.play());
+    }
+    println!("{runs} seeds: {counts:?}");
+    if runs >= DEFAULT_SEEDS {
+        assert!(counts.restores_after_a_growth > 0 && counts.restores_before_a_growth > 0);
+    }
 }
 
 #[test]

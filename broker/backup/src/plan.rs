@@ -7,6 +7,7 @@ pub(crate) mod entry;
 pub(crate) mod existing;
 pub(crate) mod full_copy;
 pub(crate) mod gaps;
+pub(crate) mod growth;
 pub(crate) mod history;
 pub(crate) mod jobs;
 pub(crate) mod listing;

@@ -2,6 +2,7 @@
 
 mod compression;
 mod existing;
+mod growth;
 pub(crate) mod jobs;
 mod kafka;
 mod retention;
@@ -10,7 +11,7 @@ mod source;
 
 use std::{collections::BTreeMap, pin::pin, time::Duration};
 
-use felix_admin::{BeginRestore, ClusterStatus, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass};
+use felix_admin::{BeginRestore, ClusterStatus, Growth, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -78,11 +79,20 @@ struct Target<'a> {
     name: &'a str,
     origin: u64,
     topic_settings: Option<&'a BTreeMap<String, String>>,
+    growths: &'a [Growth],
 }
 
 impl Target<'_> {
     async fn begin(&self, request: &BeginRestore<Value>) -> Result<Restore, Error> {
         let admin = &self.cluster.admin;
+        if !self.growths.is_empty() {
+            let begin = async || {
+                admin
+                    .begin_grown_restore(self.name, self.origin, self.topic_settings, request, self.growths)
+                    .await
+            };
+            return self.cluster.retry(begin).await.map_err(growth::explain);
+        }
         self.cluster
             .retry(async || match self.topic_settings {
                 Some(settings) => {
@@ -109,13 +119,10 @@ pub async fn restore(
     interrupted: impl Future<Output = ()>,
 ) -> Result<Option<Restored>, Error> {
     let mut interrupted = pin!(interrupted);
-    let mut point = tokio::select! {
-        point = jobs::read_point(store, history, backups, options.skip_damaged) => point?,
+    let point = tokio::select! {
+        point = read_point(store, history, backups, options) => point?,
         () = &mut interrupted => return Ok(None),
     };
-    point
-        .notes
-        .extend(kafka::leave_out_of_copy(&mut point.entry, options));
     let raised = tokio::select! {
         raised = retention::raised_bytes(store, &point) => raised?,
         () = &mut interrupted => return Ok(None),
@@ -151,6 +158,7 @@ pub async fn restore(
         spec,
         default_retention_bytes: entry.default_retention_bytes,
     };
+    request.ends.resize(entry.shards.len(), 0);
     let origin = history.origin_tag(backups)?;
     // A copy under another name is no topic that a client has created.
     let topic_settings = entry.topic_settings.as_ref().filter(|_| name == entry.name);
@@ -159,6 +167,7 @@ pub async fn restore(
         name,
         origin,
         topic_settings,
+        growths: &entry.growths,
     };
     let mut attempts = 0;
     let uploaded = loop {
@@ -200,6 +209,21 @@ pub async fn restore(
         gaps,
         notes,
     }))
+}
+
+/// What the stream is restored to, with the positions that its consumers get.
+async fn read_point(
+    store: &Store,
+    history: &History,
+    backups: &Backups,
+    options: &RestoreOptions,
+) -> Result<Point, Error> {
+    let mut point = jobs::read_point(store, history, backups, options.skip_damaged).await?;
+    point
+        .notes
+        .extend(kafka::leave_out_of_copy(&mut point.entry, options));
+    growth::keep_key_order(store, &mut point).await?;
+    Ok(point)
 }
 
 async fn lacks_a_broker(cluster: &Cluster) -> bool {

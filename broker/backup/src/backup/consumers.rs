@@ -23,10 +23,23 @@ impl Consumers {
         self.firsts.get(number).copied().unwrap_or(0)
     }
 
+    /// Adds the shards that the stream has got since the positions were read, up to this `count`. Each consumer begins them at 0.
+    pub(super) fn add_shards(&mut self, count: usize) {
+        for number in self.firsts.len()..count {
+            self.firsts.push(0);
+            let groups = self.groups.values_mut().map(|(_, positions)| positions);
+            for positions in self.subscriptions.values_mut().chain(groups) {
+                if !positions.is_empty() {
+                    positions.entry(number).or_insert(0);
+                }
+            }
+        }
+    }
+
     /// The positions for the next pass of a run. They are the `later` ones only in the shards that have lost records which `copied`
     /// lacks. Everywhere else they stay, or the results of new work would have to be copied too, and the run might never catch up.
     pub(super) fn for_next_pass(mut self, later: &Self, copied: &Entry) -> Self {
-        self.firsts.resize(copied.shards.len(), 0);
+        self.add_shards(copied.shards.len());
         for (number, shard) in copied.shards.iter().enumerate() {
             if shard.overtaken_below.is_some() || later.first(number) > shard.end {
                 self.take_shard(number, later);

@@ -165,6 +165,7 @@ async fn prune_before(
     }
     let mut shards = Vec::new();
     for (oldest, floor) in pruning.floors() {
+        let oldest = oldest.with_growths(&floor.growths);
         for (number, (former, shard)) in oldest.shards.iter().zip(&floor.shards).enumerate() {
             // Release 0.4.0 moved `first` past the records of a lost volume. A later manifest may list them again, so they must stay.
             let may_hide_loss = is_of_0_4_0 && offsets::has_jumped(0, shard.first);

@@ -218,7 +218,7 @@ impl Brokers<'_> {
                 "the clients' port and the admin API have different streams of this name; give the addresses of one cluster".to_owned(),
             ));
         }
-        Ok(position.offsets().collect())
+        check_count(stream, position.offsets().collect())
     }
 
     /// Completes once the shard is not served. A copy from a broker that has died would otherwise keep the others waiting for its
@@ -240,6 +240,21 @@ impl Brokers<'_> {
 
 fn is_open(shard: &felix_admin::Shard) -> bool {
     !["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
+}
+
+pub(super) fn shard_count(stream: &Stream<Value>) -> usize {
+    stream.spec["shards"].as_u64().unwrap_or(1) as usize
+}
+
+/// Fails unless there is an item for each shard of the listed `stream`. The list may come from a broker that lags. So further shards
+/// may have records from before the run, and cannot be left to the next one.
+pub(super) fn check_count<T>(stream: &Stream<Value>, items: Vec<T>) -> Result<Vec<T>, Error> {
+    if items.len() != shard_count(stream) {
+        return Err(Error::Transient(
+            "it has just got more shards; the next run backs it up".to_owned(),
+        ));
+    }
+    Ok(items)
 }
 
 pub(crate) fn unavailable(number: usize) -> Error {

@@ -14,7 +14,7 @@ use serde_json::Value;
 use super::{
     consumers::Consumers,
     shard::Copied,
-    source::{Source, Task, unavailable},
+    source::{Source, Task, check_count, shard_count, unavailable},
 };
 use crate::{
     Error, Store,
@@ -61,6 +61,7 @@ pub(super) struct Streams<'a, S> {
 /// The backup of one stream while it is made.
 struct StreamBackup<'a> {
     entry: Entry,
+    /// It has as many shards as the stream has now.
     previous: Option<&'a Entry>,
     /// `None` if they could not be read.
     consumers: Option<Consumers>,
@@ -102,16 +103,20 @@ impl<S: Source> Streams<'_, S> {
         };
         // The streams are listed again, because a consumer may have published its results to one that was created meanwhile.
         let listed = self.source.streams().await?;
-        let read = stream::iter(&listed).map(|stream| self.source.offsets(stream));
+        let mut widened = Vec::new();
+        for stream in &listed {
+            let entry = find(previous, &stream.incarnation);
+            widened.extend(entry.map(|entry| entry.with_growths(&stream.growths)));
+        }
+        let read = stream::iter(&listed).map(|stream| self.offsets_of(stream, previous));
         let offsets: Vec<_> = read.buffered(STREAMS_AT_ONCE).collect().await;
         let mut backups = Vec::new();
         for (stream, offsets) in listed.iter().zip(offsets) {
             let consumers = consumers.remove(&stream.incarnation);
             let mut consumers = consumers.unwrap_or_else(|| Ok(Consumers::default()));
-            let previous = previous
-                .iter()
-                .find(|entry| entry.incarnation == stream.incarnation);
+            let previous = find(&widened, &stream.incarnation);
             if let Ok(consumers) = &mut consumers {
+                consumers.add_shards(shard_count(stream));
                 if let (Some(earlier), Some(copied)) = (taken.remove(&stream.incarnation), previous) {
                     *consumers = earlier.for_next_pass(consumers, copied);
                 }
@@ -142,7 +147,10 @@ impl<S: Source> Streams<'_, S> {
                 Some(failure) => drop(outcome.failures.insert(backup.entry.name.clone(), failure)),
                 None => outcome.complete += 1,
             }
-            outcome.entries.extend(backup.finish(is_complete));
+            let unchanged = find(previous, &backup.entry.incarnation);
+            outcome
+                .entries
+                .extend(backup.finish(is_complete).or_else(|| unchanged.cloned()));
         }
         Ok(outcome)
     }
@@ -164,6 +172,30 @@ impl<S: Source> Streams<'_, S> {
         Ok(Consumers { firsts, ..consumers })
     }
 
+    /// See [`Source::offsets`]. The stream has to continue its entry among the `previous` ones.
+    async fn offsets_of(
+        &self,
+        stream: &Stream<Value>,
+        previous: &[Entry],
+    ) -> Result<Vec<Option<Range<u64>>>, Error> {
+        let mut offsets = check_count(stream, self.source.offsets(stream).await?)?;
+        if let Some(previous) = find(previous, &stream.incarnation)
+            && let Some(lost) = previous.first_growth_beside(&stream.growths)
+        {
+            return Err(Error::Permanent(format!(
+                "it has lost its growth to {} shards, as after the volumes were put back from snapshots; back up to a new prefix",
+                lost.to
+            )));
+        }
+        // With a key's record in an added shard, the backup must have the earlier ones too. So the parents' ends are read last.
+        if let Some(growth) = stream.growths.last().filter(|_| stream.is_growing()) {
+            let later = check_count(stream, self.source.offsets(stream).await?)?;
+            let parents = ..growth.from as usize;
+            offsets[parents].clone_from_slice(&later[parents]);
+        }
+        Ok(offsets)
+    }
+
     fn begin<'a>(
         &self,
         stream: &Stream<Value>,
@@ -182,6 +214,7 @@ impl<S: Source> Streams<'_, S> {
                 default_retention_bytes: stream.default_retention_bytes,
                 topic_settings: (stream.owner.as_deref() == Some(felix_admin::KAFKA_OWNER))
                     .then(|| stream.topic_settings.clone()),
+                growths: stream.growths.clone(),
                 ..Entry::default()
             },
             previous,
@@ -292,11 +325,11 @@ impl<'a> StreamBackup<'a> {
         })
     }
 
-    /// `None` if the stream has never been backed up. `is_complete` says that no stream of the run has failed.
+    /// `None` if all shards have failed. `is_complete` says that no stream of the run has failed.
     fn finish(self, is_complete: bool) -> Option<Entry> {
         let mut entry = self.entry;
         if entry.shards.iter().all(|shard| shard.as_of.is_some()) {
-            return self.previous.cloned();
+            return None;
         }
         // Where a consumer has no position, it repeats all records rather than skip one.
         let positions = |known: BTreeMap<usize, u64>| {
@@ -335,6 +368,10 @@ impl<'a> StreamBackup<'a> {
         entry::hold_back_positions(&mut entry, self.previous, is_complete);
         Some(entry)
     }
+}
+
+fn find<'a>(entries: &'a [Entry], incarnation: &str) -> Option<&'a Entry> {
+    entries.iter().find(|entry| entry.incarnation == incarnation)
 }
 
 /// Cuts a time to microseconds. It is printed in full so that it can be given to a restore, and other programs read no more digits.

@@ -2,10 +2,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_admin::{GroupKind, StreamSpec, UnfinishedJobs};
+use felix_admin::{GroupKind, Growth, StreamSpec, UnfinishedJobs};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde_json::{Value, json};
 use twox_hash::XxHash64;
 
 use super::jobs::ListReference;
@@ -18,6 +18,9 @@ pub(crate) const LATEST_FOLDER: &str = "latest";
 const PLAIN_FORMAT: u32 = 1;
 /// An object has a compressed batch. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
 const COMPRESSED_FORMAT: u32 = 2;
+/// The growths of a stream are stored as this field of its spec. Older releases keep it there when they rewrite a manifest, and brokers
+/// refuse it in their restores. They would drop a field of the entry, and a new format would lock them out of all other streams.
+const GROWTHS_IN_SPEC: &str = "growths";
 /// Names sort by time. They have no colon, which some file systems refuse.
 pub(super) const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
 
@@ -71,6 +74,9 @@ pub(crate) struct Entry {
     /// Set, though it may be empty, if Kafka's clients own the stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) topic_settings: Option<BTreeMap<String, String>>,
+    /// As the admin API shows them. The last one lacks cuts if the stream was growing during the run. See [`GROWTHS_IN_SPEC`].
+    #[serde(skip)]
+    pub(crate) growths: Vec<Growth>,
     pub(crate) shards: Vec<Shard>,
     /// The committed offset in each shard.
     pub(crate) subscriptions: BTreeMap<String, Vec<u64>>,
@@ -298,13 +304,33 @@ impl Manifest {
 
     /// Its name and its bytes. The name has its time, its writer and their checksum.
     pub(crate) fn encode(&self) -> (String, Vec<u8>) {
-        let bytes = serde_json::to_vec(self).expect("all keys are strings");
+        let mut stored = self.clone();
+        for entry in stored
+            .streams
+            .iter_mut()
+            .filter(|entry| !entry.growths.is_empty())
+        {
+            entry.spec[GROWTHS_IN_SPEC] = json!(entry.growths);
+        }
+        let bytes = serde_json::to_vec(&stored).expect("all keys are strings");
         let time = self.time.strftime(TIME_IN_NAME);
         let name = match &self.writer {
             Some(writer) => format!("{time}-{}{}", writer.id, suffix(&bytes)),
             None => format!("{time}{}", suffix(&bytes)),
         };
         (name, bytes)
+    }
+
+    fn from_json(bytes: &[u8]) -> Result<Self, serde_json::Error> {
+        let mut manifest: Self = serde_json::from_slice(bytes)?;
+        for entry in &mut manifest.streams {
+            if let Some(spec) = entry.spec.as_object_mut()
+                && let Some(growths) = spec.remove(GROWTHS_IN_SPEC)
+            {
+                entry.growths = serde_json::from_value(growths)?;
+            }
+        }
+        Ok(manifest)
     }
 
     pub(crate) fn decode(name: &str, bytes: &[u8]) -> Result<Self, Error> {
@@ -319,7 +345,7 @@ impl Manifest {
         match serde_json::from_slice(bytes).map_err(|_| damaged())? {
             Head {
                 format: PLAIN_FORMAT | COMPRESSED_FORMAT,
-            } => serde_json::from_slice(bytes).map_err(|_| damaged()),
+            } => Self::from_json(bytes).map_err(|_| damaged()),
             Head { format } => Err(Error::Permanent(format!(
                 "{FOLDER}/{name} has format {format}; use the felix that wrote it, or a newer one"
             ))),

@@ -8,7 +8,7 @@ use std::{
 };
 
 use bytes::{Buf, BufMut};
-use felix_admin::{GroupKind, Stream};
+use felix_admin::{GroupKind, Growth, Stream};
 use felix_wire::Nanos;
 use jiff::{SignedDuration, Timestamp};
 use serde_json::{Value, json};
@@ -29,7 +29,9 @@ use crate::{
 /// A worker reads the first stream, publishes a result to the second one, and then commits.
 pub(super) const NAMES: [&str; 2] = ["jobs", "done"];
 pub(super) const WORKER: &str = "worker";
+/// Those of a new stream.
 pub(super) const SHARDS: usize = 2;
+const MAX_SHARDS: usize = 8;
 pub(super) const EPOCH: u64 = 1_000_000_000_000_000;
 /// What a real object has beside its batches.
 const PADDING: usize = 28;
@@ -58,12 +60,13 @@ pub(super) struct FakeStream {
     pub(super) cluster: usize,
     pub(super) created: Timestamp,
     pub(super) retention_seconds: u64,
-    pub(super) logs: [Log; SHARDS],
+    pub(super) logs: Vec<Log>,
+    pub(super) growths: Vec<Growth>,
     pub(super) is_deleted: bool,
     /// How many volumes it has lost.
     pub(super) losses: u64,
     /// The records that each shard has lost with them.
-    pub(super) lost: [Vec<Record>; SHARDS],
+    pub(super) lost: [Vec<Record>; MAX_SHARDS],
     /// The deleted records of which its backups have learnt.
     pub(super) deleted_in_backup: BTreeSet<Record>,
     /// The records that it was restored with.
@@ -95,6 +98,7 @@ impl FakeStream {
             created_at: self.created.to_string(),
             losses: (self.losses > 0).then_some(self.losses),
             restored_at: self.inherited.as_ref().map(|_| self.created.to_string()),
+            growths: self.growths.clone(),
             ..Stream::default()
         }
     }
@@ -105,8 +109,8 @@ impl FakeStream {
 pub(super) struct Work {
     /// The index of the job's stream, its shard and its offset.
     pub(super) job: (usize, usize, u64),
-    /// The index of the result's stream, and its offset in the same shard.
-    pub(super) result: (usize, u64),
+    /// The index of the result's stream, its shard and its offset.
+    pub(super) result: (usize, usize, u64),
 }
 
 /// All clusters, the true time, and the random numbers.
@@ -118,6 +122,7 @@ pub(super) struct Clusters {
     pub(super) work: RefCell<Vec<Work>>,
     /// Set if a group does the work, and not a named subscription.
     pub(super) queue: Option<RefCell<Queue>>,
+    pub(super) has_growths: bool,
     /// The true time at which each manifest was written, also if it has been pruned.
     pub(super) written: RefCell<BTreeMap<String, Timestamp>>,
 }
@@ -131,6 +136,7 @@ impl Clusters {
             streams: RefCell::default(),
             work: RefCell::default(),
             queue: None,
+            has_growths: false,
             written: RefCell::default(),
         }
     }
@@ -187,6 +193,25 @@ impl Clusters {
         times
     }
 
+    pub(super) fn pick_shard(&self, stream: usize) -> usize {
+        self.random() as usize % self.streams.borrow()[stream].logs.len()
+    }
+
+    /// Doubles the shards of a stream, unless it has the most.
+    pub(super) fn grow(&self, stream: usize) {
+        let stream = &mut self.streams.borrow_mut()[stream];
+        let from = stream.logs.len();
+        if from < MAX_SHARDS {
+            stream.growths.push(Growth {
+                from: from as u32,
+                to: 2 * from as u32,
+                at_ms: self.now().as_millisecond() as u64,
+                cuts: stream.logs.iter().map(|log| Some(log.offsets.end)).collect(),
+            });
+            stream.logs.resize(2 * from, Log::default());
+        }
+    }
+
     /// Returns the record's offset.
     pub(super) fn publish(&self, stream: usize, shard: usize) -> u64 {
         let log = &mut self.streams.borrow_mut()[stream].logs[shard];
@@ -203,12 +228,13 @@ impl Clusters {
         if let Some(queue) = &self.queue {
             return queue.borrow_mut().work(self, jobs, done);
         }
-        let shard = self.random() as usize % SHARDS;
+        let shard = self.pick_shard(jobs);
         let log = self.streams.borrow()[jobs].logs[shard].clone();
         if let Some((&offset, _)) = log.records.range(log.position.unwrap_or(0)..).next() {
+            let result_shard = shard % self.streams.borrow()[done].logs.len();
             self.work.borrow_mut().push(Work {
                 job: (jobs, shard, offset),
-                result: (done, self.publish(done, shard)),
+                result: (done, result_shard, self.publish(done, result_shard)),
             });
             self.streams.borrow_mut()[jobs].logs[shard].position = Some(offset + 1);
         }
@@ -227,9 +253,12 @@ pub(super) struct Run<'a> {
 
 impl Run<'_> {
     /// The clients go on during a run.
-    fn logs(&self, stream: &Stream<Value>) -> [Log; SHARDS] {
-        self.clusters.work(self.cluster);
+    fn logs(&self, stream: &Stream<Value>) -> Vec<Log> {
         let index = self.clusters.index_of(&stream.incarnation);
+        if self.clusters.has_growths && self.clusters.one_in(40) {
+            self.clusters.grow(index);
+        }
+        self.clusters.work(self.cluster);
         self.clusters.streams.borrow()[index].logs.clone()
     }
 }
@@ -261,7 +290,8 @@ impl Source for Run<'_> {
         let describe = |index: usize| {
             let stream = &self.clusters.streams.borrow()[index];
             let retention = json!({ "ageSeconds": stream.retention_seconds });
-            stream.describe(json!({ "class": "durable", "shards": SHARDS, "retention": retention }))
+            stream
+                .describe(json!({ "class": "durable", "shards": stream.logs.len(), "retention": retention }))
         };
         let found = NAMES
             .iter()

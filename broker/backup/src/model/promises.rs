@@ -6,7 +6,7 @@ use felix_admin::StreamSpec;
 use jiff::Timestamp;
 
 use super::{
-    cluster::{FakeStream, NAMES, Record},
+    cluster::{FakeStream, Log, NAMES, Record},
     world::{Upload, World},
 };
 use crate::{BackedUp, BackupSelector, Backups, Choice, History, format::manifest};
@@ -158,6 +158,7 @@ impl World {
                 );
             }
             let live = BTreeSet::from_iter(origin.logs.iter().flat_map(|log| log.records.values().copied()));
+            self.check_growths(upload, &origin, until);
             self.counts.restores += 1;
             self.counts.restores_with_origin += usize::from(upload.is_joined);
             self.counts.restores_to_a_time += usize::from(until.is_some());
@@ -171,6 +172,22 @@ impl World {
                 self.check_left_out(name, into);
             }
         }
+    }
+
+    fn check_growths(&mut self, upload: &Upload, origin: &FakeStream, until: Option<Timestamp>) {
+        assert!(
+            origin.growths.starts_with(&upload.growths),
+            "a restore keeps the cuts"
+        );
+        if let (Some(last), Some(until)) = (upload.growths.last(), until) {
+            assert!(
+                last.at_ms <= until.as_millisecond() as u64,
+                "a restore has no shards from after its time"
+            );
+        }
+        self.counts.restores_after_a_growth += usize::from(!upload.growths.is_empty());
+        self.counts.restores_before_a_growth +=
+            usize::from(until.is_some() && upload.growths != origin.growths);
     }
 
     /// A stream that stays as it is has the history of its name, or a restore has made it.
@@ -196,10 +213,10 @@ impl World {
         let find = |incarnation| self.clusters.streams.borrow()[self.clusters.index_of(incarnation)].clone();
         let existing = find(existing);
         let backed_up = find(backups.incarnation());
-        let shards = existing.logs.each_ref().map(|log| felix_admin::Shard {
+        let shards = Vec::from_iter(existing.logs.iter().map(|log| felix_admin::Shard {
             next_offset: log.offsets.end,
             ..felix_admin::Shard::default()
-        });
+        }));
         if history
             .lacking(backups, &existing.describe(StreamSpec::default()), &shards)
             .is_some()
@@ -225,10 +242,12 @@ impl World {
         for work in self.clusters.work.borrow().iter() {
             let (jobs, shard, offset) = work.job;
             if let (Some(jobs), Some(done)) = (upload_of(jobs), upload_of(work.result.0)) {
-                let jobs = &jobs.logs[shard];
-                let is_skipped = jobs.records.contains_key(&offset) && jobs.position > Some(offset);
+                let (_, result_shard, result_offset) = work.result;
+                let skips = |log: &Log| log.records.contains_key(&offset) && log.position > Some(offset);
+                let has_result = |log: &Log| result_offset < log.offsets.end;
                 assert!(
-                    !is_skipped || work.result.1 < done.logs[shard].offsets.end,
+                    !jobs.logs.get(shard).is_some_and(skips)
+                        || done.logs.get(result_shard).is_some_and(has_result),
                     "a restore moves no consumer past work whose result it lacks: {work:?}"
                 );
             }

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use felix_admin::Growth;
 use jiff::{SignedDuration, Timestamp};
 
 use super::cluster::{self, Clusters, EPOCH, FakeStream, Log, NAMES, Record, Run, SHARDS};
@@ -33,6 +34,8 @@ pub(super) struct Counts {
     pub(super) restores_with_origin: usize,
     /// Existing streams that have failed a restore, because they may lack records.
     pub(super) incomplete_streams: usize,
+    pub(super) restores_after_a_growth: usize,
+    pub(super) restores_before_a_growth: usize,
     pub(super) forks: usize,
     pub(super) pruned_manifests: usize,
     pub(super) warnings_of_other_writers: usize,
@@ -69,7 +72,8 @@ pub(super) struct Site {
 pub(super) struct Upload {
     /// The index of the stream whose backup it is.
     pub(super) origin: usize,
-    pub(super) logs: [Log; SHARDS],
+    pub(super) logs: Vec<Log>,
+    pub(super) growths: Vec<Growth>,
     pub(super) retention_seconds: u64,
     /// Whether a shard has records from the backups of several streams.
     pub(super) is_joined: bool,
@@ -159,6 +163,7 @@ impl World {
         let cluster = self.clusters.pick(&running);
         match self.clusters.random() % 100 {
             0..6 if self.has_deletions => self.delete_records(cluster),
+            6..11 if self.clusters.has_growths => self.grow(cluster),
             0..25 => self.publish(cluster),
             25..60 => drop(self.back_up(cluster).await),
             60..72 => self.change_stream(cluster),
@@ -178,6 +183,7 @@ impl World {
                     cluster,
                     created: self.clusters.now(),
                     retention_seconds: self.clusters.pick(&[5 * HOUR, 10 * DAY, 365 * DAY]),
+                    logs: vec![Log::default(); SHARDS],
                     ..FakeStream::default()
                 };
                 self.say(cluster, &format!("creates {stream:?}"));
@@ -195,11 +201,19 @@ impl World {
         self.say(cluster, "publishes");
         for stream in NAMES.iter().filter_map(|name| self.clusters.find(cluster, name)) {
             for _ in 0..self.clusters.random() % 6 {
-                self.clusters
-                    .publish(stream, self.clusters.random() as usize % SHARDS);
+                self.clusters.publish(stream, self.clusters.pick_shard(stream));
             }
         }
         self.clusters.work(cluster);
+    }
+
+    fn grow(&self, cluster: usize) {
+        let name = self.clusters.pick(&NAMES);
+        if let Some(stream) = self.clusters.find(cluster, name) {
+            self.say(cluster, &format!("grows {name}"));
+            self.clusters.grow(stream);
+            self.publish(cluster);
+        }
     }
 
     fn delete_records(&mut self, cluster: usize) {
@@ -207,7 +221,7 @@ impl World {
             return;
         };
         let stream = &mut self.clusters.streams.borrow_mut()[index];
-        let shard = self.clusters.random() as usize % SHARDS;
+        let shard = self.clusters.random() as usize % stream.logs.len();
         let log = &mut stream.logs[shard];
         if log.records.is_empty() {
             return;
@@ -236,7 +250,7 @@ impl World {
             return;
         };
         let stream = &mut self.clusters.streams.borrow_mut()[index];
-        let shard = self.clusters.random() as usize % SHARDS;
+        let shard = self.clusters.random() as usize % stream.logs.len();
         let what = match self.clusters.random() % 4 {
             0 => {
                 stream.is_deleted = true;
@@ -422,7 +436,8 @@ impl World {
         }
         let point = crate::restore::jobs::read_point(&self.store, history, backups, false).await;
         let mut point = point.expect("the store has each job list that a restore needs");
-        let mut logs = <[Log; SHARDS]>::default();
+        assert_eq!(point.entry.spec["shards"], point.entry.shards.len());
+        let mut logs = vec![Log::default(); point.entry.shards.len()];
         for (number, log) in logs.iter_mut().enumerate() {
             *log = cluster::read(&self.store, &point, number).await;
             let gaps = cluster::gap_notes(&self.store, &point, number, log).await;
@@ -433,6 +448,7 @@ impl World {
             logs,
             is_joined: point.sections.iter().any(|sections| sections.len() > 1),
             retention_seconds: point.entry.retention_age()?,
+            growths: point.entry.growths,
             notes: point.notes,
             time: point.time,
         })
@@ -459,7 +475,10 @@ impl World {
                 .all()
                 .into_iter()
                 .filter(|other| other.name() == origin.name);
-            let is_below = |other: &Backups| other.newest().shards[number].end <= log.offsets.end;
+            let is_below = |other: &Backups| {
+                let shard = other.newest().shards.get(number);
+                shard.is_none_or(|shard| shard.end <= log.offsets.end)
+            };
             assert!(
                 namesakes.all(is_below),
                 "new records get no offset that a backup has"
@@ -476,6 +495,7 @@ impl World {
             created: now,
             retention_seconds: upload.retention_seconds,
             logs: upload.logs,
+            growths: upload.growths,
             inherited: Some(records),
             ..FakeStream::default()
         };

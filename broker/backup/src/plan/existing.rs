@@ -153,6 +153,13 @@ impl History {
             "has a shard that is not served"
         } else if is_older && entry.bytes() > 0 {
             "was restored as of an earlier time"
+        } else if entry
+            .shards
+            .iter()
+            .skip(shards.len())
+            .any(|shard| shard.bytes > 0)
+        {
+            "has too few shards"
         } else {
             return None;
         };
@@ -174,12 +181,10 @@ impl History {
             return Some("it has records from after --until");
         }
         // Control batches take offsets too, and only a backup tells them from records.
-        let has_grown = |(backed_up, shard): (&Shard, &felix_admin::Shard)| shard.next_offset > backed_up.end;
-        newest
-            .iter()
-            .zip(shards)
-            .any(has_grown)
-            .then_some("it has changed since its last backup, and may have records from after --until")
+        let has_advanced =
+            |(backed_up, shard): (&Shard, &felix_admin::Shard)| shard.next_offset > backed_up.end;
+        let has_changed = shards.len() > newest.len() || newest.iter().zip(shards).any(has_advanced);
+        has_changed.then_some("it has changed since its last backup, and may have records from after --until")
     }
 
     /// Whether the stream with this incarnation was restored from `backups`, and may have got records from after the time of this restore.

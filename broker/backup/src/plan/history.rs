@@ -236,6 +236,11 @@ impl Backups {
         if self.is_ahead_of(&entry) {
             return;
         }
+        // A restore to a time between the two backups needs the added shards from their beginning.
+        for added in self.newest.shards.len()..entry.shards.len() {
+            self.firsts.insert(added, 0);
+        }
+        self.newest.set_growths(&entry.growths);
         self.losses.extend(LostSpan::all(&entry, Some(&self.newest)));
         if entry.time != self.newest.time {
             self.count += 1;

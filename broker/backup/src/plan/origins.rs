@@ -61,6 +61,7 @@ impl History {
         };
         let mut former = origin.newest.clone();
         let (former_sections, former_lists) = self.join(origin, &mut former, lists);
+        former.set_growths(&entry.growths);
         let lacks_a_shard = (0..entry.shards.len()).any(|number| entry.copied(number).is_none());
         if lacks_a_shard {
             // No run has read the positions of all shards.
@@ -120,8 +121,17 @@ impl History {
             Some(until) if until < entry.time => backups.before.as_ref(),
             Some(_) | None => Some(entry),
         };
+        // The shards that it has got after its restore have never had records of the former stream.
+        let own_growth = entry.first_growth_beside(&former.growths);
+        let inherited = own_growth.map_or(usize::MAX, |growth| growth.from as usize);
         let mut absent = Vec::new();
-        for (number, (own, former)) in entry.shards.iter().zip(&former.shards).enumerate() {
+        for (number, (own, former)) in entry
+            .shards
+            .iter()
+            .zip(&former.shards)
+            .enumerate()
+            .take(inherited)
+        {
             let has_had_them = match own.first_copied {
                 Some(first) => first < former.end,
                 None => !entry.is_compacted() && own.bytes > 0 && own.first < former.end,

@@ -3,7 +3,7 @@
 use jiff::Timestamp;
 
 use super::{
-    commits,
+    commits, growth,
     history::{Backups, History},
     jobs::JobLists,
     losses::LostSpan,
@@ -52,12 +52,14 @@ impl History {
             (Some(until), Some(before), _) if before.time == until && before.complete_time() == until => {
                 Point::whole(before)
             }
-            (Some(until), before, Some(after)) => between(
-                before.as_ref(),
-                until,
-                after,
-                self.origin_of(backups.incarnation()),
-            )?,
+            (Some(until), before, Some(after)) => {
+                let (growths, later) = growth::split_at_time(after, before.as_ref(), until);
+                let before = before.as_ref().map(|before| before.with_growths(growths));
+                let origin = self.origin_of(backups.incarnation());
+                let mut point = between(before.as_ref(), until, &after.with_growths(growths), origin)?;
+                point.notes.extend(later.first().map(growth::note_on_later));
+                point
+            }
             (until, _, _) => Point {
                 cut: until,
                 ..Point::whole(&backups.newest)
@@ -108,8 +110,9 @@ impl History {
     /// The tag by which the restored stream remembers its origin. A stream that lacks the origin's last records forks the line, so
     /// its tag names the time of the restore.
     pub(crate) fn origin_tag(&self, backups: &Backups) -> Result<u64, Error> {
-        let point = self.point(backups)?;
+        let mut point = self.point(backups)?;
         let newest = backups.newest();
+        point.entry.set_growths(&newest.growths);
         let lacks_records = |(own, last): (&Shard, &Shard)| {
             own.last_batch < last.last_batch || point.cut.is_some_and(|cut| cut < last.last_time())
         };
@@ -146,7 +149,7 @@ impl Point {
 }
 
 /// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one
-/// knows begins at the first record, unless it is a group of Kafka's clients.
+/// knows begins at the first record, unless it is a group of Kafka's clients. Both backups have the shards of that time.
 fn between(
     before: Option<&Entry>,
     until: Timestamp,
