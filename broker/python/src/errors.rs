@@ -71,6 +71,7 @@ impl StreamErrors {
             | SubscribeError::Group(
                 GroupError::Zero { .. }
                 | GroupError::SessionTimeout
+                | GroupError::KeysWithoutOrder
                 | GroupError::ReservedName
                 | GroupError::DeadLetterLoop { .. },
             ) => return PyValueError::new_err(error.to_string()),

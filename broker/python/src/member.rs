@@ -21,6 +21,7 @@ pub(crate) struct Options {
     /// The name, and the settings for a new group. A responder has neither.
     group: Option<(String, subscription::Options)>,
     ordered: bool,
+    keys_at_once: usize,
     max_in_flight: usize,
     ack_timeout: f64,
     session_timeout: f64,
@@ -34,6 +35,7 @@ impl Options {
             None => client.responder(stream),
         };
         let mut builder = builder
+            .keys_at_once(self.keys_at_once)
             .max_in_flight(self.max_in_flight)
             .ack_timeout(duration(self.ack_timeout))
             .session_timeout(duration(self.session_timeout));

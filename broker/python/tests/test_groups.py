@@ -253,6 +253,8 @@ def test_wrong_options_are_explained(client: felix.Client) -> None:
         ({"group": "two words"}, felix.FinalError, "ASCII letters"),
         ({"ack_timeout": 0}, ValueError, "ack_timeout"),
         ({"session_timeout": "3s"}, TypeError, "session_timeout"),
+        ({"keys_at_once": 0, "ordered": True}, ValueError, "keys_at_once"),
+        ({"keys_at_once": 2}, ValueError, "set ordered too"),
         ({"max_in_flight": 0}, ValueError, "max_in_flight"),
         ({"max_attempts": 3}, ValueError, "dead_letters and max_attempts"),
         ({"dead_letters": "orders", "max_attempts": 3}, ValueError, "another dead-letter stream"),

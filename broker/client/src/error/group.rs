@@ -43,6 +43,9 @@ pub enum GroupError {
         /// The other.
         other: &'static str,
     },
+    /// A member of a shared group has `keys_at_once`.
+    #[error("keys_at_once applies only to an ordered group; set ordered too, or leave out keys_at_once")]
+    KeysWithoutOrder,
     /// The dead-letter stream is the group's own stream.
     #[error(
         "the group would get its own dead letters from {stream:?} again; choose another dead-letter stream"
@@ -81,6 +84,7 @@ impl GroupError {
             | Self::SessionTimeout
             | Self::ReservedName
             | Self::Conflict { .. }
+            | Self::KeysWithoutOrder
             | Self::DeadLetterLoop { .. }
             | Self::Unsupported => ErrorKind::DoNotRetry,
         }

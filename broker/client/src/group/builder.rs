@@ -22,6 +22,9 @@ use crate::subscription::{Start, SubscribeBuilder};
 /// Default for the records that a member holds unacknowledged. Ten members then reach a shard's limit of 10,000.
 const MAX_IN_FLIGHT: usize = 1_000;
 
+/// A shard has no more records in progress than this.
+const MAX_KEYS_AT_ONCE: usize = 10_000;
+
 /// Default for the time that a handler may take. It only has to end handlers that hang.
 const ACK_TIMEOUT: Duration = Duration::from_secs(5 * 60);
 
@@ -51,6 +54,7 @@ pub struct GroupBuilder {
     group: String,
     is_responder: bool,
     is_ordered: bool,
+    keys_at_once: usize,
     max_in_flight: usize,
     ack_timeout: Duration,
     session_timeout: Duration,
@@ -69,6 +73,7 @@ impl SubscribeBuilder {
             group: name.to_owned(),
             is_responder: false,
             is_ordered: false,
+            keys_at_once: 1,
             max_in_flight: MAX_IN_FLIGHT,
             ack_timeout: ACK_TIMEOUT,
             session_timeout: SESSION_TIMEOUT,
@@ -111,6 +116,17 @@ impl GroupBuilder {
     #[must_use]
     pub fn ordered(mut self) -> Self {
         self.is_ordered = true;
+        self
+    }
+
+    /// Lets a member of an [ordered](Self::ordered) group work on up to this many records of each shard at a time, but never on two
+    /// with the same key (1 unless set). Then only each key keeps its order. Records without a key count as one key.
+    ///
+    /// The program has to run the jobs concurrently, and [`max_in_flight`](Self::max_in_flight) still applies. The members of a group
+    /// may differ in this setting.
+    #[must_use]
+    pub fn keys_at_once(mut self, keys: usize) -> Self {
+        self.keys_at_once = keys.min(MAX_KEYS_AT_ONCE);
         self
     }
 
@@ -176,11 +192,15 @@ impl GroupBuilder {
         }
         let zeros = [
             (self.max_in_flight == 0, "max_in_flight"),
+            (self.keys_at_once == 0, "keys_at_once"),
             (self.ack_timeout.is_zero(), "ack_timeout"),
             (matches!(self.dead_letters, Some((_, 0))), "max_attempts"),
         ];
         if let Some((_, setting)) = zeros.into_iter().find(|(is_zero, _)| *is_zero) {
             return Err(GroupError::Zero { setting }.into());
+        }
+        if self.keys_at_once > 1 && !self.is_ordered {
+            return Err(GroupError::KeysWithoutOrder.into());
         }
         if !SESSION_TIMEOUTS.contains(&self.session_timeout) {
             return Err(GroupError::SessionTimeout.into());
@@ -220,6 +240,7 @@ impl GroupBuilder {
         };
         let settings = Settings {
             is_ordered: self.is_ordered,
+            keys_at_once: self.keys_at_once,
             max_in_flight: self.max_in_flight,
             max_attempts: self.dead_letters.as_ref().map(|(_, attempts)| *attempts),
             ack_timeout: self.ack_timeout,

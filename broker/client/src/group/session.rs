@@ -354,7 +354,7 @@ impl Session {
         let shard = self.index();
         match frame {
             Frame::Jobs(jobs) => {
-                let arrival = decode(self.shard, jobs, self.params.kind).map_err(OpenFailure::Final)?;
+                let arrival = decode(self.shard, jobs, &self.params).map_err(OpenFailure::Final)?;
                 let now = Instant::now();
                 shared.update(|state| state.receive(shard, arrival, now));
             }
@@ -371,7 +371,7 @@ impl Session {
 }
 
 /// Checks the batches of a frame and splits them into records, outside of the member's lock.
-fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, SubscribeError> {
+fn decode(shard: ShardId, jobs: Jobs, params: &JoinParams) -> Result<Arrival, SubscribeError> {
     let mut records = Vec::new();
     let mut early = Vec::new();
     let mut bytes = 0;
@@ -384,13 +384,14 @@ fn decode(shard: ShardId, jobs: Jobs, kind: GroupKind) -> Result<Arrival, Subscr
         for record in ReceivedBatch::whole(shard, batch).records() {
             let record = record?.to_received();
             if !record.headers.is_empty()
-                && kind == GroupKind::Shared
+                && params.kind == GroupKind::Shared
                 && let Some(until) = postponement(&record)
             {
                 early.push((record.offset, until));
                 continue;
             }
             records.push(Prefetched {
+                key_hash: params.settings.key_hash(&record),
                 record,
                 stored_at,
                 attempt: entry.attempt,

@@ -9,6 +9,7 @@ mod gaps;
 mod in_progress;
 mod isolation;
 mod last_attempt;
+mod order;
 mod postponing;
 mod settlements;
 mod shard;
@@ -46,6 +47,8 @@ const LEAVE_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Settings {
     pub(super) is_ordered: bool,
+    /// In an ordered group, how many jobs of one shard may be in progress. Otherwise 1.
+    pub(super) keys_at_once: usize,
     pub(super) max_in_flight: usize,
     /// A record that has failed this often is a dead letter.
     pub(super) max_attempts: Option<u32>,
@@ -175,7 +178,7 @@ impl State {
 
     /// Whether a call waits although there is something to take.
     pub(super) fn has_event_for_waiter(&self) -> bool {
-        self.waiters > 0 && (self.is_closing || !self.gaps.is_empty() || self.next_delivery().is_some())
+        self.waiters > 0 && (self.is_closing || !self.gaps.is_empty() || self.next_record().is_some())
     }
 
     /// The next event for the program, if there is one.
@@ -190,7 +193,8 @@ impl State {
             }));
         }
         loop {
-            let (index, delivery) = self.next_delivery()?;
+            let (index, record) = self.next_record()?;
+            let delivery = self.buffer.deliveries().nth(index)?;
             let shard = delivery.shard;
             let is_isolated = delivery.is_isolated;
             let arrived = delivery.arrived;
@@ -199,7 +203,7 @@ impl State {
                 self.release_stale(now);
                 continue;
             }
-            let (prefetched, is_last) = self.buffer.pop(index)?;
+            let (prefetched, is_last) = self.buffer.pop(index, record)?;
             self.shards[shard].prefetched -= 1;
             let next = self.start(prefetched, is_isolated, arrived, now);
             if is_last {
@@ -209,13 +213,6 @@ impl State {
                 return next;
             }
         }
-    }
-
-    /// The first delivery whose next record may begin. In an ordered group, a shard has one job in progress at a time.
-    fn next_delivery(&self) -> Option<(usize, &Delivery)> {
-        let mut deliveries = self.buffer.deliveries().enumerate();
-        deliveries
-            .find(|(_, delivery)| !self.settings.is_ordered || self.shards[delivery.shard].in_progress == 0)
     }
 
     /// Begins a job, unless it is a request whose requester no longer waits.
@@ -231,6 +228,7 @@ impl State {
             stored_at,
             attempt,
             expires_in_ms,
+            key_hash,
         } = prefetched;
         let index = record.shard as usize;
         let shard = &mut self.shards[index];
@@ -243,12 +241,14 @@ impl State {
             return None;
         }
         shard.in_progress += 1;
+        shard.busy_keys.extend(key_hash);
         let lease = Lease {
             shard: index,
             epoch: shard.epoch,
             offset: record.offset,
             attempt,
             is_isolated,
+            key_hash,
         };
         let started = Started {
             key: self
@@ -308,8 +308,11 @@ impl State {
         let is_ack = matches!(verdict, Verdict::Ack);
         let shard = &mut self.shards[lease.shard];
         shard.in_progress -= 1;
+        if let Some(key) = &lease.key_hash {
+            shard.busy_keys.remove(key);
+        }
         // The shard of an ordered group dispatches nothing more until it hears of its last record.
-        let blocks_shard = self.settings.is_ordered && shard.prefetched == 0;
+        let blocks_shard = self.settings.is_ordered && shard.prefetched + shard.in_progress == 0;
         if self.settings.is_ordered && !is_ack {
             self.release_where(|delivery| delivery.shard == lease.shard);
         }

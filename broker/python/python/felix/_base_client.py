@@ -173,6 +173,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         *,
         start: Start = "latest",
         ordered: bool = False,
+        keys_at_once: int = 1,
         max_in_flight: int = 1000,
         ack_timeout: Seconds = 300,
         session_timeout: Seconds = 3,
@@ -187,6 +188,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         Args:
             start: Where the group begins if it is new. `policy` and `window_bytes` also count only then; see `subscribe`.
             ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
+            keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but never two
+                with the same key. Records without a key count as one key.
             max_in_flight: How many records the member may hold, in progress and prefetched together.
             ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
             session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.
@@ -202,6 +205,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         options = _member_options(max_in_flight, ack_timeout, session_timeout)
         options["group"] = (group, _subscribe_options(start, policy, window_bytes))
         options["ordered"] = bool(ordered)
+        options["keys_at_once"] = check.unsigned("keys_at_once", keys_at_once)
         if dead_letters is not None:
             options["dead_letters"] = (check.text("dead_letters", dead_letters), check.unsigned("max_attempts", max_attempts))
         return self._open_member(stream, options, on_gap)
@@ -271,5 +275,6 @@ def _member_options(max_in_flight: int, ack_timeout: Seconds, session_timeout: S
         "session_timeout": check.seconds("session_timeout", session_timeout),
         "group": None,
         "ordered": False,
+        "keys_at_once": 1,
         "dead_letters": None,
     }

@@ -5,6 +5,7 @@ use std::time::Instant;
 
 use felix_wire::Nanos;
 
+use super::order::KeyHash;
 use crate::record::Received;
 
 /// A record that the program has not begun.
@@ -16,6 +17,7 @@ pub(in crate::group) struct Prefetched {
     pub(in crate::group) attempt: u32,
     /// For a request, how long its requester still waited when it was dispatched. Otherwise 0.
     pub(in crate::group) expires_in_ms: u32,
+    pub(in crate::group) key_hash: Option<KeyHash>,
 }
 
 /// What is left of one `jobs` frame.
@@ -64,9 +66,9 @@ impl Buffer {
         self.deliveries.push_back(delivery);
     }
 
-    /// Takes the first record of a delivery. Also returns whether it was the last.
-    pub(super) fn pop(&mut self, index: usize) -> Option<(Prefetched, bool)> {
-        let prefetched = self.deliveries.get_mut(index)?.records.pop_front()?;
+    /// Takes a record of a delivery. Also returns whether it was the only one left.
+    pub(super) fn pop(&mut self, index: usize, record: usize) -> Option<(Prefetched, bool)> {
+        let prefetched = self.deliveries.get_mut(index)?.records.remove(record)?;
         Some((prefetched, self.taken_from(index)))
     }
 

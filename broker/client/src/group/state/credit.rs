@@ -61,7 +61,14 @@ impl State {
     }
 
     fn capacity(&self) -> usize {
-        self.within_limits(self.waiters + self.prefetch.records())
+        let further_keys = if self.waiters > 0 { self.further_keys() } else { 0 };
+        self.within_limits(self.waiters + further_keys + self.prefetch.records())
+    }
+
+    /// A program may take all its jobs with one loop. The shard of an ordered group would not answer that loop's further calls, so the
+    /// first one asks for their records too.
+    fn further_keys(&self) -> usize {
+        self.settings.keys_at_once - 1
     }
 
     /// How many more records the member wants.
@@ -146,7 +153,7 @@ impl State {
         }
     }
 
-    /// In an ordered group, a shard keeps only one call busy. So its further records come out of the prefetch alone.
+    /// In an ordered group, a shard keeps only `keys_at_once` calls busy. So its further records come out of the prefetch alone.
     fn max_shard_credit(&self) -> usize {
         if !self.settings.is_ordered {
             return self.free();
@@ -154,7 +161,8 @@ impl State {
         let has_work = |shard: &&Shard| {
             shard.is_assigned && shard.stream.backlog + shard.prefetched + shard.in_progress > 0
         };
-        1 + self.prefetch.records() / self.shards.iter().filter(has_work).count().max(1)
+        self.settings.keys_at_once
+            + self.prefetch.records() / self.shards.iter().filter(has_work).count().max(1)
     }
 
     fn shard_bytes(&self) -> u64 {
@@ -196,7 +204,8 @@ impl State {
     pub(super) fn release_excess(&mut self) {
         // A program without a job keeps one, because it may be between two calls with a short timeout.
         let least = usize::from(self.in_progress.len() == 0);
-        let kept = self.within_limits((self.waiters + 2 * self.prefetch.records()).max(least));
+        let wanted = self.waiters + self.further_keys() + 2 * self.prefetch.records();
+        let kept = self.within_limits(wanted.max(least));
         // Isolated records stay, because the member could fetch no others while it has a job.
         if self.buffer.records() > kept && !self.buffer.has_isolated() {
             while self.buffer.records() > kept

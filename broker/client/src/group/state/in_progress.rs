@@ -5,6 +5,7 @@ use std::time::Instant;
 use felix_wire::Nanos;
 
 use super::Started;
+use super::order::KeyHash;
 use crate::record::Received;
 
 /// Identifies a job until it is settled. It cannot be copied, so each job is settled once.
@@ -20,6 +21,7 @@ pub(super) struct Lease {
     pub(super) offset: u64,
     pub(super) attempt: u32,
     pub(super) is_isolated: bool,
+    pub(super) key_hash: Option<KeyHash>,
 }
 
 struct Slot {

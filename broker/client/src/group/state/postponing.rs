@@ -100,6 +100,7 @@ mod tests {
     fn an_early_record_never_fails_although_its_shard_cannot_postpone() {
         let settings = Settings {
             is_ordered: false,
+            keys_at_once: 1,
             max_in_flight: 10,
             max_attempts: Some(1),
             ack_timeout: SECOND,

@@ -1,7 +1,7 @@
 //! A member's state for one shard: what the frames of that shard change, and which frames the member sends there.
 
 use std::cmp::Reverse;
-use std::collections::BinaryHeap;
+use std::collections::{BTreeSet, BinaryHeap};
 use std::time::{Duration, Instant};
 
 use felix_wire::{
@@ -11,6 +11,7 @@ use felix_wire::{
 
 use super::State;
 use super::buffer::{Delivery, Prefetched};
+use super::order::KeyHash;
 use super::postponing::Postponing;
 use super::settlements::Settlements;
 
@@ -42,6 +43,8 @@ pub(super) struct Shard {
     pub(super) prefetched: usize,
     /// The number of its jobs in progress.
     pub(super) in_progress: usize,
+    /// The keys of those jobs, if the member works on several keys at once.
+    pub(super) busy_keys: BTreeSet<KeyHash>,
     pub(super) settlements: Settlements,
     pub(super) stream: StreamState,
 }

@@ -1,5 +1,6 @@
 //! Tests of a member's decisions, against the model in `world`.
 
+mod keys;
 mod world;
 
 use felix_wire::{ErrorKind, GapReason, Lost};
@@ -11,6 +12,7 @@ use world::{Phase, World};
 
 const SETTINGS: Settings = Settings {
     is_ordered: false,
+    keys_at_once: 1,
     max_in_flight: 1000,
     max_attempts: None,
     ack_timeout: Duration::from_secs(1),

@@ -67,6 +67,8 @@ pub(super) struct World {
     pub(super) now: Instant,
     pub(super) record_bytes: u64,
     pub(super) expires_in_ms: u32,
+    /// The keys of each shard's records, which repeat in this order.
+    pub(super) keys: Vec<Option<u8>>,
     /// For each task of the program, whether it waits in `next`.
     waits: [bool; 4],
     fetches: u64,
@@ -84,6 +86,7 @@ impl World {
             now: Instant::now(),
             record_bytes: 100,
             expires_in_ms: 0,
+            keys: vec![None],
             waits: [false; 4],
             fetches: 0,
             acked: BTreeSet::new(),
@@ -170,15 +173,24 @@ impl World {
             assert!(running.iter().all(|job| job.id != id), "{id:?} runs twice");
         }
         if settings.is_ordered {
+            let is_same_key = |offset: &u64| self.key_of(*offset) == self.key_of(id.1);
+            let of_shard = running.iter().filter(|job| job.id.0 == id.0);
+            let offsets: Vec<_> = of_shard.map(|job| job.id.1).collect();
             assert!(
-                running.iter().all(|job| job.id.0 != id.0),
-                "two jobs of one shard"
+                offsets.len() < settings.keys_at_once,
+                "too many jobs of one shard"
             );
+            assert!(!offsets.iter().any(is_same_key), "two jobs of one key");
+            let mut earlier = (0..id.1).filter(is_same_key);
             assert!(
-                (0..id.1).all(|before| self.acked.contains(&(id.0, before))),
+                earlier.all(|before| self.acked.contains(&(id.0, before))),
                 "{id:?} overtakes"
             );
         }
+    }
+
+    fn key_of(&self, offset: u64) -> Option<u8> {
+        self.keys[offset as usize % self.keys.len()]
     }
 
     pub(super) fn cancel(&mut self, task: usize) {
@@ -283,9 +295,11 @@ impl World {
         let records = offsets.into_iter().map(|offset| {
             shard.log[offset].phase = Phase::Held;
             shard.log[offset].fetch = is_isolated.then_some(self.fetches);
+            let record = record(index, offset, self.keys[offset % self.keys.len()]);
             Prefetched {
+                key_hash: self.state.settings.key_hash(&record),
                 stored_at: Nanos(0),
-                record: record(index, offset),
+                record,
                 attempt: 1 + shard.log[offset].failures,
                 expires_in_ms: self.expires_in_ms,
             }
@@ -388,12 +402,12 @@ impl ModelShard {
     }
 }
 
-fn record(shard: usize, offset: usize) -> Received {
+fn record(shard: usize, offset: usize, key: Option<u8>) -> Received {
     Received {
         shard: shard as u32,
         offset: offset as u64,
         timestamp: Nanos(0),
-        key: None,
+        key: key.map(|key| vec![key].into()),
         value: Bytes::new(),
         deletes: false,
         headers: ReceivedHeaders::default(),
