@@ -156,3 +156,27 @@ def test_mirror_maker_moves_topics_and_groups_there_and_back(tmp_path: Path) -> 
         f"\nMirrorMaker: {len(TOPICS)} topics, {there} equal records to Felix and {back} back, compacted topics still compacted; "
         f"a group without lag repeats 0 records either way, one that lags skips 0 and repeats {repeated}"
     )
+
+
+def test_mirror_maker_adds_partitions_when_its_source_grows(tmp_path: Path) -> None:
+    tools = Tools(Path(os.environ["KAFKA_JAVA"]), Path(os.environ["KAFKA_BROKER_JARS"]))
+    grown = {"orders": 12, "customers": 4}
+    with running_kafka(tools, tmp_path) as address, closed_cluster(tmp_path, guide.rules("rights of MirrorMaker")) as closed:
+        kafka, felix = Topics({"bootstrap.servers": address}), closed.topics
+        for topic in grown:
+            kafka.create(topic, *TOPICS[topic])
+            kafka.write(topic, history(topic, random.Random(1)))
+        settings = guide.properties("mm2.properties", closed.replacements() | {"kafka.example.com:9092": address})
+        with mirror_maker(settings | {"refresh.topics.interval.seconds": "5"}, tmp_path / "mm2.properties") as mirror:
+            wait_for_copy(mirror, kafka, felix, list(grown))
+            copied = 0
+            for topic, partitions in grown.items():
+                assert felix.consume("billing", topic)
+                kafka.grow(topic, partitions)
+                now = int(time.time() * 1000)
+                added = [Record(f"added-{partition}".encode(), b"new", now, partition) for partition in range(partitions)]
+                kafka.write(topic, added)
+                copied += wait_for_copy(mirror, kafka, felix, [topic])
+                assert felix.consume("billing", topic, reset="latest") == added
+            stop_without_errors(mirror)
+    print(f"\nMirrorMaker: from 3 to 12 partitions, and to 4 if compacted; {copied} equal records; a group at latest skips 0")

@@ -7,7 +7,7 @@ from typing import Any, NamedTuple
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Message, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, ConfigResource  # type: ignore[attr-defined]
-from confluent_kafka.cimpl import NewTopic
+from confluent_kafka.cimpl import NewPartitions, NewTopic
 
 from brokers import DEADLINE_SECONDS, wait_for
 
@@ -33,6 +33,13 @@ class Topics:
     def create(self, topic: str, partitions: int, config: Mapping[str, str] | None = None) -> None:
         self._admin.create_topics([NewTopic(topic, partitions, config=dict(config or {}))])[topic].result()
         wait_for(f"the topic {topic}", lambda: topic in self.names())
+
+    def grow(self, topic: str, partitions: int) -> None:
+        self._admin.create_partitions([NewPartitions(topic, partitions)])[topic].result()
+        self.wait_for_partitions(topic, partitions)
+
+    def wait_for_partitions(self, topic: str, count: int) -> None:
+        wait_for(f"{count} partitions of {topic}", lambda: len(self.partitions(topic)) == count)
 
     def delete(self, topics: list[str]) -> None:
         for deleted in self._admin.delete_topics(topics).values():
@@ -84,9 +91,9 @@ class Topics:
         latest = {record.key: record.value for record in self.read(topic)}
         return {key.decode(): value.decode() for key, value in latest.items() if key and value is not None}
 
-    def consume(self, group: str, topic: str) -> list[Record]:
+    def consume(self, group: str, topic: str, reset: str = "earliest") -> list[Record]:
         """Joins the group, reads from its offsets to the end, commits and leaves."""
-        with closing(self._consumer(group)) as consumer:
+        with closing(self._consumer(group, reset)) as consumer:
             consumer.subscribe([topic])
             records = to_the_end(consumer, len(self.partitions(topic)))
             if records:
@@ -125,8 +132,8 @@ class Topics:
                 return None
         return None if None in found else found
 
-    def _consumer(self, group: str) -> Consumer:
-        own = {"group.id": group, "auto.offset.reset": "earliest", "enable.auto.commit": False, "enable.partition.eof": True}
+    def _consumer(self, group: str, reset: str = "earliest") -> Consumer:
+        own = {"group.id": group, "auto.offset.reset": reset, "enable.auto.commit": False, "enable.partition.eof": True}
         return Consumer({**self.settings, **own, "fetch.wait.max.ms": 50})
 
 

@@ -93,14 +93,22 @@ fn create_partitions() {
         .with_name(TopicName("orders".into()))
         .with_count(3);
     let assignment = CreatePartitionsAssignment::default().with_broker_ids(vec![BrokerId(1)]);
-    let request = theirs::CreatePartitionsRequest::default().with_topics(vec![
-        topic.clone().with_assignments(Some(vec![assignment])),
-        topic.with_assignments(None),
-    ]);
+    let request = theirs::CreatePartitionsRequest::default()
+        .with_validate_only(true)
+        .with_topics(vec![
+            topic.clone().with_assignments(Some(vec![assignment])),
+            topic.with_assignments(None),
+        ]);
     let response = CreatePartitionsResponse(vec![("orders".to_owned(), refused())]);
     for version in ApiKey::CreatePartitions.versions() {
-        let expected = vec![("orders".to_owned(), 3); 2];
-        assert_eq!(read::<CreatePartitionsRequest>(&request, version).0, expected);
+        let expected = [true, false].map(|has_assignments| NewPartitions {
+            name: "orders".to_owned(),
+            count: 3,
+            has_assignments,
+        });
+        let decoded = read::<CreatePartitionsRequest>(&request, version);
+        assert_eq!(decoded.topics, expected);
+        assert!(decoded.validate_only);
         let got = written::<theirs::CreatePartitionsResponse>(&response, version)
             .results
             .remove(0);

@@ -13,6 +13,7 @@ mod groups;
 mod keys;
 pub(crate) mod member;
 mod offsets;
+mod partitions;
 mod passwords;
 mod producers;
 mod records;

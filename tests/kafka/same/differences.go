@@ -46,7 +46,6 @@ var differences = []difference{
 	{"settings-of-tools: compression.type=zstd", "[compression.type=zstd]", "[]", "reports `producer` or `uncompressed`, as a setting of the broker"},
 	{"settings-of-tools: " + appendTime, "[" + appendTime + "]", "INVALID_CONFIG", "`" + appendTime + "`"},
 	{"changing-settings: compact afterwards", none, "INVALID_CONFIG", "Whether a stream is compacted cannot change"},
-	{"adding-partitions: more", none, "POLICY_VIOLATION", "CreatePartitions gets `POLICY_VIOLATION`"},
 
 	{"transactions: coordinator", none, noTransaction, onTransactions},
 	{"transactions: producer id", none, noTransaction, onTransactions},

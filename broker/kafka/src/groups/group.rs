@@ -106,6 +106,11 @@ impl<W> Group<W> {
         ids.flat_map(|id| self.topics_of(id).map(move |topic| (id, topic)))
     }
 
+    /// When the group was created, last became empty or last committed, in milliseconds since 1970.
+    pub const fn used_at_ms(&self) -> i64 {
+        self.used_at_ms
+    }
+
     /// Whether the group has been idle for so long that it has to be deleted.
     pub fn has_expired(&self, now: Now, has_offsets: bool) -> bool {
         let idle = Duration::from_millis(

@@ -1,20 +1,46 @@
-//! CreatePartitions. It is advertised only so that a client gets the reason for its refusal.
+//! CreatePartitions, which gives topics more partitions.
 
 use crate::{Decode, DecodeError, Encode, Reader, Refusal, Writer};
 
-/// Each topic with the number of partitions that it should have. The other fields are ignored.
+/// The topics that should grow.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct CreatePartitionsRequest(pub Vec<(String, i32)>);
+pub struct CreatePartitionsRequest {
+    /// What each topic should become.
+    pub topics: Vec<NewPartitions>,
+    /// Whether the broker only checks the request.
+    pub validate_only: bool,
+}
+
+/// One topic of the request.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct NewPartitions {
+    /// The topic's name.
+    pub name: String,
+    /// The new total, which includes the present partitions.
+    pub count: i32,
+    /// Whether the client has chosen the brokers of the new partitions.
+    pub has_assignments: bool,
+}
 
 impl Decode for CreatePartitionsRequest {
     fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
         let assignment = |body: &mut Reader| body.array("broker_ids", |body| body.i32("broker_id").map(drop));
         let topics = body.array("topics", |body| {
-            let topic = (body.string("name")?, body.i32("count")?);
-            body.nullable_array("assignments", assignment)?;
-            Ok(topic)
+            let name = body.string("name")?;
+            let count = body.i32("count")?;
+            let assignments = body.nullable_array("assignments", assignment)?;
+            Ok(NewPartitions {
+                name,
+                count,
+                has_assignments: assignments.is_some_and(|all| !all.is_empty()),
+            })
         })?;
-        Ok(Self(topics))
+        body.i32("timeout_ms")?;
+        let validate_only = body.bool("validate_only")?;
+        Ok(Self {
+            topics,
+            validate_only,
+        })
     }
 }
 

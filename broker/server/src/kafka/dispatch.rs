@@ -46,7 +46,7 @@ pub(super) async fn dispatch(
         ApiKey::CreateTopics => handle!(topics::create::create_topics),
         ApiKey::DeleteTopics => handle!(topics::delete_topics),
         ApiKey::DeleteRecords => handle!(delete_records::delete_records),
-        ApiKey::CreatePartitions => handle!(topics::create::create_partitions),
+        ApiKey::CreatePartitions => handle!(topics::partitions::create_partitions),
         ApiKey::AlterConfigs => handle!(topics::alter::alter_configs),
         ApiKey::IncrementalAlterConfigs => handle!(topics::alter::incremental_alter_configs),
         ApiKey::DescribeConfigs => handle!(describe::describe_configs),

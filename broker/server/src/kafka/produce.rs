@@ -12,6 +12,7 @@ use std::{
 };
 
 use bytes::Bytes;
+use felix_catalogue::Partitioner;
 use felix_kafka::{
     ApiKey, BatchLimits, Converted, ErrorCode, RecordBatch, Refusal,
     messages::{
@@ -32,7 +33,6 @@ use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     cluster::upgrade_gate::Feature,
     service::{partition::Partition, publisher::Unfit, timestamp_search::is_too_far_ahead},
-    shards::streams::Stream,
 };
 use payloads::batch_to_store;
 pub(super) use publisher::Publishers;
@@ -208,7 +208,7 @@ impl Offer<'_> {
             self.client.context.warn("future_timestamps", message);
         }
         if converted.has_keys {
-            check_partitioner(&publisher.partition.stream)?;
+            check_partitioner(self.client, &publisher.partition)?;
         }
         publisher
             .inner
@@ -345,8 +345,14 @@ fn invalid_record(unfit: Unfit) -> Refusal {
 }
 
 /// Kafka's clients place keys by other hashes than Felix's, so a subscription by key would miss their records.
-fn check_partitioner(stream: &Stream) -> Result<(), Refusal> {
-    if stream.shard_count() == 1 || stream.has_kafka_partitioner() {
+fn check_partitioner(client: &Client, partition: &Partition) -> Result<(), Refusal> {
+    let stream = &partition.stream;
+    if stream.spec().partitioner == Partitioner::Kafka {
+        return Ok(());
+    }
+    if stream.shard_count() == 1 {
+        // A second shard would end this producer.
+        client.session.delay_growth(stream);
         return Ok(());
     }
     let message = "a stream of several shards takes records with keys from Kafka's clients only if it was created with `partitioner: kafka`";

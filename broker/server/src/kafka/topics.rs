@@ -3,11 +3,12 @@
 pub(super) mod alter;
 pub(super) mod compression;
 pub(super) mod create;
+pub(super) mod partitions;
 pub(super) mod settings;
 
 use felix_access::Mode;
 use felix_admin::KAFKA_OWNER;
-use felix_catalogue::{ChangeError, TopicExtras};
+use felix_catalogue::{ChangeError, StreamEntry, TopicExtras};
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
     messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse},
@@ -19,7 +20,7 @@ use super::client::{Client, stream_name};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
-    service::streams::{self, Unowned},
+    service::streams::{self, PutError, Unowned},
     shards::catalogue::CatalogueError,
 };
 
@@ -134,4 +135,29 @@ fn refusal(error: CatalogueError) -> Refusal {
         CatalogueError::Store(_) | CatalogueError::Logs(_) => ErrorCode::RequestTimedOut,
     };
     Refusal::new(code, error.to_string())
+}
+
+fn put_refusal(failed: PutError) -> Refusal {
+    match failed.upgrade {
+        Some(upgrade) => upgrade_refusal(upgrade),
+        None => refusal(failed.error),
+    }
+}
+
+fn manual_assignment() -> Refusal {
+    let message = "Felix places partitions itself; give only their number";
+    Refusal::new(ErrorCode::InvalidRequest, message)
+}
+
+fn owned_by_another(entry: &StreamEntry) -> Refusal {
+    let message = match &entry.owner {
+        Some(owner) => format!(
+            "the stream belongs to {owner}, and not to Kafka's clients; change its FelixStream if it has one, and otherwise use `felix streams update`"
+        ),
+        // `felix streams update` would become its owner.
+        None => format!(
+            "the stream has no owner; to give it to Kafka's clients, PUT its spec with the owner `{KAFKA_OWNER}` to the admin API"
+        ),
+    };
+    Refusal::new(ErrorCode::PolicyViolation, message)
 }

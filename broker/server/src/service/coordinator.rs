@@ -1,6 +1,7 @@
 //! The coordinator of Kafka's groups. The broker that leads the one shard of an [internal stream](home) coordinates all groups, and stores
 //! them in that shard's table. Each new leader [loads](LoadedGroups) them from there.
 
+mod added_partitions;
 mod changes;
 mod growth;
 pub(crate) mod home;

@@ -8,9 +8,8 @@ use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        AlterConfigsRequest, CreatePartitionsRequest, CreateTopicsRequest, DescribeConfigsRequest,
-        IncrementalAlterConfigsRequest, MetadataRequest, TopicName, alter_configs_request,
-        create_partitions_request::CreatePartitionsTopic,
+        AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
+        MetadataRequest, TopicName, alter_configs_request,
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         metadata_request::MetadataRequestTopic,
@@ -20,7 +19,7 @@ use serde_json::{Value, json};
 
 use super::{
     access::{client_as, closed_broker},
-    client::{Kafka, batch, broker_of, outcome, topic},
+    client::{Kafka, batch, broker_of, outcome},
     consoles::{configured, create, delete, new_topic},
     member::Member,
 };
@@ -33,7 +32,7 @@ const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
-async fn managed_broker() -> (EmbeddedBroker, Member) {
+pub(super) async fn managed_broker() -> (EmbeddedBroker, Member) {
     let durable = json!({"class": "durable"});
     let (broker, kafka) = broker_of(|settings| settings.kafka_manage_topics = Some(true), durable).await;
     (broker, Member::new(kafka, ""))
@@ -61,7 +60,7 @@ async fn alter(admin: &mut Member, request: IncrementalAlterConfigsRequest) -> R
 }
 
 /// The settings that are set for a topic and can change, each as `name=value`.
-async fn settings(admin: &mut Member, topic: &'static str) -> Vec<String> {
+pub(super) async fn settings(admin: &mut Member, topic: &'static str) -> Vec<String> {
     let resource = DescribeConfigsResource::default()
         .with_resource_type(2)
         .with_resource_name(topic.into())
@@ -295,32 +294,6 @@ async fn refused_names_do_not_use_up_the_automatic_creations() {
     names.push("plain".to_owned());
     let codes = ask_for(&mut kafka, &names, true).await;
     assert_eq!(codes.iter().filter(|code| **code == 0).count(), 1);
-}
-
-#[tokio::test]
-async fn a_client_is_told_why_it_gets_no_more_partitions() {
-    let (_broker, mut admin) = managed_broker().await;
-    let asking = |count| {
-        CreatePartitionsTopic::default()
-            .with_name(topic())
-            .with_count(count)
-    };
-    let request = CreatePartitionsRequest::default().with_topics(vec![asking(1), asking(2)]);
-    let results = admin.call(&request).await.results;
-    assert_eq!(
-        [results[0].error_code, results[1].error_code],
-        [
-            ResponseError::InvalidPartitions.code(),
-            ResponseError::PolicyViolation.code()
-        ]
-    );
-    assert!(
-        results[1]
-            .error_message
-            .as_ref()
-            .unwrap()
-            .contains("cannot add partitions")
-    );
 }
 
 #[tokio::test]

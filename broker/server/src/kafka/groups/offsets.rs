@@ -101,6 +101,15 @@ pub(in crate::kafka) async fn offset_fetch(
 async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFetchResponse, ErrorCode> {
     let loaded = loaded_for(client, &request.group_id)?;
     let group_id = &request.group_id;
+    if request
+        .topics
+        .as_ref()
+        .is_some_and(|topics| names_further_partitions(client, topics))
+    {
+        let caught_up = client.broker.catalogue.catch_up().await;
+        caught_up.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
+    }
+    loaded.cover_added_partitions()?;
     // The response may have megabytes, and counts like a read of the log until it is sent.
     client.broker.disk_reads.wait_for_capacity().await;
     let topics = if let Some(topics) = &request.topics {
@@ -123,6 +132,19 @@ async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFe
     Ok(OffsetFetchResponse {
         error: ErrorCode::None,
         topics,
+    })
+}
+
+/// Whether the client may have heard of a growth from another broker, before this one has.
+fn names_further_partitions(client: &Client, topics: &ByTopic<()>) -> bool {
+    let catalogue = client.broker.catalogue.current();
+    topics.iter().any(|topic| {
+        catalogue.streams().get(topic.name.as_str()).is_some_and(|entry| {
+            topic
+                .partitions
+                .iter()
+                .any(|(index, ())| *index >= entry.spec.shards.into())
+        })
     })
 }
 

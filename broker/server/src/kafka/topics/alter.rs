@@ -13,7 +13,9 @@ use felix_kafka::{
     topic_settings::Changes,
 };
 
-use super::{allow_extras, check_extras, compression, may_manage, refusal, report, settings};
+use super::{
+    allow_extras, check_extras, compression, may_manage, owned_by_another, refusal, report, settings,
+};
 use crate::{
     kafka::client::{Client, stream_name},
     service::streams,
@@ -126,17 +128,4 @@ fn decide(
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }
     Ok(Some((spec, extras)))
-}
-
-fn owned_by_another(entry: &StreamEntry) -> Refusal {
-    let message = match &entry.owner {
-        Some(owner) => format!(
-            "the stream belongs to {owner}, and not to Kafka's clients; change its FelixStream if it has one, and otherwise use `felix streams update`"
-        ),
-        // `felix streams update` would become its owner.
-        None => format!(
-            "the stream has no owner; to give it to Kafka's clients, PUT its spec with the owner `{KAFKA_OWNER}` to the admin API"
-        ),
-    };
-    Refusal::new(ErrorCode::PolicyViolation, message)
 }

@@ -1,4 +1,4 @@
-//! CreateTopics, the automatic creation of topics, and the refusal of CreatePartitions.
+//! CreateTopics, and the automatic creation of topics.
 
 use std::time::Duration;
 
@@ -9,26 +9,21 @@ use felix_catalogue::{
 };
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
-    messages::{
-        create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse},
-        create_topics::{CreateTopicsRequest, CreateTopicsResponse, NewTopic},
-    },
+    messages::create_topics::{CreateTopicsRequest, CreateTopicsResponse, NewTopic},
     topic_settings::TopicSettings,
 };
 use felix_wire::StreamName;
 use tokio::time::Instant;
 
 use super::{
-    allow_extras, check_extras, compression, is_open, may_manage, refusal, report, settings, upgrade_refusal,
+    allow_extras, check_extras, compression, is_open, manual_assignment, may_manage, put_refusal, refusal,
+    report, settings, upgrade_refusal,
 };
 use crate::{
     auth::policy::Action,
     cluster::upgrade_gate::Feature,
     kafka::client::{Client, stream_name},
-    service::{
-        access::find_stream,
-        streams::{self, NewStream, PutMode},
-    },
+    service::streams::{self, NewStream, PutMode},
 };
 
 /// Asks for the default number of partitions or replicas.
@@ -151,12 +146,7 @@ async fn create(
         spec,
         mode: PutMode::CreateTopic(&extras),
     };
-    let (outcome, _) = streams::put(&client.broker, new)
-        .await
-        .map_err(|failed| match failed.upgrade {
-            Some(upgrade) => upgrade_refusal(upgrade),
-            None => refusal(failed.error),
-        })?;
+    let (outcome, _) = streams::put(&client.broker, new).await.map_err(put_refusal)?;
     if outcome != PutOutcome::Created {
         return Err(already_exists(name));
     }
@@ -178,8 +168,7 @@ pub(in crate::kafka) fn default_replicas(client: &Client) -> usize {
 /// The class and the shards of a topic's stream. It never has fewer replicas than the topic asks for.
 fn placement(topic: &NewTopic, default_replicas: usize) -> Result<StreamSpec, Refusal> {
     if topic.has_assignments {
-        let message = "Felix places partitions itself; give only their number";
-        return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        return Err(manual_assignment());
     }
     let class = match (topic.replication_factor, default_replicas) {
         (DEFAULT | 2 | 3, REPLICATION_FACTOR) => StreamClass::Quorum,
@@ -216,36 +205,4 @@ fn exists(client: &Client, name: &StreamName) -> bool {
 fn already_exists(name: &StreamName) -> Refusal {
     let message = format!("Topic '{name}' already exists.");
     Refusal::new(ErrorCode::TopicAlreadyExists, message)
-}
-
-pub(in crate::kafka) async fn create_partitions(
-    client: &Client,
-    request: CreatePartitionsRequest,
-) -> CreatePartitionsResponse {
-    let respond = |(topic, count): (String, i32)| {
-        let outcome = add_partitions(client, &topic, count);
-        let outcome =
-            outcome.inspect_err(|refusal| report(client, ApiKey::CreatePartitions, &topic, refusal));
-        (topic, outcome)
-    };
-    CreatePartitionsResponse(request.0.into_iter().map(respond).collect())
-}
-
-/// Always refuses. Tools take `InvalidPartitions` to mean that the topic has enough partitions, so only that case gets it.
-fn add_partitions(client: &Client, topic: &str, count: i32) -> Result<(), Refusal> {
-    let stream = find_stream(
-        &client.broker,
-        &client.session,
-        &stream_name(topic)?,
-        Action::Metadata,
-    )?;
-    let present = stream.shard_count();
-    if i64::from(count) <= i64::from(present) {
-        let message = format!("Topic already has {present} partition(s).");
-        return Err(Refusal::new(ErrorCode::InvalidPartitions, message));
-    }
-    let message = format!(
-        "Felix cannot add partitions, so the topic keeps its {present}; create a topic with {count} partitions, and copy the records"
-    );
-    Err(Refusal::new(ErrorCode::PolicyViolation, message))
 }

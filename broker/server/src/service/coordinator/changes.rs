@@ -3,11 +3,11 @@
 use felix_kafka::{
     ErrorCode,
     groups::{check_group_id, stored::Key},
-    messages::{member::Membership, offset_commit::CommittedOffset},
+    messages::member::Membership,
 };
 use felix_wire::{Nanos, Start};
 
-use super::{Coordinator, home, loaded_groups, report::partitions};
+use super::{Coordinator, home, loaded_groups::without_metadata, report::partitions};
 use crate::{
     base::request_error::RequestError,
     peers::requests::{DeleteOffsets, FindOffsets, ResetOffsets, ResetTo, RestoreOffsets, ShardOffsets},
@@ -108,7 +108,7 @@ impl Serve<Coordinator> for ResetOffsets {
             generation: -1,
             ..Membership::default()
         };
-        let commits = commits(&self.stream, self.offsets.iter().copied());
+        let commits = without_metadata(&self.stream, self.offsets.iter().copied());
         Ok(loaded.commit(&outsider, &commits).await?)
     }
 }
@@ -116,7 +116,7 @@ impl Serve<Coordinator> for ResetOffsets {
 impl Serve<Coordinator> for RestoreOffsets {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
         let offsets = (0..).zip(self.offsets.iter().copied());
-        let commits = commits(&self.restore.name, offsets.filter(|(_, offset)| *offset >= 0));
+        let commits = without_metadata(&self.restore.name, offsets.filter(|(_, offset)| *offset >= 0));
         Ok(coordinator
             .loaded()?
             .restore(&self.restore, &self.group, &commits)
@@ -140,12 +140,4 @@ impl Serve<Coordinator> for DeleteOffsets {
         });
         Ok(deleted.await?)
     }
-}
-
-fn commits(stream: &str, offsets: impl IntoIterator<Item = (i32, i64)>) -> Vec<loaded_groups::Offset> {
-    let commit = |(partition, offset)| {
-        let metadata = String::new();
-        (stream.to_owned(), partition, CommittedOffset { offset, metadata })
-    };
-    offsets.into_iter().map(commit).collect()
 }

@@ -24,7 +24,7 @@ use felix_kafka::{
 use felix_wire::MAX_STREAM_NAME_BYTES;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::home;
+use super::{added_partitions, home};
 use crate::{
     base::{fatal, metrics::Limit},
     context::BrokerContext,
@@ -49,6 +49,8 @@ pub(crate) struct LoadedGroups {
     shard: Arc<ShardHandle>,
     /// `None` after [`Self::close`].
     groups: Mutex<Option<Groups>>,
+    /// The last version of the catalogue whose [`added_partitions`] have their commits. It is locked after `groups`.
+    handled_version: Mutex<Option<u64>>,
 }
 
 impl LoadedGroups {
@@ -71,6 +73,7 @@ impl LoadedGroups {
             stream: stream.name().to_string(),
             shard,
             groups: Mutex::new(Some(groups)),
+            handled_version: Mutex::new(None),
         })
     }
 
@@ -134,7 +137,7 @@ impl LoadedGroups {
         self.change(|groups, now| {
             groups.admit_commit(membership, now, self.shard.control_state_room())?;
             let catalogue = self.context.catalogue.current();
-            commits(&catalogue, &membership.group_id, offsets, now)
+            commits(&catalogue, &membership.group_id, offsets, now.wall_ms)
         })
         .await
     }
@@ -151,7 +154,7 @@ impl LoadedGroups {
             let known = catalogue.restore(&restore.name, &restore.incarnation);
             known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
             groups.admit_restore(group_id, &restore.name, now, self.shard.control_state_room())?;
-            commits(&catalogue, group_id, offsets, now)
+            commits(&catalogue, group_id, offsets, now.wall_ms)
         })
         .await?;
         // The next coordinator must not know the former members either.
@@ -183,6 +186,15 @@ impl LoadedGroups {
         }
         let mut found = self.offsets(&Key::of_partition(group_id, topic, partition))?;
         Ok(found.pop().map(|(.., committed)| committed))
+    }
+
+    /// Makes [`Self::offsets`] cover the partitions that were added since the last tick.
+    pub(crate) fn cover_added_partitions(&self) -> Result<(), ErrorCode> {
+        let appended = self.with_groups(|groups, _| self.commit_added_partitions(groups))?;
+        if !appended.map_err(error_code)? {
+            return Err(ErrorCode::CoordinatorLoadInProgress);
+        }
+        Ok(())
     }
 
     /// Makes sure that what was read before is synced, and was the latest.
@@ -297,6 +309,9 @@ impl LoadedGroups {
     }
 
     fn store(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
+        if !self.commit_added_partitions(groups)? {
+            return Ok(false);
+        }
         groups.store(|group_id, value| {
             let key = Key::of_group(group_id);
             match self.append(&[(key.clone(), value.to_vec())], self.shard.control_state_room()) {
@@ -305,6 +320,47 @@ impl LoadedGroups {
                 outcome => outcome,
             }
         })
+    }
+
+    /// Returns false if the log has no space yet for all of these commits.
+    fn commit_added_partitions(&self, groups: &Groups) -> Result<bool, ControlStateError> {
+        let mut handled_version = self.handled_version.lock().unwrap_or_else(fatal::poisoned);
+        let catalogue = self.context.catalogue.current();
+        if added_partitions::any(&catalogue, *handled_version) {
+            for (group_id, group) in groups.iter() {
+                let prefix = Key::of_group(group_id);
+                let topics = self.shard.with_table(|table| {
+                    added_partitions::without_commit(
+                        &catalogue,
+                        *handled_version,
+                        group,
+                        table.with_prefix(&prefix),
+                    )
+                })?;
+                for (topic, partitions) in topics {
+                    let offsets =
+                        without_metadata(&topic, partitions.into_iter().map(|partition| (partition, 0)));
+                    // With the time of its last use, an idle group expires as before.
+                    let changes =
+                        commits(&catalogue, group_id, &offsets, group.used_at_ms()).unwrap_or_default();
+                    match self.append(&changes, self.shard.control_state_room()) {
+                        Ok(true) => {}
+                        // To wait for memory would stop all groups, and the deletions that free it.
+                        Err(ControlStateError::NoMemory) => {
+                            self.context.limits.record_refusal(Limit::KafkaGroups);
+                            tracing::warn!(
+                                group = group_id,
+                                topic,
+                                "no memory for a group's offsets in added partitions; auto.offset.reset decides where it begins there"
+                            );
+                        }
+                        outcome => return outcome,
+                    }
+                }
+            }
+        }
+        *handled_version = Some(catalogue.version());
+        Ok(true)
     }
 
     fn append(&self, changes: &[TableChange], room: u64) -> Result<bool, ControlStateError> {
@@ -352,16 +408,25 @@ fn now(context: &BrokerContext) -> Now {
     }
 }
 
+/// The offsets that the broker commits for a group, from pairs of partition and offset.
+pub(super) fn without_metadata(stream: &str, offsets: impl IntoIterator<Item = (i32, i64)>) -> Vec<Offset> {
+    let commit = |(partition, offset)| {
+        let metadata = String::new();
+        (stream.to_owned(), partition, CommittedOffset { offset, metadata })
+    };
+    offsets.into_iter().map(commit).collect()
+}
+
 fn commits(
     catalogue: &Catalogue,
     group_id: &str,
     offsets: &[Offset],
-    now: Now,
+    time_ms: i64,
 ) -> Result<Vec<TableChange>, ErrorCode> {
     let change = |(topic, partition, committed): &Offset| {
         let commit = Commit {
             committed: committed.clone(),
-            time_ms: now.wall_ms,
+            time_ms,
             stream: StreamStamp {
                 created_at_ms: catalogue.stream_or_restore(topic)?.created_at_ms,
                 catalogue_version: catalogue.version(),

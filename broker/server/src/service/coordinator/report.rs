@@ -131,6 +131,7 @@ impl Serve<Coordinator> for ListKafkaGroups {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
         let loaded = coordinator.loaded()?;
         let of_peers = coordinator.bounds_of_peers(Some(&self.0)).await;
+        loaded.cover_added_partitions()?;
         let mut groups = coordinator.report(&loaded, Some(&self.0), of_peers)?;
         Ok(groups.remove(&self.0).unwrap_or_default())
     }
