@@ -51,7 +51,7 @@ impl Conflicts {
 
     /// Returns whether to read and try again, after a random pause that lets concurrent commands take turns.
     async fn pause_after(&mut self, error: &Error) -> bool {
-        if error.code() != Some("VersionConflict") || Instant::now() >= self.deadline {
+        if !matches!(error.code(), Some("VersionConflict" | "Growing")) || Instant::now() >= self.deadline {
             return false;
         }
         sleep(self.longest_pause.mul_f64(rand::random())).await;

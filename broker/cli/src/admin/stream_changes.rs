@@ -33,7 +33,7 @@ pub(crate) async fn create(
         let has_files = connection.has_admin_files();
         let attempt = async { create_unless_it_exists(&connection.admin(options)?, flags, options).await };
         match attempt.await {
-            Ok(is_new) => return report_created(flags, is_new, options).await,
+            Ok(existing_shards) => return report_created(flags, existing_shards, options).await,
             Err(failure) if (failure.exit == Exit::Retry || !has_files) && Instant::now() < deadline => {
                 if !has_files && !is_reported {
                     is_reported = true;
@@ -46,12 +46,12 @@ pub(crate) async fn create(
     }
 }
 
-/// Returns whether the stream is new.
+/// Returns the number of shards if the stream exists already.
 async fn create_unless_it_exists(
     api: &Client,
     flags: &CreateStream,
     options: Options,
-) -> Result<bool, Failure> {
+) -> Result<Option<u32>, Failure> {
     let name = &flags.name;
     let mut conflicts = Conflicts::new(options);
     loop {
@@ -59,9 +59,15 @@ async fn create_unless_it_exists(
         let catalogue_version = Some(api.broker().await?.catalogue_version);
         if let Some(StreamResponse { mut stream, .. }) = api.stream(name).await? {
             stream.spec.retention.bytes = stream.retention_bytes();
+            let existing_shards = stream.spec.shards;
+            // The script that has created a stream still works after that has grown.
+            let wanted_shards = flags.settings.spec().shards;
+            if stream.growths.iter().any(|growth| growth.from == wanted_shards) {
+                stream.spec.shards = wanted_shards;
+            }
             let update = |changes: &str| format!("felix streams update {name} {changes}");
             flags.settings.check_existing(name, &stream.spec, update)?;
-            return Ok(false);
+            return Ok(Some(existing_shards));
         }
         let request = PutStream {
             owner: OWNER.to_owned(),
@@ -69,7 +75,7 @@ async fn create_unless_it_exists(
             spec: flags.settings.spec(),
         };
         match api.put_stream_at(name, Some(NO_REVISION), &request).await {
-            Ok(_) => return Ok(true),
+            Ok(_) => return Ok(None),
             Err(error) if conflicts.pause_after(&error).await => {}
             Err(error) if error.code() == Some("Restoring") => {
                 return Err(Failure::permanent(
@@ -130,13 +136,16 @@ pub(crate) async fn delete(name: &str, connection: &Connection, options: Options
     report_deleted(name, options).await
 }
 
+/// `existing_shards` is `None` for a new stream.
 pub(crate) async fn report_created(
     flags: &CreateStream,
-    is_new: bool,
+    existing_shards: Option<u32>,
     options: Options,
 ) -> Result<(), Failure> {
     let name = &flags.name;
-    let spec = flags.settings.spec();
+    let is_new = existing_shards.is_none();
+    let mut spec = flags.settings.spec();
+    spec.shards = existing_shards.unwrap_or(spec.shards);
     let mut json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
     let mut class = crate::json::text(&json["class"]).to_owned();
     if spec.compaction.is_some() {

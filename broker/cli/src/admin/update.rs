@@ -1,8 +1,8 @@
 //! `felix streams update` and `felix streams limit`: they change some settings of a stream, and keep all others.
 
 use felix_admin::{
-    Client, Compaction, KAFKA_OWNER, Overload, PutStream, SlowSubscriberPolicy, Stream, StreamClass,
-    StreamResponse, StreamSpec, paths,
+    Client, Compaction, Error, KAFKA_OWNER, Overload, Partitioner, PutOptions, PutStream,
+    SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec, paths,
 };
 use felix_fields::STREAM_FIELDS;
 use serde_json::json;
@@ -42,21 +42,50 @@ pub(crate) async fn run(
         let action = format!("make the stream {name} keep less, which may delete its oldest records");
         confirm::ask_for(&action, &connection.admin_address(), stop).await?;
     }
+    if let Some(shards) = flags.more_shards(&found.spec)
+        && !flags.yes
+    {
+        confirm::ask_for(&growth(&found, shards), &connection.admin_address(), stop).await?;
+    }
     if flags.lifts_retention_bytes() && found.default_retention_bytes.is_some() {
         // The cluster's default applies until the stream has had a size of its own.
-        change(&api, name, options, |stream| {
+        change(&api, flags, options, |stream| {
             let mut spec = stream.spec.clone();
             spec.retention.bytes = stream.retention_bytes();
             Ok(spec)
         })
         .await?;
     }
-    let stream = change(&api, name, options, |stream| updated(flags, stream)).await?;
+    let stream = change(&api, flags, options, |stream| updated(flags, stream)).await?;
     let is_updated = stream.spec != found.spec || stream.retention_bytes() != found.retention_bytes();
     let json = json!({ "stream": name, "updated": is_updated, "spec": stream.spec });
     let outcome = if is_updated { "updated" } else { "unchanged" };
-    let text = format!("stream {name} {outcome} ({})", describe(&stream));
+    let shards = match flags.shards {
+        None => String::new(),
+        Some(1) => "1 shard, ".to_owned(),
+        Some(shards) => format!("{shards} shards, "),
+    };
+    let text = format!("stream {name} {outcome} ({shards}{})", describe(&stream));
     output::result(&text, &json, options.json).await
+}
+
+/// What the user has to confirm before a stream gets this many shards.
+fn growth(stream: &Stream, shards: u32) -> String {
+    let spec = &stream.spec;
+    let is_kafka = spec.partitioner == Partitioner::Kafka;
+    let also = if !is_kafka && spec.shards == 1 {
+        " and records with keys from Kafka's producers"
+    } else if is_kafka && spec.compaction.is_some() {
+        " and keeps the old values of keys that move"
+    } else if is_kafka && !shards.is_multiple_of(spec.shards) {
+        " and may deliver a key's new records before its old ones"
+    } else {
+        ""
+    };
+    format!(
+        "give the stream {} {shards} shards for good, after which it refuses Felix's clients before 0.6.0{also}",
+        stream.name
+    )
 }
 
 /// A topic keeps its `delete.retention.ms`, unless the flags give a deletion retention.
@@ -81,7 +110,7 @@ pub(crate) async fn limit(
     let name = &flags.name;
     let limit = flags.publish_bytes_per_second.value();
     let update = UpdateStream::from(flags);
-    change(&connection.admin(options)?, name, options, |stream| {
+    change(&connection.admin(options)?, &update, options, |stream| {
         update.apply(&stream.spec)
     })
     .await?;
@@ -93,10 +122,11 @@ pub(crate) async fn limit(
 /// Replaces the stream's spec, under the name of its owner. Starts over if the stream has changed since it was read.
 async fn change(
     api: &Client,
-    name: &str,
+    flags: &UpdateStream,
     options: Options,
     new_spec: impl Fn(&Stream) -> Result<StreamSpec, Failure>,
 ) -> Result<Stream, Failure> {
+    let name = &flags.name;
     let mut conflicts = Conflicts::new(options);
     loop {
         let (found, revision) = fetch(api, name).await?;
@@ -105,11 +135,31 @@ async fn change(
             owner: found.stream.owner.unwrap_or_else(|| OWNER.to_owned()),
             catalogue_version: Some(found.catalogue_version),
         };
-        match api.put_stream_at(name, revision.as_deref(), &request).await {
+        let put_options = PutOptions {
+            revision: revision.as_deref(),
+            discard_records: flags.discard_records,
+        };
+        match api.put_stream_with(name, put_options, &request).await {
             Ok(response) => return Ok(response.stream),
             Err(error) if conflicts.pause_after(&error).await => {}
+            Err(error) if flags.more_shards(&found.stream.spec).is_some() => {
+                return Err(growth_failure(error));
+            }
             Err(error) => return Err(to_usage_error(error)),
         }
+    }
+}
+
+fn growth_failure(error: Error) -> Failure {
+    if error.code() == Some("Immutable") {
+        return Failure::permanent("--shards: this broker's version cannot add shards; upgrade it to 0.6.0");
+    }
+    let may_pass = matches!(error.code(), Some("OlderClients" | "Growing"));
+    let failure = to_usage_error(error);
+    if may_pass {
+        Failure::retry(failure.message)
+    } else {
+        failure
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) struct Settings {
     /// Where records are stored: memory keeps them in memory, durable on one broker's disk, and quorum replicates them to three brokers
     #[arg(long, default_value = "memory", ignore_case = true, value_parser = class())]
     class: StreamClass,
-    /// Number of shards. Records with the same key go to the same shard. The number cannot change later
+    /// Number of shards. Records with the same key go to the same shard. The number can rise later, but not fall
     #[arg(long, alias = "partitions", default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
     /// How keys are mapped to shards. Choose kafka if Kafka's producers send records with keys to a stream with several shards [default: felix]
@@ -111,9 +111,9 @@ impl Settings {
         existing: &StreamSpec,
         command_for: impl FnOnce(&str) -> String,
     ) -> Result<(), Failure> {
-        if self.class != existing.class || self.shards != existing.shards {
+        if self.class != existing.class || self.shards < existing.shards {
             return Err(Failure::permanent(format!(
-                "the stream {name} exists with --class {} --shards {}, which cannot change; give these flags to use it as it is, or choose another name",
+                "the stream {name} exists with --class {} --shards {}, and cannot get another class or fewer shards; give these flags to use it as it is, or choose another name",
                 text(&json!(existing.class)),
                 existing.shards
             )));

@@ -41,12 +41,17 @@ pub(crate) struct UpdateStream {
     #[command(flatten)]
     #[serde(default, skip_serializing_if = "Policies::is_empty")]
     policies: Policies,
-    // Class and shards cannot change. They are accepted, so that the flags of `create` can be reused.
+    // The class cannot change. It is accepted, so that the flags of `create` can be reused.
     #[arg(long, group = "settings", hide = true, ignore_case = true, value_parser = settings::class())]
     class: Option<StreamClass>,
-    #[arg(long, group = "settings", hide = true, value_parser = values::shards)]
-    shards: Option<u32>,
-    /// Do not ask for confirmation if the stream will keep fewer records
+    /// A higher number of shards: a multiple of the present one, or any with Kafka's partitioner. This cannot be undone
+    #[arg(long, alias = "partitions", group = "settings", value_name = "NUMBER", value_parser = values::shards)]
+    pub(crate) shards: Option<u32>,
+    /// Let a memory stream lose its records, which it does when it gets more shards
+    #[arg(long, requires = "shards")]
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) discard_records: bool,
+    /// Do not ask for confirmation if the stream will keep fewer records, or get more shards
     #[arg(long, short)]
     pub(crate) yes: bool,
 }
@@ -64,11 +69,9 @@ impl From<&LimitStream> for UpdateStream {
 impl UpdateStream {
     /// The spec with the given settings. All others stay as they are.
     pub(crate) fn apply(&self, spec: &StreamSpec) -> Result<StreamSpec, Failure> {
-        if self.class.as_ref().is_some_and(|class| *class != spec.class)
-            || self.shards.is_some_and(|shards| shards != spec.shards)
-        {
+        if self.class.as_ref().is_some_and(|class| *class != spec.class) {
             return Err(Failure::usage(format!(
-                "--class and --shards of the stream {} cannot change; create another stream",
+                "--class of the stream {} cannot change; create another stream",
                 self.name
             )));
         }
@@ -80,7 +83,14 @@ impl UpdateStream {
                 self.name
             )));
         }
+        if spec.class == StreamClass::Memory && self.more_shards(spec).is_some() && !self.discard_records {
+            return Err(Failure::usage(format!(
+                "{} is a memory stream, which loses its records when it gets more shards; add --discard-records",
+                self.name
+            )));
+        }
         let mut spec = spec.clone();
+        spec.shards = self.shards.unwrap_or(spec.shards);
         spec.retention.age_seconds = self.retention_age.or(spec.retention.age_seconds);
         spec.retention.bytes = self.retention_bytes.map_or(spec.retention.bytes, NewLimit::value);
         if let Some(limit) = self.deletion_retention {
@@ -110,6 +120,11 @@ impl UpdateStream {
         }
         self.policies.apply(&mut spec);
         Ok(spec)
+    }
+
+    /// The new number of shards, if it is higher.
+    pub(crate) fn more_shards(&self, spec: &StreamSpec) -> Option<u32> {
+        self.shards.filter(|shards| *shards > spec.shards)
     }
 
     /// Whether the change may remove records that the stream would otherwise keep.

@@ -20,7 +20,14 @@ pub(super) const STREAMS: &str = "felixstreams.felix.dev";
 const FINALIZER: &str = "felix.dev/operator";
 
 /// The reasons of the condition `Ready` for which it is of no use to wait.
-const FINAL_REASONS: [&str; 4] = ["Invalid", "BrokerTooOld", "TooFewBrokers", "Refused"];
+const FINAL_REASONS: [&str; 6] = [
+    "Invalid",
+    "BrokerTooOld",
+    "TooFewBrokers",
+    "Refused",
+    "GrowthRefused",
+    "ConsentRequired",
+];
 
 pub(super) async fn create(
     kubectl: &Kubectl,
@@ -73,7 +80,8 @@ pub(super) async fn create(
         }
         return Err(Failure::permanent(text(&ready(&decided)["message"])));
     }
-    stream_changes::report_created(flags, existing.is_none(), options).await
+    let existing_shards = existing.map(|existing| spec_of(existing).shards);
+    stream_changes::report_created(flags, existing_shards, options).await
 }
 
 pub(super) async fn delete(

@@ -106,7 +106,7 @@ async fn streams_are_created_and_deleted_through_their_felixstream() {
         .plugin("streams create audit --shards 2")
         .ends(1)
         .await
-        .noted("exists with --class memory --shards 1");
+        .noted("exists, but not with --shards 2");
 
     broker
         .plugin("streams delete audit")

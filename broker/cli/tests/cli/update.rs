@@ -35,6 +35,35 @@ async fn only_the_given_settings_change_and_the_records_stay() {
 }
 
 #[tokio::test]
+async fn a_stream_gets_more_shards_and_its_create_command_still_succeeds() {
+    let broker = Broker::start().await;
+    let create = "streams create audit --class durable --shards 3";
+    broker.felix(create).ends(0).await;
+    broker.felix("publish audit kept").ends(0).await;
+    let update = |shards: u32| broker.felix(&format!("streams update audit --shards {shards} --yes"));
+    update(10).ends(2).await.noted("9").noted("12");
+    update(6).ends(0).await;
+    for outcome in ["updated", "unchanged"] {
+        let expected = format!("stream audit {outcome} (12 shards, retention 7d, ring 64Mi)\n");
+        assert_eq!(update(12).ends(0).await.text, expected);
+    }
+    update(3).ends(2).await.noted("--shards: ");
+    assert_eq!(
+        broker.felix(create).ends(0).await.text,
+        "stream audit exists already (durable, 12 shards)\n"
+    );
+    let more = broker.felix("streams create audit --class durable --shards 24");
+    more.ends(1).await.noted("felix streams update audit --shards 24");
+    assert_eq!(broker.felix("tail audit --exit").ends(0).await.text, "kept\n");
+
+    broker
+        .felix("streams update orders --shards 8 --discard-records --yes")
+        .ends(0)
+        .await;
+    assert_eq!(stream(&broker, "orders").await["spec"]["shards"], 8);
+}
+
+#[tokio::test]
 async fn keeping_less_needs_a_confirmation() {
     let broker = Broker::start().await;
     for flags in [
@@ -73,7 +102,9 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
     let before = stream(&broker, "payments").await;
     for (flags, code, words) in [
         ("payments", 2, "--retention-age"),
-        ("payments --shards 2", 2, "cannot change"),
+        ("payments --shards 2", 2, "clients before 0.6.0"),
+        ("payments --shards 512 --yes", 2, "256"),
+        ("orders --shards 8 --yes", 2, "add --discard-records"),
         ("payments --class memory --ring-bytes 1Gi", 2, "cannot change"),
         ("payments --retention-age 5s --yes", 2, "--retention-age: "),
         ("payments --retention-age forever", 2, "36500d"),
