@@ -14,6 +14,11 @@ use crate::{
     shared::{ClusterReference, DeletionPolicy},
 };
 
+/// CEL rule: a stream never gets fewer shards. It compares with the status, so that a number which the brokers have refused can be
+/// taken back. They know which higher numbers are allowed, and name them.
+const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(oldSelf.status) || !has(oldSelf.status.shards) \
+    || self.spec.shards >= oldSelf.status.shards";
+
 /// Desired state of a stream.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
@@ -27,6 +32,9 @@ use crate::{
     shortname = "fxs",
     category = "felix",
     doc = "A stream in a FelixCluster of the same namespace: a named, sharded log of records.",
+    validation = Rule::new(KEEPS_ITS_SHARDS).message(
+        "spec.shards: keep at least the number in status.shards; for fewer shards, create another FelixStream"
+    ),
     printcolumn(
         name = "Ready",
         type_ = "string",
@@ -130,12 +138,11 @@ pub struct FelixStreamSpec {
         "class cannot change: create another FelixStream instead"
     ))]
     pub class: StreamClass,
-    /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It cannot change.
+    /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It can rise to a multiple, or
+    /// to any number with partitioner kafka or class memory. A memory stream then loses its records, and needs the annotation
+    /// felix.dev/discard-records-for-shards with the new number.
     #[serde(default = "one")]
     #[schemars(range(min = 1, max = 256))]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "shards cannot change: records would move between shards; create another FelixStream instead"
-    ))]
     pub shards: i32,
     /// With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -324,6 +331,10 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 255))]
     pub stream_name: Option<String>,
+    /// Number of shards that the stream has. While it differs from spec.shards, the condition Ready says why.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub shards: Option<i32>,
     /// ID of this incarnation of the stream. It changes when the stream starts empty again, as a memory stream does when its
     /// broker restarts.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -519,7 +519,6 @@ fn what_a_stream_is_made_of_cannot_change() {
         ("/streamName", json!("other"), "streamName cannot change"),
         ("/streamName", Value::Null, "cannot be added or removed"),
         ("/class", json!("durable"), "class cannot change"),
-        ("/shards", json!(2), "shards cannot change"),
         ("/partitioner", json!("kafka"), "partitioner cannot change"),
     ] {
         let spec = with(
@@ -535,6 +534,21 @@ fn what_a_stream_is_made_of_cannot_change() {
     let mut other = stream(&with(small_stream(), "/ringBytes", json!(16_777_216)));
     other.spec.deletion_policy = felix_crds::DeletionPolicy::Delete;
     check_update(&other, &unnamed).unwrap();
+}
+
+#[test]
+fn shards_can_be_lowered_only_to_what_the_stream_has() {
+    let asking = |shards: i32, held| FelixStream {
+        status: Some(felix_crds::FelixStreamStatus {
+            shards: held,
+            ..Default::default()
+        }),
+        ..durable("/shards", json!(shards))
+    };
+    for (from, to, held) in [(3, 12, Some(3)), (10, 3, Some(3)), (12, 1, None), (3, 3, Some(6))] {
+        check_update(&asking(to, held), &asking(from, held)).unwrap();
+    }
+    change_refused(&asking(3, Some(12)), &asking(12, Some(12)), "status.shards");
 }
 
 fn durable(pointer: &str, value: Value) -> FelixStream {

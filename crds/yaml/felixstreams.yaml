@@ -245,14 +245,14 @@ spec:
                   rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
               shards:
                 default: 1
-                description: Number of shards (partitions), among which records are divided by their keys. 1 by default. It cannot change.
+                description: |-
+                  Number of shards (partitions), among which records are divided by their keys. 1 by default. It can rise to a multiple, or
+                  to any number with partitioner kafka or class memory. A memory stream then loses its records, and needs the annotation
+                  felix.dev/discard-records-for-shards with the new number.
                 format: int32
                 maximum: 256.0
                 minimum: 1.0
                 type: integer
-                x-kubernetes-validations:
-                - message: 'shards cannot change: records would move between shards; create another FelixStream instead'
-                  rule: self == oldSelf
               slowSubscriber:
                 default:
                   allowBlock: false
@@ -401,6 +401,12 @@ spec:
                 maximum: 9007199254740991.0
                 minimum: 0.0
                 type: integer
+              shards:
+                description: Number of shards that the stream has. While it differs from spec.shards, the condition Ready says why.
+                format: int32
+                maximum: 256.0
+                minimum: 1.0
+                type: integer
               streamName:
                 description: Name of the stream for clients.
                 maxLength: 255
@@ -410,6 +416,9 @@ spec:
         - spec
         title: FelixStream
         type: object
+        x-kubernetes-validations:
+        - message: 'spec.shards: keep at least the number in status.shards; for fewer shards, create another FelixStream'
+          rule: self.spec.shards >= oldSelf.spec.shards || !has(oldSelf.status) || !has(oldSelf.status.shards) || self.spec.shards >= oldSelf.status.shards
     served: true
     storage: true
     subresources:

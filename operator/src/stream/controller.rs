@@ -11,6 +11,7 @@ use tokio::time::Instant;
 
 use super::{
     deletion::{self, Claim, Progress},
+    growth::{self, Shortfall},
     logs,
     lookup::{find, is_cluster_starting},
     plan::{self, Plan, ValidatedStream},
@@ -172,9 +173,10 @@ impl StreamReconciler {
             let why = "this stream waits until its brokers agree with spec.limits.defaultRetentionBytes; the condition LimitsApplied there says why they do not";
             return Ok(not_ready(stream, why));
         }
-        let wanted = &wanted.with_rules(stream, is_enforced);
+        let wanted = &mut wanted.with_rules(stream, is_enforced);
+        wanted.settings.shards = growth::shards_before(stream, found.as_ref());
         match plan::plan(wanted, found.as_ref()) {
-            Plan::Keep(held) => Ok(ready(stream, wanted, held, shared)),
+            Plan::Keep(held) => Ok(grown(stream, wanted, held, shared).await?),
             Plan::Put(request) => {
                 // The finalizer comes first, so that no stream is created that nobody would delete. An update goes ahead without
                 // it, because it may revoke a permission.
@@ -189,7 +191,7 @@ impl StreamReconciler {
                         if found.is_some_and(|found| found.stream.owner.is_none()) {
                             deletion::list_kept_streams(&self.context, stream, broker).await;
                         }
-                        Ok(ready(stream, wanted, response.stream, shared))
+                        Ok(grown(stream, wanted, response, shared).await?)
                     }
                     (Err(BrokerApiError::Rejected { body: refusal, .. }), Some(found))
                         if refusal.code == "Immutable" =>
@@ -364,10 +366,10 @@ async fn confirmed_by_list(
     let incarnation = status::incarnation_in_status(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
     let wanted = &wanted.with_rules(stream, !broker.is_open);
-    if !plan::is_up_to_date(wanted, &held) || held.incarnation != incarnation {
+    if !plan::is_up_to_date(wanted, &held) || held.incarnation != incarnation || held.is_growing() {
         return None;
     }
-    let outcome = ready(stream, wanted, held, broker);
+    let outcome = ready(stream, wanted, held, None, broker);
     // The list may be older than the status, so it must never change the status.
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
 }
@@ -435,14 +437,36 @@ fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -
         &stream.spec.cluster_ref.name,
         &stream_name(stream),
     );
+    let change = if path == "spec.shards" {
+        "be lowered"
+    } else {
+        "change"
+    };
     format!(
-        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot change. To keep \
+        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot {change}. To keep \
          that stream, choose another streamName here. To delete it with its records, so that this one can be created: {delete}"
     )
 }
 
-/// The outcome for a stream that matches its spec. It warns if the rings do not fit into a broker's memory.
-fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &SharedBroker) -> Outcome {
+/// The outcome for a stream that matches its spec in all but perhaps its shards, after an attempt to add those.
+async fn grown(
+    stream: &FelixStream,
+    wanted: &ValidatedStream,
+    mut held: StreamResponse,
+    broker: &SharedBroker,
+) -> Result<Outcome, BrokerApiError> {
+    let shortfall = growth::grow(stream, wanted, &mut held, broker).await?;
+    Ok(ready(stream, wanted, held.stream, shortfall, broker))
+}
+
+/// The outcome for a stream that is served. It warns if the rings do not fit into a broker's memory.
+fn ready(
+    stream: &FelixStream,
+    wanted: &ValidatedStream,
+    held: Stream,
+    shortfall: Option<Shortfall>,
+    broker: &SharedBroker,
+) -> Outcome {
     let brokers = i64::from(broker.replicas.max(1));
     let shards_each = (i64::from(stream.spec.shards) + brokers - 1) / brokers;
     let asked = shards_each.saturating_mul(stream.spec.ring_bytes);
@@ -466,6 +490,8 @@ fn ready(stream: &FelixStream, wanted: &ValidatedStream, held: Stream, broker: &
         name: wanted.name.clone(),
         bad_rule: rules::unknown_issuer(stream, &broker.authentication),
         unchecked: rules::unchecked(stream, &held),
+        shards: held.spec.shards,
+        shortfall,
         incarnation: held.incarnation,
         losses: held.losses,
         is_restored: held.restored_at.is_some(),
@@ -503,8 +529,8 @@ mod tests {
     fn refusal(status: u16, code: &str) -> BrokerApiError {
         let refusal = ErrorBody {
             code: code.to_owned(),
-            message: "shards cannot change".to_owned(),
-            field: Some("spec.shards".to_owned()),
+            message: "class cannot change".to_owned(),
+            field: Some("spec.class".to_owned()),
             owner: Some("FelixStream/team-a/first".to_owned()),
             ..ErrorBody::default()
         };
@@ -530,7 +556,7 @@ mod tests {
                 panic!("{code}")
             };
             assert!(
-                message.contains("spec.shards") && message.contains("cannot change"),
+                message.contains("spec.class") && message.contains("cannot change"),
                 "{message}"
             );
         }

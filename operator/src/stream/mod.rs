@@ -2,6 +2,7 @@
 
 mod controller;
 mod deletion;
+mod growth;
 mod logs;
 mod lookup;
 mod plan;

@@ -41,7 +41,7 @@ pub(crate) enum Plan {
     /// Create or update the stream.
     Put(PutStream<Value>),
     /// The stream already matches.
-    Keep(Stream),
+    Keep(StreamResponse),
     /// The broker has recorded another owner.
     Taken {
         /// The stream's present owner.
@@ -105,7 +105,7 @@ pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> 
                 };
             }
             Some(_) if is_up_to_date(stream, &found.stream) => {
-                return Plan::Keep(found.stream.clone());
+                return Plan::Keep(found.clone());
             }
             _ => {}
         }
@@ -235,7 +235,7 @@ mod tests {
         let orders = orders();
         assert_eq!(
             plan(&orders, Some(&found(Some(&orders.owner), &orders.settings))),
-            Plan::Keep(found(Some(&orders.owner), &orders.settings).stream)
+            Plan::Keep(found(Some(&orders.owner), &orders.settings))
         );
         let mut drifted = orders.settings.clone();
         drifted.ring_bytes = Some(1 << 20);

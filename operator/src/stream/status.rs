@@ -5,25 +5,29 @@ use std::time::Duration;
 use felix_admin::{KAFKA_OWNER, Storage};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
-use super::logs;
+use super::{growth::Shortfall, logs};
 use crate::{brokers::log_conditions::with_warning, k8s::names::DELETE_STREAMS, runtime::failure::Obstacle};
 
 /// Requeue time of a ready stream, to detect drift at the broker.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
 /// Requeue time while no broker is reachable, or the name is taken.
 pub(super) const NOT_YET: Duration = Duration::from_secs(5);
-/// Requeue time while some shards wait for their broker.
+/// Requeue time while some shards wait for their broker, or a growth waits.
 const SHARDS_WAIT: Duration = Duration::from_secs(15);
 
 /// The outcome of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
-    /// The broker's stream matches the spec.
+    /// The broker's stream matches the spec, apart from a `shortfall`.
     Ready {
         /// The name that clients use.
         name: String,
         /// The stream's incarnation, which changes when it starts empty again.
         incarnation: String,
+        /// The number of shards that it has.
+        shards: u32,
+        /// Why it lacks shards of the spec, if it does.
+        shortfall: Option<Shortfall>,
         /// Rises whenever some of its shards lose records with a volume.
         losses: Option<u64>,
         /// Whether this incarnation was restored from a backup.
@@ -70,7 +74,15 @@ impl Outcome {
     /// The time until the next reconcile.
     pub(super) fn requeue(&self, resync: Duration) -> Duration {
         match self {
-            Self::Ready { waiting: Some(_), .. } => resync.min(SHARDS_WAIT),
+            Self::Ready {
+                shortfall: Some(Shortfall::InProgress),
+                ..
+            } => resync.min(NOT_YET),
+            Self::Ready { waiting: Some(_), .. }
+            | Self::Ready {
+                shortfall: Some(Shortfall::Waiting(_)),
+                ..
+            } => resync.min(SHARDS_WAIT),
             Self::Ready { .. } => resync.min(DRIFT_CHECK),
             Self::ClusterNotReady(_) | Self::NameTaken { .. } | Self::Failed(..) => NOT_YET,
             Self::Invalid(_)
@@ -82,7 +94,7 @@ impl Outcome {
         }
     }
 
-    fn ready(&self) -> Finding {
+    fn ready(&self, stream: &FelixStream) -> Finding {
         match self {
             Self::Invalid(message)
             | Self::Ready {
@@ -93,6 +105,11 @@ impl Outcome {
                 waiting: Some(message),
                 ..
             } => Finding::no("Ready", "ShardsWaiting", message.as_str()),
+            Self::Ready {
+                shortfall: Some(shortfall),
+                shards,
+                ..
+            } => shortfall.finding(stream, *shards),
             Self::Ready { name, .. } => {
                 Finding::yes("Ready", "Serving", format!("clients can use stream {name}"))
             }
@@ -151,6 +168,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     if let Outcome::Ready {
         name,
         incarnation,
+        shards,
         losses,
         default_retention_bytes,
         too_much,
@@ -160,6 +178,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     } = found
     {
         status.stream_name = Some(name.clone());
+        status.shards = (*shards).try_into().ok();
         status.incarnation = Some(incarnation.clone());
         status.default_retention_bytes = default_retention_bytes.and_then(|bytes| bytes.try_into().ok());
         lost_shards = losses.map(|count| format!("{incarnation}{}{count}", logs::IN_PART));
@@ -188,7 +207,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
             .iter()
             .map(|lost| logs::loss(stream, lost)),
     );
-    let mut findings = vec![with_warning(outcome.ready(), &troubles)];
+    let mut findings = vec![with_warning(outcome.ready(stream), &troubles)];
     findings.extend(troubles);
     findings.extend(remarks);
     let generation = stream.metadata.generation.unwrap_or_default();
@@ -233,6 +252,8 @@ mod tests {
         Outcome::Ready {
             name: "orders".to_owned(),
             incarnation: "1".to_owned(),
+            shards: 1,
+            shortfall: None,
             too_much: None,
             bad_rule: None,
             unchecked: None,

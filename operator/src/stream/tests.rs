@@ -4,6 +4,7 @@ mod access;
 mod compaction;
 mod compression;
 mod durable;
+mod growth;
 mod ids;
 mod limits;
 mod partitioner;
@@ -79,9 +80,9 @@ impl Held {
                 (200, json!({ "catalogueVersion": 2 }))
             }
             ("PUT", Some(name))
-                if held
-                    .get(&name)
-                    .is_some_and(|held| held["spec"]["shards"] != asked.body["spec"]["shards"]) =>
+                if held.get(&name).is_some_and(|held| {
+                    held["spec"]["shards"].as_u64() > asked.body["spec"]["shards"].as_u64()
+                }) =>
             {
                 (
                     409,
@@ -89,6 +90,7 @@ impl Held {
                 )
             }
             ("PUT", Some(name)) => {
+                let name = name.split('?').next().unwrap().to_owned();
                 let stream = json!({
                     "name": name, "incarnation": format!("life of {name}"),
                     "owner": asked.body["owner"], "spec": asked.body["spec"],
@@ -585,7 +587,7 @@ async fn a_stream_that_outlives_its_object_is_listed_until_another_object_takes_
 }
 
 #[tokio::test]
-async fn one_command_deletes_the_stream_that_is_in_the_way_of_another_number_of_shards() {
+async fn one_command_deletes_the_stream_that_is_in_the_way_of_fewer_shards() {
     // The operator has either seen the deletion, or the object was recreated at once.
     for seen in [true, false] {
         let lab = lab(2).await;
@@ -596,13 +598,14 @@ async fn one_command_deletes_the_stream_that_is_in_the_way_of_another_number_of_
         if seen {
             release(&lab.context, &gone).await.unwrap();
         }
+        lab.edit_held("stream-0", "/spec/shards", json!(4));
         applied["spec"]["shards"] = json!(2);
         applied["status"] = Value::Null;
         lab.api.put(&stream, applied);
         lab.reconcile("stream-0").await;
         assert_eq!(lab.ready("stream-0"), "Refused");
         let reported = lab.message("stream-0");
-        assert!(reported.contains("with shards: 1"), "{reported}");
+        assert!(reported.contains("with shards: 4"), "{reported}");
         let (_, annotation) = reported
             .split_once("kubectl annotate felixcluster demo --namespace ns --overwrite ")
             .unwrap_or_else(|| panic!("{reported}"));

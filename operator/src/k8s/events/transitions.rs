@@ -15,7 +15,8 @@ const TRANSIENT: [&str; 8] = [
     "WaitingForBrokers",
 ];
 /// Reasons that result from a user's request.
-const REQUESTED: [&str; 9] = [
+const REQUESTED: [&str; 10] = [
+    "AddingShards",
     "CorrectingStorage",
     "Recovering",
     "Restarting",

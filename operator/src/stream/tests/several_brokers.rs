@@ -42,6 +42,26 @@ async fn a_new_stream_waits_until_all_brokers_have_joined() {
 }
 
 #[tokio::test]
+async fn more_shards_wait_until_all_brokers_have_joined() {
+    let joined = Arc::new(Mutex::new(3));
+    let seen = joined.clone();
+    let lab = three(move |_| cluster_view(&vec![true; *seen.lock().unwrap()])).await;
+    lab.reconcile("stream-0").await;
+    lab.edit(CLUSTER, "/spec/replicas", json!(5));
+    lab.edit(
+        &path("stream-0"),
+        "/spec",
+        json!({ "clusterRef": { "name": "demo" }, "shards": 5 }),
+    );
+    for (brokers, reason) in [(4, "GrowthWaiting"), (5, "Serving")] {
+        *joined.lock().unwrap() = brokers;
+        pass(Duration::from_secs(60)).await;
+        lab.reconcile("stream-0").await;
+        assert_eq!(lab.ready("stream-0"), reason);
+    }
+}
+
+#[tokio::test]
 async fn streams_are_made_through_a_broker_that_has_a_majority() {
     let with_majority = Arc::new(Mutex::new(0));
     let chosen = with_majority.clone();

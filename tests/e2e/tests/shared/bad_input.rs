@@ -165,7 +165,7 @@ fn a_stream_that_cannot_be_is_refused_or_waits() -> Result<()> {
         space.await_ready(Kind::Stream, "early").await?;
 
         for (change, words) in [
-            (json!({ "spec": { "shards": 2 } }), "shards"),
+            (json!({ "spec": { "class": "durable" } }), "class"),
             (
                 json!({ "spec": { "clusterRef": { "name": "other" } } }),
                 "clusterRef",
