@@ -137,6 +137,11 @@ def traffic() -> list[Panel]:
             "ratio near 1 points to small batches, to older publishers, or to records that do not compress.",
             {NAME: f"{plain} / ({stored} > 0)"},
         ).no_value("nothing published"),
+        graph(
+            "Shards at each broker",
+            "The stream's shards by the broker that leads them. Their sum rises when the stream gets more shards.",
+            at_each_broker(of_stream("felix_stream_shards_led")),
+        ).no_value("needs brokers of 0.6.0"),
     ]
 
 

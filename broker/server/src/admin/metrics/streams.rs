@@ -16,7 +16,7 @@ use crate::{
         Traffic,
         table::{
             STREAM_DELIVERED_BYTES, STREAM_DELIVERED_RECORDS, STREAM_OLDEST_ID_AGE, STREAM_PUBLISHED_BYTES,
-            STREAM_PUBLISHED_PLAIN_BYTES, STREAM_PUBLISHED_RECORDS, STREAM_STORED_BYTES,
+            STREAM_PUBLISHED_PLAIN_BYTES, STREAM_PUBLISHED_RECORDS, STREAM_SHARDS_LED, STREAM_STORED_BYTES,
         },
     },
     shards::streams::{MAX_SERIES, OTHERS, Stream},
@@ -35,6 +35,7 @@ pub(super) struct Reading {
     /// Since the last scrape.
     traffic: Traffic,
     stored_bytes: u64,
+    shards_led: u64,
     /// In seconds, for the shard whose ids reach back least far.
     oldest_id_age: Option<u64>,
 }
@@ -51,6 +52,7 @@ impl Reading {
             name: stream.name().clone(),
             traffic: stream.counters().take(),
             stored_bytes: shards.iter().map(|(_, shard)| shard.status().bytes).sum(),
+            shards_led: shards.len() as u64,
             oldest_id_age: oldest_id.map(|time| Duration::from_nanos(now.0.saturating_sub(time.0)).as_secs()),
         }
     }
@@ -62,6 +64,7 @@ pub(crate) struct StreamSeries {
     pub(super) stream: String,
     pub(super) traffic: Traffic,
     pub(super) stored_bytes: u64,
+    pub(super) shards_led: u64,
     pub(super) oldest_id_age: Option<u64>,
 }
 
@@ -108,6 +111,7 @@ impl StreamMetrics {
         }
         let mut series = Vec::new();
         let mut stored_by_others = 0;
+        let mut led_of_others = 0;
         let mut age_of_others = None;
         for (rank, (reading, mut counted)) in ranked.into_iter().enumerate() {
             counted.has_series = rank < MAX_SERIES;
@@ -117,11 +121,13 @@ impl StreamMetrics {
                     stream: reading.name.to_string(),
                     traffic: counted.total,
                     stored_bytes: reading.stored_bytes,
+                    shards_led: reading.shards_led,
                     oldest_id_age: reading.oldest_id_age,
                 });
             } else {
                 state.others += reading.traffic;
                 stored_by_others += reading.stored_bytes;
+                led_of_others += reading.shards_led;
                 age_of_others = reading.oldest_id_age.into_iter().chain(age_of_others).min();
             }
             state.streams.insert(reading.name, counted);
@@ -130,6 +136,7 @@ impl StreamMetrics {
             stream: OTHERS.to_owned(),
             traffic: state.others,
             stored_bytes: stored_by_others,
+            shards_led: led_of_others,
             oldest_id_age: age_of_others,
         }));
         series
@@ -164,6 +171,8 @@ pub(super) fn register_streams(registry: &mut Registry, streams: &[StreamSeries]
     counter(&STREAM_DELIVERED_BYTES, |traffic| traffic.delivered_bytes);
     let stored = streams.iter().map(|series| (label(series), series.stored_bytes));
     register(registry, &STREAM_STORED_BYTES, gauges(stored));
+    let led = streams.iter().map(|series| (label(series), series.shards_led));
+    register(registry, &STREAM_SHARDS_LED, gauges(led));
     let ages = streams
         .iter()
         .filter_map(|series| Some((label(series), series.oldest_id_age?)));
@@ -192,6 +201,7 @@ mod tests {
                     ..Traffic::default()
                 },
                 stored_bytes: 1,
+                shards_led: 2,
                 oldest_id_age: None,
             };
             self.now += Duration::from_secs(30);
@@ -218,9 +228,10 @@ mod tests {
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap();
         assert!(text.contains("felix_stream_published_bytes_total{stream=\"orders-9999\"} 7\n"));
         assert!(text.contains("felix_stream_stored_bytes{stream=\"_others\"} 9000\n"));
+        assert!(text.contains("felix_stream_shards_led{stream=\"_others\"} 18000\n"));
         let samples = text.lines().filter(|line| !line.starts_with('#')).count();
-        assert_eq!(samples, 6 * (MAX_SERIES + 1));
-        assert!(text.len() < 400 << 10, "{} bytes", text.len());
+        assert_eq!(samples, 7 * (MAX_SERIES + 1));
+        assert!(text.len() < 450 << 10, "{} bytes", text.len());
     }
 
     #[test]

@@ -45,6 +45,8 @@ metrics! {
         "Bytes of these deliveries, headers included";
     STREAM_STORED_BYTES = "gauge" "felix_stream_stored_bytes" ["stream"]
         "Bytes in the logs of the shards that this broker leads, or in their rings for a memory stream";
+    STREAM_SHARDS_LED = "gauge" "felix_stream_shards_led" ["stream"]
+        "Shards of a stream that this broker leads";
     STREAM_OLDEST_ID_AGE = "gauge" "felix_stream_oldest_id_age_seconds" ["stream"]
         "Age of the oldest id that a shard remembers; the lowest of the shards that this broker leads";
     PUBLISH_ACK = "histogram" "felix_publish_ack_seconds" [""]
