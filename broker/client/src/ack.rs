@@ -45,12 +45,22 @@ impl Ack {
         self.index
     }
 
+    /// The batch that has the record now, and its index there.
+    fn place(&self) -> (&BatchAck, u32) {
+        let mut place = (&*self.batch, self.index);
+        while let Some((batch, index)) = place.0.forwarded_to(place.1) {
+            place = (batch, *index);
+        }
+        place
+    }
+
     /// The result, if it has already arrived.
     pub fn try_take(&self) -> Option<Result<Receipt, PublishError>> {
-        let receipt = self.batch.receipt(self.index)?;
+        let (batch, index) = self.place();
+        let receipt = batch.receipt(index)?;
         // Relaxed ordering is enough, because the flag guards no other data.
         if receipt.is_err() && !self.has_reported.swap(true, Ordering::Relaxed) {
-            self.batch.reported(self.records);
+            batch.reported(self.records);
         }
         Some(receipt)
     }
@@ -60,12 +70,22 @@ impl Future for Ack {
     type Output = Result<Receipt, PublishError>;
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
-        if let Some(receipt) = self.try_take() {
-            return Poll::Ready(receipt);
+        loop {
+            if let Some(receipt) = self.try_take() {
+                return Poll::Ready(receipt);
+            }
+            if let Some((batch, index)) = self.batch.forwarded_to(self.index).cloned() {
+                self.batch = batch;
+                self.index = index;
+                self.waker = None;
+                continue;
+            }
+            self.waker = Some(self.batch.wait(self.waker, cx.waker()));
+            // Check again: the outcome may have arrived before the waker was registered.
+            if self.batch.outcome.get().is_none() {
+                return Poll::Pending;
+            }
         }
-        self.waker = Some(self.batch.wait(self.waker, cx.waker()));
-        // Check again: the result may have arrived before the waker was registered.
-        self.try_take().map_or(Poll::Pending, Poll::Ready)
     }
 }
 
@@ -87,7 +107,8 @@ impl IdAck {
     }
 
     fn complete(&self, receipt: Receipt) -> IdReceipt {
-        let outcome = self.0.batch.outcome.get();
+        let (batch, _) = self.0.place();
+        let outcome = batch.outcome.get();
         IdReceipt {
             duplicate: matches!(outcome, Some(Outcome::Stored(ack)) if ack.duplicate),
             ..receipt.into()
@@ -192,7 +213,12 @@ pub(crate) struct BatchAck {
 #[derive(Debug)]
 enum Outcome {
     Stored(felix_wire::Ack),
-    Failed { error: PublishError, reads: u64 },
+    Failed {
+        error: PublishError,
+        reads: u64,
+    },
+    /// The stream has grown. For each record, this has its new batch and its index there.
+    Forwarded(Vec<(Arc<BatchAck>, u32)>),
 }
 
 /// The wakers of the waiting futures. Usually there is at most one, which needs no allocation. There are never more wakers than
@@ -211,6 +237,23 @@ impl BatchAck {
             wakers: Mutex::new(Wakers::default()),
             unreported,
         })
+    }
+
+    /// The state for a batch that takes records of this one to `shard`.
+    pub(crate) fn for_shard(&self, shard: u32) -> Arc<Self> {
+        Self::new(shard, self.unreported.clone())
+    }
+
+    /// Makes each record's future wait for another batch, in which it has the given index.
+    pub(crate) fn forward(&self, places: Vec<(Arc<Self>, u32)>) {
+        self.resolve(Outcome::Forwarded(places));
+    }
+
+    fn forwarded_to(&self, index: u32) -> Option<&(Arc<Self>, u32)> {
+        let Outcome::Forwarded(places) = self.outcome.get()? else {
+            return None;
+        };
+        places.get(index as usize)
     }
 
     /// Resolves all futures: the batch is stored. Each batch is resolved once.
@@ -253,14 +296,15 @@ impl BatchAck {
     }
 
     fn receipt(&self, index: u32) -> Option<Result<Receipt, PublishError>> {
-        self.outcome.get().map(|outcome| match outcome {
-            Outcome::Stored(ack) => Ok(Receipt {
+        match self.outcome.get()? {
+            Outcome::Stored(ack) => Some(Ok(Receipt {
                 shard: self.shard,
                 offset: ack.base_offset.plus(index.into()).0,
                 reached: ack.reached,
-            }),
-            Outcome::Failed { error, .. } => Err(error.clone()),
-        })
+            })),
+            Outcome::Failed { error, .. } => Some(Err(error.clone())),
+            Outcome::Forwarded(_) => None,
+        }
     }
 
     /// Registers a waker in the given slot, or in a new one. Returns the slot.

@@ -371,6 +371,11 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
             "{code}: deliver_at is not within the stream's retention of {detail} s; give an earlier time, or raise retention.age."
         );
     }
+    if code == ErrorCode::ShardsGrown {
+        return format!(
+            "{code}: the stream has grown to {detail} shards, so the batch's keys no longer share a shard, and it is not stored; make a batch for each key, or use send."
+        );
+    }
     if code == ErrorCode::RateLimited && detail > 0 {
         return format!(
             "the broker refused: {code}: the shard has reached its stream's rate limit of {detail} bytes a second; slow down, or raise publishBytesPerSecond."
@@ -392,6 +397,18 @@ fn refusal(code: ErrorCode, detail: u64) -> String {
 }
 
 impl PublishError {
+    /// The refusal of a record whose shard was chosen before the stream grew to so many shards.
+    pub(crate) fn grown(shards: u32) -> Self {
+        Self::Refused {
+            code: ErrorCode::ShardsGrown,
+            detail: shards.into(),
+        }
+    }
+
+    pub(crate) fn is_grown(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if *code == ErrorCode::ShardsGrown)
+    }
+
     /// The refusal that the broker would give a record that is not due within a retention of so many seconds.
     pub(crate) const fn beyond_retention(seconds: u64) -> Self {
         Self::Refused {
@@ -537,6 +554,11 @@ pub enum SubscribeError {
 }
 
 impl SubscribeError {
+    /// Whether the reader has to learn the stream's present layout. The program never gets this error from an open subscription.
+    pub(crate) fn is_grown(&self) -> bool {
+        matches!(self, Self::Refused { code, .. } if *code == ErrorCode::ShardsGrown)
+    }
+
     /// Whether the leader of a shard is unavailable.
     pub(crate) fn is_unavailable(&self) -> bool {
         matches!(self, Self::Refused { code, .. } if *code == ErrorCode::NotLeader)

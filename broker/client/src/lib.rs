@@ -39,6 +39,7 @@ mod error;
 mod frames;
 mod group;
 mod inbox;
+mod layout;
 mod link;
 mod liveness;
 mod lock;

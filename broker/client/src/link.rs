@@ -22,7 +22,7 @@ use std::time::{Duration, Instant, SystemTime};
 use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
     Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_PUNCTUATED_NAMES, FEATURE_RENEWAL,
-    Frame, Metadata, MetadataRequest, Owner, Partitioner, StreamName, Welcome,
+    Frame, MetadataRequest, Owner, Partitioner, StreamName, Welcome,
 };
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
@@ -33,6 +33,7 @@ use crate::connect::{Dialed, Dialer, dial_any, encoded};
 use crate::credit::Credits;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
+use crate::layout::Layout;
 use crate::liveness::{WaitingPublishers, monitor};
 use crate::lock::lock;
 use crate::route::RouteTable;
@@ -571,10 +572,7 @@ impl Link {
     }
 
     /// Requests a stream's metadata.
-    pub(crate) async fn metadata(
-        &self,
-        stream: StreamName,
-    ) -> Result<(Metadata, Partitioner), MetadataError> {
+    pub(crate) async fn metadata(&self, stream: StreamName) -> Result<Layout, MetadataError> {
         // An older broker would close the connection, with all its publishers and subscriptions.
         if !stream.is_plain() && self.welcome.features & FEATURE_PUNCTUATED_NAMES == 0 {
             return Err(MetadataError::Refused {
@@ -588,8 +586,13 @@ impl Link {
             .ask(Frame::MetadataRequest(MetadataRequest { stream }))
             .await?
         {
-            Ok(Frame::Metadata(metadata)) => Ok((metadata, Partitioner::Felix)),
-            Ok(Frame::KafkaMetadata(metadata)) => Ok((metadata, Partitioner::Kafka)),
+            Ok(Frame::Metadata(metadata)) => Ok(Layout::new(metadata, Partitioner::Felix)),
+            Ok(Frame::KafkaMetadata(metadata)) => Ok(Layout::new(metadata, Partitioner::Kafka)),
+            Ok(Frame::GrownMetadata(grown)) => Ok(Layout {
+                metadata: grown.metadata,
+                partitioner: grown.partitioner,
+                growths: grown.growths,
+            }),
             Ok(other) => Err(wrong_response(&other).into()),
             Err(ErrorFrame { code, message, .. }) => Err(MetadataError::Refused { code, message }),
         }

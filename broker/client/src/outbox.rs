@@ -1,11 +1,12 @@
 //! [`Outbox`]: the buffer of a publisher for one shard. It holds the open batch, which accepts records, and the sealed batches
 //! until the broker has answered them. This file decides when a batch is sent, `pacing` keeps to a rate limit, and `retry`
-//! handles the batches that were not acknowledged.
+//! handles the batches that were not acknowledged. `rehash` moves records to other shards when the stream has grown.
 //!
 //! All of it is pure: it does no IO, reads no clock and never waits.
 
 mod decision;
 mod pacing;
+mod rehash;
 mod retry;
 #[cfg(test)]
 mod tests;
@@ -25,6 +26,7 @@ use crate::error::PublishError;
 use crate::record::{self, Record};
 use decision::Progress;
 use pacing::Pacing;
+pub(crate) use rehash::Unsent;
 pub(crate) use retry::{LINGER_DIVISOR, Next};
 
 /// The limits of one shard's outbox. They count bytes before compression.
@@ -67,6 +69,8 @@ struct Open {
     since: Instant,
     /// Whether it still waits for [`Limits::linger`] to pass.
     is_lingering: bool,
+    /// Whether the program has built it, so that it must not be split.
+    is_atomic: bool,
 }
 
 /// A batch that accepts no more records, and waits for the broker's answer.
@@ -78,6 +82,7 @@ struct Sealed {
     /// When its delivery timeout began, which is usually when its first record was pushed.
     since: Instant,
     progress: Progress,
+    is_atomic: bool,
 }
 
 impl Sealed {
@@ -105,7 +110,7 @@ pub(crate) struct Outbox {
     compression: Option<Compression>,
     pacing: Pacing,
     open: Option<Open>,
-    /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`].
+    /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`], and those that were [adopted](Self::adopt).
     sealed: VecDeque<Sealed>,
     /// The frames of the last sealed batches that are not yet written to QUIC.
     unwritten: VecDeque<Bytes>,
@@ -247,6 +252,7 @@ impl Outbox {
                 ack: self.batch_ack(),
                 since: now(),
                 is_lingering: !self.limits.linger.is_zero(),
+                is_atomic: false,
             });
         }
         let Some(open) = self.open.as_mut() else {
@@ -300,6 +306,7 @@ impl Outbox {
             ack: ack.clone(),
             since: now,
             is_lingering: false,
+            is_atomic: true,
         });
         self.seal()?;
         Ok(Ack::new(ack, 0, records))
@@ -352,37 +359,51 @@ impl Outbox {
         if !self.may_seal() {
             return Err(NotAccepted::Full);
         }
-        let origin = Origin {
+        self.seal_open();
+        Ok(())
+    }
+
+    fn next_origin(&self) -> Origin {
+        Origin {
             producer: self.producer,
             epoch: self.epoch,
             sequence: self.next_sequence,
-        };
+        }
+    }
+
+    fn seal_open(&mut self) {
+        let origin = self.next_origin();
         let Some(open) = self.open.take() else {
-            return Ok(());
+            return;
         };
         let plain_bytes = FRAME_HEAD_LEN + open.builder.len();
         let Some(batch) = felix_compression::seal(open.builder, origin, self.compression) else {
-            return Ok(());
+            return;
         };
-        self.next_sequence = self.next_sequence.plus(batch.records().into());
-        self.sealed_bytes += plain_bytes;
         // The next buffer is a quarter larger than this batch. So buffers grow with the load, and shrink with it.
         let usual = (plain_bytes * 5 / 4).min(self.limits.sealed_bytes);
         self.usual_bytes = usual.max(BUFFER_FIRST);
-        self.unwritten.push_back(batch.frame().clone());
-        self.sealed.push_back(Sealed {
+        self.enqueue(Sealed {
             batch,
             plain_bytes,
             ack: open.ack,
             since: open.since,
             progress: Progress::Held,
+            is_atomic: open.is_atomic,
         });
-        Ok(())
     }
 
-    /// The frame to write to QUIC now. `None` if all are written, or the next batch waits for a reservation.
+    fn enqueue(&mut self, sealed: Sealed) {
+        self.next_sequence = self.next_sequence.plus(sealed.batch.records().into());
+        self.sealed_bytes += sealed.plain_bytes;
+        self.unwritten.push_back(sealed.batch.frame().clone());
+        self.sealed.push_back(sealed);
+    }
+
+    /// The frame to write to QUIC now. `None` if all are written, or the next batch waits for a reservation or for acks.
     pub(crate) fn next_frame(&mut self) -> Option<&Bytes> {
-        let may_write = self.request_batch();
+        let unanswered = self.sealed.len() - self.unwritten.len();
+        let may_write = unanswered < MAX_UNACKED_BATCHES && self.request_batch();
         let batch = self.unwritten.front().filter(|_| may_write);
         self.pacing.control.front().or(batch)
     }

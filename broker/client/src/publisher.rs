@@ -1,6 +1,7 @@
 //! [`Publisher`]: the public interface for publishing. It chooses the shard of each record, and waits if that shard's buffer is
 //! full. The rest is done by the [`ShardPublisher`] of each shard.
 
+mod choice;
 mod ids;
 mod state;
 mod sticky;
@@ -13,17 +14,14 @@ use felix_wire::{
     BatchBuilder, Compression, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, Partitioner,
     ProducerId, PushError, ShardId, StreamName,
 };
-use tokio::sync::oneshot;
 
 use crate::ack::{Ack, more_severe};
-use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::error::{PublishError, debug_is_display};
-use crate::liveness::Waiting;
 use crate::outbox::{Limits, NotAccepted};
 use crate::record::{self, Record};
-use crate::route::Route;
-use crate::shard_publisher::{Destination, PendingReply, RecordLimits, ShardPublisher, SharedWindow};
+use crate::shard_publisher::{PendingReply, PublisherParams, PublisherSet, RecordLimits, ShardPublisher};
+use choice::{set_after, shard_of_batch};
 use sticky::StickyShard;
 
 /// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
@@ -119,63 +117,23 @@ impl PublisherBuilder {
 
     pub(crate) async fn open_once(&self) -> Result<Publisher, PublishError> {
         let stream = StreamName::new(&self.stream)?;
-        let (metadata, partitioner) = self.client.links().describe(&stream).await?;
-        let producer = ProducerId(rand::random());
-        let delivery_timeout = self.client.delivery_timeout();
-        let window = SharedWindow::new(delivery_timeout);
-        let mut shards = Vec::with_capacity(metadata.shards as usize);
-        for (shard, route) in (0..).zip(Route::to_shards(self.client.links(), &metadata)) {
-            let destination = Destination {
-                stream: stream.clone(),
-                incarnation: metadata.incarnation,
-                shards: metadata.shards,
-                partitioner,
-                shard: ShardId(shard),
-                producer,
-                request_timeout: self.request_timeout,
-            };
-            let links = self.client.links();
-            let shard = Arc::new(ShardPublisher::new(
-                destination,
-                links.clone(),
-                route,
-                self.limits,
-                window.clone(),
-                // A request that is not sent within its timeout is never sent.
-                self.request_timeout.unwrap_or(delivery_timeout),
-            ));
-            let waiting: Arc<dyn Waiting> = shard.clone();
-            links.waiting().add(Arc::downgrade(&waiting));
-            window.add(&shard);
-            shards.push(shard);
-        }
-        let is_sticky = !self.limits.linger.is_zero() && shards.len() > 1;
+        let layout = self.client.links().describe(&stream).await?;
+        let params = PublisherParams {
+            links: self.client.links().clone(),
+            limits: self.limits,
+            delivery_timeout: self.client.delivery_timeout(),
+            request_timeout: self.request_timeout,
+        };
+        let is_sticky = !self.limits.linger.is_zero();
         // Otherwise publishers that send only one batch would all choose the first shard.
         let first_shard = if is_sticky { rand::random::<u16>() } else { 0 };
         // From here on, dropping the publisher ends the tasks.
         let publisher = Publisher::new(Arc::new(Inner {
-            producer,
-            partitioner,
-            shards,
+            first: PublisherSet::new(params, layout),
             next_shard: AtomicUsize::new(usize::from(first_shard)),
             sticky: is_sticky.then(StickyShard::default),
         }));
-        let mut openings = Vec::with_capacity(publisher.inner.shards.len());
-        for shard in &publisher.inner.shards {
-            let (sender, receiver) = oneshot::channel();
-            // The caller may have stopped waiting.
-            let task = shard.clone().run(move |opened| drop(sender.send(opened)));
-            tokio::spawn(task);
-            openings.push(receiver);
-        }
-        let until = tokio::time::Instant::now() + delivery_timeout;
-        for (shard, opened) in publisher.inner.shards.iter().zip(openings) {
-            match tokio::time::timeout_at(until, opened).await {
-                Ok(opened) => opened.map_err(|_| PublishError::Closed)??,
-                Err(_) => return Err(shard.not_opened(delivery_timeout)),
-            }
-        }
-        publisher.inner.any_open(until, delivery_timeout).await?;
+        publisher.inner.first.open().await?;
         Ok(publisher)
     }
 }
@@ -186,6 +144,7 @@ impl PublisherBuilder {
 pub struct Publisher {
     inner: Arc<Inner>,
     /// For each shard, the number of failed records that this clone has reported, or that failed before it was created.
+    /// The publishers after a growth count their failures with those of the first set.
     reported: Box<[AtomicU64]>,
 }
 
@@ -196,12 +155,11 @@ impl Clone for Publisher {
 }
 
 struct Inner {
-    producer: ProducerId,
-    partitioner: Partitioner,
-    shards: Vec<Arc<ShardPublisher>>,
+    /// The publishers for the shards that the stream had at the opening.
+    first: Arc<PublisherSet>,
     /// The round-robin counter for records without a key.
     next_shard: AtomicUsize,
-    /// Set if the publisher has a linger and several shards.
+    /// Set if the publisher has a linger.
     sticky: Option<StickyShard>,
 }
 
@@ -234,6 +192,7 @@ pub enum TrySendError {
 impl Publisher {
     fn new(inner: Arc<Inner>) -> Self {
         let reported = inner
+            .first
             .shards
             .iter()
             .map(|shard| shard.unreported().records().into());
@@ -248,17 +207,24 @@ impl Publisher {
     ///
     /// Records sent one after the other to one shard are stored in that order, unless one of them is refused.
     pub async fn send(&self, record: Record<'_>) -> Result<Ack, PublishError> {
-        let shard = self.shard_of_record(record.key_bytes())?;
-        match shard.try_send(&record, false) {
-            Ok(ack) => Ok(ack),
-            Err(NotAccepted::Never(error)) => Err(error),
-            Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_send(&record, true)).await,
+        let mut set = &*self.inner.first;
+        loop {
+            let shard = self.shard_of_record(&mut set, record.key_bytes())?;
+            let sent = match shard.try_send(&record, false) {
+                Ok(ack) => return Ok(ack),
+                Err(NotAccepted::Never(error)) => Err(error),
+                Err(NotAccepted::Full) => shard.when_capacity(|| shard.try_send(&record, true)).await,
+            };
+            match sent {
+                Ok(ack) => return Ok(ack),
+                Err(error) => set = set_after(set, error)?,
+            }
         }
     }
 
-    /// Like [`send`](Self::send), for a requester.
+    /// Like [`send`](Self::send), for a requester. After `ShardsGrown`, the caller sends the request again.
     pub(crate) async fn send_request(&self, record: &Record<'_>) -> Result<PendingReply, PublishError> {
-        let shard = self.shard_of_record(record.key_bytes())?;
+        let shard = self.shard_of_record(&mut self.newest(), record.key_bytes())?;
         match shard.try_request(record, false) {
             Ok(reply) => Ok(reply),
             Err(NotAccepted::Never(error)) => Err(error),
@@ -269,33 +235,32 @@ impl Publisher {
     /// Whether a shard's leader has told that the stream is compacted.
     #[doc(hidden)]
     pub fn is_compacted(&self) -> bool {
-        let mut limits = self.inner.shards.iter().filter_map(|shard| shard.limits());
+        let mut limits = self.newest().shards.iter().filter_map(|shard| shard.limits());
         limits.any(|limits| limits.is_compacted)
     }
 
     /// Sends a record if its shard's buffer has space. Unlike [`send`](Self::send), it takes more than a slow link can carry in time.
     pub fn try_send(&self, record: &Record<'_>) -> Result<Ack, TrySendError> {
-        let shard = self.shard_of_record(record.key_bytes())?;
-        Ok(shard.try_buffer(record)?)
+        self.try_at_shard(record.key_bytes(), |_, shard| shard.try_buffer(record))
     }
 
     /// Creates an empty batch, for records without keys or with keys of one shard. Its first record decides the shard: that of
     /// the key, or else the next one round-robin. [`send`](Self::send) is just as fast and accepts all keys, because it forms
     /// batches for every shard automatically.
     pub fn batch(&self) -> Batch {
-        self.batch_for(self.next_shard().map(|shard| &**shard))
+        let set = self.newest();
+        self.batch_for(set, self.next_shard(set).map(|shard| &**shard))
     }
 
-    fn batch_for(&self, shard: Option<&ShardPublisher>) -> Batch {
-        let shards = u32::try_from(self.inner.shards.len()).unwrap_or(u32::MAX);
+    fn batch_for(&self, set: &PublisherSet, shard: Option<&ShardPublisher>) -> Batch {
         let (builder, limits) = shard.map(ShardPublisher::builder).unzip();
         Batch {
-            producer: self.inner.producer,
+            producer: self.inner.first.producer,
             builder,
             begun: None,
             shard: shard.map_or(ShardId(0), ShardPublisher::shard),
-            shards,
-            partitioner: self.inner.partitioner,
+            shards: set.count(),
+            partitioner: set.partitioner,
             limits: limits.unwrap_or_default(),
         }
     }
@@ -304,39 +269,48 @@ impl Publisher {
     /// is then a new batch for the same shard, and the acknowledgement of the sent batch is returned. If this future is dropped
     /// while it waits, `batch` is unchanged.
     pub async fn fill(&self, batch: &mut Batch, record: &Record<'_>) -> Result<Option<Ack>, PublishError> {
-        let shard = self.shard_of_batch(batch)?;
+        self.check_own(batch)?;
         match batch.push(record) {
             Ok(()) => return Ok(None),
             Err(PushBatchError::Full) if !batch.is_empty() => {}
             Err(error) => return Err(error.into()),
         }
-        let ack = match shard.try_send_batch(&mut batch.builder, false) {
-            Err(NotAccepted::Full) => {
-                shard
-                    .when_capacity(|| shard.try_send_batch(&mut batch.builder, true))
-                    .await?
-            }
-            Err(NotAccepted::Never(error)) => return Err(error),
-            Ok(ack) => ack,
-        };
-        let (builder, limits) = shard.builder();
-        batch.builder = Some(builder);
-        batch.begun = None;
-        batch.limits = limits;
+        let ack = self.send_records_of(batch).await?;
+        let set = self.newest();
+        *batch = self.batch_for(set, Some(&set.shards[batch.shard.0 as usize]));
         batch.push(record)?;
         Ok(Some(ack))
     }
 
     /// Sends a batch, and waits if the buffer is full. The returned future resolves to where the batch's first record was stored.
+    ///
+    /// If the stream grows first, and the batch's keys then belong to different shards, that future fails with
+    /// [`ShardsGrown`](crate::ErrorCode::ShardsGrown). Nothing of the batch is stored.
     pub async fn send_batch(&self, mut batch: Batch) -> Result<Ack, PublishError> {
-        let shard = self.shard_of_batch(&batch)?;
-        match shard.try_send_batch(&mut batch.builder, false) {
-            Ok(ack) => Ok(ack),
-            Err(NotAccepted::Never(error)) => Err(error),
-            Err(NotAccepted::Full) => {
-                shard
-                    .when_capacity(|| shard.try_send_batch(&mut batch.builder, true))
-                    .await
+        self.check_own(&batch)?;
+        self.send_records_of(&mut batch).await
+    }
+
+    async fn send_records_of(&self, batch: &mut Batch) -> Result<Ack, PublishError> {
+        let mut set = &*self.inner.first;
+        loop {
+            let shard = shard_of_batch(&mut set, batch);
+            let is_own_set = set.count() == batch.shards;
+            let mut attempt = |has_permit| match shard.try_send_batch(&mut batch.builder, has_permit) {
+                Err(NotAccepted::Never(error)) if is_own_set => {
+                    let successors = set_after(set, error).map_err(NotAccepted::Never)?;
+                    shard.forward_batch(&mut batch.builder, successors)
+                }
+                other => other,
+            };
+            let sent = match attempt(false) {
+                Ok(ack) => Ok(ack),
+                Err(NotAccepted::Never(error)) => Err(error),
+                Err(NotAccepted::Full) => shard.when_capacity(|| attempt(true)).await,
+            };
+            match sent {
+                Ok(ack) => return Ok(ack),
+                Err(error) => set = set_after(set, error)?,
             }
         }
     }
@@ -350,18 +324,23 @@ impl Publisher {
     /// Each clone reports once each failure since its creation, including those of records that other clones have sent. So a task
     /// that sends and flushes concurrently with others needs its own clone, created before it sends.
     pub async fn flush(&self) -> Result<(), PublishError> {
-        let shards = &self.inner.shards;
+        let shards = &self.inner.first.shards;
         // Read the counts first, so that concurrent flushes of this clone report the same failures.
         let reported: Vec<u64> = self
             .reported
             .iter()
             .map(|reported| reported.load(Ordering::Relaxed))
             .collect();
-        // Fix the targets of all shards now, so that records which are sent while the flush waits for one shard are not waited
-        // for at the next.
-        let held: Vec<_> = shards.iter().map(|shard| shard.begin_flush()).collect();
-        for (shard, all) in shards.iter().zip(held) {
-            shard.until_completed(all).await;
+        // A record only ever moves on to a later set.
+        let mut next = Some(&*self.inner.first);
+        while let Some(set) = next {
+            // Fix the targets of all shards now, so that records which are sent while the flush waits for one shard are not waited
+            // for at the next.
+            let held: Vec<_> = set.shards.iter().map(|shard| shard.begin_flush()).collect();
+            for (shard, all) in set.shards.iter().zip(held) {
+                shard.until_completed(all).await;
+            }
+            next = set.next();
         }
         let unreported =
             shards
@@ -384,13 +363,13 @@ impl Publisher {
     /// The stream's rate limit, in bytes a second for each shard, if it has delayed this publisher within the last three seconds.
     /// A stream that sheds refuses records with `RateLimited` instead.
     pub fn throttled(&self) -> Option<u64> {
-        self.inner.shards.iter().find_map(|shard| shard.throttled())
+        self.inner.first.all_shards().find_map(|shard| shard.throttled())
     }
 
     /// The compression that the stream has asked for, for benchmarks.
     #[doc(hidden)]
     pub fn compression(&self) -> Option<Compression> {
-        self.inner
+        self.newest()
             .shards
             .iter()
             .find_map(|shard| shard.limits()?.compression)
@@ -405,49 +384,19 @@ impl Publisher {
     /// Accepts no more records, and returns at once. Records that were sent are still delivered, and [`flush`](Self::flush)
     /// reports their outcome.
     pub fn begin_close(&self) {
-        for shard in &self.inner.shards {
-            shard.close();
-        }
+        self.inner.first.close();
     }
 
-    /// The shard of a batch. A batch of another publisher is refused, because that one may map keys to other shards.
-    fn shard_of_batch(&self, batch: &Batch) -> Result<&ShardPublisher, PublishError> {
-        if batch.producer != self.inner.producer {
+    /// Refuses a batch of another publisher, because that one may map keys to other shards.
+    fn check_own(&self, batch: &Batch) -> Result<(), PublishError> {
+        if batch.producer != self.inner.first.producer {
             return Err(PublishError::OtherPublisher);
         }
-        let shard = self.inner.shards.get(batch.shard.0 as usize);
-        shard.map(|shard| &**shard).ok_or(PublishError::OtherPublisher)
+        Ok(())
     }
 
-    fn shard_of_record(&self, key: Option<&[u8]>) -> Result<&ShardPublisher, PublishError> {
-        let shards = &self.inner.shards;
-        let shard = match key {
-            Some(key) if shards.len() > 1 => {
-                let count = u32::try_from(shards.len()).unwrap_or(u32::MAX);
-                shards.get(self.inner.partitioner.shard_of_key(key, count).0 as usize)
-            }
-            _ => match &self.inner.sticky {
-                Some(sticky) => sticky.choose(shards, || self.next_shard()),
-                None => self.next_shard(),
-            },
-        };
-        shard.map(|shard| &**shard).ok_or(PublishError::Closed)
-    }
-
-    /// The next shard round-robin, skipping those whose leader is unavailable if there are others.
-    ///
-    /// The counter guards no other data, and it is harmless if two senders pick the same shard.
-    fn next_shard(&self) -> Option<&Arc<ShardPublisher>> {
-        let shards = &self.inner.shards;
-        if shards.len() <= 1 {
-            return shards.first();
-        }
-        let next_shard = self.inner.next_shard.fetch_add(1, Ordering::Relaxed) % shards.len();
-        let (before, from) = shards.split_at(next_shard);
-        from.iter()
-            .chain(before)
-            .find(|shard| !shard.is_unavailable())
-            .or_else(|| from.first())
+    fn newest(&self) -> &PublisherSet {
+        self.inner.first.newest()
     }
 }
 
@@ -559,42 +508,17 @@ impl From<PushBatchError> for PublishError {
     }
 }
 
-impl Inner {
-    /// Waits until one shard is open. The shards whose leaders are unavailable adopt its limits.
-    async fn any_open(&self, until: tokio::time::Instant, waited: Duration) -> Result<(), PublishError> {
-        let mut pauses = Backoff::default();
-        loop {
-            if let Some(limits) = self.shards.iter().find_map(|shard| shard.limits()) {
-                for shard in &self.shards {
-                    shard.assume_limits(limits);
-                }
-                return Ok(());
-            }
-            let now = tokio::time::Instant::now();
-            if now >= until {
-                return Err(self
-                    .shards
-                    .first()
-                    .map_or(PublishError::Closed, |shard| shard.not_opened(waited)));
-            }
-            tokio::time::sleep_until(until.min(now + pauses.next_pause(0.0))).await;
-        }
-    }
-}
-
 impl std::fmt::Debug for Inner {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Publisher")
-            .field("shards", &self.shards.len())
+            .field("shards", &self.first.newest().count())
             .finish_non_exhaustive()
     }
 }
 
 impl Drop for Inner {
     fn drop(&mut self) {
-        for shard in &self.shards {
-            shard.close();
-        }
+        self.first.close();
     }
 }
 

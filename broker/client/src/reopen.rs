@@ -2,11 +2,12 @@
 
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorCode, ErrorKind, Partitioner, ShardId, StreamName};
+use felix_wire::{ErrorCode, ErrorKind, ShardId, StreamName};
 
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, MetadataError, SubscribeError};
 use crate::frames::ReadEnd;
+use crate::layout::{CountChange, Layout};
 use crate::link::Links;
 use crate::route::OpenError;
 
@@ -106,20 +107,21 @@ impl OpenFailure {
     }
 }
 
-/// Checks that a stream that was created again has as many shards as before, and the same `partitioner` if a filter has
-/// chosen its shards by that. Otherwise the reader would miss records.
-pub(crate) async fn check_shard_count(
+/// Fetches the stream's present layout. Fails if the stream was created again with other shards, or with another partitioner although
+/// a filter has chosen its shards by that. The reader would then miss records.
+pub(crate) async fn present_layout(
     links: &Links,
-    stream: &StreamName,
-    before: u32,
-    partitioner: Option<Partitioner>,
-) -> Result<(), OpenFailure> {
-    let (metadata, present) = links.describe(stream).await.map_err(failure_of_metadata)?;
-    let shards = metadata.shards;
-    if shards == before && partitioner.is_none_or(|former| former == present) {
-        Ok(())
-    } else {
-        Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))
+    known: &Layout,
+    has_filter: bool,
+) -> Result<Layout, OpenFailure> {
+    let present = links.describe_again(known).await.map_err(failure_of_metadata)?;
+    match known.change_to(&present) {
+        CountChange::Grown => Ok(present),
+        CountChange::Same if !has_filter || present.partitioner == known.partitioner => Ok(present),
+        CountChange::Same | CountChange::Former | CountChange::Unrelated => {
+            let shards = present.shards();
+            Err(OpenFailure::Final(SubscribeError::ShardsChanged { shards }))
+        }
     }
 }
 

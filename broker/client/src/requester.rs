@@ -80,13 +80,12 @@ impl Requester {
         let waited = self.timeout;
         let mut is_sent = false;
         let replied = tokio::time::timeout(waited, async {
-            let reply = tokio::select! {
-                biased;
-                reply = self.publisher.send_request(&record) => reply?,
-                error = self.delayed_by_rate_limit() => return Err(error),
-            };
-            is_sent = true;
-            reply.await.unwrap_or(Err(PublishError::NoReply { waited }))
+            loop {
+                match self.request_once(&record, &mut is_sent).await {
+                    Err(error) if error.is_grown() => is_sent = false,
+                    outcome => return outcome,
+                }
+            }
         });
         match replied.await {
             Ok(reply) => reply,
@@ -95,6 +94,17 @@ impl Requester {
                 reason: format!("the requester's buffer stayed full for {waited:?}"),
             }),
         }
+    }
+
+    async fn request_once(&self, record: &Record<'_>, is_sent: &mut bool) -> Result<Bytes, PublishError> {
+        let reply = tokio::select! {
+            biased;
+            reply = self.publisher.send_request(record) => reply?,
+            error = self.delayed_by_rate_limit() => return Err(error),
+        };
+        *is_sent = true;
+        let waited = self.timeout;
+        reply.await.unwrap_or(Err(PublishError::NoReply { waited }))
     }
 
     /// Completes after half the timeout, if a rate limit then delays this requester. Requests get into the buffer in order. If they

@@ -5,6 +5,8 @@
 //! what they have appended. So concurrent senders share batches without a timer. Only a publisher with a linger waits for one.
 
 mod replies;
+mod retiring;
+mod set;
 mod task;
 mod throttling;
 mod waiting;
@@ -17,15 +19,13 @@ use std::task::{Context, Poll, Waker};
 use std::time::{Duration, Instant};
 
 use felix_quic::{FrameClass, SendStream, WriteError};
-use felix_wire::{
-    BatchBuilder, Compression, ErrorCode, Incarnation, Partitioner, ProducerId, PublishOpened, ShardId,
-    StreamName,
-};
+use felix_wire::{BatchBuilder, Compression, ErrorCode, ProducerId, PublishOpened, ShardId, StreamName};
 use tokio::sync::{Notify, Semaphore};
 
 use crate::ack::{Ack, UnreportedFailures};
 use crate::error::PublishError;
 use crate::frames::code_of;
+use crate::layout::Layout;
 use crate::link::Links;
 use crate::liveness::Waiting;
 use crate::lock::lock;
@@ -36,17 +36,16 @@ use crate::send_window::Claim;
 use crate::state::{Reopening, TrackedShard};
 pub(crate) use replies::PendingReply;
 use replies::Replies;
+pub(crate) use set::{PublisherParams, PublisherSet};
 use task::{StreamEnd, ended_by};
 use throttling::Throttling;
-pub(crate) use window::SharedWindow;
+use window::SharedWindow;
 
 /// The shard that is published to, and the producer id.
 pub(crate) struct Destination {
     pub(crate) stream: StreamName,
-    /// The incarnation in which the stream had `shards` shards.
-    pub(crate) incarnation: Incarnation,
-    pub(crate) shards: u32,
-    pub(crate) partitioner: Partitioner,
+    /// The layout by which keys were mapped to this shard.
+    pub(crate) layout: Arc<Layout>,
     pub(crate) shard: ShardId,
     pub(crate) producer: ProducerId,
     /// For a requester, how long each request waits for its reply.
@@ -97,6 +96,8 @@ pub(crate) struct ShardPublisher {
     pub(crate) tracked: Arc<TrackedShard>,
     /// Whether `State::unavailable` is set. Senders read this without the lock.
     is_unavailable: AtomicBool,
+    /// Whether it is retired, and no sender waits here any more. Senders then go straight to the next [`PublisherSet`].
+    is_bypassed: AtomicBool,
     /// Timeout for a record's acknowledgement.
     delivery_timeout: Duration,
     window: SharedWindow,
@@ -129,8 +130,12 @@ struct State {
     throttling: Throttling,
     /// `None` until a shard of the publisher has been open.
     limits: Option<StreamLimits>,
-    /// Whether the stream has a new incarnation whose number of shards is not yet checked.
-    is_recreated: bool,
+    /// Whether the stream has grown or has a new incarnation, and its number of shards is not yet checked.
+    must_count_shards: bool,
+    /// Whether a publisher from before a growth may still hand records to this one.
+    may_inherit: bool,
+    /// The stream's new number of shards, once this publisher has handed its records on.
+    retired_for: Option<u32>,
     /// Wakes the task, if it sleeps.
     task: Option<Waker>,
     /// Whether senders wait for space in the outbox.
@@ -154,7 +159,7 @@ struct State {
 }
 
 impl ShardPublisher {
-    pub(crate) fn new(
+    fn new(
         destination: Destination,
         links: Arc<Links>,
         route: Route,
@@ -163,12 +168,12 @@ impl ShardPublisher {
         delivery_timeout: Duration,
     ) -> Self {
         let Destination {
-            incarnation,
             shard,
             producer,
             request_timeout,
             ..
         } = destination;
+        let incarnation = destination.layout.metadata.incarnation;
         let outbox = Outbox::new(shard, producer, incarnation, limits).with_request_timeout(request_timeout);
         Self {
             route,
@@ -176,6 +181,7 @@ impl ShardPublisher {
                 .shards()
                 .track(&destination.stream, shard, Reopening::InBackground),
             is_unavailable: AtomicBool::new(false),
+            is_bypassed: AtomicBool::new(false),
             destination,
             links,
             delivery_timeout,
@@ -192,7 +198,9 @@ impl ShardPublisher {
                 unavailable: None,
                 throttling: Throttling::default(),
                 limits: None,
-                is_recreated: false,
+                must_count_shards: false,
+                may_inherit: false,
+                retired_for: None,
                 task: None,
                 has_waiting_senders: false,
                 wait_queue: Arc::new(Semaphore::new(1)),
@@ -414,7 +422,7 @@ struct Task<'a>(&'a ShardPublisher);
 impl Drop for Task<'_> {
     fn drop(&mut self) {
         let state = self.0.lock();
-        let is_done = state.stopped.is_some() || (state.closing && state.outbox.is_idle());
+        let is_done = state.stopped.is_some() || state.retired_for.is_some() || state.is_drained();
         // A publisher that has failed for good reaches no shard, until the program closes it.
         if state.closing {
             self.0.tracked.set_unneeded();
@@ -496,8 +504,16 @@ impl State {
             None if self.closing => Err(NotAccepted::Never(PublishError::Closed)),
             // Otherwise a sender that never pauses would take all the space that others wait for.
             None if !has_permit && self.wait_queue.available_permits() == 0 => Err(NotAccepted::Full),
-            None => Ok(()),
+            None => match self.retired_for {
+                Some(shards) => Err(NotAccepted::Never(PublishError::grown(shards))),
+                None => Ok(()),
+            },
         }
+    }
+
+    /// Whether the publisher is closed, and has nothing left to deliver.
+    fn is_drained(&self) -> bool {
+        self.closing && !self.may_inherit && self.outbox.is_idle()
     }
 
     /// When the next batch times out: the oldest one in the outbox, or else one that would begin now.

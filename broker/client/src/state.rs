@@ -5,11 +5,12 @@
 mod observer;
 mod shards;
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Weak};
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Arc, Mutex, Weak};
 use std::time::{Duration, Instant};
 
 use crate::link::Links;
+use crate::lock::lock;
 pub(crate) use observer::Observer;
 pub(crate) use shards::{Reopening, TrackedShard, TrackedShards};
 
@@ -126,28 +127,34 @@ impl StateChanges {
 
 /// The shards of one publisher or subscription. The Python binding checks them while a commit has borrowed the subscription.
 #[doc(hidden)]
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Reachability {
     links: Weak<Links>,
-    shards: Vec<Weak<TrackedShard>>,
+    shards: Arc<Mutex<Vec<Weak<TrackedShard>>>>,
 }
 
 impl Reachability {
     pub(crate) fn new<'a>(links: &Arc<Links>, shards: impl Iterator<Item = &'a Arc<TrackedShard>>) -> Self {
         Self {
             links: Arc::downgrade(links),
-            shards: shards.map(Arc::downgrade).collect(),
+            shards: Arc::new(Mutex::new(shards.map(Arc::downgrade).collect())),
         }
     }
 
-    /// Those of the shards that are unreachable now.
+    /// Adds a shard, also to the clones.
+    pub(crate) fn add(&self, shard: &Arc<TrackedShard>) {
+        lock(&self.shards).push(Arc::downgrade(shard));
+    }
+
+    /// Those of the shards that are unreachable now, in ascending order.
     pub fn unreachable_shards(&self) -> Vec<u32> {
         let Some(links) = self.links.upgrade() else {
             return Vec::new();
         };
         Observer::start(&links);
-        let shards = self.shards.iter().filter_map(Weak::upgrade).collect();
+        let shards = lock(&self.shards).iter().filter_map(Weak::upgrade).collect();
         let shards = unreachable(&links, links.established().is_some(), shards);
-        shards.iter().map(|tracked| tracked.shard.0).collect()
+        let numbers: BTreeSet<_> = shards.iter().map(|tracked| tracked.shard.0).collect();
+        numbers.into_iter().collect()
     }
 }

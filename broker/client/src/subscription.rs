@@ -3,28 +3,34 @@
 
 mod end;
 mod filter;
+mod growth;
 mod named;
 mod opening;
+mod order;
 mod reader;
 mod state;
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
+use std::time::Instant;
 
 use felix_wire::{
-    ErrorCode, ErrorKind, KeyPattern, Nanos, Offset, ShardId, SlowPolicy, StreamClass, StreamName,
-    SubscriptionName,
+    ErrorCode, ErrorKind, KeyPattern, Nanos, Offset, ShardId, SlowPolicy, StreamName, SubscriptionName,
 };
 
+use crate::backoff::Backoff;
 use crate::client::Client;
 use crate::cursor::Cursor;
 use crate::error::{ConnectError, SubscribeError};
 use crate::inbox::Inbox;
+use crate::layout::Layout;
 use crate::position::Position;
 use crate::received::BatchDelivery;
 use crate::record::Delivery;
 use crate::route::Route;
+use crate::state::Reachability;
+use growth::NextLayout;
 use named::Named;
 use opening::SubscribeParams;
 use reader::{ShardReader, open_together};
@@ -121,7 +127,7 @@ impl SubscribeBuilder {
         self
     }
 
-    /// Reads only this shard, counted from 0. A [named](Self::name) subscription always reads all shards.
+    /// Reads only this shard, counted from 0, even after the stream has grown. A [named](Self::name) subscription always reads all shards.
     #[must_use]
     pub fn shard(mut self, shard: u32) -> Self {
         self.shard = Some(shard);
@@ -170,7 +176,20 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
-        self.client.when_ready(|| self.open_once()).await
+        self.client.when_ready(|| self.open_through_growth()).await
+    }
+
+    /// The stream may grow between its description and the opening of its shards.
+    async fn open_through_growth(&self) -> Result<Subscription, SubscribeError> {
+        let begun = Instant::now();
+        let mut pauses = Backoff::default();
+        loop {
+            match self.open_once().await {
+                Err(error) if error.is_grown() && begun.elapsed() < self.client.delivery_timeout() => {}
+                opened => return opened,
+            }
+            tokio::time::sleep(pauses.next_pause(rand::random())).await;
+        }
     }
 
     fn checked_name(&self) -> Result<Option<SubscriptionName>, SubscribeError> {
@@ -191,7 +210,8 @@ impl SubscribeBuilder {
         let filter = self.checked_filter()?;
         let links = self.client.links();
         let delivery_timeout = self.client.delivery_timeout();
-        let (metadata, partitioner) = links.describe(&stream).await?;
+        let layout = links.describe(&stream).await?;
+        let metadata = &layout.metadata;
         if let Some(shard) = self.shard.filter(|shard| *shard >= metadata.shards) {
             let last = metadata.shards.saturating_sub(1);
             return Err(SubscribeError::Refused {
@@ -200,13 +220,15 @@ impl SubscribeBuilder {
             });
         }
         let params = Arc::new(SubscribeParams {
-            routes: Route::to_shards(links, &metadata),
+            routes: Route::to_shards(links, metadata)
+                .into_iter()
+                .map(Arc::new)
+                .collect(),
             stream,
             incarnation: metadata.incarnation,
-            shards: metadata.shards,
-            partitioner,
-            has_log: metadata.class != StreamClass::Memory,
-            named: name.map(|name| Named::new(name, metadata.shards)),
+            named: name.map(|name| Arc::new(Named::new(name, metadata.shards))),
+            layout,
+            only_shard: self.shard,
             filter,
             policy: self.policy,
             window: self.window,
@@ -222,14 +244,19 @@ impl SubscribeBuilder {
         let shards = opened.unwrap_or_else(|_| {
             Err(unavailable.unwrap_or_else(|| links.not_opened(delivery_timeout).into()))
         })?;
-        Ok(Subscription {
+        let mut subscription = Subscription {
+            reachability: Reachability::new(links, shards.iter().map(|shard| &shard.tracked)),
             params,
             shards,
             resumed_from: self.position.clone(),
             current_shard: 0,
             failed: None,
             ended: false,
-        })
+            next_layout: None,
+            has_held_shards: false,
+        };
+        subscription.hold_added_shards();
+        Ok(subscription)
     }
 
     /// Opens all shards. While it waits for the leader of one, `unavailable` holds the broker's error.
@@ -238,13 +265,13 @@ impl SubscribeBuilder {
         params: &Arc<SubscribeParams>,
         unavailable: &mut Option<SubscribeError>,
     ) -> Result<Vec<ShardReader>, SubscribeError> {
-        let numbers = filter::shards_to_read(params, self.shard)?;
+        let numbers = filter::shards_to_read(params)?;
         let reader = |&shard: &u32| {
             let cursor = match &self.position {
                 None => Cursor::new(self.start.into()),
                 Some(position) => {
-                    // A shard that the position does not know is read from its beginning. The position is then of a former
-                    // incarnation, and this shard has to report the gap unless shard 0 does.
+                    // A shard that the position does not know is read from its beginning. If the position is of a former
+                    // incarnation, this shard has to report the gap unless shard 0 does.
                     let mut known = position.of(shard as usize);
                     if known.is_none() && !numbers.contains(&0) {
                         known = position.beginning();
@@ -272,6 +299,8 @@ type Take<T> = fn(&mut Inbox) -> Result<Option<T>, SubscribeError>;
 ///
 /// Within a shard, records come in the order of their offsets. After a lost connection the subscription resumes where it was.
 /// Records that are no longer retained, or belonged to a former incarnation of the stream, are reported as a gap.
+///
+/// If the stream grows, the subscription reads the added shards too, and yields the records of each key in their order.
 pub struct Subscription {
     params: Arc<SubscribeParams>,
     /// The shards that are read, in their order.
@@ -285,6 +314,10 @@ pub struct Subscription {
     failed: Option<SubscribeError>,
     /// Whether a final error was returned.
     ended: bool,
+    reachability: Reachability,
+    /// The request for the stream's layout, while it is known to have grown or a cut is missing.
+    next_layout: Option<NextLayout>,
+    has_held_shards: bool,
 }
 
 impl Subscription {
@@ -413,7 +446,7 @@ impl Subscription {
     /// program waits in `next`.
     pub fn position(&self) -> Position {
         let mut readers = self.shards.iter().peekable();
-        Position::new((0..self.params.shards).map(|shard| {
+        Position::new((0..self.layout().shards()).map(|shard| {
             let position = match readers.next_if(|reader| reader.shard.0 == shard) {
                 Some(reader) => reader.position(),
                 None => self
@@ -470,7 +503,7 @@ impl Subscription {
     /// The next offset of each shard; `None` while no broker serves it. A shard that is not read has nothing left to yield, and so
     /// has the highest offset.
     pub(crate) fn open_offsets(&self) -> Vec<Option<u64>> {
-        let mut offsets = vec![Some(u64::MAX); self.params.shards as usize];
+        let mut offsets = vec![Some(u64::MAX); self.layout().shards() as usize];
         for reader in &self.shards {
             let position = reader.position().filter(|_| reader.is_open());
             offsets[reader.shard.0 as usize] = position.map(|position| position.next.0);
@@ -478,14 +511,8 @@ impl Subscription {
         offsets
     }
 
-    /// The stream's partitioner and number of shards.
-    pub(crate) fn partitioning(&self) -> (felix_wire::Partitioner, u32) {
-        (self.params.partitioner, self.params.shards)
-    }
-
-    /// Whether the stream is a durable or a quorum stream.
-    pub(crate) fn has_log(&self) -> bool {
-        self.params.has_log
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.params.layout
     }
 
     fn buffered_with<T>(&mut self, take: Take<T>) -> Option<T> {
@@ -529,13 +556,25 @@ impl Subscription {
             Ok(None) => {}
             Err(error) => return Poll::Ready(self.fail(error)),
         }
+        if let Err(error) = self.poll_layout(cx) {
+            return Poll::Ready(self.fail(error));
+        }
+        self.release_shards();
         for _ in 0..self.shards.len() {
             let Some(shard) = self.next_shard() else { break };
             match shard.poll(cx, take) {
                 Poll::Ready(Ok(delivery)) => return Poll::Ready(Ok(Some(delivery))),
+                Poll::Ready(Err(error)) if error.is_grown() => {
+                    self.request_layout();
+                    cx.waker().wake_by_ref();
+                }
                 Poll::Ready(Err(error)) => return Poll::Ready(self.fail(error)),
                 Poll::Pending => {}
             }
+        }
+        // A shard reaches its cut with a control batch, which yields nothing.
+        if self.release_shards() {
+            cx.waker().wake_by_ref();
         }
         if self.params.until_end && self.shards.iter().all(ShardReader::is_finished) {
             return Poll::Ready(Ok(None));

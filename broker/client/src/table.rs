@@ -90,8 +90,15 @@ impl TableBuilder {
             state: Mutex::new(state),
             changed: Notify::new(),
         });
+        let client = source.subscribe.client.clone();
+        let stream = source.subscribe.stream.as_str().into();
         let task = Arc::new(task::spawn(source, built.reading, shared.clone()));
-        Ok(Table { shared, task })
+        Ok(Table {
+            shared,
+            task,
+            client,
+            stream,
+        })
     }
 }
 
@@ -140,6 +147,8 @@ impl Shared {
 pub struct Table {
     shared: Arc<Shared>,
     task: Arc<AbortOnDropHandle<()>>,
+    client: Client,
+    stream: Arc<str>,
 }
 
 impl Table {
@@ -155,11 +164,21 @@ impl Table {
         loop {
             // The future is created before the state is read, so that it sees a change that comes right afterwards.
             let changed = self.shared.changed.notified();
-            if self.shared.lock().has_applied(shard, offset)? {
-                return Ok(());
+            let applied = self.shared.lock().has_applied(shard, offset);
+            match applied {
+                Ok(true) => return Ok(()),
+                Ok(false) => {}
+                Err(TableError::ForeignReceipt { .. }) if self.may_have_shard(shard).await => {}
+                Err(error) => return Err(error),
             }
             changed.await;
         }
+    }
+
+    /// Asks the broker, because a publisher may learn of a growth before the table does.
+    async fn may_have_shard(&self, shard: u32) -> bool {
+        let metadata = self.client.metadata(&self.stream).await;
+        metadata.ok().is_none_or(|metadata| shard < metadata.shards)
     }
 
     /// The number of keys.

@@ -1,6 +1,6 @@
 //! The client of the admin API. Responses and specs pass as JSON text, so a change keeps the settings that only a newer broker knows.
 
-use felix_admin::{Client, Config, Error, PutStream, Setting, paths};
+use felix_admin::{Client, Config, Error, PutOptions, PutStream, Setting, paths};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use serde_json::Value;
@@ -77,6 +77,7 @@ impl Admin {
         version: u64,
         revision: Option<String>,
         spec: &str,
+        discard_records: bool,
     ) -> PyResult<Operation> {
         let spec: Value =
             serde_json::from_str(spec).map_err(|error| PyValueError::new_err(error.to_string()))?;
@@ -86,7 +87,11 @@ impl Admin {
             spec,
         };
         self.call(Access::Write, |client| async move {
-            let response = client.put_stream_at(&name, revision.as_deref(), &request).await?;
+            let options = PutOptions {
+                revision: revision.as_deref(),
+                discard_records,
+            };
+            let response = client.put_stream_with(&name, options, &request).await?;
             Ok(serde_json::json!(response).to_string())
         })
     }

@@ -115,8 +115,8 @@ def test_wrong_settings_are_explained(broker: Broker) -> None:
     for name in ("", "a/b", ".."):
         with pytest.raises(ValueError, match="name"):
             admin.create_stream(name)
-    with pytest.raises(TypeError, match="shards cannot change"):
-        admin.update_stream("orders", shards=2)  # type: ignore[call-arg]
+    with pytest.raises(TypeError, match="stream_class cannot change"):
+        admin.update_stream("orders", stream_class="durable")  # type: ignore[call-arg]
     with pytest.raises(felix.FinalError, match=r"exists with stream_class='memory'; .* another name"):
         admin.create_stream("orders", stream_class="durable")
     with pytest.raises(felix.FinalError, match=r"exists with allow_block=False; .* update_stream"):

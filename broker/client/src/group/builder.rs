@@ -7,6 +7,7 @@ use std::time::Duration;
 use felix_wire::{
     FilterError, GroupKind, MemberId, RESPONDERS_GROUP, SlowPolicy, StreamName, SubscriptionName,
 };
+use tokio::sync::watch;
 
 use super::dead_letter::DeadLetters;
 use super::member::Member;
@@ -231,9 +232,9 @@ impl GroupBuilder {
         let group = SubscriptionName::new(&self.group).map_err(|_| GroupError::Name {
             name: self.group.clone(),
         })?;
-        let metadata = client.links().metadata(&stream).await?;
-        let shards = metadata.shards;
-        let routes = Route::to_shards(client.links(), &metadata);
+        let layout = client.links().describe(&stream).await?;
+        let shards = layout.shards();
+        let routes = Route::to_shards(client.links(), &layout.metadata);
         let dead_letters = match &self.dead_letters {
             Some((target, _)) => Some(DeadLetters::open(client, target, &stream, &group).await?),
             None => None,
@@ -258,7 +259,8 @@ impl GroupBuilder {
         let params = JoinParams {
             links: client.links().clone(),
             stream,
-            shards,
+            layout: watch::Sender::new(Arc::new(layout)),
+            first_shards: shards,
             group,
             kind: self.kind(),
             member: MemberId(rand::random()),

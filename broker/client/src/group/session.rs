@@ -9,8 +9,8 @@ use std::time::{Duration, Instant};
 use felix_quic::SendStream;
 use felix_wire::{
     Batch, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
-    Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
-    SubscriptionName,
+    Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Offset, Owner, ShardId, SlowPolicy, Start, StreamName,
+    Subscribe, SubscriptionName,
 };
 use tokio::sync::{Semaphore, oneshot, watch};
 use tokio::time::timeout;
@@ -22,10 +22,11 @@ use super::writer::FrameWriter;
 use crate::backoff::Backoff;
 use crate::error::{GroupError, SubscribeError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
+use crate::layout::Layout;
 use crate::link::{Link, Links};
 use crate::received::ReceivedBatch;
 use crate::record::Gap;
-use crate::reopen::{OpenFailure, ReopenBackoff, check_shard_count};
+use crate::reopen::{OpenFailure, ReopenBackoff, present_layout};
 use crate::route::{OpenRoute, Route};
 use crate::state::Reopening;
 
@@ -33,7 +34,10 @@ use crate::state::Reopening;
 pub(super) struct JoinParams {
     pub(super) links: Arc<Links>,
     pub(super) stream: StreamName,
-    pub(super) shards: u32,
+    /// It changes when the stream grows.
+    pub(super) layout: watch::Sender<Arc<Layout>>,
+    /// The number of shards at the opening. `start` applies only to those.
+    pub(super) first_shards: u32,
     pub(super) group: SubscriptionName,
     pub(super) kind: GroupKind,
     pub(super) member: MemberId,
@@ -105,12 +109,19 @@ impl Session {
         self.shard.0 as usize
     }
 
-    /// Runs until the member has left the shard, or an error is final.
-    pub(super) async fn run(mut self, answered: oneshot::Sender<()>) -> Result<(), SubscribeError> {
+    /// Runs until the member has left the shard, or an error is final. Nobody waits for the answer of a shard that a growth has added.
+    pub(super) async fn run(mut self, answered: Option<oneshot::Sender<()>>) -> Result<(), SubscribeError> {
         let shards = self.params.links.shards();
         let tracked = shards.track(&self.params.stream, self.shard, Reopening::InBackground);
-        let mut first = self.join_first().await?;
-        answered.send(()).ok();
+        if self.shard != ShardId(0) {
+            let mut generation = self.generation.subscribe();
+            generation.wait_for(|known| *known != Generation::NEW).await.ok();
+        }
+        let mut first = None;
+        if let Some(answered) = answered {
+            first = self.join_first().await?;
+            answered.send(()).ok();
+        }
         let mut backoff = ReopenBackoff::new(Instant::now());
         let mut pause = Duration::ZERO;
         let mut late_acks = LateAcks::default();
@@ -162,10 +173,6 @@ impl Session {
     /// Joins for the first time. Returns `None` if the shard's leader is unavailable and the member can begin without it.
     async fn join_first(&mut self) -> Result<Option<Opened>, SubscribeError> {
         let is_first_shard = self.shard == ShardId(0);
-        if !is_first_shard {
-            let mut generation = self.generation.subscribe();
-            generation.wait_for(|known| *known != Generation::NEW).await.ok();
-        }
         // A new group that starts at the latest record fixes its start in a shard only when a member joins that shard.
         // So `open` must wait for every shard, or the group could skip records that are published after it has
         // returned. Once the group is no longer new, a shard finds the start by the time of its records.
@@ -245,7 +252,7 @@ impl Session {
     async fn join(&mut self) -> Result<Opened, OpenFailure> {
         let ((joined, answer), open_route) = self.route.open(|link| self.join_at(link)).await?;
         if self.incarnation.is_some_and(|known| known != answer.incarnation) {
-            self.check_shard_count().await?;
+            self.update_layout().await?;
         }
         self.incarnation = Some(answer.incarnation);
         if self.shard == ShardId(0) {
@@ -257,8 +264,20 @@ impl Session {
         Ok((joined, open_route))
     }
 
-    async fn check_shard_count(&self) -> Result<(), OpenFailure> {
-        check_shard_count(&self.params.links, &self.params.stream, self.params.shards, None).await
+    /// Adopts the stream's layout if it has grown. The member then starts sessions for the added shards.
+    async fn update_layout(&self) -> Result<(), OpenFailure> {
+        let known = self.params.layout.borrow().clone();
+        let present = present_layout(&self.params.links, &known, false).await?;
+        self.params.layout.send_if_modified(|layout| {
+            let has_grown = present.shards() > layout.shards();
+            if has_grown {
+                // The state comes first, because a shard that is joined with the new count may assign the added ones.
+                self.shared.grow(present.shards());
+                *layout = Arc::new(present);
+            }
+            has_grown
+        });
+        Ok(())
     }
 
     async fn join_at(&self, link: Arc<Link>) -> Result<((Joined, GroupJoined), Option<Owner>), OpenFailure> {
@@ -271,8 +290,9 @@ impl Session {
         let unanswered = |end| OpenFailure::unanswered(end, &self.params.stream, self.shard);
         let frame = reader.next().await.map_err(unanswered)?;
         let Frame::GroupJoined(mut answer) = frame else {
-            if matches!(&frame, Frame::Error(error) if error.code == ErrorCode::UnknownShard) {
-                self.check_shard_count().await?;
+            if matches!(&frame, Frame::Error(error) if is_about_count(error.code)) {
+                self.update_layout().await?;
+                return Err(OpenFailure::Transient);
             }
             return Err(failure_of(frame));
         };
@@ -290,6 +310,12 @@ impl Session {
         let params = &*self.params;
         let generation = *self.generation.borrow();
         let session_timeout_ms = params.settings.session_timeout.as_millis().max(1);
+        let shards = params.layout.borrow().shards();
+        let start = if self.shard.0 < params.first_shards {
+            params.start
+        } else {
+            Start::Offset(Offset::ZERO)
+        };
         Frame::JoinGroup(JoinGroup {
             group: params.group.clone(),
             kind: params.kind,
@@ -302,7 +328,8 @@ impl Session {
                 incarnation: self.incarnation.unwrap_or_default(),
                 policy: params.policy,
                 window: params.window,
-                ..Subscribe::new(params.stream.clone(), self.shard, params.start)
+                shards,
+                ..Subscribe::new(params.stream.clone(), self.shard, start)
             },
         })
     }
@@ -334,11 +361,12 @@ impl Session {
     /// Returns when a write has failed.
     async fn write_due_frames(&self, mut writer: FrameWriter<'_>) {
         let mut frames = Vec::new();
+        let due = self.shared.due(self.index());
         while writer.write(&mut frames).await.is_ok() {
             if self.shared.kind == GroupKind::Responders {
                 self.shared.update(|state| state.frames_written(self.index()));
             }
-            self.shared.due(self.index()).await;
+            due.notified().await;
             let now = Instant::now();
             self.shared
                 .update(|state| state.take_frames(self.index(), &mut frames, now));
@@ -406,6 +434,11 @@ fn decode(shard: ShardId, jobs: Jobs, params: &JoinParams) -> Result<Arrival, Su
         records,
         early,
     })
+}
+
+/// Whether the broker knows another number of shards than the member.
+fn is_about_count(code: ErrorCode) -> bool {
+    matches!(code, ErrorCode::UnknownShard | ErrorCode::ShardsGrown)
 }
 
 /// The failure for an `error` frame, or for a frame that has no place here.

@@ -14,22 +14,26 @@ use crate::lock::lock;
 /// What the program's calls and the member's tasks share.
 pub(super) struct Shared {
     /// This lock is never held across an `await`.
-    state: Mutex<State>,
+    locked: Mutex<Locked>,
     /// Wakes one waiting call of `next`. That call wakes the next one if there is more.
     available: Notify,
-    /// For each shard, wakes its task when it has frames to send.
-    due: Box<[Notify]>,
     ended: CancellationToken,
     pub(super) kind: GroupKind,
     pub(super) dead_letters: Option<Arc<DeadLetters>>,
 }
 
+struct Locked {
+    state: State,
+    /// For each shard, wakes its task when it has frames to send.
+    due: Vec<Arc<Notify>>,
+}
+
 impl Shared {
     pub(super) fn new(state: State, shards: u32, kind: GroupKind, dead_letters: Option<DeadLetters>) -> Self {
+        let due = (0..shards).map(|_| Arc::default()).collect();
         Self {
-            state: Mutex::new(state),
+            locked: Mutex::new(Locked { state, due }),
             available: Notify::new(),
-            due: (0..shards).map(|_| Notify::new()).collect(),
             ended: CancellationToken::new(),
             kind,
             dead_letters: dead_letters.map(Arc::new),
@@ -38,13 +42,14 @@ impl Shared {
 
     /// Changes the state, and wakes those who have work now.
     pub(super) fn update<T>(&self, change: impl FnOnce(&mut State) -> T) -> T {
-        let mut state = lock(&self.state);
-        let result = change(&mut state);
+        let mut locked = lock(&self.locked);
+        let Locked { state, due } = &mut *locked;
+        let result = change(state);
         let wakes_caller = state.has_event_for_waiter();
         while let Some(shard) = state.pop_due() {
-            self.due[shard].notify_one();
+            due[shard].notify_one();
         }
-        drop(state);
+        drop(locked);
         if wakes_caller {
             self.available.notify_one();
         }
@@ -56,9 +61,16 @@ impl Shared {
         self.available.notified().await;
     }
 
-    /// Waits until a shard has frames to send.
-    pub(super) async fn due(&self, shard: usize) {
-        self.due[shard].notified().await;
+    /// Is notified when a shard has frames to send.
+    pub(super) fn due(&self, shard: usize) -> Arc<Notify> {
+        lock(&self.locked).due[shard].clone()
+    }
+
+    /// Raises the number of shards.
+    pub(super) fn grow(&self, shards: u32) {
+        let mut locked = lock(&self.locked);
+        locked.state.grow(shards);
+        locked.due.resize_with(shards as usize, Arc::default);
     }
 
     pub(super) fn close(&self) {

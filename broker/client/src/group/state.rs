@@ -159,6 +159,13 @@ impl State {
         }
     }
 
+    /// Adds the shards that the stream has got.
+    pub(super) fn grow(&mut self, shards: u32) {
+        let is_assigned = !self.settings.is_ordered;
+        let added = self.shards.len()..shards as usize;
+        self.shards.extend(added.map(|_| Shard::new(is_assigned)));
+    }
+
     /// Like [`Self::take`]. If there is nothing, the call counts as waiting until it gets something or [stops](Self::stop_waiting).
     pub(super) fn take_or_wait(&mut self, is_waiting: &mut bool, now: Instant) -> Option<Next> {
         let was_waiting = std::mem::take(is_waiting);

@@ -110,9 +110,11 @@ impl Control {
     )]
     fn take(&mut self, frame: Frame, broker_id: &str) -> bool {
         let answer = match frame {
-            Frame::Metadata(_) | Frame::KafkaMetadata(_) | Frame::Committed | Frame::TokenRenewed => {
-                Ok(frame)
-            }
+            Frame::Metadata(_)
+            | Frame::KafkaMetadata(_)
+            | Frame::GrownMetadata(_)
+            | Frame::Committed
+            | Frame::TokenRenewed => Ok(frame),
             Frame::Error(error) => Err(error),
             Frame::Routes(routes) => return self.notify(|client| client.routes.update(&routes)),
             Frame::Leaders(leaders) => return self.notify(|client| client.routes.update_leaders(&leaders)),

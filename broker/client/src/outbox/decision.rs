@@ -31,6 +31,8 @@ pub(super) enum RetryDecision {
     Fail,
     /// Only this batch fails. It was stored long ago, so its sequence number is not reused.
     FailStored,
+    /// The stream has grown. No attempt has stored this batch or a later one, and their records need their shards anew.
+    Rehash,
 }
 
 impl RetryDecision {
@@ -39,6 +41,7 @@ impl RetryDecision {
             (ErrorCode::Fenced, _) => Self::Stop,
             (ErrorCode::UnknownProducer, _) => Self::NextEpoch,
             (ErrorCode::DuplicateForgotten, _) => Self::FailStored,
+            (ErrorCode::ShardsGrown, _) => Self::Rehash,
             (_, ErrorKind::Unknown) => Self::SendAgain,
             (ErrorCode::StorageFull, _) if progress != Progress::SentBefore => Self::Hold,
             (_, _) if progress != Progress::SentBefore => Self::Fail,
@@ -91,6 +94,7 @@ mod tests {
                 RetryDecision::Fail,
                 RetryDecision::FailAllUnknown,
             ),
+            (Code::ShardsGrown, RetryDecision::Rehash, RetryDecision::Rehash),
             (Code::Overloaded, RetryDecision::Fail, RetryDecision::SendAgain),
             (Code::StorageFull, RetryDecision::Hold, RetryDecision::SendAgain),
             (Code::NotLeader, RetryDecision::Fail, RetryDecision::SendAgain),

@@ -29,6 +29,8 @@ pub(crate) enum Next {
     Continue,
     /// Open a new QUIC stream, in the current epoch.
     Reopen,
+    /// Leave the QUIC stream, and [rehash](Outbox::take_unsent) all batches.
+    Grown,
     /// Stop: the publisher is finished.
     Stop(PublishError),
 }
@@ -86,6 +88,12 @@ impl Outbox {
             RetryDecision::Stop => return Next::Stop(error),
             RetryDecision::NextEpoch => self.restart_forgotten(&error),
             RetryDecision::SendAgain => {}
+            RetryDecision::Rehash => {
+                for sealed in &mut self.sealed {
+                    sealed.progress = Progress::Held;
+                }
+                return Next::Grown;
+            }
             RetryDecision::Hold => {
                 // Later batches still count as sent: once this one is stored, the broker may still read them from this QUIC
                 // stream.
@@ -129,7 +137,7 @@ impl Outbox {
     }
 
     /// Removes the oldest batch, because it is answered or given up.
-    fn pop(&mut self) -> Option<Sealed> {
+    pub(super) fn pop(&mut self) -> Option<Sealed> {
         let sealed = self.sealed.pop_front()?;
         self.sealed_bytes -= sealed.plain_bytes;
         self.completed += 1;

@@ -2,6 +2,7 @@
 
 mod compression;
 mod pacing;
+mod rehash;
 
 use std::future::Future;
 use std::task::{Context, Poll, Waker};

@@ -5,7 +5,9 @@ use felix_wire::MAX_ID_BYTES;
 use super::{Batch, Publisher, TrySendError};
 use crate::ack::IdAck;
 use crate::error::PublishError;
+use crate::outbox::NotAccepted;
 use crate::record::Record;
+use crate::shard_publisher::{PublisherSet, ShardPublisher};
 
 impl Publisher {
     /// Like [`send`](Self::send), but the record is stored only if its shard does not remember `id`, from whichever publisher.
@@ -18,31 +20,44 @@ impl Publisher {
         id: impl AsRef<[u8]>,
         record: Record<'_>,
     ) -> Result<IdAck, PublishError> {
-        let batch = self.batch_with_id(id.as_ref(), &record)?;
+        let mut set = &*self.inner.first;
+        let key = record.key_bytes().unwrap_or_else(|| id.as_ref());
+        let shard = self.shard_of_record(&mut set, Some(key))?;
+        let batch = self.batch_with_id(set, shard, id.as_ref(), &record)?;
         Ok(self.send_batch(batch).await?.into())
     }
 
     /// Sends a record with an id if that is possible without waiting.
     pub fn try_send_with_id(&self, id: impl AsRef<[u8]>, record: &Record<'_>) -> Result<IdAck, TrySendError> {
-        let mut batch = self.batch_with_id(id.as_ref(), record)?;
-        let shard = self.shard_of_batch(&batch)?;
-        Ok(shard.try_buffer_batch(&mut batch.builder)?.into())
+        let id = id.as_ref();
+        let ack = self.try_at_shard(Some(record.key_bytes().unwrap_or(id)), |set, shard| {
+            let mut batch = self
+                .batch_with_id(set, shard, id, record)
+                .map_err(NotAccepted::Never)?;
+            shard.try_buffer_batch(&mut batch.builder)
+        })?;
+        Ok(ack.into())
     }
 
     /// How many ids each shard remembered when the publisher was last opened. `None` if the stream takes no ids, or its broker is
     /// too old to tell.
     pub fn deduplication_window(&self) -> Option<u32> {
-        let mut shards = self.inner.shards.iter();
+        let mut shards = self.newest().shards.iter();
         shards.find_map(|shard| shard.limits()?.deduplication_window)
     }
 
-    fn batch_with_id(&self, id: &[u8], record: &Record<'_>) -> Result<Batch, PublishError> {
+    fn batch_with_id(
+        &self,
+        set: &PublisherSet,
+        shard: &ShardPublisher,
+        id: &[u8],
+        record: &Record<'_>,
+    ) -> Result<Batch, PublishError> {
         if !(1..=MAX_ID_BYTES).contains(&id.len()) {
             let reason = format!("its id has {} bytes; give 1 to {MAX_ID_BYTES}", id.len());
             return Err(PublishError::Record { reason });
         }
-        let shard = self.shard_of_record(Some(record.key_bytes().unwrap_or(id)))?;
-        let mut batch = self.batch_for(Some(shard));
+        let mut batch = self.batch_for(set, Some(shard));
         record.with_id(id, |record| batch.push(record))?;
         if let Some(builder) = &mut batch.builder {
             builder.announce_id();

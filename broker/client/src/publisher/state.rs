@@ -7,16 +7,16 @@ use crate::state::Reachability;
 impl Publisher {
     /// The shards that this publisher cannot reach, in ascending order; see [`Client::state`](crate::Client::state).
     pub fn unreachable_shards(&self) -> Vec<u32> {
-        let Some(first) = self.inner.shards.first() else {
+        let Some(first) = self.inner.first.shards.first() else {
             return Vec::new();
         };
-        let shards = self.inner.shards.iter().map(|shard| &shard.tracked);
+        let shards = self.inner.first.all_shards().map(|shard| &shard.tracked);
         Reachability::new(&first.links, shards).unreachable_shards()
     }
 
     /// The bytes that this publisher holds until they are acknowledged, before compression and with the headers of its batches.
     pub fn unacknowledged_bytes(&self) -> u64 {
-        let shards = self.inner.shards.iter();
+        let shards = self.inner.first.all_shards();
         shards.map(|shard| shard.unacknowledged_bytes()).sum()
     }
 }

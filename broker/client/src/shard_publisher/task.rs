@@ -13,12 +13,14 @@ use felix_wire::{
     ErrorCode, ErrorKind, FEATURE_REQUESTS, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES, OpenPublish,
     OpenRequest, Owner, ProducerEpoch, PublishOpened,
 };
+use tokio::sync::oneshot;
 use tokio::time::Sleep;
 
-use super::{ShardPublisher, State, Task};
+use super::{PublisherSet, ShardPublisher, State, Task};
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
+use crate::layout::{CountChange, Layout};
 use crate::link::Link;
 use crate::outbox::{LINGER_DIVISOR, Next};
 use crate::route::{Change, ChangeFuture, OpenError, OpenRoute};
@@ -29,6 +31,9 @@ const REOPEN_PAUSE: Duration = Duration::from_millis(50);
 /// While the publisher is not open, the task checks at this interval for new records, and whether the publisher was closed.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
+/// Is told when a shard's publisher is first open, when the shard's leader turns out to be unavailable, or why it cannot be opened.
+pub(super) type OpenedSender = oneshot::Sender<Result<(), PublishError>>;
+
 /// Why the task leaves a QUIC stream, and what it does next.
 pub(super) enum StreamEnd {
     /// Open the next one at once: the connection has ended, a new epoch has begun, or there is a better route.
@@ -37,6 +42,8 @@ pub(super) enum StreamEnd {
     Later(Option<PublishError>),
     /// End: the publisher was closed and everything is answered.
     Done,
+    /// End: the stream has grown, and other publishers take over.
+    Grown(Box<Layout>),
     /// End: the publisher cannot continue.
     Stopped(PublishError),
 }
@@ -66,7 +73,7 @@ struct OpenedStream {
 impl ShardPublisher {
     /// Opens the publisher, at the shard's leader if possible.
     async fn open(&self) -> Result<(FrameReader, Option<OpenRoute>), StreamEnd> {
-        if self.lock().is_recreated {
+        if self.lock().must_count_shards {
             self.count_shards().await?;
         }
         let (stream, open_route) = self.route.open(|link| self.open_at(link)).await?;
@@ -89,7 +96,7 @@ impl ShardPublisher {
                 epoch: outbox.epoch(),
                 sent_before: outbox.has_sent(),
                 answered: outbox.answered(),
-                shards: 0,
+                shards: self.destination.layout.shards(),
             }
         };
         let epoch = publish.epoch;
@@ -128,9 +135,11 @@ impl ShardPublisher {
                     leader,
                 ))
             }
-            Frame::Error(error) => {
-                if error.code == ErrorCode::UnknownShard {
+            Frame::Error(mut error) => {
+                if matches!(error.code, ErrorCode::UnknownShard | ErrorCode::ShardsGrown) {
                     self.count_shards().await?;
+                    // The brokers disagree about the count, so one of them has yet to learn of a growth.
+                    error.code = ErrorCode::NotLeader;
                 }
                 self.set_unavailable((error.code == ErrorCode::NotLeader).then_some(error.message));
                 Err(ended_by(error.code, error.detail))
@@ -161,52 +170,67 @@ impl ShardPublisher {
             }
             // Batches were given up meanwhile, so the current epoch is no longer the one that this QUIC stream was opened for.
             Next::Continue => Err(StreamEnd::Reopen),
-            Next::Reopen => {
-                state.is_recreated = true;
+            Next::Reopen | Next::Grown => {
+                state.must_count_shards = true;
                 Err(StreamEnd::Reopen)
             }
             Next::Stop(error) => Err(StreamEnd::Stopped(error)),
         }
     }
 
-    /// Checks that a stream that was created again has the same shards and partitioner. Otherwise keys belong to other shards.
+    /// Checks that the stream has the same shards and partitioner. Otherwise keys belong to other shards.
     async fn count_shards(&self) -> Result<(), StreamEnd> {
-        let asked = self.links.describe(&self.destination.stream).await;
-        let (metadata, partitioner) = asked.map_err(|error| failed(error.into()))?;
-        let shards = metadata.shards;
+        let known = &self.destination.layout;
+        let asked = self.links.describe_again(known).await;
+        let present = asked.map_err(|error| failed(error.into()))?;
         let mut state = self.lock();
-        if shards != self.destination.shards || partitioner != self.destination.partitioner {
-            // This makes the batches that were sent fail with an unknown outcome, because the former incarnation may have stored
-            // them.
-            state.outbox.opened(metadata.incarnation);
-            return Err(StreamEnd::Stopped(PublishError::ShardsChanged { shards }));
+        match known.change_to(&present) {
+            CountChange::Same if present.partitioner == known.partitioner => {
+                state.must_count_shards = false;
+                Ok(())
+            }
+            CountChange::Grown => Err(StreamEnd::Grown(Box::new(present))),
+            CountChange::Same | CountChange::Former | CountChange::Unrelated => {
+                // This makes the batches that were sent fail with an unknown outcome, because the former incarnation may have
+                // stored them.
+                state.outbox.opened(present.metadata.incarnation);
+                let shards = present.shards();
+                Err(StreamEnd::Stopped(PublishError::ShardsChanged { shards }))
+            }
         }
-        state.is_recreated = false;
-        Ok(())
     }
 
-    /// Runs until the publisher is closed and everything is answered, or until it cannot continue. `opened` is called once: when
-    /// the publisher is first open, when the shard's leader turns out to be unavailable, or with the reason why it cannot be
-    /// opened.
-    pub(crate) async fn run(self: Arc<Self>, opened: impl FnOnce(Result<(), PublishError>)) {
+    /// Runs until the publisher is closed and everything is answered, until it is retired, or until it cannot continue.
+    pub(super) async fn run(self: Arc<Self>, set: Arc<PublisherSet>, mut opened: Option<OpenedSender>) {
         let _task = Task(&self);
+        let work = async {
+            tokio::select! {
+                biased;
+                grown = self.keep_open(&mut opened) => {
+                    let Some(layout) = grown else { return };
+                    let successors = set.grow(layout);
+                    self.retire(self.lock(), successors);
+                }
+                () = self.retire_when_idle(&set) => {}
+            }
+            report(&mut opened, Ok(()));
+            self.begin_bypass().await;
+        };
         tokio::select! {
             biased;
-            () = self.keep_open(opened) => {}
+            () = work => {}
             never = self.skip_unused_turns() => match never {},
         }
     }
 
-    async fn keep_open(&self, opened: impl FnOnce(Result<(), PublishError>)) {
-        let mut opened = Some(opened);
+    /// Returns the stream's new layout if it has grown.
+    async fn keep_open(&self, opened: &mut Option<OpenedSender>) -> Option<Layout> {
         let mut refusals = Backoff::default();
         let mut pause = Duration::ZERO;
         loop {
             let stream_end = match self.open_while_expiring(pause).await {
                 Ok((reader, open_route)) => {
-                    if let Some(opened) = opened.take() {
-                        opened(Ok(()));
-                    }
+                    report(opened, Ok(()));
                     let before = self.lock().outbox.completed();
                     let stream_end = self.serve(reader, open_route).await;
                     let state = self.lock();
@@ -240,16 +264,15 @@ impl ShardPublisher {
                         self.lock().outbox.record_refusal(*code);
                     }
                     self.lock().refused = reason;
-                    if self.is_unavailable()
-                        && let Some(opened) = opened.take()
-                    {
-                        opened(Ok(()));
+                    if self.is_unavailable() {
+                        report(opened, Ok(()));
                     }
                     let pause = refusals.next_pause(rand::random());
                     // Cap the pause, so that records which are sent during it get an attempt before they time out.
                     pause.min(self.delivery_timeout / 4).max(REOPEN_PAUSE)
                 }
-                StreamEnd::Done => return,
+                StreamEnd::Done => return None,
+                StreamEnd::Grown(layout) => return Some(*layout),
                 // Records fail until the cause has passed, and the publisher continues.
                 StreamEnd::Stopped(error) if opened.is_none() && may_pass(&error) => {
                     self.give_up_all(error);
@@ -260,10 +283,9 @@ impl ShardPublisher {
                     refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
                 }
                 StreamEnd::Stopped(error) => {
-                    if let Some(opened) = opened.take() {
-                        opened(Err(error.clone()));
-                    }
-                    return self.stop(error);
+                    report(opened, Err(error.clone()));
+                    self.stop(error);
+                    return None;
                 }
             };
         }
@@ -281,7 +303,7 @@ impl ShardPublisher {
     async fn until_needed(&self) {
         poll_fn(|cx| {
             let mut state = self.lock();
-            if state.closing || !state.outbox.is_idle() {
+            if state.is_drained() || !state.outbox.is_idle() {
                 return Poll::Ready(());
             }
             state.task = Some(cx.waker().clone());
@@ -318,7 +340,7 @@ impl ShardPublisher {
         state.outbox.expire(now, self.delivery_timeout, || {
             unavailable.or_else(|| self.links.connect_error())
         });
-        if state.closing && state.outbox.is_idle() {
+        if state.is_drained() {
             return Err(StreamEnd::Done);
         }
         let next = state.deadline(now, self.delivery_timeout);
@@ -384,7 +406,7 @@ impl ShardPublisher {
         if let Err(stream_end) = state.advance(cx) {
             return Poll::Ready(stream_end);
         }
-        if state.closing && state.outbox.is_idle() {
+        if state.is_drained() {
             if let Some(stream) = &mut state.stream {
                 stream.finish();
             }
@@ -441,6 +463,10 @@ impl ShardPublisher {
             match self.handle_frame(kind, body) {
                 Next::Continue => {}
                 Next::Reopen => return Poll::Ready(StreamEnd::Later(None)),
+                Next::Grown => {
+                    self.lock().must_count_shards = true;
+                    return Poll::Ready(StreamEnd::Later(None));
+                }
                 Next::Stop(error) => return Poll::Ready(StreamEnd::Stopped(error)),
             }
         }
@@ -496,7 +522,7 @@ impl ShardPublisher {
             }
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
                 StreamEnd::Stopped(error) => Next::Stop(error),
-                StreamEnd::Reopen | StreamEnd::Later(_) | StreamEnd::Done => {
+                StreamEnd::Reopen | StreamEnd::Later(_) | StreamEnd::Done | StreamEnd::Grown(_) => {
                     let mut state = self.lock();
                     state.outbox.record_refusal(error.code);
                     if error.code == ErrorCode::StreamEnded {
@@ -508,6 +534,13 @@ impl ShardPublisher {
             Ok(other) => Next::Stop(unexpected(other.kind())),
             Err(error) => Next::Stop(protocol(error.to_string())),
         }
+    }
+}
+
+fn report(opened: &mut Option<OpenedSender>, outcome: Result<(), PublishError>) {
+    if let Some(opened) = opened.take() {
+        // The caller may have stopped waiting.
+        opened.send(outcome).ok();
     }
 }
 

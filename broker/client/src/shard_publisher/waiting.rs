@@ -36,6 +36,13 @@ impl ShardPublisher {
         }
     }
 
+    /// Returns at a moment at which no sender waits.
+    pub(super) async fn until_no_sender_waits(&self) {
+        while self.lock().wait_queue.available_permits() == 0 {
+            drop(self.acquire_permit().await);
+        }
+    }
+
     /// Waits for the permit of `wait_queue`. A sender whose semaphore was replaced meanwhile queues again.
     async fn acquire_permit(&self) -> OwnedSemaphorePermit {
         loop {

@@ -16,6 +16,8 @@ pub(super) enum End {
     NotOpened,
     /// Its leader is of 0.3.0 or older, and did not say.
     NotTold,
+    /// The shard was added later, so all its records are newer than the subscription.
+    Empty,
     At(Target),
 }
 
@@ -43,6 +45,7 @@ impl End {
             })
         };
         *self = match *self {
+            Self::Empty => return,
             Self::At(end) if end.incarnation == incarnation => return,
             // What was stored at the opening is gone. Only the gap that says so is left to deliver.
             Self::At(_) => at(Offset::ZERO),
@@ -76,7 +79,7 @@ impl End {
                 end.passes = 0;
                 true
             }
-            Self::At(_) | Self::NotOpened | Self::NotTold => false,
+            Self::At(_) | Self::NotOpened | Self::NotTold | Self::Empty => false,
         }
     }
 
@@ -92,7 +95,7 @@ impl End {
             return Err(SubscribeError::CaughtUpUnsupported);
         }
         let offsets = position.zip(self.offset_for(position));
-        Ok(offsets.is_some_and(|(position, end)| position.next >= end))
+        Ok(self == Self::Empty || offsets.is_some_and(|(position, end)| position.next >= end))
     }
 }
 

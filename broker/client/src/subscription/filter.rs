@@ -14,7 +14,7 @@ impl SubscribeBuilder {
     /// which has at most 64 keys and prefixes of 2 KiB in all. The broker filters, and records without a key match nothing. The
     /// number of lost records in a gap is an upper limit, because it includes other keys.
     ///
-    /// A filter without prefixes reads only the shards of its keys, unless the stream has Kafka's partitioner.
+    /// A filter without prefixes reads only the shards that have or had its keys, unless the stream has Kafka's partitioner.
     /// A [named](Self::name) subscription takes no filter.
     #[must_use]
     pub fn key(mut self, key: impl AsRef<[u8]>) -> Self {
@@ -40,21 +40,21 @@ impl SubscribeBuilder {
     }
 }
 
-/// The shards to read, in ascending order: those that can have a matching record, or `only` one of them.
-pub(super) fn shards_to_read(
-    params: &SubscribeParams,
-    only: Option<u32>,
-) -> Result<BTreeSet<u32>, SubscribeError> {
-    let shards = params.shards;
-    let needed: BTreeSet<_> = match params.filter.as_ref().map(KeyFilter::patterns) {
-        Some(keys) if params.partitioner == Partitioner::Felix && !keys.iter().any(KeyPattern::is_prefix) => {
-            keys.iter()
-                .map(|key| shard_of_key(key.bytes(), shards).0)
-                .collect()
+/// The shards to read, in ascending order: those that can have a matching record, or the one of them that the program has chosen.
+pub(super) fn shards_to_read(params: &SubscribeParams) -> Result<BTreeSet<u32>, SubscribeError> {
+    let layout = &params.layout;
+    let mut needed = BTreeSet::new();
+    match params.filter.as_ref().map(KeyFilter::patterns) {
+        Some(keys) if layout.partitioner == Partitioner::Felix && !keys.iter().any(KeyPattern::is_prefix) => {
+            for key in keys {
+                let shard = shard_of_key(key.bytes(), layout.shards());
+                needed.insert(shard.0);
+                needed.extend(layout.growths.ancestors(shard).map(|parent| parent.shard.0));
+            }
         }
-        _ => (0..shards).collect(),
-    };
-    match only {
+        _ => needed.extend(0..layout.shards()),
+    }
+    match params.only_shard {
         None => Ok(needed),
         Some(shard) if needed.contains(&shard) => Ok([shard].into()),
         Some(shard) => Err(SubscribeError::KeysInOtherShards { shard }),

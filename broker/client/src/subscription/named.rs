@@ -42,6 +42,11 @@ impl Named {
         Self { name, confirmed }
     }
 
+    /// Makes room for the shards that a growth has added.
+    pub(super) fn grow(&self, shards: u32) {
+        lock(&self.confirmed).positions.resize(shards as usize, None);
+    }
+
     /// The frame that opens a shard. It repeats the last commit, which a broker that crashed may have lost.
     pub(super) fn first_frame(&self, link: &Link, mut subscribe: Subscribe) -> Result<Frame, SubscribeError> {
         check_feature(link)?;

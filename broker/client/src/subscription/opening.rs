@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use felix_wire::{
     ErrorCode, FEATURE_LAST_RECORDS, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset,
-    Owner, Partitioner, ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
+    Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
 };
 
 use super::filter;
@@ -15,20 +15,22 @@ use crate::credit::{CreditLine, Grant};
 use crate::cursor::Cursor;
 use crate::error::{SubscribeError, is_missing};
 use crate::frames::FrameReader;
+use crate::layout::Layout;
 use crate::link::{Link, Links};
 use crate::position::ShardPosition;
-use crate::reopen::{OpenFailure, check_shard_count};
+use crate::reopen::{OpenFailure, present_layout};
 use crate::route::{OpenRoute, Route, SHORTCUT_TIMEOUT};
 
-/// The parameters of a subscription, which are the same for every shard and every reconnect.
+/// The parameters of a subscription, which are the same for every shard and every reconnect. A growth replaces them.
+#[derive(Clone)]
 pub(super) struct SubscribeParams {
     pub(super) stream: StreamName,
-    /// The incarnation in which the stream had `shards` shards.
+    /// The stream's incarnation at the opening.
     pub(super) incarnation: Incarnation,
-    pub(super) shards: u32,
-    pub(super) partitioner: Partitioner,
-    pub(super) has_log: bool,
-    pub(super) named: Option<Named>,
+    pub(super) layout: Layout,
+    /// The one shard that the program has chosen.
+    pub(super) only_shard: Option<u32>,
+    pub(super) named: Option<Arc<Named>>,
     pub(super) filter: Option<KeyFilter>,
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
@@ -42,13 +44,13 @@ pub(super) struct SubscribeParams {
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
     /// One for each shard.
-    pub(super) routes: Vec<Route>,
+    pub(super) routes: Vec<Arc<Route>>,
 }
 
 impl SubscribeParams {
     /// The position in a shard of which nothing was read.
     pub(super) fn beginning(&self) -> ShardPosition {
-        ShardPosition::new(self.incarnation, Offset::ZERO)
+        ShardPosition::new(self.layout.metadata.incarnation, Offset::ZERO)
     }
 
     pub(super) fn route(&self, shard: ShardId) -> &Route {
@@ -59,9 +61,9 @@ impl SubscribeParams {
     /// lags there loses records.
     fn grant(&self, cursor: Cursor) -> Grant {
         let may_lag = self.named.is_some() || self.last_records > 0 || cursor.request().0 != Start::Latest;
-        if self.has_log && may_lag {
+        if self.layout.has_log() && may_lag {
             self.links.credits().grant_for_replay()
-        } else if !self.has_log && matches!(self.policy, None | Some(SlowPolicy::DropOld)) {
+        } else if !self.layout.has_log() && matches!(self.policy, None | Some(SlowPolicy::DropOld)) {
             self.links.credits().grant_provisionally()
         } else {
             self.links.credits().grant()
@@ -102,7 +104,7 @@ impl SubscribeParams {
             horizon: cursor.later_horizon(),
             takeover_limit: Generation(0),
             last_records,
-            shards: 0,
+            shards: self.layout.shards(),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -112,9 +114,23 @@ impl SubscribeParams {
         named.first_frame(link, subscribe)
     }
 
-    async fn count_shards(&self) -> Result<(), OpenFailure> {
-        let partitioner = self.filter.as_ref().map(|_| self.partitioner);
-        check_shard_count(&self.links, &self.stream, self.shards, partitioner).await
+    pub(super) async fn present_layout(&self) -> Result<Layout, OpenFailure> {
+        present_layout(&self.links, &self.layout, self.filter.is_some()).await
+    }
+
+    /// Fails with `ShardsGrown` unless the known shards and cuts still hold. Cuts are offsets, so they belong to one incarnation.
+    async fn check_layout(&self) -> Result<(), OpenFailure> {
+        let present = self.present_layout().await?;
+        let known = &self.layout;
+        let is_same =
+            present.shards() == known.shards() && present.metadata.incarnation == known.metadata.incarnation;
+        if is_same || !(present.has_grown() || known.has_grown()) {
+            return Ok(());
+        }
+        Err(OpenFailure::Broker {
+            code: ErrorCode::ShardsGrown,
+            message: String::new(),
+        })
     }
 }
 
@@ -162,6 +178,11 @@ pub(super) async fn open_again(
     loop {
         let failure = match try_open(&params, shard, cursor).await {
             Ok(opened) => return Ok(opened),
+            // The subscription as a whole follows a growth.
+            Err(OpenFailure::Broker {
+                code: code @ ErrorCode::ShardsGrown,
+                message,
+            }) => return Err(SubscribeError::Refused { code, message }),
             // Only an administrator can fix a failed log, so the user has to learn why the shard yields nothing.
             Err(OpenFailure::Broker {
                 code: code @ ErrorCode::LogFailed,
@@ -231,7 +252,7 @@ async fn try_open(params: &SubscribeParams, shard: ShardId, cursor: Cursor) -> R
         .open(|link| open_at(link, params, shard, cursor))
         .await?;
     if opened.subscribed.incarnation != cursor.incarnation().unwrap_or(params.incarnation) {
-        params.count_shards().await?;
+        params.check_layout().await?;
     }
     Ok(Opened { open_route, ..opened })
 }
@@ -243,7 +264,7 @@ async fn open_at(
     cursor: Cursor,
 ) -> Result<(Opened, Option<Owner>), OpenFailure> {
     let grant = params.grant(cursor);
-    let named = params.named.as_ref();
+    let named = params.named.as_deref();
     // The request is repeated only for the name's present generation, and for each takeover by another subscription meanwhile.
     let (send, reader, response) = loop {
         let first = params
@@ -308,9 +329,11 @@ async fn take_response(
             named.opened(shard, &answer);
             Ok(answer.subscribed)
         }
-        (Frame::Error(error), _) => {
+        (Frame::Error(mut error), _) => {
             if error.code == ErrorCode::UnknownShard {
-                params.count_shards().await?;
+                params.check_layout().await?;
+                // The shard exists, so this broker has yet to learn of a growth.
+                error.code = ErrorCode::NotLeader;
             }
             let message = if matches!(
                 error.code,

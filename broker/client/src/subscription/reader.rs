@@ -48,6 +48,8 @@ pub(super) struct ShardReader {
     pub(super) shard: ShardId,
     cursor: Cursor,
     end: End,
+    /// Whether the shard waits for its ancestors. It is opened but not read, so its credit holds the records back.
+    pub(super) is_held: bool,
     pub(super) subscribed: Option<Subscribed>,
     pub(super) inbox: Inbox,
     pub(super) tracked: Arc<TrackedShard>,
@@ -70,6 +72,7 @@ impl ShardReader {
             shard,
             cursor,
             end: End::NotOpened,
+            is_held: false,
             subscribed: None,
             inbox,
             tracked,
@@ -77,6 +80,31 @@ impl ShardReader {
             open_route: None,
             moving: Move::None,
             state: State::Opening(opening),
+        }
+    }
+
+    /// A reader for a shard that the stream has got since the subscription opened.
+    pub(super) fn added(params: Arc<SubscribeParams>, shard: ShardId) -> Self {
+        let mut reader = Self::new(
+            params,
+            shard,
+            Cursor::new(felix_wire::Start::Offset(Offset::ZERO)),
+        );
+        reader.set_newer_than_opening();
+        reader.resume_after(Duration::ZERO);
+        reader
+    }
+
+    /// Records that the shard had no records when the subscription opened.
+    pub(super) fn set_newer_than_opening(&mut self) {
+        self.end = End::Empty;
+    }
+
+    /// Takes the parameters for a new layout. An open QUIC stream is read until the broker ends it.
+    pub(super) fn set_params(&mut self, params: Arc<SubscribeParams>) {
+        self.params = params;
+        if matches!(self.state, State::Opening(_)) {
+            self.resume_after(Duration::ZERO);
         }
     }
 
@@ -185,6 +213,7 @@ impl ShardReader {
                     })?;
                     self.opened(opened);
                 }
+                State::Open(_) if self.is_held => return Poll::Pending,
                 State::Open(halves) => {
                     let StreamHalves { reader, credit } = &mut **halves;
                     credit.flush(cx);
@@ -203,7 +232,7 @@ impl ShardReader {
                 return Ok(Some(delivery));
             }
             self.finish_at_end();
-            if matches!(self.moving, Move::Opening(_)) {
+            if self.is_held || matches!(self.moving, Move::Opening(_)) {
                 return Ok(None);
             }
             self.switch_to_successor();

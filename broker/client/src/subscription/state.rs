@@ -7,12 +7,12 @@ impl Subscription {
     /// The shards that this subscription cannot reach, in ascending order. While [`next`](Self::next) waits, another task can
     /// get them from [`Client::state`](crate::Client::state).
     pub fn unreachable_shards(&self) -> Vec<u32> {
-        self.reachability().unreachable_shards()
+        self.reachability.unreachable_shards()
     }
 
     /// A handle that tells the same without borrowing the subscription.
     #[doc(hidden)]
     pub fn reachability(&self) -> Reachability {
-        Reachability::new(&self.params.links, self.shards.iter().map(|shard| &shard.tracked))
+        self.reachability.clone()
     }
 }

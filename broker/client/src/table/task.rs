@@ -77,11 +77,16 @@ impl Source {
         check_compacted(&subscription)?;
         let mut entries = Entries::new(self.max_bytes);
         let mut gaps = Vec::new();
-        let (partitioner, shards) = subscription.partitioning();
-        let mut keys = KeyShards::new(partitioner, shards, self.max_bytes / OVERHEAD_BYTES);
+        let layout = subscription.layout();
+        let mut keys = KeyShards::new(
+            layout.partitioner,
+            layout.counts(),
+            self.max_bytes / OVERHEAD_BYTES,
+        );
         loop {
             match subscription.next_batch_until_caught_up().await {
                 Ok(Some(BatchDelivery::Batch(batch))) => {
+                    keys.follow(subscription.layout());
                     self.for_each_record(&batch, &mut keys, |key, value| {
                         entries.apply(key, value).map(drop)
                     })?;
@@ -147,6 +152,7 @@ impl Source {
         });
         match next.await {
             Ok(Some(BatchDelivery::Batch(batch))) => shared.update(|state| {
+                keys.follow(subscription.layout());
                 self.for_each_record(&batch, keys, |key, value| state.apply(key, value))?;
                 state.set_warning(keys.warning());
                 state.set_offsets(subscription.open_offsets());
@@ -218,7 +224,7 @@ impl Source {
 /// Brokers do not tell subscribers whether a stream is compacted. But the shards of a compacted stream always begin at offset 0, and
 /// another stream gives the right table too as long as they do.
 fn check_compacted(subscription: &Subscription) -> Result<(), TableError> {
-    let reason = if !subscription.has_log() {
+    let reason = if !subscription.layout().has_log() {
         "this is a memory stream"
     } else if subscription.position().offsets().any(|offset| offset > 0) {
         "retention has removed the oldest records of this one"

@@ -20,9 +20,12 @@ class Admin(BaseAdmin):
         """Creates a stream, unless it exists with these settings. The keywords are the fields of `Stream`."""
         return run(self._create(blocking, name, settings))
 
-    def update_stream(self, name: str, **changes: "Unpack[StreamChanges]") -> Stream:
-        """Changes the given settings, and keeps all others. `None` lifts a limit, or restores a default."""
-        return run(self._update(blocking, name, changes))
+    def update_stream(self, name: str, *, discard_records: bool = False, **changes: "Unpack[StreamChanges]") -> Stream:
+        """Changes the given settings, and keeps all others. `None` lifts a limit, or restores a default.
+
+        `shards` can only rise. A memory stream then loses its records, which `discard_records` has to allow.
+        """
+        return run(self._update(blocking, name, changes, discard_records))
 
     def delete_stream(self, name: str, *, missing_ok: bool = False) -> None:
         """Deletes a stream with all its records, named subscriptions and groups."""

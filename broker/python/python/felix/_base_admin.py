@@ -68,14 +68,24 @@ class Attempt:
             name, OWNER, {"catalogueVersion": version, "revision": NO_REVISION}, _streams.changed({}, settings)
         )
 
-    async def update(self, name: str, settings: Json) -> Stream:
+    async def update(self, name: str, settings: Json, discard_records: bool) -> Stream:
         read, owner = await self._unmanaged(name)
+        before = _streams.stream(read["stream"])
+        grows = (settings.get("shards") or 1) > before.shards
+        if grows and before.stream_class == "memory" and not discard_records:
+            raise FinalError("a memory stream loses its records when it gets more shards; allow that with discard_records=True")
         if settings.get("retention_bytes", 0) is None and "defaultRetentionBytes" in read["stream"]:
             # The cluster's default applies until the stream has had a size of its own.
             own_size = _streams.changed(read["stream"]["spec"], {"retention_bytes": read["stream"]["defaultRetentionBytes"]})
             await self._put(name, owner, read, own_size)
             read, owner = await self._unmanaged(name)
-        return await self._put(name, owner, read, _streams.changed(read["stream"]["spec"], settings))
+        spec = _streams.changed(read["stream"]["spec"], settings)
+        try:
+            return await self._put(name, owner, read, spec, discard_records=grows and discard_records)
+        except FinalError as error:
+            if grows and (error.code == "Immutable" or "discardRecords" in str(error)):
+                raise FinalError("the broker is too old to add shards; upgrade it to 0.6.0", error.code) from None
+            raise
 
     async def delete(self, name: str, missing_ok: bool) -> None:
         try:
@@ -94,8 +104,10 @@ class Attempt:
             raise FinalError(f"it belongs to {owner}, so the operator would undo this; change that resource", "OwnedByAnother")
         return response, owner
 
-    async def _put(self, name: str, owner: str, read: Json, spec: Json) -> Stream:
-        request = self._native.put_stream(name, owner, read["catalogueVersion"], read.get("revision"), json.dumps(spec))
+    async def _put(self, name: str, owner: str, read: Json, spec: Json, *, discard_records: bool = False) -> Stream:
+        request = self._native.put_stream(
+            name, owner, read["catalogueVersion"], read.get("revision"), json.dumps(spec), discard_records
+        )
         return _streams.stream((await self._json(request))["stream"])
 
     async def _json(self, operation: _native.Operation[str]) -> Json:
@@ -141,9 +153,10 @@ class BaseAdmin:
         encoded = _streams.encode(settings, is_new=True)
         return await self._change(wait, name, lambda attempt: attempt.create(name, encoded))
 
-    async def _update(self, wait: Wait, name: str, changes: Mapping[str, object]) -> Stream:
+    async def _update(self, wait: Wait, name: str, changes: Mapping[str, object], discard_records: bool) -> Stream:
         encoded = _streams.encode(changes, is_new=False)
-        return await self._change(wait, name, lambda attempt: attempt.update(name, encoded))
+        check.boolean("discard_records", discard_records)
+        return await self._change(wait, name, lambda attempt: attempt.update(name, encoded, discard_records))
 
     async def _redrive(self, wait: Wait, connection: Connection, options: dict[str, object]) -> Redriven:
         brokers = [self._options(address.strip(), self._timeout) for address in self.address.split(",")]

@@ -188,8 +188,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         Args:
             start: Where the group begins if it is new. `policy` and `window_bytes` also count only then; see `subscribe`.
             ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
-            keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but never two
-                with the same key. Records without a key count as one key.
+            keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but
+                never two with the same key. Records without a key count as one key.
             max_in_flight: How many records the member may hold, in progress and prefetched together.
             ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
             session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.

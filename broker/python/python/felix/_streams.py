@@ -25,6 +25,7 @@ DEFAULT_AGE_SECONDS, DEFAULT_COMPACTED_AGE_SECONDS = 7 * 86_400, 3600
 class StreamChanges(TypedDict, total=False):
     """The settings of a stream that can change. `None` stands for the default, which for a limit is none."""
 
+    shards: int
     retention_age: Seconds | None
     retention_bytes: int | None
     deletion_retention: Seconds | None
@@ -43,7 +44,6 @@ class StreamSettings(StreamChanges, total=False):
     """All settings of a new stream."""
 
     stream_class: StreamClass
-    shards: int
     partitioner: Partitioner
     compacted: bool
 
@@ -214,8 +214,12 @@ def check_existing(existing: Json, settings: Json) -> None:
     wanted = {"stream_class": "memory", "shards": 1} | {name: value for name, value in settings.items() if value is not None}
     in_force = _in_force(existing)
     other = {name: in_force[name] for name, value in wanted.items() if in_force[name] != value}
+    # A program that creates its stream at each start must go on working after a growth.
+    if any(growth["from"] == wanted["shards"] for growth in existing.get("growths", ())):
+        del other["shards"]
     if other:
-        can_change = other.keys() <= StreamChanges.__annotations__.keys()
+        has_more_shards = "shards" in other and other["shards"] > wanted["shards"]
+        can_change = other.keys() <= StreamChanges.__annotations__.keys() and not has_more_shards
         remedy = "change it with update_stream" if can_change else "use it as it is, or choose another name"
         raise FinalError(f"it exists with {', '.join(f'{name}={found!r}' for name, found in other.items())}; {remedy}")
 
