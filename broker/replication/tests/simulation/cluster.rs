@@ -14,6 +14,7 @@ use crate::{
     dice::Dice,
     file_system::Loss,
     groups::Group,
+    growth::GrowingStream,
     machine::FakeMachine,
     model::{Counts, Shard},
     network::Network,
@@ -61,6 +62,8 @@ pub(crate) struct Cluster {
     pub(crate) groups: Vec<Group>,
     /// Only shard 0 may be compacted.
     pub(crate) compaction: Option<Compaction>,
+    /// Set if the shards belong to one stream that grows.
+    pub(crate) stream: Option<GrowingStream>,
     pub(crate) network: Network,
     pub(crate) dice: Dice,
     pub(crate) now: u64,
@@ -90,6 +93,7 @@ impl Cluster {
             shards: (0..shards).map(|number| Shard::new(number, brokers)).collect(),
             groups: Vec::new(),
             compaction: None,
+            stream: None,
             network: Network::default(),
             now: 0,
             counts: Counts::default(),
@@ -127,6 +131,7 @@ impl Cluster {
 
     pub(crate) fn step(&mut self) {
         self.now += 1;
+        self.step_growth();
         for shard in &mut self.shards {
             for producer in &mut shard.producers {
                 producer.tick(self.now, &mut shard.outcomes);
@@ -197,7 +202,7 @@ impl Cluster {
                 continue;
             };
             self.act(&replica, number, shard);
-            self.serve(&replica, shard);
+            self.serve(&replica, number, shard);
             if ticks {
                 if self.traces {
                     println!("{} broker {number}: {:?}", self.now, replica.state().replica());
@@ -227,6 +232,9 @@ impl Cluster {
         }
         for effect in state.driver.effects().drain(..) {
             if let Effect::Ack { publisher, entry } = effect {
+                if let Some(stream) = &mut self.stream {
+                    stream.on_ack(publisher, entry, shard, &mut self.dice);
+                }
                 for producer in &mut shard.producers {
                     producer.on_ack(publisher, entry, &mut shard.outcomes);
                 }
@@ -269,11 +277,18 @@ impl Cluster {
         self.counts.snapshots += mem::take(&mut state.snapshots);
     }
 
-    fn serve(&mut self, replica: &Arc<SimReplica>, shard: usize) {
+    fn serve(&mut self, replica: &Arc<SimReplica>, broker: usize, shard: usize) {
         let Some(term) = replica.state().replica().serving_term() else {
             return;
         };
-        let group = self.groups.get_mut(shard);
+        let mut group = self.groups.get_mut(shard);
+        match &mut self.stream {
+            Some(stream) if stream.is_known(broker, shard) => {
+                stream.contact_leader(replica, term, broker, shard, &mut self.dice)
+            }
+            Some(_) => group = None,
+            None => {}
+        }
         let shard = &mut self.shards[shard];
         shard
             .producers

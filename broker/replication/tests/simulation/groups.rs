@@ -168,6 +168,14 @@ pub(crate) struct Group {
     allowance: u64,
     /// Whether members die and jobs fail.
     pub(crate) has_faults: bool,
+    /// Whether a growth has added its shard.
+    has_parent: bool,
+    /// Whether the ancestors of that shard have confirmed their cuts.
+    pub(crate) may_pass_ancestors: bool,
+    /// The highest position that a leader has found synced.
+    pub(crate) synced_position: Offset,
+    /// A leader's term, a position, and the offset at which that is synced.
+    unsynced_position: Option<(Term, Offset, Offset)>,
 }
 
 impl Group {
@@ -181,6 +189,18 @@ impl Group {
             ranges_from: dice.pick(&[0, 0, 500]),
             dice,
             has_faults: true,
+            has_parent: false,
+            may_pass_ancestors: false,
+            synced_position: Offset::ZERO,
+            unsynced_position: None,
+        }
+    }
+
+    pub(crate) fn ordered(dice: Dice, has_parent: bool) -> Self {
+        Self {
+            kind: GroupKind::Ordered,
+            has_parent,
+            ..Self::new(dice)
         }
     }
 
@@ -223,14 +243,29 @@ impl Group {
         }
         if self.dice.one_in(20) {
             leader.groups(|groups| groups.tick());
-            leader.write();
+            let written = leader.position().zip(leader.write());
+            self.unsynced_position = written.map(|(position, end)| (term, position, end));
             self.check_position(&leader, shard);
+        }
+        if let Some((written_in, position, end)) = self.unsynced_position
+            && written_in == term
+            && end <= leader.tail()
+        {
+            self.synced_position = self.synced_position.max(position);
         }
     }
 
     /// Whether every record of the shard is acknowledged or was told as a gap.
     pub(crate) fn is_done(&self, shard: &Shard) -> bool {
-        self.history.first_open(shard, Offset(u64::MAX)).is_none()
+        self.is_done_below(shard, Offset(u64::MAX))
+    }
+
+    pub(crate) fn is_done_below(&self, shard: &Shard, end: Offset) -> bool {
+        self.history.first_open(shard, end).is_none()
+    }
+
+    pub(crate) fn has_dispatched(&self) -> bool {
+        !self.history.dispatched.is_empty()
     }
 
     /// Members have got only committed records. Returns how many of their acks were reported as stored.
@@ -266,6 +301,10 @@ impl Group {
     fn run_member(&mut self, number: usize, leader: &Leader<'_>, shard: &Shard) -> Result<(), GroupRefusal> {
         let member = &mut self.members[number];
         let stream = member.stream.as_mut().unwrap();
+        let waits = self.has_parent && leader.groups(|groups| groups.wait_for_ancestors(&stream.consumer))?;
+        if waits && self.may_pass_ancestors {
+            leader.groups(|groups| groups.end_wait_for_ancestors(&stream.consumer))?;
+        }
         match stream.phase {
             Phase::Joined => stream.phase = leader.write().map_or(Phase::Joined, Phase::Written),
             Phase::Written(end) if end <= leader.tail() => {

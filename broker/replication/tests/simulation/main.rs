@@ -35,6 +35,7 @@ mod files;
 #[path = "../../../fuzz/storage.rs"]
 mod fuzz;
 mod groups;
+mod growth;
 mod ids;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;

@@ -37,6 +37,7 @@ pub(crate) struct Counts {
     pub(crate) rounds: usize,
     pub(crate) checked_tables: usize,
     pub(crate) expiry_gaps: usize,
+    pub(crate) rehashed_records: usize,
 }
 
 pub(crate) struct Shard {

@@ -67,13 +67,18 @@ struct Stream {
     publisher: PublisherId,
     replica: Weak<SimReplica>,
     term: Term,
+    /// See [`Producer::among`].
+    shards: u32,
     /// The frames that QUIC has taken and the broker has not.
     unread: VecDeque<Bytes>,
 }
 
 pub(crate) struct Producer {
-    id: ProducerId,
+    pub(crate) id: ProducerId,
     outbox: Outbox,
+    /// See [`Self::among`]; otherwise 0.
+    shards: u32,
+    is_fenced: bool,
     batches: u64,
     /// The label and number of records of each batch without an outcome.
     open: VecDeque<(Label, u64, IdAck)>,
@@ -115,6 +120,8 @@ impl Producer {
         Self {
             id,
             outbox: Outbox::new(ShardId(0), id, INCARNATION, limits),
+            shards: 0,
+            is_fenced: false,
             batches: 0,
             open: VecDeque::new(),
             stream: None,
@@ -126,6 +133,42 @@ impl Producer {
             schedules: false,
             compresses: false,
             id_window: IdWindow(0),
+        }
+    }
+
+    /// A producer whose publisher places its keys among this number of shards.
+    pub(crate) fn among(shards: u32, id: u64) -> Self {
+        Self {
+            shards,
+            ..Self::new(id)
+        }
+    }
+
+    /// Whether it has got `ShardsGrown`. None of its open batches is stored then, and it sends no more.
+    pub(crate) const fn is_fenced(&self) -> bool {
+        self.is_fenced
+    }
+
+    /// The numbers of its batches without an outcome.
+    pub(crate) fn open_numbers(&self) -> impl Iterator<Item = u64> {
+        self.open.iter().map(|((_, number), ..)| *number)
+    }
+
+    /// Adds a batch of one record.
+    pub(crate) fn add_keyed(&mut self, key: &[u8], number: u64, now: u64) {
+        let mut builder = self.outbox.builder();
+        builder
+            .push(Nanos(1), Some(key), [].into_iter(), &number.to_le_bytes())
+            .unwrap();
+        if let Ok(ack) = self.outbox.push_batch(&mut Some(builder), time(now)) {
+            self.open.push_back(((self.id, number), 1, ack.into()));
+        }
+    }
+
+    /// The connection breaks, if this is its present QUIC stream.
+    pub(crate) fn lose_stream(&mut self, publisher: PublisherId) {
+        if self.stream.as_ref().is_some_and(|own| own.publisher == publisher) {
+            self.leave_stream();
         }
     }
 
@@ -201,7 +244,7 @@ impl Producer {
     pub(crate) fn contact_leader(&mut self, replica: &Arc<SimReplica>, term: Term, dice: &mut Dice) {
         let should_leave =
             |stream: &Stream| !stream.is_served() || (!stream.leads_to(replica) && dice.one_in(10));
-        if !self.is_idle() && self.stream.as_ref().is_none_or(should_leave) {
+        if !self.is_idle() && !self.is_fenced && self.stream.as_ref().is_none_or(should_leave) {
             self.open_stream(replica, term, dice);
         }
         // A stream that was left is reset sooner or later.
@@ -230,6 +273,7 @@ impl Producer {
                 ErrorCode::StorageFull,
                 ErrorCode::Overloaded,
                 ErrorCode::SequenceGap,
+                ErrorCode::ShardsGrown,
             ];
             let may_be_forgotten =
                 self.id_window == IdWindow(1) && refusal.code == ErrorCode::DuplicateForgotten;
@@ -246,6 +290,13 @@ impl Producer {
         match self.outbox.answer(entry) {
             Next::Continue => {}
             Next::Reopen => self.leave_stream(),
+            Next::Grown => {
+                outcomes
+                    .not_stored
+                    .extend(self.open.iter().map(|(label, ..)| *label));
+                self.is_fenced = true;
+                self.leave_stream();
+            }
             Next::Stop(error) => panic!("the publisher ends: {error}"),
         }
         self.collect(outcomes);
@@ -274,6 +325,7 @@ impl Producer {
                 publisher: PublisherId(dice.any()),
                 replica: Arc::downgrade(replica),
                 term,
+                shards: self.shards,
                 unread: VecDeque::new(),
             });
             self.write();
@@ -335,6 +387,7 @@ impl Stream {
     fn read(&mut self, replica: &SimReplica, overload: Option<u64>, dice: &mut Dice) {
         while let Some(frame) = self.unread.front() {
             let batch = validated(&frame[FRAME_HEAD_LEN..]);
+            let is_fenced = replica.state().replica().core().is_fenced(self.shards);
             if overload.is_some_and(|times| dice.one_in(times)) {
                 let unread = UnreadBatch::of(batch.header());
                 let refusal = ErrorCode::Overloaded;
@@ -343,6 +396,9 @@ impl Stream {
                         .client_access()
                         .refuse_unread(self.publisher, unread, refusal.into())
                 });
+            } else if is_fenced {
+                let unread = UnreadBatch::of(batch.header());
+                replica.drive(|driver| driver.client_access().refuse_fenced(self.publisher, unread));
             } else if let Publish::Wait(_) =
                 replica.drive(|driver| driver.publish(self.publisher, batch, Nanos(1)))
             {

@@ -18,6 +18,7 @@ use crate::{
     file_system::Loss,
     files::corrupt_file,
     groups::Group,
+    growth::{FINAL_SHARDS, GrowingStream},
     machine::{DirectIo, Fault, FaultKind, Resource, VOLUME},
     model::Counts,
 };
@@ -25,6 +26,7 @@ use crate::{
 /// Number of seeds that are run unless a range is given.
 const DEFAULT_SEEDS: u64 = 50;
 const DEFAULT_SEEDS_WITH_IDS: u64 = 16;
+const DEFAULT_SEEDS_WITH_GROWTH: u64 = 8;
 const STEPS: usize = 1000;
 
 #[test]
@@ -67,11 +69,24 @@ fn racing_producers_store_each_id_once() {
     }
 }
 
+#[test]
+fn two_growths_store_each_record_once_and_keep_each_key_in_order() {
+    if let Some(counts) = run_seeds(DEFAULT_SEEDS_WITH_GROWTH, Streams::Growing) {
+        let cases = [
+            counts.rehashed_records,
+            counts.stored_group_acks,
+            counts.truncations,
+        ];
+        assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
+    }
+}
+
 #[derive(Clone, Copy, PartialEq)]
 enum Streams {
     Plain,
     WithIds,
     Compacted,
+    Growing,
 }
 
 /// Returns the counts if at least the default number of seeds has run.
@@ -125,7 +140,11 @@ type Failure = fn(&mut Cluster, usize, usize);
 fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     let mut dice = Dice::new(seed);
     let brokers = dice.pick(&[3, 5]);
-    let shards = 1 + dice.index(3);
+    let shards = if streams == Streams::Growing {
+        FINAL_SHARDS
+    } else {
+        1 + dice.index(3)
+    };
     let all: [Failure; 20] = [
         use_named_subscription,
         race_clocks,
@@ -158,7 +177,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     let idleness = dice.pick(&[2, 4, 12]);
     let kills_voters = dice.one_in(4);
     let mut cluster = Cluster::new(dice, brokers, shards);
-    if cluster.dice.one_in(2) {
+    if cluster.dice.one_in(2) && streams != Streams::Growing {
         cluster.shards[0].use_short_retention();
     }
     for shard in &mut cluster.shards {
@@ -187,7 +206,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
         let shard = cluster.dice.index(shards);
         let any = cluster.dice.index(brokers);
         if cluster.dice.one_in(idleness) {
-            (0..cluster.dice.pick(&[1, 1, 4])).for_each(|_| cluster.publish(shard));
+            (0..cluster.dice.pick(&[1, 1, 4])).for_each(|_| publish(&mut cluster, shard));
         }
         if cluster.dice.one_in(failure_odds) {
             let broker = cluster
@@ -202,6 +221,13 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     finish(cluster)
 }
 
+fn publish(cluster: &mut Cluster, shard: usize) {
+    match &mut cluster.stream {
+        Some(stream) => stream.publish(cluster.now, &mut cluster.dice),
+        None => cluster.publish(shard),
+    }
+}
+
 fn vary_producers(cluster: &mut Cluster) {
     for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
         producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
@@ -213,6 +239,8 @@ fn vary_producers(cluster: &mut Cluster) {
 fn add_consumers(cluster: &mut Cluster, seed: u64, streams: Streams) {
     if streams == Streams::Compacted {
         cluster.compact_first_shard();
+    } else if streams == Streams::Growing {
+        cluster.plan_growths();
     } else if seed % 4 == 1 {
         let mut dice = Dice::new(!seed);
         let groups = cluster.shards.iter().map(|_| Group::new(Dice::new(dice.any())));
@@ -261,7 +289,13 @@ fn finish(mut cluster: Cluster) -> Counts {
         }
     }
     cluster.brokers[away].sleeps_until = 0;
+    cluster.run_until("the growths", |cluster| {
+        cluster.stream.as_ref().is_none_or(GrowingStream::is_done)
+    });
     cluster.check_history();
+    if let Some(stream) = &cluster.stream {
+        cluster.counts.rehashed_records += stream.check_records(&cluster.shards);
+    }
     cluster.check_tables();
     for broker in &cluster.brokers {
         let state = broker.machine.state();
