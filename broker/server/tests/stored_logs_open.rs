@@ -8,6 +8,7 @@
 //! `restored-3` was restored three times, and has one record before each jump and one after the last.
 //! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 //! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
+//! `grown-1` has grown from one shard to two, after the name `billing` and two records.
 //! `compressed-1` has three records with zstd, three with LZ4 and three plain ones. Each is a letter from `a` on, repeated 2,000 times.
 
 use std::{
@@ -17,6 +18,7 @@ use std::{
 };
 
 use crate::groups::workers::{next_job, number_and_attempt};
+use crate::several_brokers::test_cluster::until;
 use crate::support::{
     STREAM, next, next_number, numbered, process, publish, sample_clock,
     wire::{batch, greeted, publisher_again, responses},
@@ -192,6 +194,32 @@ async fn compressed_batches_reach_subscribers_and_groups_with_and_without_their_
             assert!(job.record().value == value);
             job.ack();
         }
+    }
+}
+
+/// A broker that did not find the fence would append another, and report a later cut.
+#[tokio::test]
+async fn the_fence_of_a_grown_stream_is_found_with_and_without_its_state_file() {
+    for has_state_file in [true, false] {
+        let directory = copy("grown-1");
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            for folder in fs::read_dir(directory.path().join("logs")).unwrap() {
+                fs::remove_file(folder.unwrap().path().join("state")).unwrap();
+            }
+        }
+        let catalogue = directory.path().join("catalogue.json");
+        let stored = fs::read_to_string(&catalogue).unwrap();
+        fs::write(&catalogue, stored.replace(r#""cuts":[4]"#, r#""cuts":[null]"#)).unwrap();
+        let broker = process::start(directory.path(), None).await;
+        let cut = async || {
+            let (_, shown) = broker
+                .api()
+                .call(Method::GET, "/api/v1/streams/orders", None)
+                .await;
+            shown["stream"]["growths"][0]["cuts"][0].as_u64()
+        };
+        assert_eq!(until(cut, Option::is_some).await, Some(4));
     }
 }
 

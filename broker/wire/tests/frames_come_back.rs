@@ -132,19 +132,21 @@ fn publishing() -> impl Strategy<Value = Frame> {
             name(),
             any::<u32>(),
             any::<u128>(),
-            any::<(u32, bool, Option<u64>)>()
+            any::<(u32, bool, Option<u64>, Option<u32>)>()
         )
-            .prop_map(|(stream, shard, producer, (epoch, sent_before, answered))| {
-                Frame::OpenPublish(OpenPublish {
-                    stream,
-                    shard: ShardId(shard),
-                    producer: ProducerId(producer),
-                    epoch: ProducerEpoch(epoch),
-                    sent_before,
-                    answered: felix_wire::Sequence(answered.unwrap_or(0)),
-                    shards: 0,
-                })
-            }),
+            .prop_map(
+                |(stream, shard, producer, (epoch, sent_before, answered, shards))| {
+                    Frame::OpenPublish(OpenPublish {
+                        stream,
+                        shard: ShardId(shard),
+                        producer: ProducerId(producer),
+                        epoch: ProducerEpoch(epoch),
+                        sent_before,
+                        answered: felix_wire::Sequence(answered.unwrap_or(0)),
+                        shards: shards.unwrap_or(0),
+                    })
+                }
+            ),
         (
             any::<u128>(),
             any::<[u32; 2]>(),
@@ -252,10 +254,11 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             option::of(policy()),
             any::<[u64; 2]>(),
-            any::<[Option<u64>; 4]>()
+            any::<[Option<u64>; 5]>()
         )
             .prop_map(|(stream, shard, start, life, policy, [window, credit], later)| {
-                let [first_horizon, horizon, takeover_limit, last] = later.map(Option::unwrap_or_default);
+                let [first_horizon, horizon, takeover_limit, last, shards] =
+                    later.map(Option::unwrap_or_default);
                 let shard = ShardId(shard);
                 let incarnation = Incarnation(life);
                 Frame::Subscribe(Subscribe {
@@ -271,7 +274,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     horizon: Offset(horizon),
                     takeover_limit: Generation(takeover_limit),
                     last_records: if start == Start::Latest { last } else { 0 },
-                    shards: 0,
+                    shards: shards as u32,
                 })
             }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(

@@ -24,6 +24,8 @@ mod compressed_frames;
 mod group_frames;
 #[path = "support/group_values.rs"]
 mod group_values;
+#[path = "support/growth_frames.rs"]
+mod growth_frames;
 #[path = "support/id_frames.rs"]
 mod id_frames;
 #[path = "support/frames.rs"]
@@ -118,6 +120,9 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-lz4", 0x228a5b3a),
     ("deliver-zstd", 0x8fa361b8),
     ("deliver-lz4", 0x98940b82),
+    ("grown-metadata", 0x5cdccff4),
+    ("open-publish-shards", 0xdfeee232),
+    ("subscribe-shards", 0x415129ff),
 ];
 
 fn folder() -> PathBuf {

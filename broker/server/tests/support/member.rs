@@ -99,6 +99,13 @@ impl RawMember {
         self.send(&Frame::Settle(Settle { settlements })).await;
     }
 
+    /// Sends a `settle` frame without settlements, which the shard confirms like any other.
+    pub(crate) async fn settle_nothing(&mut self) {
+        let settlements = Vec::new();
+        self.settles += 1;
+        self.send(&Frame::Settle(Settle { settlements })).await;
+    }
+
     /// Waits until all its settlements are stored. Nothing but statuses may come meanwhile.
     pub(crate) async fn until_stored(&mut self) {
         within(async {

@@ -62,14 +62,33 @@ def _metadata(body: Fields) -> Values:
     }
 
 
-def _open_publish(body: Fields) -> Values:
+def _grown_metadata(body: Fields) -> Values:
     return {
+        "partitioner": bounded(body.u8(), 0, 1, "the partitioner"),
+        "growths": [_growth(body) for _ in range(body.u16())],
+    } | _metadata(body)
+
+
+def _growth(body: Fields) -> Values:
+    before, after = body.u32(), body.u32()
+    count = before * bounded(body.u8(), 0, 1, "has cuts")
+    cuts = [[bounded(body.u8(), 0, 1, "known"), body.u64()] for _ in range(count)]
+    return {"from": before, "to": after, "cuts": cuts}
+
+
+def _known_shards(body: Fields) -> Values:
+    return nonzero("known shards", 0 if body.is_at_end() else body.u32())
+
+
+def _open_publish(body: Fields) -> Values:
+    values = {
         "stream name": body.stream_name(),
         "shard": body.u32(),
         "producer id": body.id(),
         "producer epoch": body.u32(),
         "sent before": bounded(body.u8(), 0, 1, "sent before"),
     } | nonzero("answered", 0 if body.is_at_end() else body.u64())
+    return values | _known_shards(body)
 
 
 def _owner(body: Fields) -> dict[str, str]:
@@ -166,6 +185,7 @@ def _subscribe(body: Fields) -> Values:
         | _offset_or_nothing(body, "horizon")
         | _offset_or_nothing(body, "takeover limit")
         | _offset_or_nothing(body, "last records")
+        | _known_shards(body)
     )
 
 
@@ -375,6 +395,7 @@ _FRAMES = {
     0x08: ("leaders", _leaders),
     0x09: ("brokers", _brokers),
     0x0A: ("kafka metadata", _metadata),
+    0x0B: ("grown metadata", _grown_metadata),
     0x10: ("open publish", _open_publish),
     0x11: ("publish opened", _publish_opened),
     0x12: ("publish", _publish),

@@ -504,6 +504,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::group_frames::frames(),
         super::id_frames::frames(),
         super::compressed_frames::frames(),
+        super::growth_frames::frames(),
     ]
     .concat()
 }

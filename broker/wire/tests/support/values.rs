@@ -3,8 +3,8 @@
 
 use felix_compression::Limits;
 use felix_wire::{
-    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, Hello, Lost, Owner, Received, Record, SlowPolicy,
-    Stamp, Start, StreamClass, Subscribe,
+    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, GrownMetadata, Hello, Lost, Owner, Partitioner,
+    Received, Record, SlowPolicy, Stamp, Start, StreamClass, Subscribe,
 };
 use serde_json::{Value, json};
 
@@ -66,7 +66,9 @@ pub(crate) fn of(frame: &Frame) -> Value {
             }
             values
         }
-        Frame::OpenPublish(_) | Frame::Publish(_) | Frame::Acks(_) => publishing(frame),
+        Frame::GrownMetadata(grown) => grown_metadata(grown),
+        Frame::OpenPublish(open) => with_nonzero("known shards", open.shards.into(), publishing(frame)),
+        Frame::Publish(_) | Frame::Acks(_) => publishing(frame),
         Frame::Subscribe(_) | Frame::Deliver(_) | Frame::Gap(_) | Frame::Credit(_) => subscribing(frame),
         Frame::SubscribeNamed(_) | Frame::SubscribedNamed(_) | Frame::Commit(_) | Frame::Committed => {
             named(frame)
@@ -139,6 +141,18 @@ fn session(frame: &Frame) -> Value {
         Frame::Optional { kind, body } => json!({ "frame": "skipped", "kind": kind, "body": hex(body) }),
         _ => panic!("{:?} is not about the connection", frame.kind()),
     }
+}
+
+fn grown_metadata(grown: &GrownMetadata) -> Value {
+    let growths = grown.growths.0.iter().map(|growth| {
+        let cuts = Vec::from_iter(growth.cuts.iter().map(|cut| cut.map_or([0, 0], |cut| [1, cut.0])));
+        json!({ "from": growth.from, "to": growth.to, "cuts": cuts })
+    });
+    let mut values = session(&Frame::Metadata(grown.metadata.clone()));
+    values["frame"] = "grown metadata".into();
+    values["partitioner"] = u8::from(grown.partitioner == Partitioner::Kafka).into();
+    values["growths"] = growths.collect();
+    values
 }
 
 fn hello(hello: &Hello) -> Value {
@@ -320,7 +334,7 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     if subscribe.takeover_limit.0 > 0 {
         values["takeover limit"] = subscribe.takeover_limit.0.into();
     }
-    values
+    with_nonzero("known shards", subscribe.shards.into(), values)
 }
 
 fn policy(policy: Option<SlowPolicy>) -> u8 {
