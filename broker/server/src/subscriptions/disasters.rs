@@ -43,14 +43,18 @@ pub(crate) fn may_be_backup_of_0_4(agent: &str) -> bool {
     agent.starts_with("felix/0.4.")
 }
 
-/// Where a new named subscription or group begins in place of `latest`, if the shard was restored recently. That is the last
+/// Where a new named subscription or group begins in place of `latest`, if the stream was restored recently. That is the last
 /// offset of the jump, so it gets a gap and all later records, but none of the backup.
 pub(super) fn latest_after_restore(context: &BrokerContext, request: &Subscribe) -> Option<Start> {
     let catalogue = context.catalogue.current();
     let stream = catalogue.streams().get(request.stream.as_str())?;
-    let last_skipped = restore_of(stream, request)?.end.checked_sub(1)?;
+    let start = match stream.growth_of(request.shard.0) {
+        // The shard was added after the restore, so all its records are later ones.
+        Some(growth) if growth.version > 0 => 0,
+        Some(_) | None => restore_of(stream, request)?.end.checked_sub(1)?,
+    };
     let restored_at = Nanos(stream.restored_at_ms()?.saturating_mul(1_000_000));
-    is_recent(context, restored_at).then_some(Start::Offset(Offset(last_skipped)))
+    is_recent(context, restored_at).then_some(Start::Offset(Offset(start)))
 }
 
 /// Whether a shard that has lost data still expects its consumers back. The time counts from the first batch after the loss, and
