@@ -85,6 +85,8 @@ class Reading:
     records: list[Seen] = field(default_factory=list)
     gaps: list[Gap] = field(default_factory=list)
     postponements: int = 0
+    keys: Set[bytes] | None = None
+    """Those of its key filter, if it has one."""
 
     def progress(self) -> int:
         return len(self.records) + self.postponements
@@ -128,6 +130,7 @@ class History:
             sent
             for sent in self.sent[first:]
             if sent.place is not None
+            and (reading.keys is None or sent.key in reading.keys)
             and Seen(sent.place, sent.number) not in seen
             and not any(gap.covers(sent.place) for gap in reading.gaps)
         ]
@@ -167,6 +170,15 @@ class History:
         for former, later in itertools.pairwise(sorted(set(reading.records))):
             if former.place.shard == later.place.shard and former.number >= later.number:
                 raise self._broken(Promise.RECORDS, reading, f"got {former} and {later}")
+
+    def check_key_order(self, reading: Reading) -> None:
+        """Apart from repeats, the records of each key come in the order in which the only writer has sent them."""
+        latest: dict[bytes, Seen] = {}
+        for seen in dict.fromkeys(reading.records):
+            key = self.sent[seen.number].key
+            if key in latest and latest[key].number > seen.number:
+                raise self._broken(Promise.KEY_ORDER, reading, f"got {seen} after {latest[key]}, both with the key {key!r}")
+            latest[key] = seen
 
     def check_places(self, reading: Reading) -> None:
         """Each record has one place, which is that of its receipt, and none was refused."""

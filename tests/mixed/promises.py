@@ -5,6 +5,8 @@ from enum import Enum
 
 class Promise(Enum):
     RECORDS = "an acknowledged record is there once and in order, or is told as a gap"
+    KEY_ORDER = "subscriptions and ordered groups get the records of each key in order, also when the stream grows"
+    GROWTH = "a live stream gets more shards"
     REFUSALS = "a record that was refused is not stored"
     GAPS = "the retention or a deletion explains each gap"
     DELETIONS = "deleted records stay deleted, and leave the disks"

@@ -7,6 +7,7 @@ import canary
 import volumes
 from faults.codec_change import CodecChange
 from faults.full_volume import FullVolume
+from faults.growth import Growth
 from faults.pause import Pause
 from faults.restart import Restart
 from faults.short_retention import ShortRetention
@@ -23,6 +24,7 @@ from workloads.ids import Ids
 from workloads.job_backlog import JobBacklog
 from workloads.jobs import Jobs
 from workloads.kafka_clients import KafkaClients
+from workloads.key_order import KeyOrder
 from workloads.memory_flood import MemoryFlood
 from workloads.records import Records
 from workloads.table import Table
@@ -42,9 +44,10 @@ WORKLOADS: list[type[Workload]] = [
     Deletions,
     Crowd,
     WideStream,
+    KeyOrder,
 ]
 # Faults of one step begin in this order. So streams change while all brokers run, and no paused one is asked to stop.
-FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Restart, Pause, SlowLink]
+FAULTS: list[type[Fault]] = [CodecChange, FullVolume, ShortRetention, Growth, Restart, Pause, SlowLink]
 
 
 @dataclass(frozen=True)
@@ -66,7 +69,10 @@ class Plan:
         return canary.STREAMS + [stream for workload in self.workloads for stream in workload.streams()]
 
     def volume_bytes(self) -> int:
-        return volumes.size_for(self.streams())
+        streams = self.streams()
+        for growth in (fault for step in self.steps for fault in step.faults if isinstance(fault, Growth)):
+            streams = [growth.grown(stream) for stream in streams]
+        return volumes.size_for(streams)
 
     def without_small_volumes(self) -> "Plan":
         steps = [replace(step, faults=[fault for fault in step.faults if not fault.needs_small_volumes]) for step in self.steps]
@@ -106,6 +112,16 @@ NAMED = {
     "crowd": Plan(
         [Crowd("quorum", publishers=10, producers=12, silent_sockets=20), KafkaClients("quorum", 2), Deletions("quorum", 2)],
         [Step([Restart((2,), "SIGKILL")], 4), Step([Pause((1,))], 1)],
+    ),
+    # Streams grow three times: without another fault, just before a kill, and while a broker stands still.
+    "growth": Plan(
+        [
+            KeyOrder("quorum", 1),
+            Records("durable", 1, Retention(MIB), reader_pause_seconds=0.2),
+            Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=3),
+        ],
+        [Step([Growth(3)], 2), Step([Growth(2), Restart((2,), "SIGKILL")], 2), Step([Growth(2, 0.1), Pause((1,))], 4)],
+        codec="zstd",
     ),
     # The survivors of a failover need room for the open shards of all subscribers.
     "wide": Plan([WideStream(shards=48, subscribers=30)], [Step([Restart((3,), "SIGKILL")], 1)]),

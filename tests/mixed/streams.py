@@ -39,6 +39,8 @@ class Stream:
     """Whether faults have to leave its retention alone."""
     has_one_writer: bool = True
     """The records of several writers are stored in any order."""
+    may_grow: bool = False
+    """Whether faults may give it more shards."""
 
     def has_logs(self) -> bool:
         return self.stream_class != "memory"

@@ -127,3 +127,18 @@ def test_a_restore_may_lack_only_later_records_and_those_beyond_the_retention() 
 def test_a_restored_table_may_have_later_records_than_its_backup_covers_but_no_earlier_ones() -> None:
     history = acknowledged(3)
     assert [history.wrong_keys({b"key": number}, certain={0, 1}) for number in range(3)] == [[b"key"], [], []]
+
+
+def test_a_key_that_overtakes_itself_in_a_new_shard_is_found() -> None:
+    history = acknowledged(2)
+    history.add(b"other", 10, at=2)
+    old, new, other = Seen(Place(0, 0), 0), Seen(Place(1, 0), 1), Seen(Place(0, 1), 2)
+    history.check_key_order(Reading("a reader", [other, old, new, old, new]))
+    with pytest.raises(BrokenPromiseError, match="with the key b'key'"):
+        history.check_key_order(Reading("a reader", [new, old]))
+
+
+def test_a_key_filter_lacks_only_the_records_of_its_keys() -> None:
+    history = acknowledged(2)
+    assert history.missing(Reading("a filter", keys={b"other"})) == []
+    assert history.missing(Reading("a filter", keys={b"key"})) == history.sent

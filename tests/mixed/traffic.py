@@ -80,6 +80,13 @@ def next_record(subscription: felix.Subscription) -> felix.Record | None:
         return None
 
 
+def next_job(member: felix.Member) -> felix.Job | None:
+    try:
+        return member.receive(POLL_SECONDS)
+    except PASSING_ERRORS:
+        return None
+
+
 def note_record(reading: Reading, record: felix.Record) -> None:
     reading.records.append(Seen(Place(record.shard, record.offset), number_of(record.value)))
 

@@ -20,7 +20,7 @@ from promises import BrokenPromiseError, Promise
 from resources import BROKER_FLAGS, check_logs
 from scene import DELIVERY_TIMEOUT_SECONDS, PASSING_ERRORS, POLL_SECONDS, Scene
 from streams import MIB, Retention, Stream
-from traffic import Draft, Writer, note_gap, note_record, patiently, with_many_keys
+from traffic import Draft, Writer, next_job, note_gap, note_record, patiently, with_many_keys
 
 JOBS = "backed-up-jobs"
 RESULTS = "backed-up-results"
@@ -61,8 +61,8 @@ class Backups(Workload):
 
     def streams(self) -> list[Stream]:
         return [
-            Stream(JOBS, self.jobs_class, 1, Retention(2 * MIB), has_groups=True, keeps_retention=True),
-            Stream(RESULTS, self.results_class, 1, Retention(2 * MIB), keeps_retention=True),
+            Stream(JOBS, self.jobs_class, 1, Retention(2 * MIB), has_groups=True, keeps_retention=True, may_grow=True),
+            Stream(RESULTS, self.results_class, 1, Retention(2 * MIB), keeps_retention=True, may_grow=True),
         ]
 
     def run(self, scene: Scene, ready: threading.Event) -> None:
@@ -125,13 +125,6 @@ def join(client: felix.Client, gaps: Reading) -> felix.Member:
     return patiently(lambda: client.member(JOBS, GROUP, start="earliest", session_timeout=SESSION_TIMEOUT_SECONDS, on_gap=on_gap))
 
 
-def next_job(member: felix.Member) -> felix.Job | None:
-    try:
-        return member.receive(POLL_SECONDS)
-    except PASSING_ERRORS:
-        return None
-
-
 def work(scene: Scene, client: felix.Client, done: threading.Event) -> None:
     """A result has the number of its job as its key. The job is acknowledged only after its result."""
     writer = Writer(scene, client, scene.histories[RESULTS])
@@ -185,6 +178,8 @@ def check_restored(history: History, coverage: Coverage, records: list[felix.Rec
             raise BrokenPromiseError(Promise.BACKUPS, f"the restored {history.stream.name} has wrong values for the keys {wrong}")
         return
     history.check_stored_order(reading)
+    if history.stream.may_grow:
+        history.check_key_order(reading)
     if lacking := history.lacking(reading, coverage):
         raise BrokenPromiseError(
             Promise.BACKUPS, f"the restored {history.stream.name} lacks {len(lacking)} records, first {lacking[0]}"

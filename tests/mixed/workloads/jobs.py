@@ -49,7 +49,7 @@ class Jobs(Workload):
         return cls(draw_class(chance), chance.randint(1, 3), chance.choice([2, 20]))
 
     def streams(self) -> list[Stream]:
-        return [Stream(self.name, self.stream_class, self.shards, Retention(2 * MIB), has_groups=True)]
+        return [Stream(self.name, self.stream_class, self.shards, Retention(2 * MIB), has_groups=True, may_grow=True)]
 
     def publish_backlog(self, scene: Scene, history: History) -> Backlog:
         return Backlog()

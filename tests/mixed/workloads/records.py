@@ -42,7 +42,7 @@ class Records(Workload):
         )
 
     def streams(self) -> list[Stream]:
-        return [Stream(self.name, self.stream_class, self.shards, self.retention)]
+        return [Stream(self.name, self.stream_class, self.shards, self.retention, may_grow=True)]
 
     def run(self, scene: Scene, ready: threading.Event) -> None:
         history = scene.histories[self.name]
@@ -64,6 +64,7 @@ class Records(Workload):
             history.check_delivery_order(reading)
             for each in (reading, read_log(client, history)):
                 history.check_stored_order(each)
+                history.check_key_order(each)
                 history.check(each)
 
     def _follow(self, scene: Scene, subscription: felix.Subscription, reading: Reading, done: threading.Event) -> None:
