@@ -5,6 +5,7 @@
 mod clients;
 mod group_history;
 mod history;
+mod keyed;
 mod load;
 mod record;
 mod times;
@@ -12,6 +13,7 @@ mod worker;
 
 pub use clients::Pace;
 pub use group_history::{GroupFault, GroupHistory, Place};
+pub use keyed::KeyedLoad;
 pub use load::Load;
 pub use times::Times;
 pub use worker::{POISON_HEADER, POISONED, WorkerEvents, work};

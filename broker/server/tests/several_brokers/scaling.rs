@@ -1,5 +1,8 @@
 //! Brokers are added, drained, removed and restarted.
 
+use std::time::Duration;
+
+use felix_load::KeyedLoad;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -123,6 +126,35 @@ async fn slow_test_three_brokers_become_five_and_three_under_load_and_the_volume
     cluster.start(3).await;
     cluster.start(4).await;
     cluster.until_shared_by(5).await;
+}
+
+#[tokio::test]
+async fn slow_test_added_shards_spread_over_added_brokers_although_one_is_killed() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    cluster
+        .put_stream(0, STREAM, json!({"class": "quorum", "shards": 3}))
+        .await;
+    let interval = Duration::from_millis(100);
+    let load = KeyedLoad::start(cluster[1].client_builder(), STREAM, 12, interval)
+        .await
+        .unwrap();
+    cluster.start(3).await;
+    cluster.start(4).await;
+    cluster.until_healthy().await;
+    let grown = json!({"owner": "test", "spec": {"class": "quorum", "shards": 12}});
+    let path = format!("streams/{STREAM}");
+    let grow = async || cluster.change(0, Method::PUT, &path, Some(grown.clone())).await;
+    until(grow, |(status, _)| *status == 200).await;
+    cluster.kill(0).await;
+    load.until_records_flow().await.unwrap();
+    cluster.start(0).await;
+    cluster.until_fully_replicated().await;
+    let series = format!("felix_stream_shards_led{{stream=\"{STREAM}\"}}");
+    for number in 0..5 {
+        until(async || cluster.metric(number, &series).await, |led| *led > 0).await;
+    }
+    assert_eq!(load.until_records_flow().await.unwrap(), 12);
+    load.finish().await.unwrap();
 }
 
 #[tokio::test]

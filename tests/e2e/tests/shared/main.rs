@@ -19,6 +19,7 @@ mod kafka;
 mod kafka_outside;
 mod life;
 mod limits;
+mod more_shards;
 mod on_call;
 mod outside;
 mod own_certificate;
