@@ -202,7 +202,7 @@ async fn on_a_compressed_durable_stream() {
 }
 
 #[tokio::test]
-async fn on_a_quorum_stream_while_a_broker_is_killed() {
+async fn slow_test_on_a_quorum_stream_while_a_broker_is_killed() {
     follow_two_growths(json!({"class": "quorum", "shards": 2}), true).await;
 }
 
