@@ -17,6 +17,7 @@ const SHARDS_WAIT: Duration = Duration::from_secs(15);
 
 /// The outcome of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "a reconcile has one")]
 pub(crate) enum Outcome {
     /// The broker's stream matches the spec, apart from a `shortfall`.
     Ready {
