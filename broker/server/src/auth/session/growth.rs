@@ -57,6 +57,14 @@ impl Session {
             .extract_if(|_, open| open.stream == *stream.name() && open.shards.check(stream).is_err());
         for (_, open) in outdated {
             if let Err(refused) = open.shards.check(stream) {
+                // An older publisher shows only the error's code.
+                if open.shards == KnownShards::Fixed {
+                    tracing::warn!(
+                        agent = self.agent,
+                        reason = refused.message,
+                        "a growth has ended an older client"
+                    );
+                }
                 open.revoke.send(refused).ok();
             }
         }
