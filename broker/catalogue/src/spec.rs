@@ -374,7 +374,7 @@ impl StreamSpec {
             .iter()
             .find(|field| !field.can_change && field.read(&before) != field.read(&after))
             .map(|field| field.path)
-            .or((next.shards < self.shards).then_some("spec.shards"))
+            .or_else(|| (next.shards < self.shards).then_some("spec.shards"))
     }
 
     /// What the fields that are set require. A field with its default is not stored, and so requires nothing.
