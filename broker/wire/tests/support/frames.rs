@@ -208,6 +208,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
                 epoch: ProducerEpoch(3),
                 sent_before: true,
                 answered: Sequence(0),
+                shards: 0,
             }),
         ),
         (
@@ -503,6 +504,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::group_frames::frames(),
         super::id_frames::frames(),
         super::compressed_frames::frames(),
+        super::growth_frames::frames(),
     ]
     .concat()
 }
