@@ -83,7 +83,7 @@ impl Builder {
             agent: concat!("felix-client/", env!("CARGO_PKG_VERSION")).to_owned(),
             preferred_lane: None,
             transport: Transport::default(),
-            moves_eagerly: std::env::var_os("FELIX_TEST_EAGER_MOVES").is_some(),
+            moves_eagerly: cfg!(debug_assertions) && std::env::var_os("FELIX_TEST_EAGER_MOVES").is_some(),
             keep_alive: KEEP_ALIVE,
             unpack_any: None,
         }
@@ -229,8 +229,8 @@ impl Builder {
         self
     }
 
-    /// Only for Felix's own tests, as is the variable `FELIX_TEST_EAGER_MOVES`: almost any traffic counts as bulk, and a connection
-    /// for bulk is left after a second, however busy it is.
+    /// Only for Felix's own tests, as is the variable `FELIX_TEST_EAGER_MOVES` in a debug build: almost any traffic counts as bulk,
+    /// and a connection for bulk is left after a second, however busy it is.
     #[doc(hidden)]
     #[must_use]
     pub fn eager_moves(mut self) -> Self {
@@ -286,6 +286,7 @@ impl Builder {
             preferred_lane: self.preferred_lane,
             transport: self.transport,
             purpose: felix_quic::Purpose::Ordinary,
+            proven_mtu: None,
             moves_eagerly: self.moves_eagerly,
             keep_alive: self.keep_alive,
             unpack_any: self.unpack_any,

@@ -13,7 +13,7 @@ from streams import MIB, Retention, Stream
 from traffic import Writer, expect_all, note_gap, read_log, with_many_keys
 from workloads.wide_stream import follow
 
-# With this variable, clients take almost any traffic for bulk, and leave TCP after a second. run.py sets it.
+# With this variable, clients of a debug build take almost any traffic for bulk, and leave TCP after a second. run.py sets it.
 EAGER_MOVES = "FELIX_TEST_EAGER_MOVES"
 BURST_PAUSE_SECONDS = 0.05
 

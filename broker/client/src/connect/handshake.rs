@@ -10,7 +10,7 @@ use felix_quic::{
     Connecting, Connection, ConnectionError, ConnectionId, Endpoint, EndpointConfig, IDLE_TIMEOUT, Purpose,
     TransportConfig, VarInt, ack_frequency, congestion_control, first_round_trip, tcp,
 };
-use tokio::net::TcpStream;
+use tokio::net::{TcpSocket, TcpStream};
 use tokio::time::{Instant, timeout};
 
 use super::{Dialer, STEP_TIMEOUT};
@@ -98,7 +98,7 @@ impl Handshake<'_> {
     }
 
     async fn connect_tcp(&self) -> Result<TcpStream, ConnectError> {
-        TcpStream::connect(self.address).await.map_err(|error| {
+        tcp_stream(self.address, self.dialer.proven_mtu).await.map_err(|error| {
             self.dialer.lost(format!(
                 "TCP: {error}; check that a broker runs there and listens on TCP, which 0.2.0 and older do not, or use the transport auto"
             ))
@@ -158,6 +158,24 @@ fn first_flight_id(preferred_lane: Option<u8>, purpose: Purpose) -> ConnectionId
     ConnectionId::new(&id)
 }
 
+/// Connects a TCP socket. A tunnel may drop large packets silently, which QUIC detects over UDP, but the kernel's TCP does not. The
+/// maximum segment size prevents such packets in both directions.
+async fn tcp_stream(peer: SocketAddr, proven_mtu: Option<u16>) -> std::io::Result<TcpStream> {
+    let socket = match peer {
+        SocketAddr::V4(_) => TcpSocket::new_v4()?,
+        SocketAddr::V6(_) => TcpSocket::new_v6()?,
+    };
+    #[cfg(unix)]
+    if let Some(mtu) = proven_mtu {
+        /// TCP's header is this much longer than UDP's.
+        const EXTRA_HEADER_BYTES: u16 = 12;
+        let segment_bytes = u32::from(mtu - EXTRA_HEADER_BYTES);
+        // Some systems refuse the option, and most paths do not need it.
+        socket2::SockRef::from(&socket).set_tcp_mss(segment_bytes).ok();
+    }
+    socket.connect(peer).await
+}
+
 /// Creates an endpoint with a new UDP socket, which has the largest buffers that the system grants. Each attempt gets its own.
 fn udp_endpoint(peer: IpAddr) -> std::io::Result<Endpoint> {
     let socket = socket2::Socket::from(UdpSocket::bind(mtu::any(peer))?);
@@ -213,6 +231,19 @@ fn common_settings(keep_alive: Duration) -> TransportConfig {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[cfg(target_os = "linux")]
+    #[tokio::test]
+    async fn neither_side_of_tcp_sends_larger_packets_than_udp_has_proven() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = tcp_stream(listener.local_addr().unwrap(), Some(1300))
+            .await
+            .unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        for side in [client, server] {
+            assert!(socket2::SockRef::from(&side).tcp_mss().unwrap() <= 1288);
+        }
+    }
 
     #[test]
     fn first_flights_ask_for_one_lane_after_the_other_and_are_random_otherwise() {

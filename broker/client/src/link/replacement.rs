@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
 
-use felix_quic::Connection;
+use felix_quic::{Connection, ConnectionStats};
 use felix_wire::FEATURE_BULK;
 use tokio::time::sleep;
 
@@ -78,9 +78,15 @@ impl Connector {
 
     /// Makes one attempt. Traffic stays on `former` meanwhile, so a failure costs the program nothing.
     async fn try_replace(self: &Arc<Self>, former: &Arc<Link>, wanted: Kind) -> bool {
+        let proven_mtu = if former.connection.is_over_tcp() {
+            former.dialer.proven_mtu
+        } else {
+            Some(proven_mtu(&former.connection.stats()))
+        };
         let dialers = [Dialer {
             transport: wanted.transport(),
             purpose: wanted.purpose,
+            proven_mtu,
             ..former.dialer.clone()
         }];
         let peer = former.connection.remote_address();
@@ -120,6 +126,19 @@ fn sample(connection: &Connection) -> Sample {
         round_trip: stats.path.min_rtt,
         mtu: stats.path.current_mtu,
     }
+}
+
+/// A size of datagrams that the path of a busy connection carries. A client that mostly receives has never tested its own MTU, so it
+/// goes by the mean size of what has arrived.
+fn proven_mtu(stats: &ConnectionStats) -> u16 {
+    /// Every path of QUIC carries this.
+    const MIN_MTU: u16 = 1200;
+    let own = stats.path.current_mtu;
+    if stats.udp_tx.bytes >= stats.udp_rx.bytes {
+        return own;
+    }
+    let mean = stats.udp_rx.bytes / stats.udp_rx.datagrams.max(1);
+    u16::try_from(mean).unwrap_or(own).min(own).max(MIN_MTU)
 }
 
 /// Waits until no request is in flight on the connection, and only its control stream is open.
