@@ -265,6 +265,14 @@ impl SubscribeBuilder {
         params: &Arc<SubscribeParams>,
         unavailable: &mut Option<SubscribeError>,
     ) -> Result<Vec<ShardReader>, SubscribeError> {
+        if params.last_records > 0
+            && params.layout.has_grown()
+            && self.position.is_none()
+            && self.shard.is_none()
+            && let Some(shards) = filter::shards_of_keys(params)
+        {
+            return growth::open_at_last_records(params, shards, unavailable).await;
+        }
         let numbers = filter::shards_to_read(params)?;
         let reader = |&shard: &u32| {
             let cursor = match &self.position {
@@ -483,8 +491,8 @@ impl Subscription {
             let next = reader.position()?.next;
             Some((reader.shard, next.min(Offset(limit(reader.shard.0)))))
         };
-        let positions = self.shards.iter().filter_map(position).collect();
-        let committed = named.commit(&self.params, positions).await;
+        let positions: Vec<_> = self.shards.iter().filter_map(position).collect();
+        let committed = named.commit(&self.params, &positions).await;
         if let Err(error) = &committed
             && error.kind() == ErrorKind::DoNotRetry
             && !self.ended

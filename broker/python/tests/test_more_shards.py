@@ -70,6 +70,15 @@ def test_open_readers_follow_and_commit_in_added_shards(admin: felix.Admin, clie
     assert list(client.subscribe("visits", name="audit", until_end=True)) == []
 
 
+def test_the_last_records_of_a_key_that_has_moved_have_no_hole(admin: felix.Admin, client: felix.Client) -> None:
+    publish_through_growths(admin, client.publisher("visits"))
+    for key in range(10):
+        for last in (1, 3, 6):
+            numbers = [int(record.value) for record in client.subscribe("visits", keys=[str(key)], last=last, until_end=True)]
+            assert numbers == list(range(numbers[0], 300, KEYS))
+            assert last <= len(numbers) <= 2 * last
+
+
 def test_a_reading_to_the_end_takes_no_later_records(admin: felix.Admin, client: felix.Client) -> None:
     publisher = client.publisher("visits")
     for _ in range(20):

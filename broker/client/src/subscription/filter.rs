@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Partitioner, shard_of_key};
+use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Partitioner, ShardId, shard_of_key};
 
 use super::{SubscribeBuilder, opening::SubscribeParams};
 use crate::error::SubscribeError;
@@ -40,19 +40,29 @@ impl SubscribeBuilder {
     }
 }
 
+/// The shards that get the filter's keys now; `None` if any shard may get a matching record.
+pub(super) fn shards_of_keys(params: &SubscribeParams) -> Option<BTreeSet<ShardId>> {
+    let layout = &params.layout;
+    let keys = params.filter.as_ref()?.patterns();
+    if layout.partitioner != Partitioner::Felix || keys.iter().any(KeyPattern::is_prefix) {
+        return None;
+    }
+    let shards = keys.iter().map(|key| shard_of_key(key.bytes(), layout.shards()));
+    Some(shards.collect())
+}
+
 /// The shards to read, in ascending order: those that can have a matching record, or the one of them that the program has chosen.
 pub(super) fn shards_to_read(params: &SubscribeParams) -> Result<BTreeSet<u32>, SubscribeError> {
     let layout = &params.layout;
     let mut needed = BTreeSet::new();
-    match params.filter.as_ref().map(KeyFilter::patterns) {
-        Some(keys) if layout.partitioner == Partitioner::Felix && !keys.iter().any(KeyPattern::is_prefix) => {
-            for key in keys {
-                let shard = shard_of_key(key.bytes(), layout.shards());
+    match shards_of_keys(params) {
+        Some(shards) => {
+            for shard in shards {
                 needed.insert(shard.0);
                 needed.extend(layout.growths.ancestors(shard).map(|parent| parent.shard.0));
             }
         }
-        _ => needed.extend(0..layout.shards()),
+        None => needed.extend(0..layout.shards()),
     }
     match params.only_shard {
         None => Ok(needed),

@@ -1,17 +1,19 @@
 //! How a [`Subscription`] follows a stream that grows. It fetches the new layout, adds readers, and holds each of them back for as
 //! long as [`order`](super::order) says.
 
+use std::collections::BTreeSet;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use felix_wire::{Parent, ShardId};
+use felix_wire::{Offset, Parent, ShardId, Start};
 
 use super::opening::SubscribeParams;
 use super::order::awaited_ancestors;
-use super::reader::ShardReader;
+use super::reader::{ShardReader, open_together};
 use super::{Subscription, filter};
 use crate::backoff::Backoff;
+use crate::cursor::Cursor;
 use crate::error::SubscribeError;
 use crate::layout::Layout;
 use crate::reopen::OpenFailure;
@@ -124,6 +126,34 @@ impl Subscription {
         let index = self.shards.binary_search_by_key(&shard, |reader| reader.shard);
         self.shards.get(index.ok()?)
     }
+}
+
+/// Opens the shards of a filter at the last records of its keys, which are now in the shards `searched`. The search goes on in a
+/// parent only if it has reached the start of the added shard. Otherwise records would be missing between the two.
+pub(super) async fn open_at_last_records(
+    params: &Arc<SubscribeParams>,
+    mut searched: BTreeSet<ShardId>,
+    unavailable: &mut Option<SubscribeError>,
+) -> Result<Vec<ShardReader>, SubscribeError> {
+    let without_search = Arc::new(SubscribeParams {
+        last_records: 0,
+        ..SubscribeParams::clone(params)
+    });
+    let mut readers = Vec::new();
+    // A parent has a lower number than the shards that were added to it.
+    for number in filter::shards_to_read(params)?.into_iter().rev() {
+        let shard = ShardId(number);
+        let is_searched = searched.contains(&shard);
+        let params = if is_searched { params } else { &without_search };
+        let mut reader = ShardReader::new(params.clone(), shard, Cursor::new(Start::Latest));
+        open_together(std::slice::from_mut(&mut reader), false, unavailable).await?;
+        if is_searched && reader.position().is_some_and(|start| start.next == Offset::ZERO) {
+            searched.extend(params.layout.growths.parent(shard).map(|parent| parent.shard));
+        }
+        readers.push(reader);
+    }
+    readers.reverse();
+    Ok(readers)
 }
 
 /// Asks until a broker describes the stream differently. Brokers learn of a growth and of its cuts at slightly different times.

@@ -5,7 +5,7 @@ use std::sync::Mutex;
 
 use felix_wire::{
     Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset,
-    ShardId, Subscribe, SubscribeNamed, SubscribedNamed, SubscriptionName,
+    Parent, ShardId, Subscribe, SubscribeNamed, SubscribedNamed, SubscriptionName,
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -30,6 +30,8 @@ struct Confirmed {
     former_generation: Generation,
     /// The committed offset of each shard, once that has been open.
     positions: Vec<Option<Offset>>,
+    /// For each shard that has been open, a committed offset that no crash can lose.
+    synced: HashMap<ShardId, Offset>,
 }
 
 impl Named {
@@ -38,6 +40,7 @@ impl Named {
             generation: Generation::NEW,
             former_generation: Generation(0),
             positions: vec![None; shards as usize],
+            synced: HashMap::new(),
         });
         Self { name, confirmed }
     }
@@ -81,6 +84,7 @@ impl Named {
         let mut confirmed = lock(&self.confirmed);
         confirmed.generation = answer.generation;
         confirmed.positions[shard.0 as usize].get_or_insert(answer.subscribed.from);
+        confirmed.synced.entry(shard).or_insert(answer.subscribed.from);
     }
 
     /// Commits the offsets that have advanced. Each leader gets its own commit, so that an unavailable one does not block the
@@ -88,13 +92,10 @@ impl Named {
     pub(super) async fn commit(
         &self,
         params: &SubscribeParams,
-        mut positions: Vec<(ShardId, Offset)>,
+        reached: &[(ShardId, Offset)],
     ) -> Result<(), SubscribeError> {
-        let generation = {
-            let confirmed = lock(&self.confirmed);
-            positions.retain(|(shard, offset)| confirmed.positions[shard.0 as usize] < Some(*offset));
-            confirmed.generation
-        };
+        let mut positions = reached.to_vec();
+        positions.retain(|(shard, offset)| lock(&self.confirmed).positions[shard.0 as usize] < Some(*offset));
         let mut by_leader = HashMap::<_, Vec<_>>::new();
         for (shard, offset) in positions {
             by_leader
@@ -104,7 +105,10 @@ impl Named {
         }
         let mut commits: FuturesUnordered<_> = by_leader
             .values()
-            .map(|some| self.commit_some(params, generation, some))
+            .map(|some| async move {
+                self.commit_cuts(params, some, reached).await?;
+                self.commit_some(params, some).await
+            })
             .collect();
         let mut outcome = Ok(());
         while let Some(committed) = commits.next().await {
@@ -116,12 +120,39 @@ impl Named {
         outcome
     }
 
+    /// Commits the cuts that the ancestors of these shards have `reached`. The broker syncs such a commit before it responds. If a
+    /// crash lost only an ancestor's commit, the next subscriber would repeat a key's older records without its newer ones.
+    async fn commit_cuts(
+        &self,
+        params: &SubscribeParams,
+        positions: &[(ShardId, Offset)],
+        reached: &[(ShardId, Offset)],
+    ) -> Result<(), SubscribeError> {
+        for &(added, _) in positions {
+            for Parent { shard, cut } in params.layout.growths.ancestors(added) {
+                let Some(cut) = cut else { continue };
+                let is_due = lock(&self.confirmed)
+                    .synced
+                    .get(&shard)
+                    .is_some_and(|synced| *synced < cut);
+                if is_due && reached.iter().any(|&(other, next)| other == shard && next >= cut) {
+                    self.commit_some(params, &[(shard, cut)]).await?;
+                    lock(&self.confirmed)
+                        .synced
+                        .entry(shard)
+                        .and_modify(|synced| *synced = cut.max(*synced));
+                }
+            }
+        }
+        Ok(())
+    }
+
     async fn commit_some(
         &self,
         params: &SubscribeParams,
-        generation: Generation,
         positions: &[(ShardId, Offset)],
     ) -> Result<(), SubscribeError> {
+        let generation = lock(&self.confirmed).generation;
         for some in positions.chunks(MAX_COMMIT_POSITIONS) {
             let commit = Commit {
                 stream: params.stream.clone(),
@@ -133,7 +164,8 @@ impl Named {
             send(params, params.route(some[0].0), &commit).await?;
             let mut confirmed = lock(&self.confirmed);
             for (shard, offset) in some {
-                confirmed.positions[shard.0 as usize] = Some(*offset);
+                let position = &mut confirmed.positions[shard.0 as usize];
+                *position = Some(*offset).max(*position);
             }
         }
         Ok(())

@@ -16,8 +16,8 @@ use crate::{
     subscriptions::commit::{check_holder, commit_offset},
 };
 
-/// Moves the committed offsets in this broker's shards, and forwards those of other brokers. This never waits for a disk, because
-/// other requests on the control stream wait behind it.
+/// Moves the committed offsets in this broker's shards, and forwards those of other brokers. Other requests on the control stream
+/// wait behind it.
 pub(crate) async fn commit(
     context: &BrokerContext,
     session: &Session,

@@ -1,7 +1,10 @@
-//! Applies the offset commit of a named subscription to the shards that this broker leads. It never waits for a disk.
+//! Applies the offset commit of a named subscription to the shards that this broker leads.
+
+use std::time::Duration;
 
 use felix_core::NameRefusal;
-use felix_wire::{Commit, Offset, ShardId};
+use felix_wire::{Commit, ErrorCode, Offset, ShardId};
+use tokio::time;
 
 use crate::{
     base::request_error::RequestError,
@@ -12,6 +15,9 @@ use crate::{
     },
     subscriptions::name_recovery::forgotten_below,
 };
+
+/// How long the commit of a cut waits for its sync. The client's other requests wait behind it.
+const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Refuses a commit for another incarnation of the stream. If this broker leads shard 0, which decides who holds a name, it also
 /// refuses the commit of a subscriber that no longer holds it.
@@ -34,7 +40,8 @@ pub(crate) async fn check_holder(
     Ok(())
 }
 
-/// Moves the committed offset in one shard of this broker.
+/// Moves the committed offset in one shard of this broker. Only the commit of a cut waits for its sync, because the commits in
+/// added shards rely on it.
 pub(crate) async fn commit_offset(
     context: &BrokerContext,
     stream: &Stream,
@@ -47,6 +54,14 @@ pub(crate) async fn commit_offset(
     // An offset in a lost part of the log changes nothing: the subscription continues with a gap.
     if offset >= forgotten_below(context, stream, number, &shard, commit)? {
         confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+    }
+    if stream.growths().is_cut(number, offset) {
+        let stored = time::timeout(SYNC_TIMEOUT, shard.store_control_state(context.clock.now()));
+        let Ok(stored) = stored.await else {
+            let message = format!("shard {number} has not synced the committed offset yet; try again");
+            return Err(RequestError::new(ErrorCode::Overloaded, message));
+        };
+        confirmed(&shard, stored).await?;
     }
     Ok(())
 }

@@ -207,6 +207,37 @@ async fn slow_test_on_a_quorum_stream_while_a_broker_is_killed() {
 }
 
 #[tokio::test]
+async fn a_crash_after_a_commit_in_added_shards_repeats_nothing_before_the_cut() {
+    let spec = json!({"class": "durable", "shards": 1});
+    let mut cluster = cluster_with(&spec).await;
+    let parent = cluster.leaders(0, STREAM).await[0];
+    let client = cluster[(parent + 1) % 3].client().await;
+    let mut traffic = Traffic::start(client.publisher(STREAM).open().await.unwrap(), 50);
+    traffic.until_shards(1).await;
+    grow(&cluster, &spec, 3).await;
+    traffic.until_shards(3).await;
+    traffic.stop().await;
+
+    let subscribe = || {
+        client
+            .subscribe(STREAM)
+            .name("audit")
+            .start(Start::Earliest)
+            .until_end()
+    };
+    let mut first = subscribe().open().await.unwrap();
+    while within(first.next()).await.unwrap().is_some() {}
+    first.commit().await.unwrap();
+    drop(first);
+    cluster.kill(parent).await;
+    cluster.start(parent).await;
+
+    let repeated = Seen::default();
+    within(repeated.clone().read(subscribe().open().await.unwrap())).await;
+    assert!(repeated.numbers().iter().all(|number| *number >= 2 * KEYS));
+}
+
+#[tokio::test]
 async fn waiting_senders_and_begun_batches_keep_their_order() {
     let spec = json!({"class": "durable", "shards": 1});
     let cluster = cluster_with(&spec).await;

@@ -70,6 +70,12 @@ impl ShardHandle {
         self.until(|| self.try_write_control_state(now)).await
     }
 
+    /// Like [`Self::write_control_state`], and waits for the sync.
+    pub(crate) async fn store_control_state(&self, now: Nanos) -> Result<(), ControlStateError> {
+        self.write_control_state(now).await?;
+        self.control_synced().await
+    }
+
     /// Fails unless the shard has a log that is open and works.
     pub(crate) fn check_log(&self) -> Result<(), ControlStateError> {
         let log = self.disk_log().ok_or(ControlStateError::NotDurable)?;

@@ -266,10 +266,7 @@ impl ShardHandle {
         if self.disk_log().is_none() {
             return Ok(());
         }
-        let stored = async {
-            self.write_control_state(now).await?;
-            self.control_synced().await
-        };
+        let stored = self.store_control_state(now);
         stored.await.map_err(|error| self.log_error(error))
     }
 

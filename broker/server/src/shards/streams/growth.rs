@@ -85,6 +85,12 @@ impl LiveGrowths {
         self.0.borrow().parent(shard).is_some()
     }
 
+    /// Whether a growth has cut the shard at this offset.
+    pub(crate) fn is_cut(&self, shard: ShardId, offset: Offset) -> bool {
+        let has_cut = |growth: &Growth| growth.cuts.get(shard.0 as usize) == Some(&Some(offset));
+        self.0.borrow().0.iter().any(has_cut)
+    }
+
     /// Waits until the shard [takes records](Growths::takes_records).
     pub(crate) async fn until_writable(&self, shard: ShardId) {
         let mut growths = self.0.subscribe();
