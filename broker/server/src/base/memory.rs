@@ -18,11 +18,11 @@ const DEFAULT_BUDGET: u64 = 512 << 20;
 /// the rest.
 pub(crate) const OWN_BYTES: usize = 6 * SUBSCRIPTION_BYTES;
 /// Memory of one connection: QUIC and TLS state, tasks, and its [`OWN_BYTES`]. `tests/small_pod` prints what it takes.
-pub(crate) const CONNECTION_BYTES: usize = (37 << 10) + OWN_BYTES;
+pub(crate) const CONNECTION_BYTES: usize = 58 << 10;
 /// Memory of one open QUIC stream: its task, its QUIC state, and its first frame or a publisher with the shard's producer state.
 pub(crate) const STREAM_BYTES: usize = 8 << 10;
 /// The same for an open subscription without a filter or the policy `block`. `tests/small_pod` compares the charge with real memory.
-pub(crate) const SUBSCRIPTION_BYTES: usize = 3584;
+pub(crate) const SUBSCRIPTION_BYTES: usize = 3776;
 /// What a named subscription takes more: its name, and the watch over its claim.
 pub(crate) const NAME_BYTES: usize = 512;
 /// Bytes that a handshake takes beside the connection: TLS messages and keys of its own.
