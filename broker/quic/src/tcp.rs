@@ -29,10 +29,14 @@ pub const DESCRIPTORS: u64 = 1;
 /// it quickly.
 const ACK_THRESHOLD: u32 = 4;
 
+/// The length of the datagrams that this side sends. Linux passes a write through its network stack in one piece if it fits into the
+/// whole segments within about 65,200 bytes. This length does so for every MTU up to 1,500. A second piece costs an eighth of the rate.
+const SENT_DATAGRAM_BYTES: u16 = 63_700;
+
 /// Changes the settings of a connection to those that it needs over TCP.
 pub fn configure(config: &mut TransportConfig) {
     config
-        .initial_mtu(MAX_DATAGRAM_BYTES)
+        .initial_mtu(SENT_DATAGRAM_BYTES)
         .mtu_discovery_config(None)
         .ack_frequency_config(Some(ack_frequency(ACK_THRESHOLD)))
         .congestion_controller_factory(Arc::new(Measuring(Arc::new(congestion::PacketLimit::default()))));

@@ -41,7 +41,7 @@ async fn records_cross_between_the_transports_and_the_broker_shows_who_uses_whic
     let stats = tcp.transport_stats().unwrap();
     assert_eq!(
         (stats.transport, stats.mtu_bytes, stats.lost_packets),
-        (Transport::Tcp, 65_000, 0)
+        (Transport::Tcp, 63_700, 0)
     );
     assert_eq!(udp.transport_stats().unwrap().transport, Transport::Udp);
 

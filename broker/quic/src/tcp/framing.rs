@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 
 use bytes::{Buf, BytesMut};
 
-/// Maximum length of a datagram. With its length, it fits into the 64 KiB that Linux passes through its network stack in one piece.
+/// Maximum length of a datagram.
 pub const MAX_DATAGRAM_BYTES: u16 = 65_000;
 /// The length of a datagram is a little-endian `u32`.
 pub(super) const LENGTH_BYTES: usize = 4;
