@@ -288,7 +288,7 @@ def method(measured: Measured) -> str:
         bullets(
             [
                 f"**Packets have {int(setup['mtu']):,} bytes** on this page. Felix uses UDP, unless a workload says TCP "
-                "or [`auto`](transports.md#bulk-moves-to-tcp).",
+                "or [`auto`](network.md#bulk-moves-to-tcp).",
                 "**Every delivery is checked.** A run fails if a record is lost, duplicated, changed or out of order.",
                 f"**NATS {setup['nats']} gets [its fastest settings](measurements.md#nats-at-its-best).** With TLS it is "
                 "slow for small records, which favours Felix at 256 B and below.",
