@@ -2,11 +2,9 @@
 
 use std::sync::Arc;
 
-use felix_admin::{ErrorBody, Mode, Stream, StreamResponse, StreamSpec};
+use felix_admin::{ErrorBody, Mode, Stream, StreamResponse};
 use felix_crds::{AuthenticationKind, FelixStream, StreamClass};
-use felix_fields::Field;
 use kube::{ResourceExt, runtime::controller::Action};
-use serde_json::json;
 use tokio::time::Instant;
 
 use super::{
@@ -15,12 +13,12 @@ use super::{
     logs,
     lookup::{find, is_cluster_starting},
     plan::{self, Plan, ValidatedStream},
+    refusal::{cannot_change, refused},
     rules,
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
     brokers::{Broker, CachePolicy, SharedBroker, api::BrokerApiError},
-    cluster::how_to_delete_streams,
     k8s::{
         api_error::{is_conflict, is_not_found},
         names::stream_name,
@@ -390,64 +388,6 @@ fn may_have_moved(error: &BrokerApiError) -> bool {
     }
 }
 
-/// Maps a broker's error to an outcome. A version conflict stays an error, so that the reconcile is retried.
-fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, ReconcileError> {
-    let BrokerApiError::Rejected {
-        status,
-        body: refusal,
-        ..
-    } = &error
-    else {
-        return Ok(Outcome::ClusterNotReady(error.to_string()));
-    };
-    if let Some((field, release)) = error.unknown_stream_field() {
-        let or_remove = if field.can_change {
-            ", or remove the field"
-        } else {
-            ""
-        };
-        return Ok(Outcome::Refused(format!(
-            "{} needs brokers of {release}: upgrade the brokers with spec.image of the FelixCluster{or_remove}",
-            field.resource_path
-        )));
-    }
-    match (refusal.code.as_str(), &refusal.owner) {
-        ("VersionConflict", _) => Err(error.into()),
-        ("OwnedByAnother", Some(owner)) => Ok(Outcome::NameTaken {
-            name: wanted.name.clone(),
-            owner: owner.clone(),
-        }),
-        // The version number of a broker does not reveal whether it knows this class.
-        ("Invalid", _) if error.is_unknown_value("durable") => Ok(Outcome::BrokerTooOld),
-        _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
-        _ => Ok(Outcome::ClusterNotReady(error.to_string())),
-    }
-}
-
-/// The message for a stream that differs in an immutable field, with the command that deletes it.
-fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
-    let path = refusal.field.as_deref().unwrap_or_default();
-    let known = Field::at(path);
-    let field = known
-        .map_or(path, |field| field.resource_path)
-        .trim_start_matches("spec.");
-    let value = known.map(|field| field.read(&json!(held))).unwrap_or_default();
-    let delete = how_to_delete_streams(
-        &stream.namespace().unwrap_or_default(),
-        &stream.spec.cluster_ref.name,
-        &stream_name(stream),
-    );
-    let change = if path == "spec.shards" {
-        "be lowered"
-    } else {
-        "change"
-    };
-    format!(
-        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot {change}. To keep \
-         that stream, choose another streamName here. To delete it with its records, so that this one can be created: {delete}"
-    )
-}
-
 /// The outcome for a stream that matches its spec in all but perhaps its shards, after an attempt to add those.
 async fn grown(
     stream: &FelixStream,
@@ -499,98 +439,5 @@ fn ready(
         storage: Box::new(held.storage.unwrap_or_default()),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,
-    }
-}
-
-/// The broker's error message, with the field that it concerns.
-fn refusal_message(refusal: &ErrorBody) -> String {
-    match &refusal.field {
-        Some(field) if !refusal.message.contains(field) => {
-            format!("the broker refused {field}: {}", refusal.message)
-        }
-        _ => format!("the broker refused: {}", refusal.message),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn wanted() -> ValidatedStream {
-        let stream: FelixStream = serde_json::from_value(json!({
-            "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream",
-            "metadata": { "name": "orders", "namespace": "team-a" },
-            "spec": { "clusterRef": { "name": "main" } },
-        }))
-        .unwrap();
-        plan::identify(&stream)
-    }
-
-    fn refusal(status: u16, code: &str) -> BrokerApiError {
-        let refusal = ErrorBody {
-            code: code.to_owned(),
-            message: "class cannot change".to_owned(),
-            field: Some("spec.class".to_owned()),
-            owner: Some("FelixStream/team-a/first".to_owned()),
-            ..ErrorBody::default()
-        };
-        BrokerApiError::Rejected {
-            host: "h".to_owned(),
-            status,
-            body: Box::new(refusal),
-        }
-    }
-
-    #[test]
-    fn a_refusal_becomes_a_condition_that_says_what_is_wrong() {
-        let outcome = |status, code| refused(&wanted(), refusal(status, code)).unwrap();
-        assert_eq!(
-            outcome(409, "OwnedByAnother"),
-            Outcome::NameTaken {
-                name: "orders".to_owned(),
-                owner: "FelixStream/team-a/first".to_owned()
-            }
-        );
-        for (status, code) in [(409, "Immutable"), (422, "Invalid")] {
-            let Outcome::Refused(message) = outcome(status, code) else {
-                panic!("{code}")
-            };
-            assert!(
-                message.contains("spec.class") && message.contains("cannot change"),
-                "{message}"
-            );
-        }
-    }
-
-    #[test]
-    fn a_released_broker_is_too_old_for_durable_streams() {
-        let response = json!({
-            "code": "Invalid", "field": "body",
-            "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
-        });
-        let error = BrokerApiError::Rejected {
-            host: "h".to_owned(),
-            status: 422,
-            body: serde_json::from_value(response).unwrap(),
-        };
-        assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
-    }
-
-    #[test]
-    fn a_race_is_run_again_and_a_broker_that_is_away_is_waited_for() {
-        assert!(refused(&wanted(), refusal(409, "VersionConflict")).is_err());
-        for error in [
-            refusal(401, "Unauthenticated"),
-            refusal(503, ""),
-            BrokerApiError::Unreachable {
-                host: "h".to_owned(),
-                message: "refused".to_owned(),
-            },
-        ] {
-            assert!(matches!(
-                refused(&wanted(), error),
-                Ok(Outcome::ClusterNotReady(_))
-            ));
-        }
     }
 }

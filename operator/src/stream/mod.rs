@@ -6,6 +6,7 @@ mod growth;
 mod logs;
 mod lookup;
 mod plan;
+mod refusal;
 mod rules;
 mod status;
 #[cfg(test)]

@@ -1,0 +1,165 @@
+//! Turns a broker's refusal into the outcome of a FelixStream, with advice. Pure.
+
+use felix_admin::{ErrorBody, StreamSpec};
+use felix_crds::FelixStream;
+use felix_fields::Field;
+use kube::ResourceExt;
+use serde_json::json;
+
+use super::{plan::ValidatedStream, status::Outcome};
+use crate::{
+    brokers::api::BrokerApiError, cluster::how_to_delete_streams, k8s::names::stream_name,
+    runtime::retry::ReconcileError,
+};
+
+/// Maps a broker's error to an outcome. A version conflict stays an error, so that the reconcile is retried.
+pub(super) fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result<Outcome, ReconcileError> {
+    let BrokerApiError::Rejected {
+        status,
+        body: refusal,
+        ..
+    } = &error
+    else {
+        return Ok(Outcome::ClusterNotReady(error.to_string()));
+    };
+    if let Some((field, release)) = error.unknown_stream_field() {
+        let or_remove = if field.can_change {
+            ", or remove the field"
+        } else {
+            ""
+        };
+        return Ok(Outcome::Refused(format!(
+            "{} needs brokers of {release}: upgrade the brokers with spec.image of the FelixCluster{or_remove}",
+            field.resource_path
+        )));
+    }
+    match (refusal.code.as_str(), &refusal.owner) {
+        ("VersionConflict", _) => Err(error.into()),
+        ("OwnedByAnother", Some(owner)) => Ok(Outcome::NameTaken {
+            name: wanted.name.clone(),
+            owner: owner.clone(),
+        }),
+        // The version number of a broker does not reveal whether it knows this class.
+        ("Invalid", _) if error.is_unknown_value("durable") => Ok(Outcome::BrokerTooOld),
+        _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
+        _ => Ok(Outcome::ClusterNotReady(error.to_string())),
+    }
+}
+
+/// The message for a stream that differs in an immutable field, with the command that deletes it.
+pub(super) fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &StreamSpec) -> String {
+    let path = refusal.field.as_deref().unwrap_or_default();
+    let known = Field::at(path);
+    let field = known
+        .map_or(path, |field| field.resource_path)
+        .trim_start_matches("spec.");
+    let value = known.map(|field| field.read(&json!(held))).unwrap_or_default();
+    let delete = how_to_delete_streams(
+        &stream.namespace().unwrap_or_default(),
+        &stream.spec.cluster_ref.name,
+        &stream_name(stream),
+    );
+    let change = if path == "spec.shards" {
+        "be lowered"
+    } else {
+        "change"
+    };
+    format!(
+        "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot {change}. To keep \
+         that stream, choose another streamName here. To delete it with its records, so that this one can be created: {delete}"
+    )
+}
+
+/// The broker's error message, with the field that it concerns.
+fn refusal_message(refusal: &ErrorBody) -> String {
+    match &refusal.field {
+        Some(field) if !refusal.message.contains(field) => {
+            format!("the broker refused {field}: {}", refusal.message)
+        }
+        _ => format!("the broker refused: {}", refusal.message),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::stream::plan;
+
+    fn wanted() -> ValidatedStream {
+        let stream: FelixStream = serde_json::from_value(json!({
+            "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream",
+            "metadata": { "name": "orders", "namespace": "team-a" },
+            "spec": { "clusterRef": { "name": "main" } },
+        }))
+        .unwrap();
+        plan::identify(&stream)
+    }
+
+    fn refusal(status: u16, code: &str) -> BrokerApiError {
+        let refusal = ErrorBody {
+            code: code.to_owned(),
+            message: "class cannot change".to_owned(),
+            field: Some("spec.class".to_owned()),
+            owner: Some("FelixStream/team-a/first".to_owned()),
+            ..ErrorBody::default()
+        };
+        BrokerApiError::Rejected {
+            host: "h".to_owned(),
+            status,
+            body: Box::new(refusal),
+        }
+    }
+
+    #[test]
+    fn a_refusal_becomes_a_condition_that_says_what_is_wrong() {
+        let outcome = |status, code| refused(&wanted(), refusal(status, code)).unwrap();
+        assert_eq!(
+            outcome(409, "OwnedByAnother"),
+            Outcome::NameTaken {
+                name: "orders".to_owned(),
+                owner: "FelixStream/team-a/first".to_owned()
+            }
+        );
+        for (status, code) in [(409, "Immutable"), (422, "Invalid")] {
+            let Outcome::Refused(message) = outcome(status, code) else {
+                panic!("{code}")
+            };
+            assert!(
+                message.contains("spec.class") && message.contains("cannot change"),
+                "{message}"
+            );
+        }
+    }
+
+    #[test]
+    fn a_released_broker_is_too_old_for_durable_streams() {
+        let response = json!({
+            "code": "Invalid", "field": "body",
+            "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
+        });
+        let error = BrokerApiError::Rejected {
+            host: "h".to_owned(),
+            status: 422,
+            body: serde_json::from_value(response).unwrap(),
+        };
+        assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
+    }
+
+    #[test]
+    fn a_race_is_run_again_and_a_broker_that_is_away_is_waited_for() {
+        assert!(refused(&wanted(), refusal(409, "VersionConflict")).is_err());
+        for error in [
+            refusal(401, "Unauthenticated"),
+            refusal(503, ""),
+            BrokerApiError::Unreachable {
+                host: "h".to_owned(),
+                message: "refused".to_owned(),
+            },
+        ] {
+            assert!(matches!(
+                refused(&wanted(), error),
+                Ok(Outcome::ClusterNotReady(_))
+            ));
+        }
+    }
+}
