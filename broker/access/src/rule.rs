@@ -98,6 +98,14 @@ impl Identity {
         })
     }
 
+    /// The namespace of a service account; `None` for a user.
+    pub fn namespace(&self) -> Option<&str> {
+        match &self.0 {
+            Who::ServiceAccount { namespace, .. } => Some(namespace),
+            Who::User { .. } => None,
+        }
+    }
+
     /// Whether the token has `_claim_names` in place of the user's groups, so that no rule for a group can match.
     pub const fn has_groups_elsewhere(&self) -> bool {
         matches!(self.0, Who::User { groups: None, .. })

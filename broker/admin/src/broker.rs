@@ -31,6 +31,9 @@ pub struct BrokerInfo {
     /// The health of its logs, as numbers of shards. `None` until it has a durable stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage<u64>>,
+    /// While its volume is full, the stream that takes most of it. `None` from a broker before 0.6.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub largest_stream: Option<String>,
     /// The SHA-256 of each CA that it accepts from peers. `None` from a broker without peers, and from an older one.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_cas: Option<Vec<String>>,
@@ -66,7 +69,7 @@ pub struct UdpBuffer {
 /// The health of logs. `Shards` is a count for a broker, and a list of shard numbers for a stream.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
-pub struct Storage<Shards: Default> {
+pub struct Storage<Shards: Default + PartialEq> {
     /// Whether records are rejected because the volume is full.
     pub full: bool,
     /// Shards where a write or a sync has failed.
@@ -75,4 +78,7 @@ pub struct Storage<Shards: Default> {
     pub unreadable_shards: Shards,
     /// Shards with damaged records.
     pub damaged_shards: Shards,
+    /// Shards that refuse records because they have reached `maxBytes`. Only a stream reports them.
+    #[serde(skip_serializing_if = "crate::stream::is_default")]
+    pub full_shards: Shards,
 }

@@ -22,9 +22,11 @@ mod restore;
 mod routes;
 mod shard;
 mod stream;
+mod team;
 #[cfg(test)]
 mod tests;
 
+pub use felix_fields::{log_charge, state_allowance};
 pub use hyper::Method;
 
 pub use self::{
@@ -52,6 +54,7 @@ pub use self::{
     stream::{
         CatalogueVersion, Compaction, Compression, Growth, KAFKA_OWNER, NO_REVISION, Overload, Partitioner,
         PutOptions, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass,
-        StreamList, StreamResponse, StreamSpec, state_allowance,
+        StreamList, StreamResponse, StreamSpec,
     },
+    team::{PutTeams, Resources, Team, Teams, TeamsResponse, VolumeRoom},
 };

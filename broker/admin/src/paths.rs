@@ -18,6 +18,8 @@ pub const CLIENTS: &str = "/api/v1/clients";
 pub const AUTHENTICATION: &str = "/api/v1/authentication";
 /// The limits of the cluster.
 pub const LIMITS: &str = "/api/v1/limits";
+/// The teams of the cluster.
+pub const TEAMS: &str = "/api/v1/teams";
 
 /// Everything but the unreserved characters of RFC 3986.
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC

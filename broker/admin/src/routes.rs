@@ -11,8 +11,8 @@ use tokio::sync::mpsc;
 use crate::{
     AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList, ClusterStatus,
     DeleteRecords, DeletedRecords, Error, GroupList, Growth, LimitsResponse, MayStop, PutAuthentication,
-    PutLimits, PutOptions, PutStream, PutZone, RedriveGroup, Redriven, ResetGroup, Restore, ShardList,
-    StreamList, StreamResponse, SubscriptionList, UnfinishedJobs, Upload,
+    PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven, ResetGroup, Restore,
+    ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -205,20 +205,24 @@ impl Client {
             .await
     }
 
-    /// Like [`Self::begin_restore_from`] or [`Self::begin_restore_of_topic`], for a stream that has had these `growths`. They are in
-    /// the body, so that a broker before 0.6.0 refuses them.
-    pub async fn begin_grown_restore(
+    /// Like [`Self::begin_restore_from`] or [`Self::begin_restore_of_topic`], with what streams have since 0.6.0. An older broker
+    /// refuses `growths`, which are in the body, and ignores [`topic_replicas`](crate::Stream::topic_replicas).
+    pub async fn begin_restore_with(
         &self,
         name: &str,
         origin: u64,
         topic_settings: Option<&BTreeMap<String, String>>,
+        topic_replicas: Option<u8>,
         request: &BeginRestore<impl Serialize>,
         growths: &[Growth],
     ) -> Result<Restore, Error> {
         let mut body = serde_json::json!(request);
-        body["growths"] = serde_json::json!(growths);
-        self.call_with(Method::PUT, &begin_path(name, origin, topic_settings), &body)
-            .await
+        if !growths.is_empty() {
+            body["growths"] = serde_json::json!(growths);
+        }
+        let mut path = begin_path(name, origin, topic_settings);
+        path.extend(topic_replicas.map(|replicas| format!("&topicReplicas={replicas}")));
+        self.call_with(Method::PUT, &path, &body).await
     }
 
     /// Uploads the [`Piece`](crate::Piece)s of a shard, in chunks of any size. The caller has to bound how long that takes.
@@ -300,6 +304,16 @@ impl Client {
     /// Replaces the limits of the cluster.
     pub async fn put_limits(&self, request: &PutLimits) -> Result<LimitsResponse, Error> {
         self.call_with(Method::PUT, paths::LIMITS, request).await
+    }
+
+    /// The teams and their charges. A broker before 0.6.0 responds with 404.
+    pub async fn teams(&self) -> Result<TeamsResponse, Error> {
+        self.get(paths::TEAMS).await
+    }
+
+    /// Replaces all teams.
+    pub async fn put_teams(&self, request: &PutTeams) -> Result<TeamsResponse, Error> {
+        self.call_with(Method::PUT, paths::TEAMS, request).await
     }
 
     /// The cluster as this broker sees it. A broker without peers responds with 404.

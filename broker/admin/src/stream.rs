@@ -8,7 +8,7 @@ use felix_fields::MAX_AGE_SECONDS;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
-use crate::{Rule, Storage};
+use crate::{Resources, Rule, Storage};
 
 /// The revision of a stream that does not exist. See [`Client::put_stream_at`](crate::Client::put_stream_at).
 pub const NO_REVISION: &str = "none";
@@ -63,9 +63,18 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// The cluster's default at the stream's creation, while it applies in place of `spec.retention.bytes`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub default_retention_bytes: Option<u64>,
-    /// The settings that Kafka's clients have given it, and for which `spec` has no field.
+    /// The size that applies in place of `spec.maxBytes`, if a team's stream has no limit of its own.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub default_max_bytes: Option<u64>,
+    /// What it takes of its team's budget. `None` without a team.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub charge: Option<Resources>,
+    /// The settings that Kafka's clients have given it. Release 0.5.0 has stored only those for which `spec` has no field.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub topic_settings: BTreeMap<String, String>,
+    /// The replication factor that Kafka's clients have asked for, if it has more replicas than that.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub topic_replicas: Option<u8>,
     /// RFC 3339, UTC.
     pub created_at: String,
     /// The health of its logs, as lists of shard numbers. `None` for a memory stream.
@@ -112,6 +121,11 @@ impl Stream {
     pub fn retention_bytes(&self) -> Option<u64> {
         self.spec.retention.bytes.or(self.default_retention_bytes)
     }
+
+    /// The size at which each shard refuses records. `None` if there is none.
+    pub fn max_bytes(&self) -> Option<u64> {
+        self.spec.max_bytes.or(self.default_max_bytes)
+    }
 }
 
 /// The body of `PUT /api/v1/streams/{name}`.
@@ -122,7 +136,7 @@ pub struct PutStream<Spec = StreamSpec> {
     pub owner: String,
     /// If set, the request fails with `VersionConflict` unless the catalogue is at this version.
     pub catalogue_version: Option<u64>,
-    /// The whole spec. What it leaves out is reset to the default, except `compression`; see [`StreamSpec::replacing`].
+    /// The whole spec. What it leaves out is reset to the default, except `compression` and `maxBytes`; see [`StreamSpec::replacing`].
     pub spec: Spec,
 }
 
@@ -174,6 +188,12 @@ pub struct StreamSpec {
     /// The codec with which publishers compress their batches.
     #[serde(skip_serializing_if = "is_default")]
     pub compression: Compression,
+    /// The size of a shard's log at which it refuses records. It deletes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+    /// The team whose budget the stream is charged to. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
 }
 
 impl Default for StreamSpec {
@@ -190,6 +210,8 @@ impl Default for StreamSpec {
             access: None,
             publish_bytes_per_second: None,
             deduplication_window: None,
+            max_bytes: None,
+            team: None,
             compression: Compression::default(),
         }
     }
@@ -197,12 +219,15 @@ impl Default for StreamSpec {
 
 impl StreamSpec {
     /// This spec as a request needs it for a stream that has the spec `held`. A stream keeps its codec unless the request says `none`.
-    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec.
+    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec. Likewise, only null removes `maxBytes`.
     #[must_use]
     pub fn replacing(&self, held: &Self) -> Value {
         let mut spec = json!(self);
         if held.compression != Compression::None {
             spec["compression"] = json!(self.compression);
+        }
+        if held.max_bytes.is_some() {
+            spec["maxBytes"] = json!(self.max_bytes);
         }
         spec
     }
@@ -229,7 +254,7 @@ impl StreamSpec {
     }
 }
 
-fn is_default<T: Default + PartialEq>(value: &T) -> bool {
+pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {
     *value == T::default()
 }
 
@@ -341,10 +366,4 @@ pub struct Compaction {
     /// For how long a deletion is kept; for ever unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deletion_retention_seconds: Option<u64>,
-}
-
-/// The bytes that groups and named subscriptions may take in each shard's log, beside its `retention_bytes` of records.
-pub fn state_allowance(retention_bytes: Option<u64>) -> u64 {
-    // 16 MiB hold the acks of most of a day, even if a group stores acks every second.
-    retention_bytes.map_or(64 << 20, |bytes| (bytes / 8).max(16 << 20))
 }

@@ -2,6 +2,7 @@
 //! submodules add brokers, placement and access rules.
 
 mod access;
+mod budgets;
 mod change;
 mod cluster;
 mod growth;
@@ -12,7 +13,9 @@ mod planner;
 mod removal;
 mod replicas;
 mod restores;
+mod room;
 mod shard;
+mod teams;
 mod topics;
 mod upgrade;
 mod zones;
@@ -24,6 +27,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Release, Requirement, SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
+pub use budgets::BudgetRefusal;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
 pub use growth::{Growth, GrowthRefusal};
@@ -32,7 +36,9 @@ pub use moves::Move;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use restores::{BeginRestore, Restore, RestoreRefusal, RestoredShard};
+pub use room::VolumeRoom;
 pub use shard::{ShardEntry, ShardRef};
+pub use teams::{Team, Teams};
 pub use topics::TopicExtras;
 use upgrade::FinalizedLevel;
 pub use upgrade::{Announcement, UpgradeError};
@@ -102,6 +108,11 @@ pub struct Catalogue {
     limits: Limits,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     restores: BTreeMap<String, Restore>,
+    #[serde(default, skip_serializing_if = "is_default")]
+    teams: Teams,
+    /// The bytes of each broker's file system by its node id, while there are teams.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    volumes: BTreeMap<u64, u64>,
 }
 
 /// The catalogue's entry for one stream.
@@ -117,9 +128,15 @@ pub struct StreamEntry {
     /// Set while `spec.retention.bytes` is the default that the cluster had when the stream was created.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_retention_bytes: Option<u64>,
-    /// The settings that Kafka's clients have given the topic, and for which the spec has no field.
+    /// Set while a team's stream has a `spec.maxBytes` that its owner has not given.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub default_max_bytes: Option<u64>,
+    /// The settings that Kafka's clients have given the topic. Below level 6, only those for which the spec has no field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub topic_settings: BTreeMap<String, String>,
+    /// The replication factor that Kafka's clients have asked for, if the stream has more replicas than that.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub topic_replicas: Option<u8>,
     /// When the stream was first created, in milliseconds since 1970.
     pub created_at_ms: u64,
     /// One entry for each shard, in order.
@@ -206,6 +223,9 @@ pub enum ChangeError {
     /// The number of shards cannot change like this, or not now.
     #[error(transparent)]
     Growth(#[from] GrowthRefusal),
+    /// The stream does not fit its team's budget, or the volumes.
+    #[error(transparent)]
+    Budget(#[from] BudgetRefusal),
 }
 
 impl Catalogue {
@@ -224,6 +244,8 @@ impl Catalogue {
             finalized_level: None,
             limits: Limits::default(),
             restores: BTreeMap::new(),
+            teams: Teams::default(),
+            volumes: BTreeMap::new(),
         }
     }
 
@@ -298,6 +320,11 @@ impl Catalogue {
         put: PutStream<'_>,
         unreachable: &[u64],
     ) -> Result<PutOutcome, ChangeError> {
+        self.within_budget(put, unreachable, |next, put| next.write_stream(put, unreachable))
+    }
+
+    /// The part of a put that ignores budgets.
+    fn write_stream(&mut self, put: PutStream<'_>, unreachable: &[u64]) -> Result<PutOutcome, ChangeError> {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
         put.spec.check()?;
@@ -470,7 +497,9 @@ impl StreamEntry {
             owner: Some(put.owner.to_owned()),
             spec: StreamSpec::default(),
             default_retention_bytes: limits.default_retention_bytes,
+            default_max_bytes: None,
             topic_settings: BTreeMap::new(),
+            topic_replicas: None,
             created_at_ms: put.now_ms,
             shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
             growths: Vec::new(),

@@ -5,6 +5,7 @@
 //! broker.
 
 mod catalogue;
+mod charge;
 mod file;
 mod reserve;
 mod spec;
@@ -13,11 +14,13 @@ mod store;
 mod zones;
 
 pub use catalogue::{
-    Announcement, BeginRestore, Catalogue, Change, ChangeError, Contact, Growth, GrowthRefusal, Limits,
-    MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR,
-    REPLICATION_LEVEL, ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard, ShardEntry, ShardRef,
-    StreamEntry, TopicExtras, UpgradeError, ZONE_GRAMMAR, is_zone, kafka_node_id,
+    Announcement, BeginRestore, BudgetRefusal, Catalogue, Change, ChangeError, Contact, Growth,
+    GrowthRefusal, Limits, MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome, PutStream,
+    REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard,
+    ShardEntry, ShardRef, StreamEntry, Team, Teams, TopicExtras, UpgradeError, VolumeRoom, ZONE_GRAMMAR,
+    is_zone, kafka_node_id,
 };
+pub use charge::{CHARGE_PER_ID, Resources};
 pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};

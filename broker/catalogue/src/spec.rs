@@ -216,6 +216,12 @@ pub struct StreamSpec {
     /// How publishers compress. Stored batches keep their codec when it changes.
     #[serde(skip_serializing_if = "crate::catalogue::is_default")]
     pub compression: Compression,
+    /// The size of a shard's log at which it refuses records. It deletes nothing.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub max_bytes: Option<u64>,
+    /// The team whose budget the stream is charged to. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub team: Option<String>,
 }
 
 impl Default for StreamSpec {
@@ -232,6 +238,8 @@ impl Default for StreamSpec {
             access: None,
             publish_bytes_per_second: None,
             deduplication_window: None,
+            max_bytes: None,
+            team: None,
             compression: Compression::None,
         }
     }
@@ -338,7 +346,18 @@ impl StreamSpec {
             let message = "is not for compacted streams, whose records stay plain; leave it out";
             return invalid("spec.compression", message);
         }
+        if self.max_bytes.is_some() && self.is_limited_by_retention() {
+            let message =
+                "refuses new records, while retention.bytes removes old ones; set only one of the two";
+            return invalid("spec.maxBytes", message);
+        }
+        check_at_least("spec.maxBytes", self.max_bytes, MIN_RETENTION_BYTES)?;
         check_at_least("spec.retention.bytes", bytes, MIN_RETENTION_BYTES)
+    }
+
+    /// Whether `retention.bytes` limits the size of its logs. In a compacted stream, that limits only the full history.
+    pub fn is_limited_by_retention(&self) -> bool {
+        self.compaction.is_none() && self.retention.is_some_and(|retention| retention.bytes.is_some())
     }
 
     fn check_memory(&self) -> Result<(), SpecError> {
@@ -350,6 +369,11 @@ impl StreamSpec {
         if self.compaction.is_some() {
             let message = "is only for durable and quorum streams; choose one of these classes";
             return invalid("spec.compaction", message);
+        }
+        if self.max_bytes.is_some() {
+            let message =
+                "is only for durable and quorum streams; a memory stream keeps what fits into ringBytes";
+            return invalid("spec.maxBytes", message);
         }
         let slow = &self.slow_subscriber;
         if slow.window_bytes < MIN_WINDOW_BYTES || slow.window_bytes > self.ring_bytes {

@@ -13,6 +13,7 @@ pub(crate) mod stream_changes;
 mod stream_settings;
 pub(crate) mod streams;
 pub(crate) mod subscriptions;
+pub(crate) mod teams;
 pub(crate) mod update;
 
 use std::time::Duration;

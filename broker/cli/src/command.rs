@@ -85,6 +85,7 @@ pub(crate) enum Command {
     Brokers,
     Clients,
     Limits(ClusterLimits),
+    Teams,
     Bench(Bench),
 }
 

@@ -92,6 +92,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::List(_)
         | Command::Redrive(_)
         | Command::Brokers
+        | Command::Teams
         | Command::Clients
         | Command::Limits(_)
         | Command::LimitStream(_)

@@ -61,6 +61,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "clients", "List the clients with all their details", "clients --json"),
     (ShownIn::Both, "limits", "Show the limits", "limits"),
     (ShownIn::Felix, "limits", "Keep at most 10 GiB in each shard of new streams", "limits --default-retention-bytes 10Gi"),
+    (ShownIn::Both, "teams", "List the teams", "teams"),
     (ShownIn::Both, "bench", "Measure with a temporary stream", "bench"),
     (ShownIn::Plugin, "bench", "Measure, and save the results as a page", "bench --output report.html"),
     (ShownIn::Both, "hash-password", "Print the hash of the password in a file", "hash-password <password.txt"),
@@ -73,6 +74,10 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Plugin, "backup", "Make a backup now", "backup"),
     (ShownIn::Plugin, "backup list", "Show what can be restored", "backup list"),
     (ShownIn::Plugin, "restore", "Restore a copy of one stream as it was two hours ago", "restore orders --as old-orders --until 2h"),
+    (ShownIn::Plugin, "status", "Show what is wrong, and what to do", "status"),
+    (ShownIn::Plugin, "report", "Write a file for a bug report", "report --output report.txt"),
+    (ShownIn::Plugin, "restart", "Restart the brokers, and wait until all serve again", "restart --wait"),
+    (ShownIn::Plugin, "start-empty", "Open a new cluster whose store has no backup yet", "start-empty"),
     (ShownIn::Plugin, "port-forward", "Let programs on this machine connect to 127.0.0.1:5000", "port-forward --port 5000"),
     (ShownIn::Plugin, "replace", "Move a broker to a new volume", "replace demo-broker-0"),
 ];

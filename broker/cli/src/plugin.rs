@@ -4,11 +4,18 @@ mod backup;
 mod bench;
 mod cluster;
 mod exec;
+mod follow;
 mod job;
 mod kubectl;
+mod object;
 mod pod;
 mod port_forward;
+mod related;
 mod replace;
+mod report;
+mod restart;
+mod start_empty;
+mod status;
 mod streams;
 mod target;
 
@@ -29,6 +36,9 @@ use job::{Account, Identity};
 use kubectl::Kubectl;
 use port_forward::PortForward;
 use replace::Replace;
+use report::Report;
+use restart::Restart;
+use start_empty::StartEmpty;
 use target::Target;
 
 /// Runs felix in a pod beside a FelixCluster
@@ -48,6 +58,14 @@ pub(crate) struct Arguments {
 enum Task {
     #[command(flatten)]
     Line(Line),
+    /// Show what is wrong with the cluster and its FelixStreams, and what to do
+    Status,
+    /// Write resources, events, logs and metrics into one file for a bug report, without secrets
+    Report(Report),
+    /// Restart all brokers, one at a time
+    Restart(Restart),
+    /// Confirm that a new cluster may start empty, after spec.recovery has found no backup
+    StartEmpty(StartEmpty),
     /// Let programs on this machine use the cluster through the API server, and print the variables that they need
     PortForward(PortForward),
     /// Move brokers to new volumes and nodes, one at a time, and show the progress
@@ -81,30 +99,33 @@ struct Flags {
 
 pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failure> {
     let Arguments { task, options, flags } = arguments;
-    let request = match task {
+    let (kubectl, wanted) = (&flags.kubectl, flags.cluster.as_deref());
+    match task {
         Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
         Task::Line(Line::Completions { shell, line }) => {
             let streams = async |flags: Flags| streams::names(&flags.kubectl, flags.cluster.as_deref()).await;
             return completions::run::<Arguments, _>(shell, line, options, streams).await;
         }
-        Task::Line(Line::Command(line)) => Request::new(line, options, io::stdout().is_terminal())?,
+        Task::Line(Line::Command(line)) => {
+            let request = Request::new(line, options, io::stdout().is_terminal())?;
+            return execute(request, flags, stop).await;
+        }
         Task::PortForward(forward) => return forward.run(flags, options, stop).await,
         Task::Backup { action } => {
             let work = backup::Work::of(action);
-            return backup::run(&flags.kubectl, flags.cluster.as_deref(), &work, options, stop).await;
+            return backup::run(kubectl, wanted, &work, options, stop).await;
         }
         Task::Restore { source, restore } => {
             let work = backup::Work::Restore(source, Box::new(restore));
-            return backup::run(&flags.kubectl, flags.cluster.as_deref(), &work, options, stop).await;
+            return backup::run(kubectl, wanted, &work, options, stop).await;
         }
-        Task::Replace(replace) => {
-            let replaced = replace
-                .run(&flags.kubectl, flags.cluster.as_deref(), options, stop)
-                .await;
-            return replaced.map(|()| Exit::Done);
-        }
-    };
-    execute(request, flags, stop).await
+        Task::Replace(replace) => replace.run(kubectl, wanted, options, stop).await?,
+        Task::Status => stop.guard(status::run(kubectl, wanted, options)).await?,
+        Task::Report(report) => stop.guard(report.run(kubectl, wanted, options)).await?,
+        Task::Restart(restart) => stop.guard(restart.run(kubectl, wanted, options, stop)).await?,
+        Task::StartEmpty(start) => stop.guard(start.run(kubectl, wanted, options, stop)).await?,
+    }
+    Ok(Exit::Done)
 }
 
 async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Failure> {
@@ -124,7 +145,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
             return not_started(&request, failure).await;
         }
     };
-    let target = format!("the FelixCluster {}/{}", cluster.namespace, cluster.name);
+    let target = cluster.title();
     confirm::ask(&request.command, || target.clone(), stop).await?;
     match &request.command {
         Command::Bench(flags) => bench::run(&kubectl, &cluster, flags, options, stop).await?,
@@ -175,6 +196,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Limits(_)
+        | Command::Teams
         | Command::Clients => return run_in_pod(&kubectl, &cluster, &identity, &request, stop).await,
     }
     Ok(Exit::Done)

@@ -195,6 +195,7 @@ async fn execute(
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
+        Command::Teams => stop.guard(admin::teams::list(&connection, options)).await?,
         Command::Clients => stop.guard(clients::list(&connection, options)).await?,
         Command::Limits(flags) => {
             stop.guard(limits::of_cluster(&flags, &connection, options))

@@ -30,6 +30,8 @@ use schedule::{Observed, Schedule};
 
 /// The longest time between two measurements of all backlogs.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
+/// From this part of its `maxBytes` on, a shard is compacted as early as on a full volume.
+const EARLY_ROUND_RATIO: f64 = 0.75;
 
 /// A shard by its stream's incarnation and its number.
 type CompactedShardId = (Incarnation, usize);
@@ -126,10 +128,16 @@ impl Compactor<'_> {
     fn observe(&self, shard: &ShardHandle) -> Observed {
         let log = shard.disk_log();
         let is_log_full = log.is_some_and(|log| log.state() == ShardState::Full);
+        let is_near_max_bytes = shard
+            .max_bytes_ratio()
+            .is_some_and(|ratio| ratio >= EARLY_ROUND_RATIO);
         Observed {
             now: Instant::now(),
             free_bytes: self.free_bytes,
-            lacks_space: self.is_nearly_full || is_log_full || shard.followers_lack_space(),
+            lacks_space: self.is_nearly_full
+                || is_log_full
+                || shard.followers_lack_space()
+                || is_near_max_bytes,
             has_outgrown_space: is_log_full && !self.is_nearly_full,
             has_damaged_snapshot: shard.has_damaged_snapshot(),
             records_end: shard.records_end(),
@@ -140,8 +148,10 @@ impl Compactor<'_> {
     }
 
     fn needs_round(&self, one: &CompactedShard) -> bool {
-        one.backlog
-            .is_some_and(|backlog| one.schedule.needs_round(&backlog, &self.observe(&one.shard)))
+        !one.waits_for_retention()
+            && one
+                .backlog
+                .is_some_and(|backlog| one.schedule.needs_round(&backlog, &self.observe(&one.shard)))
     }
 
     /// Runs one round for a shard.
@@ -280,9 +290,15 @@ impl CompactedShard {
         }
     }
 
+    /// Whether the shard's `maxBytes` leaves no room for a round until older history is removed.
+    fn waits_for_retention(&self) -> bool {
+        let history = self.backlog.map_or(0, |backlog| backlog.history_bytes);
+        self.shard.defers_snapshot(history) && !self.shard.has_damaged_snapshot()
+    }
+
     fn set_credit(&self, signals: &Arc<CreditSignals>) {
         // A log that is still being opened cannot be measured, and keeps the credit with which its term has begun.
-        if !self.schedule.limits_publishers() {
+        if !self.schedule.limits_publishers() || self.waits_for_retention() {
             self.shard.follow_backlog(None, signals);
         } else if self.backlog.is_some() || self.shard.has_low_credit() {
             self.shard.follow_backlog(self.backlog.as_ref(), signals);

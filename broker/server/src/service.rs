@@ -12,3 +12,5 @@ pub(crate) mod publisher;
 pub(crate) mod shard_report;
 pub(crate) mod streams;
 pub(crate) mod timestamp_search;
+pub(crate) mod topics;
+pub(crate) mod volume_size;

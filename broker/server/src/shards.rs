@@ -15,6 +15,7 @@ pub(crate) mod replicas;
 pub(crate) mod replies;
 mod searched;
 pub(crate) mod shard;
+pub(crate) mod size_limit;
 mod slot;
 pub(crate) mod space_warning;
 pub(crate) mod storage;

@@ -2,6 +2,8 @@
 
 mod connections;
 mod flood;
+mod max_bytes;
 mod pacing;
 pub(crate) mod rate;
 mod stored;
+pub(crate) mod teams;

@@ -103,7 +103,7 @@ errors! {
     StreamEnded = 0x0109;
     /// The start lies beyond the shard's end, which is the detail.
     StartBeyondEnd = 0x010a;
-    /// The broker's volume is full; free space there, or shorten the retention of a stream.
+    /// The broker's volume is full, or the shard has reached its stream's maxBytes; free space, shorten the retention, or raise maxBytes.
     StorageFull = 0x010b;
     /// The token may soon be accepted: its time has not begun, or the broker does not have its key yet.
     TokenNotYetValid = 0x010c;

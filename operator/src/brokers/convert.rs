@@ -1,14 +1,18 @@
 //! Converts between the types of the custom resources and those of the admin API. Pure.
 
 use felix_admin::{
-    Compaction, Compression, Limits, Mode, Overload, Partitioner, Retention, Right, Rule, SlowSubscriber,
-    SlowSubscriberPolicy, StreamClass, StreamSpec, UdpBuffer, UdpBuffers,
+    Compaction, Compression, Limits, Mode, Overload, Partitioner, Resources, Retention, Right, Rule,
+    SlowSubscriber, SlowSubscriberPolicy, StreamClass, StreamSpec, Team, UdpBuffer, UdpBuffers,
 };
 use felix_crds::{
-    self as crds, AccessRule, AuthenticationKind, BufferStatus, FelixStreamSpec, LimitsSpec, UdpBufferStatus,
+    self as crds, AccessRule, AuthenticationKind, BudgetAmounts, BufferStatus, FelixStreamSpec, LimitsSpec,
+    TeamSpec, UdpBufferStatus,
 };
 
-/// The spec to request for a FelixStream, without its rules. The definition's schema excludes negative numbers.
+/// `defaultMaxBytes` of a team whose entry has none.
+const DEFAULT_MAX_BYTES: u64 = 1 << 30;
+
+/// The spec to request for a FelixStream, without its rules and team. The definition's schema excludes negative numbers.
 pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
     let retention = spec.retention.as_ref().map(|retention| Retention {
         age_seconds: retention.max_age().map(|age| age.as_secs()),
@@ -44,6 +48,8 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
             deletion_retention_seconds: spec.max_deletion_age().map(|age| age.as_secs()),
         }),
         access: None,
+        team: None,
+        max_bytes: spec.max_bytes.map(i64::unsigned_abs),
         publish_bytes_per_second: spec.publish_bytes_per_second.map(i64::unsigned_abs),
         deduplication_window: spec.deduplication_window.map(i32::unsigned_abs),
         compression: match spec.compression {
@@ -61,6 +67,25 @@ pub(crate) fn limits(spec: Option<LimitsSpec>) -> Limits {
         default_retention_bytes: spec.default_retention_bytes.map(i64::unsigned_abs),
         connections_per_identity: spec.connections_per_identity.map(i32::unsigned_abs),
     }
+}
+
+/// What each namespace of an entry of `spec.teams` gets.
+pub(crate) fn team(spec: &TeamSpec) -> Team {
+    Team {
+        budget: Resources {
+            disk_bytes: spec.budget.disk.unsigned_abs(),
+            memory_bytes: spec.budget.memory.unsigned_abs(),
+            shards: spec.budget.shards.unsigned_abs().into(),
+        },
+        default_max_bytes: spec
+            .default_max_bytes
+            .map_or(DEFAULT_MAX_BYTES, i64::unsigned_abs),
+    }
+}
+
+/// A budget or a charge, for a status.
+pub(crate) fn amounts(resources: Resources) -> BudgetAmounts {
+    BudgetAmounts::new(resources.disk_bytes, resources.memory_bytes, resources.shards)
 }
 
 /// Access rules as the broker takes them.
@@ -131,7 +156,14 @@ mod tests {
         let schema = &definition["spec"]["versions"][0]["schema"]["openAPIV3Schema"];
         let found = paths(&schema["properties"]["spec"], "spec");
         let table = STREAM_FIELDS.iter().map(|field| field.resource_path);
-        let of_operator = ["spec.clusterRef.name", "spec.streamName", "spec.deletionPolicy"];
+        // The namespace of a FelixStream says which team it has.
+        let table = table.filter(|path| *path != "spec.team");
+        let of_operator = [
+            "spec.clusterRef.name",
+            "spec.clusterRef.namespace",
+            "spec.streamName",
+            "spec.deletionPolicy",
+        ];
         assert_eq!(
             BTreeSet::from_iter(found.iter().map(String::as_str)),
             BTreeSet::from_iter(table.chain(of_operator))
@@ -153,6 +185,7 @@ mod tests {
         let resource: FelixStreamSpec = serde_json::from_value(resource).unwrap();
         let mut converted = stream_spec(&resource);
         converted.access = resource.access.map(rules);
+        converted.team = example["team"].as_str().map(str::to_owned);
         assert_eq!(json!(converted), example);
     }
 }

@@ -58,6 +58,8 @@ pub enum Kind {
     Section,
     /// A list, which is only handled as a whole.
     List,
+    /// A name, which has no default.
+    Name,
 }
 
 impl Field {

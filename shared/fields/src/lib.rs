@@ -3,10 +3,12 @@
 //! A stream's spec has three types: the catalogue's is strict, that of the admin API's client is tolerant, and the FelixStream's
 //! follows Kubernetes. [`STREAM_FIELDS`] has what they share, and works on the JSON of each. CONTRIBUTING.md says how to add a field.
 
+mod charge;
 mod field;
 mod release;
 mod stream;
 
+pub use charge::{log_charge, state_allowance};
 pub use field::{Field, Kind, Scope};
 pub use release::{Release, Requirement};
 pub use stream::{MAX_AGE_SECONDS, STREAM_FIELDS};

@@ -71,6 +71,8 @@ impl Requirement {
     pub const PREFIX_RULES: Self = Self::new("rules with a prefix or the right manage", Release::V0_5);
     /// The restore of a backup.
     pub const RESTORES: Self = Self::new("restores", Release::V0_4);
+    /// Teams, and their streams.
+    pub const TEAMS: Self = Self::new("teams", Release::V0_6);
     /// Users with a password.
     pub const USERS: Self = Self::new("users with a password", Release::V0_4);
 

@@ -31,6 +31,11 @@ pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.retention.bytes", Kind::Bytes)
         .flag("--retention-bytes")
         .only(Scope::WithLog),
+    Field::new("spec.maxBytes", Kind::Bytes)
+        .flag("--max-bytes")
+        .heading("MAX BYTES")
+        .only(Scope::WithLog)
+        .needs(Requirement::new("streams with maxBytes", Release::V0_6)),
     Field::new("spec.compaction.deletionRetentionSeconds", Kind::Seconds)
         .in_resource("spec.deletionRetention")
         .flag("--deletion-retention")
@@ -61,4 +66,7 @@ pub const STREAM_FIELDS: &[Field] = &[
         .only(Scope::Memory),
     Field::new("spec.overload", Kind::Word { default: "pace" }).flag("--overload"),
     Field::new("spec.access", Kind::List),
+    Field::new("spec.team", Kind::Name)
+        .immutable()
+        .needs(Requirement::TEAMS),
 ];

@@ -204,16 +204,22 @@ impl<S: Source> Streams<'_, S> {
         consumers: Result<Consumers, Error>,
         offsets: Result<Vec<Option<Range<u64>>>, Error>,
     ) -> StreamBackup<'a> {
+        let mut spec = stream.spec.clone();
+        // The cluster that restores the stream may not have its team yet.
+        if let Some(bytes) = stream.default_max_bytes {
+            spec["maxBytes"] = bytes.into();
+        }
         let mut backup = StreamBackup {
             entry: Entry {
                 name: stream.name.clone(),
                 incarnation: stream.incarnation.clone(),
                 created_at: stream.created_at.parse().unwrap_or_default(),
                 time,
-                spec: stream.spec.clone(),
+                spec,
                 default_retention_bytes: stream.default_retention_bytes,
                 topic_settings: (stream.owner.as_deref() == Some(felix_admin::KAFKA_OWNER))
                     .then(|| stream.topic_settings.clone()),
+                topic_replicas: stream.topic_replicas,
                 growths: stream.growths.clone(),
                 ..Entry::default()
             },

@@ -6,7 +6,7 @@ use felix_access::{
     Authentication, Identity, Invalid, Issuer, Mode, ProviderKeys, Right, Rule, Trust, check_stream_rules,
 };
 
-use super::{Catalogue, ChangeError};
+use super::{Catalogue, ChangeError, Teams};
 use crate::Requirement;
 
 /// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
@@ -35,27 +35,29 @@ impl Catalogue {
         self.trust().map_or(Mode::None, |trust| trust.spec().mode)
     }
 
-    /// Whether a rule of the stream, or one for all streams, gives `who` this right.
+    /// Whether a rule of the stream, one for all streams, or a team gives `who` this right.
     pub fn allows(&self, who: &Identity, stream: &str, right: Right) -> bool {
-        let for_all = self.trust().map(|trust| &trust.spec().access);
-        let own = self
-            .streams
-            .get(stream)
-            .and_then(|entry| entry.spec.access.as_ref());
-        for_all
-            .into_iter()
-            .chain(own)
-            .flatten()
-            .any(|rule| rule.covers(stream) && rule.allows(who, right))
+        let entry = self.streams.get(stream).filter(|_| !self.is_locked(stream));
+        let own = entry
+            .and_then(|entry| entry.spec.access.as_deref())
+            .unwrap_or_default();
+        own.iter().any(|rule| rule.allows(who, right))
+            || self.cluster_allows(who, stream, right)
+            || self.allows_as_member(who, stream)
     }
 
-    /// Whether a rule of the cluster gives `who` this right for any name, even if no stream has such a name yet.
+    pub(super) fn cluster_allows(&self, who: &Identity, name: &str, right: Right) -> bool {
+        let mut rules = self.trust().into_iter().flat_map(|trust| &trust.spec().access);
+        rules.any(|rule| rule.covers(name) && rule.allows(who, right))
+    }
+
+    /// Whether a team or a rule of the cluster gives `who` this right for any name, even if no stream has such a name yet.
     pub fn allows_for_some_name(&self, who: &Identity, right: Right) -> bool {
         let mut rules = self.trust().into_iter().flat_map(|trust| &trust.spec().access);
-        rules.any(|rule| rule.allows(who, right))
+        self.team_of(who).is_some() || rules.any(|rule| rule.allows(who, right))
     }
 
-    /// Sets the authentication at `now`, in seconds since 1970. [`Mode::None`] drops all rules and keys, so that older brokers can
+    /// Sets the authentication at `now`, in seconds since 1970. [`Mode::None`] drops all rules, keys and teams, so that older brokers can
     /// read the document again.
     ///
     /// # Errors
@@ -93,6 +95,10 @@ impl Catalogue {
                 changed |= entry.spec.access.as_ref() != Some(&rules);
                 entry.spec.access = Some(rules);
             }
+        }
+        if trust.is_none() {
+            self.teams = Teams::default();
+            self.volumes.clear();
         }
         self.authentication = trust;
         self.format = self.oldest_format();

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use felix_access::Trust;
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, FinalizedLevel, Limits, Restore, StreamEntry, cluster::Cluster, is_default};
+use super::{Catalogue, FinalizedLevel, Limits, Restore, StreamEntry, Teams, cluster::Cluster, is_default};
 
 /// Maximum number of change ids that the document remembers. A broker needs them if it learns the outcome of its own proposal
 /// from a later Raft snapshot.
@@ -31,6 +31,11 @@ pub struct Change {
     limits: Limits,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     restores: BTreeMap<String, Restore>,
+    /// `None` leaves them as they are.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    teams: Option<Teams>,
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    volumes: BTreeMap<u64, u64>,
 }
 
 impl Catalogue {
@@ -57,6 +62,8 @@ impl Catalogue {
             finalized_level: next.finalized_level,
             limits: next.limits,
             restores: next.restores,
+            teams: (next.teams != self.teams).then_some(next.teams),
+            volumes: next.volumes,
         }
     }
 
@@ -78,6 +85,10 @@ impl Catalogue {
         self.finalized_level = change.finalized_level;
         self.limits = change.limits;
         self.restores = change.restores;
+        if let Some(teams) = change.teams {
+            self.teams = teams;
+        }
+        self.volumes = change.volumes;
         self.changes.insert(change.from, change.id);
         if self.changes.len() > MAX_REMEMBERED_CHANGES {
             self.changes.pop_first();

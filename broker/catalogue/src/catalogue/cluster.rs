@@ -130,6 +130,9 @@ impl Catalogue {
             level: self.stores_groups.then(|| self.finalized_release().level()),
         });
         self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
+        if let Some(size) = self.volumes.remove(&0) {
+            self.volumes.insert(broker, size);
+        }
         self.format = CLUSTER_FORMAT;
         self.version += 1;
     }
@@ -261,6 +264,7 @@ impl Catalogue {
             cluster.members.remove(&broker);
             cluster.removed.insert(broker);
         }
+        self.volumes.remove(&broker);
         self.version += 1;
     }
 

@@ -55,9 +55,12 @@ impl Limits {
 }
 
 impl StreamEntry {
-    /// The spec as its owner has given it, that is, without the default retention.
+    /// The spec as its owner has given it, that is, without the defaults of retention and `maxBytes`.
     pub fn requested_spec(&self) -> StreamSpec {
         let mut spec = self.spec.clone();
+        if self.default_max_bytes.is_some() {
+            spec.max_bytes = None;
+        }
         if self.default_retention_bytes.is_some() {
             // The default has set `bytes`, so the owner has given at most the age.
             spec.retention
@@ -69,16 +72,18 @@ impl StreamEntry {
         spec
     }
 
-    /// Sets the spec. The stream keeps its default retention until a spec has a `retention.bytes` of its own, and never gets it
-    /// back, since that could delete records.
+    /// Sets the spec. The stream keeps its default retention until a spec has a limit of bytes of its own, and never gets it
+    /// back, since that could delete records. A team's stream keeps its last `maxBytes` while it has no other limit.
     pub(super) fn set_spec(&mut self, mut spec: StreamSpec) {
-        let has_own = spec.retention.is_some_and(|retention| retention.bytes.is_some());
+        let has_own = spec.declared_bytes().is_some();
         if has_own || !spec.class.has_logs() || spec.compaction.is_some() {
             self.default_retention_bytes = None;
         }
         if self.default_retention_bytes.is_some() {
             spec.retention.get_or_insert_default().bytes = self.default_retention_bytes;
         }
+        self.default_max_bytes = self.spec.max_bytes.filter(|_| spec.needs_max_bytes());
+        spec.max_bytes = spec.max_bytes.or(self.default_max_bytes);
         self.spec = spec;
     }
 }

@@ -4,7 +4,10 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, placement::Counts};
+use super::{
+    Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, StreamEntry, placement::Counts,
+    room::Rooms,
+};
 use crate::{StreamClass, Zones};
 
 /// Maximum number of concurrent moves for each class. All moves share one rate limit, so this bounds only the memory and the open
@@ -43,6 +46,13 @@ impl Brokers<'_> {
     fn is_full(&self, class: StreamClass, broker: u64) -> bool {
         class == StreamClass::Quorum && self.full.contains(&broker)
     }
+}
+
+/// Whether a replica of the stream fits on a broker. It does if the size of that volume is unknown.
+fn fits(rooms: &Rooms, entry: &StreamEntry, broker: u64) -> bool {
+    rooms
+        .get(&broker)
+        .is_none_or(|room| entry.spec.replica_charge() <= room.free_bytes())
 }
 
 impl Catalogue {
@@ -171,16 +181,24 @@ impl Catalogue {
             let is_stand_in = class == StreamClass::Durable && brokers.stand_ins.contains(node_id);
             (brokers.is_full(class, *node_id), is_stand_in, counts.of(*node_id))
         });
-        let between = |(from, to)| Some((self.shard_to_move(class, from, to, brokers)?, from, to));
+        let rooms = self.rooms();
+        let between = |(from, to), rooms: &Rooms| {
+            Some((self.shard_to_move(class, from, to, brokers, rooms)?, from, to))
+        };
         let draining = || brokers.draining.iter().filter(|node_id| counts.of(**node_id) > 0);
-        let mut drains = draining().flat_map(|from| targets.iter().map(move |to| (*from, *to)));
-        let urgent = drains
-            .find_map(between)
+        let drains = || draining().flat_map(|from| targets.iter().map(move |to| (*from, *to)));
+        // A drain overcommits a volume if it has to. Balancing never does.
+        let urgent = drains()
+            .find_map(|pair| between(pair, &rooms))
+            .or_else(|| drains().find_map(|pair| between(pair, &Rooms::new())))
             .or_else(|| self.move_to_spread(class, &targets, &counts, brokers));
         if urgent.is_some() || draining().next().is_some() || !brokers.are_all_up {
             return urgent;
         }
-        between(self.pair_to_balance(class, &targets, &counts, brokers)?)
+        between(
+            self.pair_to_balance(class, &targets, &counts, brokers, &rooms)?,
+            &rooms,
+        )
     }
 
     /// A move that takes a replica out of a zone with the majority of its shard. `targets` begins with the emptiest broker.
@@ -220,6 +238,7 @@ impl Catalogue {
         targets: &[u64],
         counts: &Counts,
         brokers: &Brokers<'_>,
+        rooms: &Rooms,
     ) -> Option<(u64, u64)> {
         let mut sources = targets.to_vec();
         sources.sort_by_key(|node_id| counts.of(*node_id));
@@ -230,9 +249,13 @@ impl Catalogue {
         pairs.find(|&(from, to)| {
             let may_move =
                 |shard: &ShardEntry| shard.is_held_by(from) && brokers.is_best_zone(shard, from, to);
+            let fitting = self
+                .streams
+                .values()
+                .filter(|entry| entry.spec.class == class && fits(rooms, entry, to));
             counts.of(from) > counts.of(to) + 1
                 && !brokers.is_full(class, to)
-                && self.shards_of(class).any(may_move)
+                && fitting.flat_map(|entry| &entry.shards).any(may_move)
         })
     }
 
@@ -243,6 +266,7 @@ impl Catalogue {
         from: u64,
         to: u64,
         brokers: &Brokers<'_>,
+        rooms: &Rooms,
     ) -> Option<ShardRef> {
         let can_move = |shard: &ShardEntry| {
             // The source of a quorum shard need not be up, because the other two replicas have a majority.
@@ -253,7 +277,10 @@ impl Catalogue {
                 && shard.holders().all(is_there)
                 && brokers.is_best_zone(shard, from, to)
         };
-        let streams = self.streams.iter().filter(|(_, entry)| entry.spec.class == class);
+        let streams = self
+            .streams
+            .iter()
+            .filter(|(_, entry)| entry.spec.class == class && fits(rooms, entry, to));
         let candidates = streams.filter_map(|(name, entry)| {
             let (number, _) = (0..)
                 .zip(&entry.shards)

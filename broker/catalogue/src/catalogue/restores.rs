@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError, Growth, PutStream, ShardRef, StreamEntry, is_default};
+use super::{Catalogue, ChangeError, Growth, PutStream, ShardRef, StreamEntry, is_default, teams::prefix_of};
 use crate::{Release, Requirement, SpecError};
 
 /// A stream whose logs are being uploaded, each to the broker in [`super::ShardEntry::broker`].
@@ -134,8 +134,14 @@ impl Catalogue {
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
-    pub fn begin_restore(&mut self, begin: BeginRestore<'_>, unreachable: &[u64]) -> Result<(), ChangeError> {
+    pub fn begin_restore(
+        &mut self,
+        mut begin: BeginRestore<'_>,
+        unreachable: &[u64],
+    ) -> Result<(), ChangeError> {
         let name = begin.put.name;
+        // A copy outside its team's prefix belongs to the cluster's owner.
+        begin.put.spec.team.take_if(|team| prefix_of(name) != Some(team));
         let spec = begin.put.spec.clone();
         let invalid = |field, message: &str| Err(SpecError::new(field, message).into());
         if self.streams.contains_key(name) {
@@ -156,12 +162,15 @@ impl Catalogue {
         )?;
         let mut next = self.clone();
         next.cancel_restore(name);
-        next.put_stream_avoiding(begin.put, unreachable)?;
+        next.write_stream(begin.put, unreachable)?;
         let mut stream = next.streams.remove(name).ok_or(ChangeError::NotFound)?;
         stream.owner = None;
         stream.default_retention_bytes = begin.default_retention_bytes;
         stream.set_spec(spec);
         stream.spec.check()?;
+        next.give_default_max_bytes(&mut stream, None)?;
+        // A restore prefers volumes with room, but neither they nor a budget may prevent it.
+        next.find_room(&mut stream, None, unreachable).ok();
         stream.set_restored_growths(begin.growths.to_vec())?;
         for (shard, epoch) in stream.shards.iter_mut().zip(begin.epochs) {
             if let Some(replicas) = &shard.replicas {
@@ -272,7 +281,7 @@ impl Catalogue {
         self.streams.get(name).or_else(restored)
     }
 
-    fn has_broker(&self, broker: u64) -> bool {
+    pub(super) fn has_broker(&self, broker: u64) -> bool {
         self.cluster.is_none() || self.members().contains_key(&broker)
     }
 }

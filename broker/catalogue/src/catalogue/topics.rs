@@ -2,16 +2,41 @@
 
 use std::collections::BTreeMap;
 
-use super::{Catalogue, ChangeError, PutOutcome, PutStream};
-use crate::Release;
+use super::{Catalogue, ChangeError, PutOutcome, PutStream, StreamEntry};
+use crate::{REPLICATION_FACTOR, Release, StreamClass};
 
 /// The part of a topic's settings that is not in its spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct TopicExtras {
-    /// The new [`StreamEntry::topic_settings`](super::StreamEntry::topic_settings).
+    /// The new [`StreamEntry::topic_settings`].
     pub settings: BTreeMap<String, String>,
+    /// The new [`StreamEntry::topic_replicas`].
+    pub replicas: Option<u8>,
     /// Whether the cluster's default retention no longer applies to the stream.
     pub lifts_default_retention: bool,
+}
+
+impl StreamEntry {
+    /// How many replicas Kafka's clients see of each shard. It is never more than the stream has.
+    pub fn listed_replicas(&self) -> usize {
+        match self.spec.class {
+            StreamClass::Memory | StreamClass::Durable => 1,
+            StreamClass::Quorum => self
+                .topic_replicas
+                .map_or(REPLICATION_FACTOR, usize::from)
+                .clamp(1, REPLICATION_FACTOR),
+        }
+    }
+
+    /// Leaves out what the `finalized` release cannot read.
+    fn store_extras(&mut self, extras: &TopicExtras, finalized: Release) {
+        if finalized >= Release::V0_5 {
+            self.topic_settings.clone_from(&extras.settings);
+        }
+        if finalized >= Release::V0_6 {
+            self.topic_replicas = extras.replicas;
+        }
+    }
 }
 
 impl Catalogue {
@@ -26,15 +51,24 @@ impl Catalogue {
         extras: &TopicExtras,
         unreachable: &[u64],
     ) -> Result<PutOutcome, ChangeError> {
+        self.within_budget(put, unreachable, |next, put| {
+            next.write_topic(put, extras, unreachable)
+        })
+    }
+
+    fn write_topic(
+        &mut self,
+        put: PutStream<'_>,
+        extras: &TopicExtras,
+        unreachable: &[u64],
+    ) -> Result<PutOutcome, ChangeError> {
         let name = put.name;
         let spec = put.spec.clone();
-        let stores_settings = self.is_finalized(Release::V0_5);
-        let outcome = self.put_stream_avoiding(put, unreachable)?;
+        let finalized = self.finalized_release();
+        let outcome = self.write_stream(put, unreachable)?;
         let entry = self.streams.get_mut(name).ok_or(ChangeError::NotFound)?;
         let before = entry.clone();
-        if stores_settings {
-            entry.topic_settings.clone_from(&extras.settings);
-        }
+        entry.store_extras(extras, finalized);
         if extras.lifts_default_retention {
             entry.default_retention_bytes = None;
             entry.set_spec(spec);
@@ -56,15 +90,13 @@ impl Catalogue {
         name: &str,
         incarnation: &str,
         owner: &str,
-        settings: &BTreeMap<String, String>,
+        extras: &TopicExtras,
     ) -> Result<(), ChangeError> {
         self.restore(name, incarnation)?;
-        let stores_settings = self.is_finalized(Release::V0_5);
+        let finalized = self.finalized_release();
         if let Some(restore) = self.restores.get_mut(name) {
             restore.stream.owner = Some(owner.to_owned());
-            if stores_settings {
-                restore.stream.topic_settings.clone_from(settings);
-            }
+            restore.stream.store_extras(extras, finalized);
         }
         self.version += 1;
         Ok(())
@@ -74,7 +106,7 @@ impl Catalogue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{StreamClass, StreamSpec};
+    use crate::StreamSpec;
 
     #[test]
     fn extra_settings_wait_for_the_upgrade_and_a_repeat_changes_nothing() {
@@ -91,6 +123,7 @@ mod tests {
         };
         let extras = TopicExtras {
             settings: BTreeMap::from([("segment.ms".to_owned(), "5".to_owned())]),
+            replicas: Some(2),
             lifts_default_retention: false,
         };
         let mut catalogue = Catalogue::new("c");
@@ -107,5 +140,10 @@ mod tests {
             assert_eq!(catalogue.version(), version + 1);
         }
         assert_eq!(catalogue.streams()["windows"].topic_settings, extras.settings);
+        assert_eq!(catalogue.streams()["windows"].topic_replicas, None);
+        catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
+        catalogue.put_topic(put, &extras, &[]).unwrap();
+        let entry = &catalogue.streams()["windows"];
+        assert_eq!((entry.topic_replicas, entry.listed_replicas()), (Some(2), 1));
     }
 }

@@ -7,5 +7,6 @@ mod losses;
 mod planning;
 mod stand_ins;
 mod stopping;
+mod teams;
 mod world;
 mod zones;

@@ -11,6 +11,7 @@ pub(super) fn render(stream: &Stream) -> String {
     let mut spec = stream.spec.clone();
     spec.retention.age_seconds = Some(spec.retention_age());
     spec.retention.bytes = stream.retention_bytes();
+    spec.max_bytes = stream.max_bytes();
     let in_force = json!(spec);
     let fields = STREAM_FIELDS.iter().filter(|field| match field.scope {
         Scope::All => true,
@@ -31,7 +32,7 @@ fn row(field: &Field, spec: &Value) -> Option<Vec<String>> {
     };
     let value = match (field.kind, field.read(spec)) {
         // `access none` would read as if nobody had access.
-        (Kind::List, Value::Null) => return None,
+        (Kind::List | Kind::Name, Value::Null) => return None,
         (Kind::Switch, Value::Null) => false.to_string(),
         (_, Value::Null) => "none".to_owned(),
         (kind, value) => exact(kind, &value),
@@ -54,7 +55,7 @@ mod tests {
     #[test]
     fn each_field_is_shown_where_it_has_an_effect() {
         let memory = rows(json!({"spec": {"slowSubscriber": {"windowBytes": 3 << 20}, "access": []}}));
-        let spec = json!({"class": "quorum", "compaction": {}});
+        let spec = json!({"class": "quorum", "compaction": {}, "team": "shop"});
         let compacted = rows(json!({"spec": spec, "defaultRetentionBytes": 1 << 30}));
         let names = memory.iter().chain(&compacted).map(|row| row.split(' ').next());
         assert_eq!(BTreeSet::from_iter(names).len(), STREAM_FIELDS.len());
@@ -64,7 +65,8 @@ mod tests {
             "{memory}"
         );
         assert!(
-            compacted.contains("retention-age 1h, retention-bytes 1Gi, deletion-retention none"),
+            compacted
+                .contains("retention-age 1h, retention-bytes 1Gi, max-bytes none, deletion-retention none"),
             "{compacted}"
         );
         assert!(!memory.contains("retention") && !compacted.contains("policy"));

@@ -56,6 +56,8 @@ pub(crate) enum CommandLine {
     Clients,
     /// Show or change the default retention and the limit on connections
     Limits(ClusterLimits),
+    /// List the teams, and what they use of their budgets
+    Teams,
     /// Measure latency and throughput for about a minute, at full load
     Bench(Bench),
 }
@@ -223,6 +225,7 @@ impl CommandLine {
             },
             Self::Brokers => Command::Brokers,
             Self::Clients => Command::Clients,
+            Self::Teams => Command::Teams,
             Self::Limits(flags) => Command::Limits(flags),
             Self::Bench(bench) => Command::Bench(bench),
         })

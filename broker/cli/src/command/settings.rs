@@ -42,6 +42,10 @@ pub(crate) struct Settings {
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: what `felix limits` shows]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     retention_bytes: Option<u64>,
+    /// The size at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing [default: no limit]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_bytes: Option<u64>,
     /// How many bytes of its newest records each shard keeps in memory [default: 64Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
@@ -96,6 +100,7 @@ impl Settings {
             }),
             publish_bytes_per_second: self.publish_bytes_per_second,
             deduplication_window: self.deduplication_window,
+            max_bytes: self.max_bytes,
             compression: self.compression.clone().unwrap_or_default(),
             ..StreamSpec::default()
         };
@@ -196,6 +201,7 @@ mod tests {
         let example = include_str!("../../../../shared/fields/every-field.json");
         StreamSpec {
             access: None,
+            team: None,
             ..serde_json::from_str(example).unwrap()
         }
     }

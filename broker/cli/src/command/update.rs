@@ -20,6 +20,10 @@ pub(crate) struct UpdateStream {
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
     retention_bytes: Option<NewLimit<u64>>,
+    /// The size at which each shard refuses records, for example 10Gi. It deletes nothing. Write none for no limit
+    #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    max_bytes: Option<NewLimit<u64>>,
     /// How long a compacted stream keeps deletions, for example 7d. Write none to keep them for ever
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -93,6 +97,7 @@ impl UpdateStream {
         spec.shards = self.shards.unwrap_or(spec.shards);
         spec.retention.age_seconds = self.retention_age.or(spec.retention.age_seconds);
         spec.retention.bytes = self.retention_bytes.map_or(spec.retention.bytes, NewLimit::value);
+        spec.max_bytes = self.max_bytes.map_or(spec.max_bytes, NewLimit::value);
         if let Some(limit) = self.deletion_retention {
             let not_compacted = || {
                 Failure::usage(format!(

@@ -93,6 +93,7 @@ impl Identity {
             | Command::ResetGroup(_)
             | Command::DeleteGroup(_)
             | Command::Brokers
+            | Command::Teams
             | Command::Clients
             | Command::Limits(_)
             | Command::LimitStream(_)

@@ -5,7 +5,15 @@ use felix_fields::{Kind, STREAM_FIELDS};
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
-use super::{cluster::Cluster, exec, job::Identity, kubectl::Kubectl, pod::POLL_INTERVAL, target::Target};
+use super::{
+    cluster::Cluster,
+    exec,
+    job::Identity,
+    kubectl::Kubectl,
+    object::{cluster_namespace, namespace},
+    pod::POLL_INTERVAL,
+    target::Target,
+};
 use crate::{
     admin::stream_changes,
     command::{Command, CreateStream, DeleteStream, Options, Request, values},
@@ -143,6 +151,7 @@ fn find<'a>(all: &'a [Value], cluster: &str, stream: &str) -> Option<&'a Value> 
     let names_it =
         |object: &&Value| object["spec"]["clusterRef"]["name"] == cluster && stream_name(object) == stream;
     all.iter()
+        .filter(|object| cluster_namespace(object) == namespace(object))
         .filter(names_it)
         .min_by_key(|object| (!is_ready(object), is_name_taken(object)))
 }
@@ -232,7 +241,10 @@ fn stream_name(object: &Value) -> &str {
 pub(super) async fn names(kubectl: &Kubectl, cluster: Option<&str>) -> Result<Vec<String>, Failure> {
     let all = kubectl.get(&[STREAMS]).await?;
     let is_chosen = |object: &&Value| cluster.is_none_or(|name| object["spec"]["clusterRef"]["name"] == name);
-    let chosen = items(&all["items"]).iter().filter(is_chosen);
+    let chosen = items(&all["items"])
+        .iter()
+        .filter(|object| cluster_namespace(object) == namespace(object))
+        .filter(is_chosen);
     Ok(chosen.map(|object| stream_name(object).to_owned()).collect())
 }
 
@@ -351,6 +363,7 @@ mod tests {
         let example = include_str!("../../../../shared/fields/every-field.json");
         let wanted = StreamSpec {
             access: None,
+            team: None,
             ..serde_json::from_str(example).unwrap()
         };
         let all = [manifest(&demo(), "shop.orders-2", &wanted, &[])];

@@ -42,7 +42,7 @@ pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
 pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
 use space::NextSnapshot;
-pub use space::{SnapshotSpace, SpaceHold};
+pub use space::{LogSize, SnapshotSpace, SpaceHold};
 use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;

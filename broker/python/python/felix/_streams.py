@@ -28,6 +28,7 @@ class StreamChanges(TypedDict, total=False):
     shards: int
     retention_age: Seconds | None
     retention_bytes: int | None
+    max_bytes: int | None
     deletion_retention: Seconds | None
     ring_bytes: int | None
     publish_bytes_per_second: int | None
@@ -46,6 +47,7 @@ class StreamSettings(StreamChanges, total=False):
     stream_class: StreamClass
     partitioner: Partitioner
     compacted: bool
+    team: str
 
 
 @dataclass(frozen=True, slots=True)
@@ -76,6 +78,10 @@ class Stream:
     """The stream's rules, such as `{"user": "company:ann", "may": ["publish"]}`."""
     compression: Compression = "none"
     """The codec with which publishers compress their batches."""
+    max_bytes: int | None = None
+    """The size at which a shard refuses records. It deletes nothing."""
+    team: str | None = None
+    """The team whose budget the stream is charged to."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -111,6 +117,12 @@ def _whole_seconds(name: str, value: object) -> int:
     if seconds >= 2**64:
         raise ValueError(f"{name} is too long; the longest is 36,600 days")
     return math.ceil(seconds)
+
+
+def _text(name: str, value: object) -> str:
+    if not isinstance(value, str):
+        raise TypeError(f"{name} must be a str, not {type(value).__name__}")
+    return value
 
 
 def _rules(name: str, value: object) -> list[Json]:
@@ -168,6 +180,8 @@ _FIELDS = {
     "window_bytes": _Field("slowSubscriber.windowBytes"),
     "allow_block": _Field("slowSubscriber.allowBlock", check.boolean, False),
     "access": _Field("access", _rules),
+    "max_bytes": _Field("maxBytes"),
+    "team": _Field("team", _text),
 }
 
 
@@ -187,12 +201,15 @@ def changed(spec: Json, settings: Json) -> Json:
     if settings.get("deletion_retention") is not None and not (settings.get("compacted") or _FIELDS["compacted"].read(spec)):
         raise ValueError("deletion_retention is only for a stream with compacted=True; others have retention_age")
     has_codec = "compression" in spec
+    has_max_bytes = "maxBytes" in spec
     spec = copy.deepcopy(spec)
     for name, value in settings.items():
         _FIELDS[name].write(spec, value)
-    # A stream keeps its codec if the request leaves the field out.
+    # A stream keeps its codec and its maxBytes if the request leaves them out.
     if has_codec:
         spec.setdefault("compression", "none")
+    if has_max_bytes:
+        spec.setdefault("maxBytes", None)
     ring, window = settings.get("ring_bytes"), _FIELDS["window_bytes"]
     # A window may not exceed the ring.
     if ring and not settings.get("window_bytes") and ring < (window.read(spec) or DEFAULT_WINDOW_BYTES):
@@ -204,6 +221,7 @@ def _in_force(found: Json) -> Json:
     """The encoded settings of a stream, with the defaults of its retention written out."""
     settings = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
     settings["retention_bytes"] = found.get("defaultRetentionBytes", settings["retention_bytes"])
+    settings["max_bytes"] = found.get("defaultMaxBytes", settings["max_bytes"])
     if settings["stream_class"] != "memory" and settings["retention_age"] is None:
         settings["retention_age"] = DEFAULT_COMPACTED_AGE_SECONDS if settings["compacted"] else DEFAULT_AGE_SECONDS
     return settings
@@ -244,6 +262,7 @@ def stream(found: Json) -> Stream:
     for name in ("retention_age", "deletion_retention"):
         fields[name] = fields[name] and timedelta(seconds=fields[name])
     fields["retention_bytes"] = found.get("defaultRetentionBytes", fields["retention_bytes"])
+    fields["max_bytes"] = found.get("defaultMaxBytes", fields["max_bytes"])
     return Stream(found["name"], **fields)
 
 

@@ -14,6 +14,7 @@ mod restores;
 mod shards;
 mod streams;
 mod subscriptions;
+mod teams;
 mod token;
 
 use std::sync::Arc;
@@ -74,6 +75,12 @@ pub(crate) fn router(
         )
         .route("/api/v1/clients", get(access::list_clients))
         .route("/api/v1/limits", get(limits::show).put(limits::put))
+        .route(
+            "/api/v1/teams",
+            get(teams::show)
+                .put(teams::put)
+                .layer(DefaultBodyLimit::max(teams::MAX_BODY_BYTES)),
+        )
         .route("/api/v1/streams", get(streams::list))
         .route(
             "/api/v1/streams/{name}",

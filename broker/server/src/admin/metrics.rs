@@ -5,6 +5,7 @@ mod groups;
 mod source;
 mod storage;
 mod streams;
+mod teams;
 
 use std::{hash::Hash, sync::atomic::AtomicU64};
 
@@ -65,6 +66,7 @@ pub(crate) struct Scrape {
     /// By stream, the batches that its rate limit has delayed or refused.
     pub(crate) throttled: Vec<(String, u64)>,
     pub(crate) storage: StorageReport,
+    pub(crate) teams: teams::TeamSeries,
     pub(crate) cluster: ClusterGauges,
     pub(crate) access: AccessMetrics,
     pub(crate) stream_series: Vec<streams::StreamSeries>,
@@ -118,6 +120,7 @@ impl Metrics {
         register_access(&mut registry, &scrape.access, &scrape.key_ages);
         cluster::register_cluster(&mut registry, &self.cluster, &scrape.cluster);
         storage::register_storage(&mut registry, &self.log, &scrape.storage);
+        scrape.teams.register(&mut registry);
         let mut text = String::new();
         // Writing to a string does not fail.
         prometheus_client::encoding::text::encode(&mut text, &registry).unwrap_or_default();
@@ -174,6 +177,11 @@ impl Metrics {
         register(registry, &KAFKA_ERRORS, self.kafka.errors.clone());
         register(registry, &KAFKA_GAPS, self.kafka.gaps.clone());
         register(registry, &KAFKA_DECOMPRESSED, self.kafka.decompressed.clone());
+        let groups_used = Family::<_, Gauge<f64, AtomicU64>>::default();
+        for (team, ratio) in self.kafka.groups_used.load().iter() {
+            groups_used.get_or_create(&[("team", team.clone())]).set(*ratio);
+        }
+        register(registry, &KAFKA_GROUPS_USED, groups_used);
     }
 }
 
@@ -400,6 +408,7 @@ mod tests {
         storage.bytes.push(("orders".into(), 9));
         Scrape {
             storage,
+            teams: teams::TeamSeries::example(),
             cluster: ClusterGauges {
                 transports: vec![PeerTransport {
                     name: "b1".into(),

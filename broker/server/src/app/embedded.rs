@@ -184,6 +184,7 @@ impl EmbeddedBroker {
                 expected_version: None,
                 expected_revision: None,
                 keeps_codec: false,
+                keeps_max_bytes: false,
                 discards_records: false,
             },
         };

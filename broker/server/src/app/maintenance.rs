@@ -31,7 +31,7 @@ use crate::{
     clients::connections::POLLS_PER_ROUND,
     compaction,
     net::udp::BufferHandle,
-    service::growth,
+    service::{growth, volume_size},
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
 };
@@ -225,6 +225,7 @@ pub(super) async fn logs(broker: Arc<Broker>, stop: CancellationToken) {
         () = broker.coordinator.run() => {}
         () = compaction::run(context) => {}
         () = growth::run(context) => {}
+        () = volume_size::run(context) => {}
         () = memory_report::watch(streams, &context.metrics) => {}
         () = direct_segments::manage(context) => {}
         () = groups::storage::switch_formats(context) => {}

@@ -60,9 +60,15 @@ impl Policy {
             Action::Manage => (may(Right::Manage), "manage"),
         };
         (!is_allowed).then(|| {
+            let prefix = stream.as_str().split_once('.').map(|(prefix, _)| prefix);
+            let is_own_name = prefix == who.namespace();
             let remedy = if who.has_groups_elsewhere() {
                 "the token has _claim_names in place of its groups, as Entra ID writes for more than 200; \
                  have only the application's groups put into tokens, or use app roles with groupsClaim: roles"
+            } else if action == Action::Manage && self.catalogue.team_of(who).is_some() {
+                "a team manages only its own topics, whose names begin with its namespace and a dot"
+            } else if is_own_name && self.catalogue.is_locked(stream.as_str()) {
+                "it is locked, because its namespace is no longer a team; ask the cluster's owner"
             } else if action == Action::Manage {
                 "add a rule with the right manage and a prefix of that name to the cluster's authentication.access"
             } else {
@@ -71,6 +77,20 @@ impl Policy {
             let who = felix_access::printable(&who.to_string());
             format!("{who} may not {verb} stream {stream}; {remedy}")
         })
+    }
+
+    /// The same for the name of a group or a named subscription, on one stream or on any.
+    pub(super) fn group_denial(&self, who: &Identity, group: &str, stream: Option<&str>) -> Option<String> {
+        let team = self.catalogue.group_reserved_for(who, group, stream)?;
+        let remedy = match who.namespace() {
+            Some(own) => format!("use a name that begins with `{own}.`"),
+            None => "use a name without that prefix".to_owned(),
+        };
+        let who = felix_access::printable(&who.to_string());
+        let group = felix_access::printable(group);
+        Some(format!(
+            "{who} may not use the group or subscription {group}, because team {team} has that name; {remedy}"
+        ))
     }
 }
 

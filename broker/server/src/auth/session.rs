@@ -4,6 +4,7 @@
 //! read under the session's lock, so the next review sees everything that was opened under an older policy.
 
 mod growth;
+mod teams;
 mod topics;
 
 use std::{
@@ -15,7 +16,7 @@ use std::{
 
 use felix_access::{Checked, Credential, Mode, TokenRefusal, Verifier, printable};
 use felix_admin::{ClientInfo, Transport};
-use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, VERSION};
+use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, SubscriptionName, VERSION};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -68,6 +69,8 @@ struct Token {
 /// A publisher or a subscription on one shard.
 struct Open {
     stream: StreamName,
+    /// The name of its group or named subscription.
+    group: Option<SubscriptionName>,
     action: Action,
     revoke: oneshot::Sender<RequestError>,
     /// Whether no rule allows it, which audit mode has logged and tolerates.
@@ -261,6 +264,7 @@ impl Session {
             id,
             Open {
                 stream: stream.clone(),
+                group: None,
                 action,
                 revoke,
                 is_tolerated,
@@ -297,10 +301,7 @@ impl Session {
         }
         if policy.mode() == Mode::Audit {
             report.would_be_refused = match state.token.checked.at(policy.now) {
-                Ok(who) => state
-                    .open
-                    .values()
-                    .find_map(|open| policy.denial(who, &open.stream, open.action)),
+                Ok(who) => state.open.values().find_map(|open| open.denial(&policy, who)),
                 Err(refusal) => Some(refusal.to_string()),
             };
         }
@@ -401,11 +402,7 @@ impl Session {
         for (id, open) in &mut state.open {
             // A deleted stream ends its publishers and subscriptions itself, with a more accurate error.
             let exists = policy.catalogue.streams().contains_key(open.stream.as_str());
-            let denial = if exists {
-                policy.denial(who, &open.stream, open.action)
-            } else {
-                None
-            };
+            let denial = if exists { open.denial(policy, who) } else { None };
             let was_logged = std::mem::replace(&mut open.is_tolerated, denial.is_some());
             if let Some(reason) = denial
                 && (is_enforced || !was_logged)

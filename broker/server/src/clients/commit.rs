@@ -33,6 +33,7 @@ pub(crate) async fn commit(
     })
     .await?;
     let stream = find_stream(context, session, &commit.stream, Action::Subscribe)?;
+    session.check_group(&commit.stream, commit.name.as_str())?;
     check_holder(context, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;

@@ -62,6 +62,7 @@ async fn join_and_serve(
         Role::Subscribe,
     )
     .await?;
+    grant.bind_to_group(stream.name(), &request.group)?;
     grant.show(Detail::Member(request.group.clone()));
     let membership = tokio::select! {
         biased;

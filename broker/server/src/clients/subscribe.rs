@@ -163,6 +163,9 @@ async fn open_and_serve(
         Role::Subscribe,
     ))
     .await?;
+    if let Some(named) = &named {
+        grant.bind_to_group(stream.name(), &named.name)?;
+    }
     let (mut subscription, response) = Box::pin(open(
         context,
         caller,

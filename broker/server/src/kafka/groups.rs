@@ -1,6 +1,7 @@
 //! The requests of a group's members: FindCoordinator, JoinGroup, SyncGroup, Heartbeat and LeaveGroup.
 
 pub(super) mod admin;
+pub(super) mod consumer;
 pub(super) mod former_member;
 pub(super) mod offsets;
 mod rights;
@@ -29,6 +30,7 @@ use crate::{
 /// The groups, if this broker coordinates them and the id is valid.
 fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, ErrorCode> {
     groups::check_group_id(group_id)?;
+    rights::check_name(client, group_id)?;
     client.context.coordinator.loaded().inspect_err(|error| {
         if *error == ErrorCode::NotCoordinator {
             wrong_broker::note(client);
@@ -41,22 +43,36 @@ fn counted<T>(client: &Client, api: ApiKey, outcome: Result<T, ErrorCode>) -> Re
     outcome.inspect_err(|error| client.context.count_error(api, *error))
 }
 
+fn sender(client: &Client) -> groups::Client {
+    groups::Client {
+        id: client.id.clone(),
+        host: format!("/{}", client.peer.socket.address.ip().to_canonical()),
+        random: rand::random(),
+    }
+}
+
+/// Takes the error with which a loaded group has refused a member. Clients retry this one in silence.
+fn warn_of_other_protocol(client: &Client, group_id: &str, error: ErrorCode) {
+    if error == ErrorCode::CoordinatorLoadInProgress {
+        let message = format!(
+            "the client {} waits to join the group {group_id} until all members with the other group.protocol have left",
+            client.id
+        );
+        client.context.warn("group protocol", message);
+    }
+}
+
 pub(super) async fn find_coordinator(
     client: &Client,
     request: FindCoordinatorRequest,
 ) -> FindCoordinatorResponse {
-    match coordinator(client, &request).await {
-        Ok(Broker {
-            node_id, host, port, ..
-        }) => FindCoordinatorResponse::Found {
-            node_id,
-            host,
-            port: port.into(),
-        },
-        Err(refusal) => {
-            client.context.count_error(ApiKey::FindCoordinator, refusal.code);
-            FindCoordinatorResponse::Refused(refusal)
-        }
+    let coordinator = coordinator(client, &request).await;
+    if let Err(refusal) = &coordinator {
+        client.context.count_error(ApiKey::FindCoordinator, refusal.code);
+    }
+    FindCoordinatorResponse {
+        keys: request.keys,
+        coordinator,
     }
 }
 
@@ -90,15 +106,17 @@ pub(super) async fn join_group(client: &Client, request: JoinGroupRequest) -> Jo
     let joined = async {
         let loaded = loaded_for(client, &request.group_id)?;
         rights::check_join(client, &loaded, &request)?;
-        let who = groups::Client {
-            id: client.id.clone(),
-            host: format!("/{}", client.peer.socket.address.ip().to_canonical()),
-            random: rand::random(),
-        };
-        let join = loaded.wait(|groups, waiter, now, room| groups.join(request, who, waiter, now, room));
+        let group_id = request.group_id.clone();
+        let team = client.session.team();
+        let join = loaded.wait(&group_id, team.as_deref(), |groups, waiter, now, room| {
+            groups.join(request, sender(client), waiter, now, room);
+        });
         match join.await? {
             Answer::Joined(response) => Ok(response),
-            Answer::Refused(error) => Err(error),
+            Answer::Refused(error) => {
+                warn_of_other_protocol(client, &group_id, error);
+                Err(error)
+            }
             Answer::Assigned(_) => Err(ErrorCode::UnknownServerError),
         }
     };
@@ -110,9 +128,13 @@ pub(super) async fn sync_group(client: &Client, request: SyncGroupRequest) -> Sy
     let assigned = async {
         let loaded = loaded_for(client, &request.membership.group_id)?;
         rights::check_member(client, &loaded, &request.membership)?;
-        let sync = loaded.wait(|groups, waiter, now, room| groups.sync(request, waiter, now, room));
+        let protocol = request.protocol.clone();
+        let group_id = request.membership.group_id.clone();
+        let sync = loaded.wait(&group_id, None, |groups, waiter, now, room| {
+            groups.sync(request, waiter, now, room);
+        });
         match sync.await? {
-            Answer::Assigned(assignment) => Ok(assignment),
+            Answer::Assigned(assignment) => Ok((protocol, assignment)),
             Answer::Refused(error) => Err(error),
             Answer::Joined(_) => Err(ErrorCode::UnknownServerError),
         }

@@ -44,6 +44,14 @@ pub(crate) fn find_allowed<T>(
             format!("stream {name} is being created anew; try again"),
         ));
     }
+    // A team has all rights to an unused name under its prefix. They must not open a deleted stream that was not the team's.
+    let stream = stream.filter(|_| {
+        let newest = context
+            .cluster
+            .as_ref()
+            .map_or_else(|| context.catalogue.current(), |cluster| cluster.catalogue());
+        newest.team_of_name(name.as_str()).is_none() || newest.streams().contains_key(name.as_str())
+    });
     let unknown = || {
         let message = format!("there is no stream {name}; create it first");
         RequestError::new(ErrorCode::UnknownStream, message)

@@ -19,7 +19,20 @@ pub(crate) fn of_broker(streams: &LiveStreams) -> Option<Storage<u64>> {
         failed_shards: report.shards_that_are(ShardState::Failed),
         unreadable_shards: report.shards_that_are(ShardState::Unreadable),
         damaged_shards: report.damaged_shards,
+        full_shards: 0,
     })
+}
+
+/// The stream that takes most of this broker's volume.
+pub(crate) fn largest_stream(streams: &LiveStreams) -> Option<String> {
+    let sizes = streams.durable().into_iter().map(|stream| {
+        let mut bytes = 0;
+        for (_, status) in stream.stored() {
+            bytes += status.bytes;
+        }
+        (bytes, stream.name().to_string())
+    });
+    sizes.max().map(|(_, name)| name)
 }
 
 /// Checks this broker's shards of `only` one stream, or of all streams.
@@ -41,6 +54,10 @@ pub(super) fn local(context: &BrokerContext, CheckLogs(only): &CheckLogs) -> Unh
             view.damaged_shards
                 .extend((!status.damaged.is_empty()).then_some(number));
         }
+        for (number, shard) in stream.shards() {
+            view.full_shards
+                .extend(shard.has_reached_max_bytes().then_some(number));
+        }
         if view != Storage::default() {
             health.insert(stream.name().to_string(), view);
         }
@@ -60,6 +77,7 @@ pub(crate) async fn collect(context: &BrokerContext, only: Option<&str>) -> Unhe
             (&mut whole.failed_shards, part.failed_shards),
             (&mut whole.unreadable_shards, part.unreadable_shards),
             (&mut whole.damaged_shards, part.damaged_shards),
+            (&mut whole.full_shards, part.full_shards),
         ] {
             shards.extend(more);
             shards.sort_unstable();

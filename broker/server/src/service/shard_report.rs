@@ -3,7 +3,7 @@
 use std::{io, ops::Range, sync::Arc};
 
 use felix_admin::{OffsetRange, Shard, ShardList};
-use felix_log::{Read, Reader, is_offset_jump};
+use felix_log::{Read, Reader, ShardState, is_offset_jump};
 use felix_wire::{Nanos, Offset};
 
 use crate::{
@@ -24,7 +24,14 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
     let mut shards = Vec::new();
     for (number, shard) in stream.shards() {
         let deleted_below = shard.deleted().below;
-        let status = shard.status();
+        let mut status = shard.status();
+        if status.state == ShardState::Open && shard.has_reached_max_bytes() {
+            status.state = ShardState::Full;
+            status.failure = Some(
+                "it has reached the stream's maxBytes; raise that, delete records, or shorten the retention"
+                    .to_owned(),
+            );
+        }
         let oldest = oldest_time(broker, &shard, status.offsets.clone())
             .await
             .and_then(|time| jiff::Timestamp::from_nanosecond(time.0.into()).ok());

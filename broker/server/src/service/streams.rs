@@ -3,6 +3,7 @@
 
 mod growth;
 mod id_memory;
+mod max_bytes;
 
 use std::{
     hash::{DefaultHasher, Hasher},
@@ -38,6 +39,8 @@ pub(crate) enum PutMode<'a> {
         expected_revision: Option<&'a str>,
         /// A stream that exists keeps its `compression`, whatever the spec says.
         keeps_codec: bool,
+        /// The same for its `maxBytes`, unless `retention.bytes` takes its place.
+        keeps_max_bytes: bool,
         /// A memory stream may grow, which discards its records.
         discards_records: bool,
     },
@@ -117,6 +120,11 @@ pub(crate) async fn put(
     } else {
         context.catalogue.current()
     };
+    if mode.may_change() {
+        max_bytes::check(context, &seen, &new)
+            .await
+            .map_err(ChangeError::Invalid)?;
+    }
     let requested = new.to_put(context, &incarnation);
     let grows = growth::is_requested(&seen, &requested, mode);
     if grows {
@@ -193,6 +201,7 @@ fn apply<'a>(
         PutMode::CreateOrChange {
             expected_revision,
             keeps_codec,
+            keeps_max_bytes,
             ..
         } => {
             if expected_revision.is_some_and(|expected| expected == revision(next, put.name)) {
@@ -204,6 +213,13 @@ fn apply<'a>(
                 && let Some(entry) = next.streams().get(put.name)
             {
                 put.spec.compression = entry.spec.compression;
+            }
+            if keeps_max_bytes
+                && put.spec.class.has_logs()
+                && !put.spec.is_limited_by_retention()
+                && let Some(entry) = next.streams().get(put.name)
+            {
+                put.spec.max_bytes = entry.requested_spec().max_bytes;
             }
             next.put_stream_avoiding(put, away)
         }
@@ -241,6 +257,28 @@ fn apply<'a>(
             next.begin_restore(begin, away).map(|()| PutOutcome::Created)
         }
     }
+}
+
+/// Checks that a topic could get this spec within its team's budget, and changes nothing.
+pub(crate) fn check_budget(
+    context: &BrokerContext,
+    name: &str,
+    spec: &StreamSpec,
+    extras: &TopicExtras,
+) -> Result<(), CatalogueError> {
+    if spec.team.is_none() {
+        return Ok(());
+    }
+    let put = PutStream {
+        name,
+        owner: felix_admin::KAFKA_OWNER,
+        expected_version: None,
+        spec: spec.clone(),
+        incarnation: "",
+        now_ms: 0,
+    };
+    Catalogue::clone(&context.catalogue.current()).put_topic(put, extras, &[])?;
+    Ok(())
 }
 
 /// Changes the stream of a topic to what `decide` makes of its newest entry, so that concurrent changes keep each other. With `None`,

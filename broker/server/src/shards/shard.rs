@@ -28,6 +28,7 @@ use crate::shards::{
     memory_account::Holder,
     replies::Replies,
     searched::Searched,
+    size_limit::Verdict,
     slot::{Caller, Leadership, Locked, ShardSlot},
     token_bucket::RateLimited,
 };
@@ -250,6 +251,19 @@ impl ShardHandle {
                 // If the core acknowledges the batch, an earlier try has stored it.
                 return Publish::Known;
             }
+            match self.slot.check_size(backend, &batch) {
+                Verdict::Take => {}
+                Verdict::Wait => return Publish::Wait(batch),
+                Verdict::Refuse => {
+                    let unread = UnreadBatch::of(batch.header());
+                    backend.client_access().refuse_unread(
+                        own.publisher,
+                        unread,
+                        ErrorCode::StorageFull.into(),
+                    );
+                    return Publish::Known;
+                }
+            }
             if batch.header().has_id {
                 let may_grow = self.slot.memory.has_room_for_ids();
                 backend.client_access().let_ids_grow(may_grow);
@@ -392,6 +406,11 @@ impl ShardHandle {
     pub(crate) fn remembers_all_batches(&self, producer: ProducerId) -> bool {
         self.lock()
             .map_or(true, |locked| locked.core().remembers_all_batches(producer))
+    }
+
+    /// See [`Shard::is_new_producer`].
+    pub(crate) fn is_new_producer(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
+        self.read_core(|core| core.is_new_producer(producer, epoch))
     }
 
     /// See [`Shard::next_sequence`].

@@ -6,6 +6,7 @@
 mod credit;
 mod holder;
 mod listener;
+mod size;
 mod state;
 
 use std::{
@@ -17,6 +18,7 @@ use std::{
     time::{Duration, Instant},
 };
 
+use arc_swap::ArcSwapOption;
 use felix_admin::PublishedBytes;
 use felix_catalogue::StreamSpec;
 use felix_core::{
@@ -35,6 +37,7 @@ use crate::{
         mailbox::{Mailbox, wake},
         memory_account::ShardMemory,
         searched::Searched,
+        size_limit::SizeLimit,
         token_bucket::{RateLimited, TokenBucket},
     },
 };
@@ -89,6 +92,7 @@ pub(crate) struct ShardSlot {
     /// Whether the backend is a replica. The log asks that while the slot may be locked.
     pub(super) is_replicated: bool,
     pub(super) is_compacted: bool,
+    size_limit: ArcSwapOption<SizeLimit>,
     pub(super) signals: Signals,
     pub(super) memory: ShardMemory,
     /// It covers only committed records, so it holds in all terms.
@@ -125,6 +129,7 @@ impl ShardSlot {
         let log = made.expect("new_cyclic has run the closure");
         slot.memory.register(Arc::<Self>::downgrade(&slot));
         slot.set_rate_limit(spec);
+        slot.size_limit.store(SizeLimit::of(spec).map(Arc::new));
         volume.open(&log);
         (slot, log)
     }
@@ -146,6 +151,7 @@ impl ShardSlot {
             state: Mutex::new(state),
             log,
             is_compacted,
+            size_limit: ArcSwapOption::empty(),
             signals: Signals::default(),
             memory,
             timestamps: parking_lot::Mutex::default(),
@@ -201,6 +207,8 @@ impl ShardSlot {
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if let Some(log) = &self.log {
             log.set_retention(retention(spec));
+            self.size_limit.store(SizeLimit::of(spec).map(Arc::new));
+            self.signals.publishers.notify_waiters();
         }
         self.set_rate_limit(spec);
         let mut locked = self.lock();

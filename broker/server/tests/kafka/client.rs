@@ -60,6 +60,7 @@ requests! {
     SaslAuthenticate: SaslAuthenticateRequest -> SaslAuthenticateResponse,
     SaslHandshake: SaslHandshakeRequest -> SaslHandshakeResponse,
     AlterConfigs: AlterConfigsRequest -> AlterConfigsResponse,
+    AlterPartitionReassignments: AlterPartitionReassignmentsRequest -> AlterPartitionReassignmentsResponse,
     CreateAcls: CreateAclsRequest -> CreateAclsResponse,
     CreatePartitions: CreatePartitionsRequest -> CreatePartitionsResponse,
     CreateTopics: CreateTopicsRequest -> CreateTopicsResponse,
@@ -110,7 +111,8 @@ impl<T: AsyncRead + AsyncWrite + Unpin + Send> Socket for T {}
 
 pub(crate) struct Kafka {
     pub(crate) socket: Box<dyn Socket>,
-    /// The partition of [`STREAM`] that the methods use.
+    /// The topic and the partition that the methods use.
+    pub(crate) topic: &'static str,
     pub(crate) partition: i32,
     sent: i32,
     received: i32,
@@ -167,6 +169,7 @@ impl Kafka {
         Self {
             socket: Box::new(socket),
             partition: 0,
+            topic: STREAM,
             sent: 0,
             received: 0,
         }
@@ -234,7 +237,7 @@ impl Kafka {
             .with_index(self.partition)
             .with_records(Some(bytes.freeze()));
         let topic = TopicProduceData::default()
-            .with_name(topic())
+            .with_name(TopicName(self.topic.into()))
             .with_partition_data(vec![partition]);
         ProduceRequest::default()
             .with_acks(-1)
@@ -265,7 +268,7 @@ impl Kafka {
             .with_fetch_offset(offset);
         let partitions = vec![partition.with_partition_max_bytes(max_bytes)];
         let topic = FetchTopic::default()
-            .with_topic(topic())
+            .with_topic(TopicName(self.topic.into()))
             .with_partitions(partitions);
         let request = FetchRequest::default()
             .with_max_wait_ms(wait_ms)
@@ -319,7 +322,7 @@ impl Kafka {
             .with_partition_index(self.partition)
             .with_offset(offset);
         let topic = DeleteRecordsTopic::default()
-            .with_name(topic())
+            .with_name(TopicName(self.topic.into()))
             .with_partitions(vec![partition]);
         let request = messages::DeleteRecordsRequest::default()
             .with_topics(vec![topic])
@@ -334,10 +337,10 @@ impl Kafka {
             .with_partition_index(self.partition)
             .with_timestamp(timestamp);
         let topic = ListOffsetsTopic::default()
-            .with_name(topic())
+            .with_name(TopicName(self.topic.into()))
             .with_partitions(vec![partition]);
         let response = self
-            .call(&ListOffsetsRequest::default().with_topics(vec![topic]), 5)
+            .call(&ListOffsetsRequest::default().with_topics(vec![topic]), 7)
             .await;
         let partition = &response.topics[0].partitions[0];
         outcome(partition.error_code, partition.offset)

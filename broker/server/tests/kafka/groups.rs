@@ -5,7 +5,7 @@ use hyper::Method;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        OffsetDeleteRequest, OffsetFetchRequest,
+        OffsetDeleteRequest, OffsetFetchRequest, TopicName,
         offset_delete_request::{OffsetDeleteRequestPartition, OffsetDeleteRequestTopic},
     },
 };
@@ -13,7 +13,7 @@ use serde_json::{Value, json};
 
 use super::{
     access::{client_as, closed_broker},
-    client::{Kafka, LATEST, batch, broker_of, broker_with, outcome, topic},
+    client::{Kafka, LATEST, batch, broker_of, broker_with, outcome},
     member::{Member, NO_OFFSET},
 };
 use crate::{
@@ -25,9 +25,9 @@ async fn member_of(broker: &EmbeddedBroker, group: &str) -> Member {
     Member::ready(Kafka::of(broker).await, group).await
 }
 
-async fn delete_offset(member: &mut Member) -> Result<(), ResponseError> {
+pub(super) async fn delete_offset(member: &mut Member) -> Result<(), ResponseError> {
     let topic = OffsetDeleteRequestTopic::default()
-        .with_name(topic())
+        .with_name(TopicName(member.kafka.topic.into()))
         .with_partitions(vec![OffsetDeleteRequestPartition::default()]);
     let request = OffsetDeleteRequest::default()
         .with_group_id(member.group.clone())
@@ -82,7 +82,7 @@ async fn a_group_lives_and_ends_in_every_version() {
         assert_eq!(member.committed().await, Ok(NO_OFFSET));
         assert_eq!(member.describe().await.unwrap().group_state.as_str(), "Dead");
     };
-    futures::future::join_all((0..=7).map(life)).await;
+    futures::future::join_all((0..=9).map(life)).await;
     let topics = Kafka::of(&broker).await.metadata().await.topics;
     assert_eq!(topics.len(), 1, "the stream of the groups is no topic");
 }
@@ -120,7 +120,7 @@ async fn the_offsets_of_a_deleted_stream_do_not_apply_to_its_successor() {
         .with_group_id(member.group.clone())
         .with_topics(None);
     assert_eq!(
-        member.call(&all).await.topics[0].partitions[0].committed_offset,
+        member.kafka.call(&all, 7).await.topics[0].partitions[0].committed_offset,
         5
     );
     let owner = get(&broker, "streams/orders").await["stream"]["owner"].take();
@@ -128,7 +128,7 @@ async fn the_offsets_of_a_deleted_stream_do_not_apply_to_its_successor() {
     assert_eq!(change(&broker, Method::DELETE, &path, None).await, 200);
     put_stream(&broker, json!({"class": "durable"})).await;
     assert_eq!(member.committed().await, Ok(NO_OFFSET));
-    assert!(member.call(&all).await.topics.is_empty());
+    assert!(member.kafka.call(&all, 7).await.topics.is_empty());
 }
 
 #[tokio::test]

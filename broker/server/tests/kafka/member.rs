@@ -7,18 +7,18 @@ use kafka_protocol::{
     messages::{
         DeleteGroupsRequest, DescribeGroupsRequest, FindCoordinatorRequest, GroupId, HeartbeatRequest,
         JoinGroupRequest, JoinGroupResponse, LeaveGroupRequest, ListGroupsRequest, OffsetCommitRequest,
-        OffsetFetchRequest, ResponseHeader, SyncGroupRequest,
+        OffsetFetchRequest, ResponseHeader, SyncGroupRequest, TopicName,
         describe_groups_response::DescribedGroup,
         join_group_request::JoinGroupRequestProtocol,
         leave_group_request::MemberIdentity,
         offset_commit_request::{OffsetCommitRequestPartition, OffsetCommitRequestTopic},
-        offset_fetch_request::OffsetFetchRequestTopic,
+        offset_fetch_request::{OffsetFetchRequestGroup, OffsetFetchRequestTopic, OffsetFetchRequestTopics},
         sync_group_request::SyncGroupRequestAssignment,
     },
-    protocol::{Decodable, Message, StrBytes},
+    protocol::{Decodable, HeaderVersion, Message, StrBytes},
 };
 
-use super::client::{Kafka, Request, outcome, topic};
+use super::client::{Kafka, Request, outcome};
 use crate::{authentication::setup::until, support::STREAM};
 
 /// What OffsetFetch gives if nothing is committed.
@@ -61,7 +61,7 @@ impl Member {
         let version = self.version.clamp(R::VERSIONS.min, highest);
         self.kafka.send(request, version).await;
         let mut bytes = self.kafka.receive_bytes().await.expect("the connection is open");
-        ResponseHeader::decode(&mut bytes, 0).unwrap();
+        ResponseHeader::decode(&mut bytes, R::Response::header_version(version)).unwrap();
         let response = R::Response::decode(&mut bytes, version).unwrap();
         assert!(bytes.is_empty(), "{:?} in version {version}", R::KEY);
         response
@@ -69,6 +69,12 @@ impl Member {
 
     /// Host and port.
     pub(crate) async fn coordinator(&mut self) -> Result<String, ResponseError> {
+        if self.version >= 4 {
+            let request = FindCoordinatorRequest::default().with_coordinator_keys(vec![self.group.0.clone()]);
+            let found = self.call(&request).await.coordinators.remove(0);
+            assert_eq!(found.key, self.group.0);
+            return outcome(found.error_code, format!("{}:{}", found.host, found.port));
+        }
         let request = FindCoordinatorRequest::default().with_key(self.group.0.clone());
         let response = self.call(&request).await;
         outcome(
@@ -149,7 +155,7 @@ impl Member {
             .with_committed_offset(offset)
             .with_committed_metadata(Some(self.metadata.clone()));
         let topic = OffsetCommitRequestTopic::default()
-            .with_name(topic())
+            .with_name(TopicName(self.kafka.topic.into()))
             .with_partitions(vec![partition; times]);
         let request = OffsetCommitRequest::default()
             .with_group_id(self.group.clone())
@@ -160,18 +166,40 @@ impl Member {
     }
 
     pub(crate) async fn committed(&mut self) -> Result<i64, ResponseError> {
-        let topic = OffsetFetchRequestTopic::default()
-            .with_name(topic())
-            .with_partition_indexes(vec![self.kafka.partition]);
-        let request = OffsetFetchRequest::default()
-            .with_group_id(self.group.clone())
-            .with_topics(Some(vec![topic]));
-        let response = self.call(&request).await;
-        let partition = &response.topics[0].partitions[0];
-        if partition.committed_offset != NO_OFFSET {
-            assert_eq!(partition.metadata.as_ref(), Some(&self.metadata));
+        let (error, offset, metadata) = if self.version >= 8 {
+            let topic = OffsetFetchRequestTopics::default()
+                .with_name(TopicName(self.kafka.topic.into()))
+                .with_partition_indexes(vec![self.kafka.partition]);
+            let group = OffsetFetchRequestGroup::default()
+                .with_group_id(self.group.clone())
+                .with_topics(Some(vec![topic]));
+            let mut response = self
+                .call(&OffsetFetchRequest::default().with_groups(vec![group]))
+                .await;
+            let partition = response.groups[0].topics[0].partitions.remove(0);
+            (
+                partition.error_code,
+                partition.committed_offset,
+                partition.metadata,
+            )
+        } else {
+            let topic = OffsetFetchRequestTopic::default()
+                .with_name(TopicName(self.kafka.topic.into()))
+                .with_partition_indexes(vec![self.kafka.partition]);
+            let request = OffsetFetchRequest::default()
+                .with_group_id(self.group.clone())
+                .with_topics(Some(vec![topic]));
+            let partition = self.call(&request).await.topics[0].partitions.remove(0);
+            (
+                partition.error_code,
+                partition.committed_offset,
+                partition.metadata,
+            )
+        };
+        if offset != NO_OFFSET {
+            assert_eq!(metadata.as_ref(), Some(&self.metadata));
         }
-        outcome(partition.error_code, partition.committed_offset)
+        outcome(error, offset)
     }
 
     pub(crate) async fn describe(&mut self) -> Result<DescribedGroup, ResponseError> {

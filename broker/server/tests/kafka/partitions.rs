@@ -22,14 +22,14 @@ use crate::{
     support::STREAM,
 };
 
-fn asking(topic: &'static str, count: i32) -> CreatePartitionsRequest {
+pub(super) fn asking(topic: &'static str, count: i32) -> CreatePartitionsRequest {
     let topic = CreatePartitionsTopic::default()
         .with_name(TopicName(topic.into()))
         .with_count(count);
     CreatePartitionsRequest::default().with_topics(vec![topic])
 }
 
-async fn grow(admin: &mut Member, request: CreatePartitionsRequest) -> Result<(), ResponseError> {
+pub(super) async fn grow(admin: &mut Member, request: CreatePartitionsRequest) -> Result<(), ResponseError> {
     outcome(admin.call(&request).await.results[0].error_code, ())
 }
 

@@ -28,7 +28,7 @@ use crate::{
     support::STREAM,
 };
 
-const SET: i8 = 0;
+pub(super) const SET: i8 = 0;
 const DELETE: i8 = 1;
 const APPEND: i8 = 2;
 
@@ -38,7 +38,7 @@ pub(super) async fn managed_broker() -> (EmbeddedBroker, Member) {
     (broker, Member::new(kafka, ""))
 }
 
-fn change(
+pub(super) fn change(
     topic: &'static str,
     name: &'static str,
     operation: i8,
@@ -55,7 +55,10 @@ fn change(
     IncrementalAlterConfigsRequest::default().with_resources(vec![resource])
 }
 
-async fn alter(admin: &mut Member, request: IncrementalAlterConfigsRequest) -> Result<(), ResponseError> {
+pub(super) async fn alter(
+    admin: &mut Member,
+    request: IncrementalAlterConfigsRequest,
+) -> Result<(), ResponseError> {
     outcome(admin.call(&request).await.responses[0].error_code, ())
 }
 
@@ -186,7 +189,8 @@ async fn a_topic_has_compression_unless_it_is_compacted_or_says_otherwise() {
         assert_eq!(compression(name).await, expected, "{name}");
     }
     for (name, operation, value, expected) in [
-        ("plain", DELETE, "", Value::Null),
+        ("plain", DELETE, "", json!("zstd")),
+        ("plain", SET, "uncompressed", Value::Null),
         ("plain", SET, "producer", json!("zstd")),
         ("quick", SET, "producer", json!("lz4")),
         ("usual", SET, "uncompressed", Value::Null),
@@ -277,10 +281,68 @@ async fn a_topic_does_without_its_extra_settings_while_formats_are_held() {
 }
 
 #[tokio::test]
+async fn a_topic_is_stored_as_in_release_0_5_while_formats_are_held_for_that() {
+    let hold = |settings: &mut felix_broker::settings::Settings| {
+        settings.kafka_manage_topics = Some(true);
+        settings.hold_formats_at = "0.5.0".parse().ok();
+    };
+    let (broker, kafka) = broker_of(hold, json!({})).await;
+    let mut admin = Member::new(kafka, "");
+    let topic = configured(new_topic("new", 1, 1), "cleanup.policy", "delete, compact");
+    create(&mut admin, configured(topic, "min.insync.replicas", "1"))
+        .await
+        .unwrap();
+    alter(&mut admin, change("new", "retention.ms", SET, "1000"))
+        .await
+        .unwrap();
+    assert_eq!(
+        stream(&broker, "new").await["topicSettings"],
+        json!({"cleanup.policy": "compact,delete"})
+    );
+    assert_eq!(
+        settings(&mut admin, "new").await,
+        ["cleanup.policy=compact,delete", "retention.ms=60000"]
+    );
+}
+
+#[tokio::test]
+async fn a_change_of_the_spec_updates_the_declared_value() {
+    let (broker, mut admin) = managed_broker().await;
+    let topic = configured(new_topic("new", 1, 1), "retention.ms", "1000");
+    create(&mut admin, configured(topic, "retention.bytes", "-1"))
+        .await
+        .unwrap();
+    assert_eq!(
+        settings(&mut admin, "new").await,
+        ["retention.bytes=-1", "retention.ms=1000"]
+    );
+    let mut spec = stream(&broker, "new").await["spec"].take();
+    spec["retention"]["ageSeconds"] = 90.into();
+    put(&broker, "streams/new", json!({"owner": "kafka", "spec": spec})).await;
+    assert_eq!(
+        settings(&mut admin, "new").await,
+        ["retention.bytes=-1", "retention.ms=90000"]
+    );
+    assert_eq!(
+        stream(&broker, "new").await["topicSettings"]["retention.ms"],
+        "90000"
+    );
+}
+
+#[tokio::test]
+async fn a_topic_that_is_being_restored_is_not_there_yet() {
+    let (broker, mut admin) = managed_broker().await;
+    let restore = json!({"spec": {"class": "durable"}, "ends": [0]});
+    assert_eq!(put(&broker, "restores/new", restore).await.0, 200);
+    let codes = ask_for(&mut admin.kafka, &["new".to_owned()], false).await;
+    assert_eq!(codes, [ResponseError::LeaderNotAvailable.code()]);
+}
+
+#[tokio::test]
 async fn any_topic_finalizes_the_upgrade() {
     let (broker, mut admin) = managed_broker().await;
     create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
-    assert_eq!(get(&broker, "broker").await["finalizedRelease"], "0.5.0");
+    assert_eq!(get(&broker, "broker").await["finalizedRelease"], "0.6.0");
 }
 
 #[tokio::test]
@@ -309,7 +371,10 @@ async fn metadata_creates_some_topics_at_a_time_if_both_sides_allow_it() {
     )
     .await;
     assert_eq!(ask_for(&mut kafka, &names, false).await, [unknown; 17]);
-    assert_eq!(ask_for(&mut kafka, &names, true).await[15..], [0, unknown]);
+    assert_eq!(
+        ask_for(&mut kafka, &names, true).await[15..],
+        [0, ResponseError::LeaderNotAvailable.code()]
+    );
     assert_eq!(ask_for(&mut kafka, &names, true).await, [0; 17]);
     let created = stream(&broker, "new-26").await;
     assert_eq!(

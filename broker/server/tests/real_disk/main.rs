@@ -17,6 +17,7 @@ mod network;
 mod quorum;
 #[path = "../support/mod.rs"]
 mod support;
+mod teams;
 #[path = "../several_brokers/test_cluster.rs"]
 #[allow(dead_code, reason = "only a part of it is used")]
 mod test_cluster;

@@ -76,6 +76,19 @@ pub struct SnapshotSpace {
     pub partial: u64,
 }
 
+/// The synced bytes of a log, for a caller that limits its size.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct LogSize {
+    /// The length of all segments.
+    pub bytes: u64,
+    /// The part of `bytes` in a new snapshot, until retention has run for it.
+    pub new_snapshot_bytes: u64,
+    /// The first offset after the oldest segment.
+    pub second_segment: Offset,
+    /// The part of `bytes` from there on.
+    pub later_bytes: u64,
+}
+
 /// Keeps records out of the space that a round is about to write, until it is dropped.
 #[derive(Debug)]
 pub struct SpaceHold {
@@ -114,6 +127,20 @@ impl ShardLog {
     /// The bytes of the segments that end at or before `offset`. Retention can remove them once the horizon is there.
     pub fn bytes_below(&self, offset: Offset) -> u64 {
         self.segments(|segments| segments.bytes_below(offset))
+    }
+
+    /// The present size of the log.
+    pub fn size(&self) -> LogSize {
+        let shared = self.shared();
+        let bytes = shared.segments.bytes();
+        let mut segments = shared.segments.starting_at(Offset::ZERO);
+        let oldest_bytes = segments.next().map_or(0, |oldest| oldest.bytes);
+        LogSize {
+            bytes,
+            new_snapshot_bytes: shared.next_snapshot.written_bytes.min(bytes),
+            second_segment: segments.next().map_or(shared.accepted_to, |second| second.base),
+            later_bytes: bytes - oldest_bytes,
+        }
     }
 
     /// How much a round may write. Blocks.

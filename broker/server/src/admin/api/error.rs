@@ -7,7 +7,7 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_admin::ErrorBody;
-use felix_catalogue::{ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
+use felix_catalogue::{BudgetRefusal, ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
 use felix_wire::{ErrorCode, ErrorKind};
 
 use crate::{
@@ -206,6 +206,14 @@ impl From<ChangeError> for ApiError {
                 response
             }
             ChangeError::Growth(refusal) => refusal.into(),
+            ChangeError::Budget(refusal) => {
+                let code = match refusal {
+                    BudgetRefusal::UnknownTeam(_) => "UnknownTeam",
+                    BudgetRefusal::OverBudget(_) => "OverBudget",
+                    BudgetRefusal::NoRoom(_) => "NoRoom",
+                };
+                conflict(code, ErrorKind::DoNotRetry)
+            }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::NotFinalized(_) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)

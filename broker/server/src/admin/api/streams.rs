@@ -10,7 +10,7 @@ use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
 
-use super::{Api, body::BodyAndJson, error::ApiError};
+use super::{Api, body::BodyAndJson, error::ApiError, teams::describe_resources};
 use crate::{
     context::BrokerContext,
     peers::requests::UnhealthyLogs,
@@ -92,8 +92,9 @@ pub(super) async fn put(
         mode: PutMode::CreateOrChange {
             expected_version: body.catalogue_version,
             expected_revision: query.revision.as_deref(),
-            // Clients of 0.4.0 do not know the field, and leave it out when they change another.
+            // Older clients do not know these fields, and leave them out when they change another.
             keeps_codec: sent["spec"]["compression"].is_null(),
+            keeps_max_bytes: sent["spec"].get("maxBytes").is_none(),
             discards_records: query.discard_records,
         },
     };
@@ -190,7 +191,14 @@ fn describe(
         owner: entry.owner.clone(),
         spec: entry.requested_spec(),
         default_retention_bytes: entry.default_retention_bytes,
-        topic_settings: entry.topic_settings.clone(),
+        default_max_bytes: entry.default_max_bytes,
+        charge: entry
+            .spec
+            .team
+            .is_some()
+            .then(|| describe_resources(entry.spec.charge())),
+        topic_settings: crate::service::topics::updated(entry),
+        topic_replicas: entry.topic_replicas,
         storage: entry
             .spec
             .class

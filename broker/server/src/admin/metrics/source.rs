@@ -7,7 +7,7 @@ use std::{
 
 use tokio::runtime::Handle;
 
-use super::{GroupMetrics, MemoryShare, Scrape, StreamMetrics, streams::Reading};
+use super::{GroupMetrics, MemoryShare, Scrape, StreamMetrics, streams::Reading, teams::TeamSeries};
 use crate::{
     admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
@@ -115,6 +115,7 @@ impl MetricsSource {
             stream_series: self.streams.series(readings, context.clock.uptime()),
             lags: committed_offsets::lags(context.catalogue.streams()),
             groups: self.groups.series(groups),
+            teams: TeamSeries::of(&catalogue, &streams),
             storage: StorageReport::of(context.catalogue.streams()),
         })
     }

@@ -132,6 +132,13 @@ metrics! {
     SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made durable";
     READ_BYTES = "counter" "felix_log_read_bytes_total" [""] "Bytes read from logs for subscriptions";
     LOG_BYTES = "gauge" "felix_log_bytes" ["stream"] "Bytes in the logs of a durable stream";
+    MAX_BYTES_USED = "gauge" "felix_log_max_bytes_used_ratio" ["stream, team"]
+        "How much of a stream's maxBytes the fullest shard that this broker leads has. At 1 it refuses records";
+    TEAM_BUDGET_BYTES = "gauge" "felix_team_budget_bytes" ["team, resource"] "A team's budget of disk or memory";
+    TEAM_CHARGED_BYTES = "gauge" "felix_team_charged_bytes" ["team, resource"] "What the declared sizes of its streams take of that budget";
+    TEAM_BUDGET_SHARDS = "gauge" "felix_team_budget_shards" ["team"] "A team's budget of shards";
+    TEAM_CHARGED_SHARDS = "gauge" "felix_team_charged_shards" ["team"] "The shards of its streams";
+    TEAM_LOG_BYTES = "gauge" "felix_team_log_bytes" ["team"] "Bytes in this broker's logs of a team's streams";
     LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
     DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
     DEFERRING_SHARDS = "gauge" "felix_log_shards_deferring_failures" [""]
@@ -195,6 +202,8 @@ metrics! {
         "Gaps that Kafka's consumers have passed without being told: damaged or former_incarnation";
     KAFKA_DECOMPRESSED = "counter" "felix_kafka_decompressed_batches_total" ["reason"]
         "Batches that Kafka's producers have compressed and that are stored plain: compression_none if the stream lacks the field compression, compacted, scheduled or irregular";
+    KAFKA_GROUPS_USED = "gauge" "felix_kafka_groups_used_ratio" ["team"]
+        "How full the coordinator of Kafka's groups is, or a team's share of it; new members and offsets are refused near 1. The team is empty for all groups together";
     LANE_CONNECTIONS = "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
     LANE_RECEIVED = "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
     LANE_SENT = "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";

@@ -6,7 +6,7 @@ use felix_kafka::{
     messages::{
         delete_groups::{DeleteGroupsRequest, DeleteGroupsResponse},
         describe_groups::{DescribeGroupsRequest, DescribeGroupsResponse, DescribedGroup},
-        list_groups::{ListGroupsRequest, ListGroupsResponse},
+        list_groups::{ListGroupsRequest, ListGroupsResponse, ListedGroup},
     },
 };
 use tokio::task::consume_budget;
@@ -15,7 +15,7 @@ use super::{counted, loaded_for, rights};
 use crate::kafka::client::Client;
 
 /// Clients ask every broker, so one that is not the coordinator has no groups.
-pub(in crate::kafka) async fn list_groups(client: &Client, _: ListGroupsRequest) -> ListGroupsResponse {
+pub(in crate::kafka) async fn list_groups(client: &Client, request: ListGroupsRequest) -> ListGroupsResponse {
     let listed = async {
         let loaded = match client.context.coordinator.loaded() {
             Err(ErrorCode::NotCoordinator) => return Ok(Vec::new()),
@@ -25,10 +25,17 @@ pub(in crate::kafka) async fn list_groups(client: &Client, _: ListGroupsRequest)
         let mut listed = Vec::new();
         for group_id in loaded.group_ids()? {
             let topics = rights::guarded_topics(client, &loaded, &group_id)?;
-            if topics.iter().all(|topic| rights::may_subscribe(client, topic)) {
-                let kind = loaded
-                    .with_groups(|groups, _| Some(groups.get(&group_id)?.protocol_type().to_owned()))?;
-                listed.extend(kind.map(|kind| (group_id, kind)));
+            if rights::may_list(client, &group_id, &topics) {
+                let group = loaded.with_groups(|groups, _| {
+                    let group = groups.get(&group_id)?;
+                    Some(ListedGroup {
+                        group_id: group_id.clone(),
+                        protocol_type: group.protocol_type().to_owned(),
+                        state: group.state(),
+                        group_type: group.kind(),
+                    })
+                })?;
+                listed.extend(group.filter(|group| request.matches(group)));
             }
             consume_budget().await;
         }
@@ -57,7 +64,7 @@ pub(in crate::kafka) async fn describe_groups(
 fn describe(client: &Client, group_id: &str) -> Result<DescribedGroup, ErrorCode> {
     let loaded = loaded_for(client, group_id)?;
     rights::check_group(client, &loaded, group_id)?;
-    let found = loaded.with_groups(|groups, _| groups.get(group_id).map(|group| group.describe()))?;
+    let found = loaded.with_groups(|groups, _| Some(groups.get(group_id)?.classic()?.describe()))?;
     Ok(found.unwrap_or_else(|| DescribedGroup {
         state: "Dead",
         ..DescribedGroup::default()

@@ -1,6 +1,6 @@
 //! OffsetCommit, OffsetFetch and OffsetDelete.
 
-use std::collections::BTreeSet;
+use std::{collections::BTreeSet, sync::Arc};
 
 use felix_kafka::{
     ApiKey, ErrorCode,
@@ -9,19 +9,26 @@ use felix_kafka::{
         by_topic::{self, ByTopic},
         offset_commit::{OffsetCommitRequest, OffsetCommitResponse},
         offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse},
-        offset_fetch::{OffsetFetchRequest, OffsetFetchResponse},
+        offset_fetch::{GroupOffsets, GroupQuery, OffsetFetchRequest, OffsetFetchResponse},
     },
 };
 
 use super::{counted, loaded_for, rights};
-use crate::kafka::client::{Client, stream_name};
+use crate::{
+    kafka::client::{Client, stream_name},
+    service::coordinator::LoadedGroups,
+};
 
 /// Refuses the partitions that the client has no right to, or that do not exist.
-fn check_partitions<T>(client: &Client, topics: &ByTopic<T>) -> ByTopic<Result<(), ErrorCode>> {
+fn check_partitions<T>(
+    client: &Client,
+    group_id: &str,
+    topics: &ByTopic<T>,
+) -> ByTopic<Result<(), ErrorCode>> {
     let catalogue = client.broker.catalogue.current();
     let mut checked = by_topic::map(topics, |_, _, _| Ok(()));
     for topic in &mut checked {
-        let is_allowed = rights::check_topic(client, &topic.name);
+        let is_allowed = rights::check_in_group(client, group_id, &topic.name);
         // Internal streams are in the catalogue, but their names are not valid for clients.
         let name = stream_name(&topic.name).ok();
         let stream = name.and_then(|name| catalogue.streams().get(name.as_str()));
@@ -55,7 +62,7 @@ pub(in crate::kafka) async fn offset_commit(
         return OffsetCommitResponse(by_topic::map(&request.topics, |_, _, _| refused));
     }
     let OffsetCommitRequest { membership, topics } = request;
-    let mut outcomes = check_partitions(client, &topics);
+    let mut outcomes = check_partitions(client, &membership.group_id, &topics);
     let mut offsets = Vec::new();
     for (topic, outcomes) in topics.into_iter().zip(&mut outcomes) {
         for ((index, committed), (_, outcome)) in topic.partitions.into_iter().zip(&mut outcomes.partitions) {
@@ -73,7 +80,10 @@ pub(in crate::kafka) async fn offset_commit(
         Ok(loaded)
     });
     let stored = match allowed {
-        Ok(loaded) if !offsets.is_empty() => loaded.commit(&membership, &offsets).await,
+        Ok(loaded) if !offsets.is_empty() => {
+            let team = client.session.team();
+            loaded.commit(&membership, team.as_deref(), &offsets).await
+        }
         found => found.map(drop),
     };
     client.former_member.note(&membership, stored);
@@ -84,22 +94,48 @@ pub(in crate::kafka) async fn offset_commit(
 
 pub(in crate::kafka) async fn offset_fetch(
     client: &Client,
-    mut request: OffsetFetchRequest,
+    OffsetFetchRequest(mut queries): OffsetFetchRequest,
 ) -> OffsetFetchResponse {
-    // A partition that is repeated must not multiply the response.
+    // A group that is repeated must not multiply the response.
     let mut seen = BTreeSet::new();
-    for topic in request.topics.iter_mut().flatten() {
+    queries.retain(|query| seen.insert(query.group_id.clone()));
+    let mut source = None;
+    let mut fetched = Vec::new();
+    for query in &mut queries {
+        remove_repeated_partitions(query);
+        fetched.push(fetch(client, query, &mut source).await);
+        tokio::task::consume_budget().await;
+    }
+    let confirmed = match source {
+        Some(loaded) => loaded.confirm().await,
+        None => Ok(()),
+    };
+    let groups = queries.iter().zip(fetched).map(|(query, fetched)| {
+        let outcome = fetched.and_then(|offsets| confirmed.map(|()| offsets));
+        counted(client, ApiKey::OffsetFetch, outcome)
+            .unwrap_or_else(|error| GroupOffsets::refused(query, error))
+    });
+    OffsetFetchResponse(groups.collect())
+}
+
+/// They must not multiply the response.
+fn remove_repeated_partitions(query: &mut GroupQuery) {
+    let mut seen = BTreeSet::new();
+    for topic in query.topics.iter_mut().flatten() {
         let name = &topic.name;
         topic
             .partitions
             .retain(|(index, ())| name.len() > u8::MAX.into() || seen.insert((name.clone(), *index)));
     }
-    let fetched = counted(client, ApiKey::OffsetFetch, fetch(client, &request).await);
-    fetched.unwrap_or_else(|error| OffsetFetchResponse::refused(&request, error))
 }
 
-async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFetchResponse, ErrorCode> {
-    let loaded = loaded_for(client, &request.group_id)?;
+/// All groups of a request are read from one `source`, so that the caller has to confirm only once that this broker still leads.
+async fn fetch(
+    client: &Client,
+    request: &GroupQuery,
+    source: &mut Option<Arc<LoadedGroups>>,
+) -> Result<GroupOffsets, ErrorCode> {
+    let loaded = source.get_or_insert(loaded_for(client, &request.group_id)?);
     let group_id = &request.group_id;
     if request
         .topics
@@ -114,7 +150,7 @@ async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFe
     client.broker.disk_reads.wait_for_capacity().await;
     let topics = if let Some(topics) = &request.topics {
         by_topic::map(
-            &check_partitions(client, topics),
+            &check_partitions(client, group_id, topics),
             |topic, index, checked| match checked {
                 // This broker's catalogue may lack a new stream, whose offsets the table has already.
                 Ok(()) | Err(ErrorCode::UnknownTopicOrPartition) => loaded.offset(group_id, topic, index),
@@ -125,11 +161,11 @@ async fn fetch(client: &Client, request: &OffsetFetchRequest) -> Result<OffsetFe
         let offsets = loaded.offsets(&Key::of_group(group_id))?.into_iter();
         let mut topics =
             by_topic::collect(offsets.map(|(topic, index, offset)| (topic, index, Ok(Some(offset)))));
-        topics.retain(|topic| rights::may_subscribe(client, &topic.name));
+        topics.retain(|topic| rights::may_list(client, group_id, &[topic.name.clone()].into()));
         topics
     };
-    loaded.confirm().await?;
-    Ok(OffsetFetchResponse {
+    Ok(GroupOffsets {
+        group_id: group_id.clone(),
         error: ErrorCode::None,
         topics,
     })
@@ -165,7 +201,7 @@ async fn delete(
 ) -> Result<ByTopic<Result<(), ErrorCode>>, ErrorCode> {
     let loaded = loaded_for(client, &request.group_id)?;
     let group_id = &request.group_id;
-    let checked = check_partitions(client, &request.topics);
+    let checked = check_partitions(client, group_id, &request.topics);
     let mut keys = Vec::new();
     let mut deleted_from = BTreeSet::new();
     let outcomes = loaded.with_groups(|groups, _| {

@@ -1,4 +1,5 @@
 //! Who may use a group. Rules name streams and not groups, so a group needs the right to subscribe to the streams that it reads.
+//! Beside that, teams reserve names of groups.
 
 use std::collections::BTreeSet;
 
@@ -35,6 +36,37 @@ pub(super) fn check_topic(client: &Client, topic: &str) -> Result<(), ErrorCode>
     Ok(())
 }
 
+/// Refuses the id of a group under another team's prefix.
+pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCode> {
+    if are_enforced(client)
+        && let Some(reason) = client.session.group_denial(group_id, None)
+    {
+        // Most responses have no place for the message.
+        client.context.warn("group_names", reason);
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    Ok(())
+}
+
+/// Checks the right to a topic, and to a group of this name on it.
+pub(super) fn check_in_group(client: &Client, group_id: &str, topic: &str) -> Result<(), ErrorCode> {
+    check_topic(client, topic)?;
+    if are_enforced(client)
+        && let Ok(name) = StreamName::new(topic)
+        && client.session.check_group(&name, group_id).is_err()
+    {
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    Ok(())
+}
+
+/// Whether a client may use a group with these topics. Nothing is logged.
+pub(super) fn may_list(client: &Client, group_id: &str, topics: &BTreeSet<String>) -> bool {
+    let has_name = |topic: Option<&str>| client.session.group_denial(group_id, topic).is_none();
+    let may_read = |topic: &String| may_subscribe(client, topic) && has_name(Some(topic));
+    !are_enforced(client) || (has_name(None) && topics.iter().all(may_read))
+}
+
 /// Refuses a client that may subscribe to no stream at all. A consumer may start before the first topic with its prefix exists.
 pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
     let catalogue = client.broker.catalogue.current();
@@ -55,15 +87,22 @@ pub(super) fn check_join(
     loaded: &LoadedGroups,
     request: &JoinGroupRequest,
 ) -> Result<(), ErrorCode> {
-    if !are_enforced(client) {
-        return Ok(());
-    }
     let topics = subscribed_topics(&request.protocol_type, &request.protocols);
-    check_all(client, &topics)?;
+    check_subscription(client, loaded, &request.group_id, &topics)
+}
+
+/// The same for a member of either protocol that subscribes to these topics.
+pub(super) fn check_subscription(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+    topics: &BTreeSet<String>,
+) -> Result<(), ErrorCode> {
+    check_all(client, group_id, topics)?;
     if !topics.iter().any(|topic| may_subscribe(client, topic)) {
         check_any(client)?;
     }
-    check_group(client, loaded, &request.group_id)
+    check_group(client, loaded, group_id)
 }
 
 /// Checks the topics of one member.
@@ -75,18 +114,19 @@ pub(super) fn check_member(
     let member_id = Some(membership.member.member_id.as_str());
     check_all(
         client,
+        &membership.group_id,
         &subscribed(client, loaded, &membership.group_id, member_id)?,
     )
 }
 
 /// Checks the topics of all members.
 pub(super) fn check_members(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
-    check_all(client, &subscribed(client, loaded, group_id, None)?)
+    check_all(client, group_id, &subscribed(client, loaded, group_id, None)?)
 }
 
 /// Checks the topics of all members and of all committed offsets.
 pub(super) fn check_group(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
-    check_all(client, &guarded_topics(client, loaded, group_id)?)
+    check_all(client, group_id, &guarded_topics(client, loaded, group_id)?)
 }
 
 /// The topics whose rights [`check_group`] asks for.
@@ -97,11 +137,20 @@ pub(super) fn guarded_topics(
 ) -> Result<BTreeSet<String>, ErrorCode> {
     let mut topics = subscribed(client, loaded, group_id, None)?;
     if are_enforced(client) {
+        let catalogue = client.broker.catalogue.current();
+        let own_team = client
+            .session
+            .team()
+            .filter(|team| catalogue.team_of_name(group_id) == Some(team));
+        // A team must not lose its own group when another one stops sharing a topic.
+        let is_guarded =
+            |topic: &String| own_team.is_none() || catalogue.team_of_name(topic) == own_team.as_deref();
         topics.extend(
             loaded
                 .offsets(&Key::of_group(group_id))?
                 .into_iter()
-                .map(|(topic, ..)| topic),
+                .map(|(topic, ..)| topic)
+                .filter(is_guarded),
         );
     }
     Ok(topics)
@@ -131,7 +180,9 @@ fn subscribed(
     })
 }
 
-fn check_all(client: &Client, topics: &BTreeSet<String>) -> Result<(), ErrorCode> {
-    let checked = topics.iter().try_for_each(|topic| check_topic(client, topic));
+fn check_all(client: &Client, group_id: &str, topics: &BTreeSet<String>) -> Result<(), ErrorCode> {
+    let checked = topics
+        .iter()
+        .try_for_each(|topic| check_in_group(client, group_id, topic));
     checked.map_err(|_| ErrorCode::GroupAuthorizationFailed)
 }

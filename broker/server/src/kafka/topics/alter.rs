@@ -1,7 +1,9 @@
 //! AlterConfigs and IncrementalAlterConfigs.
 
 use felix_admin::KAFKA_OWNER;
-use felix_catalogue::{ChangeError, PutOutcome, Requirement, StreamEntry, StreamSpec, TopicExtras};
+use felix_catalogue::{
+    ChangeError, Compression, PutOutcome, Requirement, StreamEntry, StreamSpec, TopicExtras,
+};
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
     messages::{
@@ -18,7 +20,7 @@ use super::{
 };
 use crate::{
     kafka::client::{Client, stream_name},
-    service::streams,
+    service::{streams, topics::storable},
 };
 
 pub(in crate::kafka) async fn alter_configs(
@@ -75,15 +77,22 @@ async fn alter(
     let decided = decide(client, api, entry, &resource.changes, may_compress)?;
     let spec = decided.as_ref().map_or(&entry.spec, |(spec, _)| spec);
     compression::warn_if_ignored(client, &name, entry.owner.as_deref(), spec, &resource.changes);
-    let Some((_, extras)) = decided else {
+    let Some((spec, extras)) = decided else {
         return Ok(());
     };
     if validate_only {
+        streams::check_budget(&client.broker, name.as_str(), &spec, &extras).map_err(refusal)?;
         return check_extras(client, &extras);
     }
     allow_extras(client, &extras).await?;
     let may_compress = gate.is_finalized(Requirement::COMPRESSION);
-    let decide = |entry: &StreamEntry| decide(client, api, entry, &resource.changes, may_compress);
+    let decide = |entry: &StreamEntry| -> Result<_, Refusal> {
+        let Some((spec, extras)) = decide(client, api, entry, &resource.changes, may_compress)? else {
+            return Ok(None);
+        };
+        let extras = storable(broker, name.as_str(), &spec, extras);
+        Ok(Some((spec, extras)))
+    };
     let changed = streams::change_topic(broker, name.as_str(), KAFKA_OWNER, decide).await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
         client.session.log_managed(&name, "changed");
@@ -114,9 +123,14 @@ fn decide(
         return Err(owned_by_another(entry));
     }
     let has_same_settings = after == before;
-    let (mut spec, extras) = settings::write(entry.requested_spec(), after, changes);
+    let compression = if before.declares_compression() && !after.declares_compression() {
+        Compression::Zstd
+    } else {
+        entry.spec.compression
+    };
+    let (mut spec, extras) = settings::write(entry.requested_spec(), after, entry.topic_replicas, changes);
     if may_compress {
-        spec.compression = settings::compression(&spec, spec.compression, changes);
+        spec.compression = settings::compression(&spec, compression, changes);
     }
     let is_same = has_same_settings && spec.compression == entry.spec.compression;
     let lifts_default = extras.lifts_default_retention && entry.default_retention_bytes.is_some();

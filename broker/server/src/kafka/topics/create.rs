@@ -1,6 +1,6 @@
 //! CreateTopics, and the automatic creation of topics.
 
-use std::time::Duration;
+use std::{collections::BTreeSet, time::Duration};
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
@@ -8,8 +8,8 @@ use felix_catalogue::{
     StreamSpec,
 };
 use felix_kafka::{
-    ApiKey, ErrorCode, Refusal,
-    messages::create_topics::{CreateTopicsRequest, CreateTopicsResponse, NewTopic},
+    ApiKey, ErrorCode, Refusal, TopicId,
+    messages::create_topics::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, NewTopic},
     topic_settings::TopicSettings,
 };
 use felix_wire::StreamName;
@@ -22,8 +22,14 @@ use super::{
 use crate::{
     auth::policy::Action,
     cluster::upgrade_gate::Feature,
-    kafka::client::{Client, stream_name},
-    service::streams::{self, NewStream, PutMode},
+    kafka::{
+        client::{Client, stream_name},
+        topic_ids,
+    },
+    service::{
+        streams::{self, NewStream, PutMode},
+        topics::storable,
+    },
 };
 
 /// Asks for the default number of partitions or replicas.
@@ -35,6 +41,8 @@ const MAX_AUTOMATIC_PER_REQUEST: usize = 16;
 const AUTOMATIC_PATIENCE: Duration = Duration::from_secs(2);
 /// No topic is created automatically in a cluster with this many streams. So half of the catalogue stays free for deliberate ones.
 const MAX_STREAMS_FOR_AUTOMATIC: usize = 5_000;
+/// A response has the settings of this many topics. They take a hundred times the bytes of their topic in the request.
+const MAX_WITH_SETTINGS: usize = 256;
 
 pub(in crate::kafka) async fn create_topics(
     client: &Client,
@@ -43,15 +51,24 @@ pub(in crate::kafka) async fn create_topics(
     let mut created = Vec::new();
     for topic in request.topics {
         let outcome = create_requested(client, &topic, request.validate_only).await;
-        let outcome =
+        let mut outcome =
             outcome.inspect_err(|refusal| report(client, ApiKey::CreateTopics, &topic.name, refusal));
+        if let Ok(topic) = &mut outcome
+            && created.len() >= MAX_WITH_SETTINGS
+        {
+            topic.configs = Vec::new();
+        }
         created.push((topic.name, outcome));
         tokio::task::consume_budget().await;
     }
     CreateTopicsResponse(created)
 }
 
-async fn create_requested(client: &Client, topic: &NewTopic, validate_only: bool) -> Result<(), Refusal> {
+async fn create_requested(
+    client: &Client,
+    topic: &NewTopic,
+    validate_only: bool,
+) -> Result<CreatedTopic, Refusal> {
     let name = stream_name(&topic.name)?;
     // Many programs try to create their topic at each start, and go on after this error.
     if exists(client, &name) && client.session.may(&name, Action::Metadata) {
@@ -61,11 +78,13 @@ async fn create_requested(client: &Client, topic: &NewTopic, validate_only: bool
     create(client, &name, topic, validate_only).await
 }
 
-/// Creates those of these topics that do not exist, with all defaults, as far as the client may.
-pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String]) {
+/// Creates those of these topics that do not exist, with all defaults, as far as the client may. Returns those that have to wait for a
+/// later request.
+pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String]) -> BTreeSet<String> {
     let names = topics.iter().filter_map(|topic| StreamName::new(topic).ok());
     let began = Instant::now();
-    let mut created = 0;
+    let mut creations_left = MAX_AUTOMATIC_PER_REQUEST;
+    let mut postponed = BTreeSet::new();
     for name in names {
         tokio::task::consume_budget().await;
         if exists(client, &name) {
@@ -79,18 +98,23 @@ pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String])
             client.context.warn("automatic_topics", message);
             continue;
         }
-        if let Err(refusal) = create_with_defaults(client, &name).await {
-            report(client, ApiKey::Metadata, name.as_str(), &refusal);
-            if began.elapsed() >= AUTOMATIC_PATIENCE {
-                return;
-            }
+        if creations_left == 0 {
+            postponed.insert(name.to_string());
             continue;
         }
-        created += 1;
-        if created == MAX_AUTOMATIC_PER_REQUEST {
-            return;
+        let Err(refusal) = create_with_defaults(client, &name).await else {
+            creations_left -= 1;
+            continue;
+        };
+        report(client, ApiKey::Metadata, name.as_str(), &refusal);
+        if refusal.code == ErrorCode::RequestTimedOut {
+            postponed.insert(name.to_string());
+        }
+        if began.elapsed() >= AUTOMATIC_PATIENCE {
+            creations_left = 0;
         }
     }
+    postponed
 }
 
 async fn create_with_defaults(client: &Client, name: &StreamName) -> Result<(), Refusal> {
@@ -107,7 +131,7 @@ async fn create_with_defaults(client: &Client, name: &StreamName) -> Result<(), 
         has_assignments: false,
         configs: Vec::new(),
     };
-    create(client, name, &topic, false).await
+    create(client, name, &topic, false).await.map(drop)
 }
 
 async fn create(
@@ -115,12 +139,28 @@ async fn create(
     name: &StreamName,
     topic: &NewTopic,
     validate_only: bool,
-) -> Result<(), Refusal> {
+) -> Result<CreatedTopic, Refusal> {
     let spec = placement(topic, default_replicas(client))?;
     let facts = settings::facts(client, &spec, None);
     let asked = TopicSettings::new(&topic.configs, &facts)?;
     settings::warn_of_message_bytes(client, name, &topic.configs, &facts);
-    let (mut spec, extras) = settings::write(spec, asked, &topic.configs);
+    let mut created = CreatedTopic {
+        id: TopicId::NONE,
+        partitions: spec.shards.into(),
+        replication_factor: match topic.replication_factor {
+            DEFAULT => default_replicas(client) as i16,
+            asked => asked,
+        },
+        configs: asked.describe(&facts),
+    };
+    let replicas = (topic.replication_factor == 2).then_some(2);
+    let (mut spec, extras) = settings::write(spec, asked, replicas, &topic.configs);
+    spec.team = client
+        .broker
+        .catalogue
+        .current()
+        .team_of_name(name.as_str())
+        .map(str::to_owned);
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
     let gate = &client.broker.upgrade_gate;
@@ -129,7 +169,8 @@ async fn create(
         gate.check(requirement).map_err(upgrade_refusal)?;
     }
     if validate_only {
-        return check_extras(client, &extras);
+        streams::check_budget(&client.broker, name.as_str(), &spec, &extras).map_err(refusal)?;
+        return check_extras(client, &extras).map(|()| created);
     }
     allow_extras(client, &extras).await?;
     gate.finalize_upgrade(Feature::Kafka)
@@ -140,18 +181,26 @@ async fn create(
         spec.compression = settings::compression(&spec, Compression::Zstd, &topic.configs);
     }
     compression::warn_if_ignored(client, name, Some(KAFKA_OWNER), &spec, &topic.configs);
+    let extras = storable(&client.broker, name.as_str(), &spec, extras);
     let new = NewStream {
         name: name.as_str(),
         owner: KAFKA_OWNER,
         spec,
         mode: PutMode::CreateTopic(&extras),
     };
-    let (outcome, _) = streams::put(&client.broker, new).await.map_err(put_refusal)?;
+    let (outcome, catalogue) = streams::put(&client.broker, new).await.map_err(put_refusal)?;
     if outcome != PutOutcome::Created {
         return Err(already_exists(name));
     }
     client.session.log_managed(name, "created");
-    Ok(())
+    if let Some(entry) = catalogue.streams().get(name.as_str()) {
+        let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
+        created.configs = settings::read(entry).describe(&facts);
+    }
+    if topic_ids::are_told(client) {
+        created.id = topic_ids::of(&catalogue, name.as_str());
+    }
+    Ok(created)
 }
 
 /// The replication factor of a topic that names none, which is also the highest one.

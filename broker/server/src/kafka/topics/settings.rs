@@ -1,18 +1,20 @@
 //! Converts between a stream's entry in the catalogue and the settings of its topic.
 
-use std::collections::BTreeMap;
-
-use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
-    Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
+    Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamSpec, TopicExtras,
 };
 use felix_kafka::{
     BatchLimits,
-    topic_settings::{self, Changes, Cleanup, StreamFacts, TopicSettings},
+    topic_settings::{self, Changes, StreamFacts, TopicSettings},
 };
 use felix_wire::StreamName;
 
-use crate::{kafka::client::Client, shards::streams::Stream};
+pub(in crate::kafka) use crate::service::topics::read;
+use crate::{
+    kafka::client::Client,
+    service::topics::{codec, stored},
+    shards::streams::Stream,
+};
 
 const _: () = assert!(
     topic_settings::MIN_AGE_SECONDS == felix_catalogue::MIN_AGE_SECONDS
@@ -41,6 +43,7 @@ pub(in crate::kafka) fn facts(
         has_compression: spec.compression != Compression::None,
         replicas_per_ack,
         max_message_bytes: max_message_bytes.try_into().unwrap_or(i64::MAX),
+        max_batch_bytes: client.context.batch_limits(spec).batch_bytes,
         default_retention_bytes,
     }
 }
@@ -61,47 +64,21 @@ pub(super) fn warn_of_message_bytes(
     }
 }
 
-/// The settings beside its spec. They do not apply to a stream that another owner has adopted, because nobody could change them.
-fn remembered(entry: &StreamEntry) -> Option<&BTreeMap<String, String>> {
-    (entry.owner.as_deref() == Some(KAFKA_OWNER)).then_some(&entry.topic_settings)
-}
-
 /// What a stream takes of Kafka's producers now.
 pub(in crate::kafka) fn batch_limits(client: &Client, stream: &Stream) -> BatchLimits {
     let catalogue = client.broker.catalogue.current();
-    let settings = catalogue
-        .streams()
-        .get(stream.name().as_str())
-        .and_then(remembered);
+    let settings = catalogue.streams().get(stream.name().as_str()).and_then(stored);
     BatchLimits {
         topic_message_bytes: settings.and_then(topic_settings::message_bytes),
         ..client.context.batch_limits(&stream.spec())
     }
 }
 
-/// The settings that a stream has as a topic.
-pub(in crate::kafka) fn read(entry: &StreamEntry) -> TopicSettings {
-    let spec = entry.requested_spec();
-    // A memory stream keeps what fits into its ring, however old it is.
-    let retention = if spec.class.has_logs() {
-        spec.retention.unwrap_or_default()
-    } else {
-        RetentionSpec {
-            age_seconds: Some(topic_settings::MAX_AGE_SECONDS),
-            bytes: Some(spec.ring_bytes),
-        }
-    };
-    TopicSettings {
-        cleanup: Cleanup {
-            is_compacted: spec.compaction.is_some(),
-            age_seconds: retention.age_seconds,
-            bytes: retention.bytes,
-            deletion_seconds: spec
-                .compaction
-                .and_then(|compaction| compaction.deletion_retention),
-        },
-        remembered: remembered(entry).cloned().unwrap_or_default(),
-    }
+/// See [`topic_settings::only_codec`].
+pub(in crate::kafka) fn only_codec(client: &Client, stream: &Stream) -> Option<u8> {
+    let catalogue = client.broker.catalogue.current();
+    let entry = catalogue.streams().get(stream.name().as_str())?;
+    topic_settings::only_codec(stored(entry)?, codec(entry.spec.compression))
 }
 
 /// The field `compression` of a topic after these changes, if it was `before` and the upgrade allows it.
@@ -114,12 +91,7 @@ pub(super) fn compression(spec: &StreamSpec, before: Compression, changes: &Chan
 
 /// The field `compression` that these changes ask for, if it was `before`.
 pub(super) fn asked_compression(before: Compression, changes: &Changes) -> Compression {
-    let before = match before {
-        Compression::None => None,
-        Compression::Zstd => Some(felix_wire::Compression::Zstd),
-        Compression::Lz4 => Some(felix_wire::Compression::Lz4),
-    };
-    match topic_settings::compression_after(changes, before) {
+    match topic_settings::compression_after(changes, codec(before)) {
         None => Compression::None,
         Some(felix_wire::Compression::Zstd) => Compression::Zstd,
         Some(felix_wire::Compression::Lz4) => Compression::Lz4,
@@ -130,6 +102,7 @@ pub(super) fn asked_compression(before: Compression, changes: &Changes) -> Compr
 pub(super) fn write(
     spec: StreamSpec,
     settings: TopicSettings,
+    replicas: Option<u8>,
     changes: &Changes,
 ) -> (StreamSpec, TopicExtras) {
     let cleanup = settings.cleanup;
@@ -142,10 +115,15 @@ pub(super) fn write(
         compaction: cleanup.is_compacted.then_some(Compaction {
             deletion_retention: cleanup.deletion_seconds,
         }),
+        // `retention.bytes` takes the place of `maxBytes`, which Kafka's clients could not remove otherwise.
+        max_bytes: spec
+            .max_bytes
+            .filter(|_| cleanup.is_compacted || cleanup.bytes.is_none()),
         ..spec
     };
     let extras = TopicExtras {
-        settings: settings.remembered,
+        settings: settings.declared,
+        replicas,
         lifts_default_retention: topic_settings::states_retention(changes),
     };
     (spec, extras)

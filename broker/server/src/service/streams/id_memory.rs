@@ -7,6 +7,8 @@ use felix_core::ID_BYTES;
 use super::{NewStream, PutMode};
 use crate::context::BrokerContext;
 
+const _: () = assert!(felix_catalogue::CHARGE_PER_ID == ID_BYTES);
+
 /// Checks the spec that a stream is to get. The other brokers are assumed to have as much memory as this one.
 pub(super) fn check(context: &BrokerContext, new: &NewStream<'_>) -> Result<(), SpecError> {
     let catalogue = context.catalogue.current();
@@ -26,7 +28,7 @@ pub(super) fn check(context: &BrokerContext, new: &NewStream<'_>) -> Result<(), 
     let brokers = catalogue.members().len().max(1) as u64;
     let limits = context.catalogue.streams().memory().state_limits();
     let free = (limits.average_for_windows() * brokers).saturating_sub(all - before);
-    let on_average = free / bytes_for_each_id(spec);
+    let on_average = free / spec.bytes_for_each_id();
     let more = limits.room_for_windows() / bytes_on_one_broker(spec, brokers);
     let beside_groups = more.saturating_add(known.map_or(0, window));
     // A restore ignores groups. They may have grown after the window was accepted, and the order of restores must not matter.
@@ -53,7 +55,7 @@ pub(super) fn check(context: &BrokerContext, new: &NewStream<'_>) -> Result<(), 
 
 /// The memory that the stream's full windows take in all brokers together.
 fn id_bytes(spec: &StreamSpec) -> u64 {
-    window(spec) * bytes_for_each_id(spec)
+    window(spec) * spec.bytes_for_each_id()
 }
 
 fn window(spec: &StreamSpec) -> u64 {
@@ -68,13 +70,4 @@ fn bytes_on_one_broker(spec: &StreamSpec, brokers: u64) -> u64 {
         StreamClass::Quorum => 2 * (shards * REPLICATION_FACTOR as u64).div_ceil(brokers).min(shards),
     };
     tables * ID_BYTES
-}
-
-fn bytes_for_each_id(spec: &StreamSpec) -> u64 {
-    let tables = match spec.class {
-        StreamClass::Memory | StreamClass::Durable => 1,
-        // Each replica has a table, and the leader has a second one.
-        StreamClass::Quorum => REPLICATION_FACTOR as u64 + 1,
-    };
-    u64::from(spec.shards) * tables * ID_BYTES
 }

@@ -15,6 +15,23 @@ impl ShardHandle {
         self.slot.log.as_ref()
     }
 
+    /// How much of its stream's `maxBytes` the log takes; `None` without that limit.
+    pub(crate) fn max_bytes_ratio(&self) -> Option<f64> {
+        self.slot.max_bytes().map(|(limit, size)| limit.used_ratio(size))
+    }
+
+    /// Whether the shard refuses records because of its stream's `maxBytes`.
+    pub(crate) fn has_reached_max_bytes(&self) -> bool {
+        self.max_bytes_ratio().is_some_and(|ratio| ratio >= 1.0)
+    }
+
+    /// Whether a snapshot would take the log above its charge, while it has this much `history` below its horizon.
+    pub(crate) fn defers_snapshot(&self, history: u64) -> bool {
+        self.slot
+            .max_bytes()
+            .is_some_and(|(limit, size)| limit.defers_snapshot(size, history))
+    }
+
     /// What the shard keeps: in its log, or else in its ring.
     pub(crate) fn status(&self) -> Status {
         let Some(log) = self.disk_log() else {

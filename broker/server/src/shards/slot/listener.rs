@@ -43,6 +43,8 @@ impl LogListener for ShardSlot {
 
     fn removed_below(&self, offset: Offset) {
         self.on_log_event(LogEvent::RemovedBelow(offset));
+        // They may wait for the limit of the log's size.
+        self.signals.publishers.notify_waiters();
     }
 
     fn may_remove_below(&self, offset: Offset) -> bool {
@@ -66,7 +68,10 @@ impl LogListener for ShardSlot {
     }
 
     fn snapshot_bytes(&self) -> u64 {
-        self.lock().backend().snapshot_bytes()
+        let bytes = self.lock().backend().snapshot_bytes();
+        // The space that the volume keeps for this log must not come out of the charges of others.
+        self.max_bytes()
+            .map_or(bytes, |(limit, size)| bytes.min(limit.spare_bytes(size)))
     }
 
     fn bytes_beside_records(&self, from: Offset, retention: Retention) -> u64 {

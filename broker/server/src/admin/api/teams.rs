@@ -1,0 +1,84 @@
+//! The routes that show and set the teams of the cluster.
+
+use axum::{Json, extract::State};
+use felix_admin::{TeamsResponse, VolumeRoom};
+use felix_catalogue::{Catalogue, Resources, Teams};
+use serde::Deserialize;
+
+use super::{Api, body::JsonBody, error::ApiError};
+use crate::service::volume_size;
+
+/// Maximum size of a request's body in bytes. It holds the most teams that a cluster can have.
+pub(super) const MAX_BODY_BYTES: usize = 512 << 10;
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub(super) struct PutBody {
+    catalogue_version: Option<u64>,
+    spec: Teams,
+}
+
+pub(super) async fn show(State(api): State<Api>) -> Json<TeamsResponse> {
+    response(&api.broker.catalogue.current())
+}
+
+pub(super) async fn put(
+    State(Api { broker, .. }): State<Api>,
+    JsonBody(body): JsonBody<PutBody>,
+) -> Result<Json<TeamsResponse>, ApiError> {
+    let teams = &body.spec;
+    let (node_id, size) = volume_size::measure(&broker);
+    let change = |expected_version: Option<u64>| {
+        broker.catalogue.change(move |next| {
+            next.put_teams(teams.clone(), expected_version)?;
+            // The first stream may come before any other broker has recorded its size.
+            next.record_volume(node_id, size);
+            Ok(())
+        })
+    };
+    let gate = &broker.upgrade_gate;
+    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
+    Ok(response(&catalogue))
+}
+
+pub(super) const fn describe_resources(resources: Resources) -> felix_admin::Resources {
+    felix_admin::Resources {
+        disk_bytes: resources.disk_bytes,
+        memory_bytes: resources.memory_bytes,
+        shards: resources.shards,
+    }
+}
+
+fn response(catalogue: &Catalogue) -> Json<TeamsResponse> {
+    let mut response = TeamsResponse {
+        catalogue_version: catalogue.version(),
+        ..TeamsResponse::default()
+    };
+    response.spec.volume_bytes = catalogue.teams().volume_bytes;
+    for (name, team) in &catalogue.teams().teams {
+        let team = felix_admin::Team {
+            budget: describe_resources(team.budget),
+            default_max_bytes: team.default_max_bytes,
+        };
+        response.spec.teams.insert(name.clone(), team);
+    }
+    for (name, charge) in catalogue.charges() {
+        response
+            .charged
+            .insert(name.to_owned(), describe_resources(charge));
+    }
+    for (node_id, room) in catalogue.rooms() {
+        let member = catalogue.members().get(&node_id);
+        response.volumes.push(VolumeRoom {
+            broker: member
+                .map(|member| member.contact.name.clone())
+                .unwrap_or_default(),
+            usable_bytes: room.usable_bytes,
+            charged_bytes: room.charged_bytes,
+        });
+    }
+    response
+        .volumes
+        .sort_by(|one, other| one.broker.cmp(&other.broker));
+    Json(response)
+}

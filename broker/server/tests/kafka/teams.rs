@@ -1,0 +1,152 @@
+//! Kafka's requests across the borders of teams, and topics against a team's budget.
+
+use felix_broker::EmbeddedBroker;
+use kafka_protocol::{ResponseError, messages::CreateTopicsRequest};
+use serde_json::json;
+
+use super::{
+    access::client_as,
+    client::{LATEST, batch},
+    consoles::{configured, create, delete, new_topic},
+    groups::delete_offset,
+    member::Member,
+    partitions::{asking, grow},
+    topics::{alter, change},
+};
+use crate::{
+    authentication::setup::get,
+    quotas::teams::{broker_with_teams, put_spec, set_teams},
+};
+
+const SET: i8 = 0;
+
+async fn member(broker: &EmbeddedBroker, account: &str, group: &str, topic: &'static str) -> Member {
+    let mut kafka = client_as(broker, account).await;
+    kafka.topic = topic;
+    let mut member = Member::ready(kafka, group).await;
+    member.subscribes_to = topic;
+    member
+}
+
+/// The error of each request that uses, changes and deletes the member's topic.
+async fn errors_on_topic(member: &mut Member) -> [Option<ResponseError>; 8] {
+    let topic = member.kafka.topic;
+    [
+        member.kafka.produce(&batch(0..1, 8)).await.err(),
+        member.kafka.fetch(0).await.err(),
+        member.kafka.offset(LATEST).await.err(),
+        member.kafka.delete_records(1).await.err(),
+        alter(member, change(topic, "retention.ms", SET, "90000"))
+            .await
+            .err(),
+        grow(member, asking(topic, 2)).await.err(),
+        delete(member, topic).await.err(),
+        create(member, new_topic(topic, 1, 1)).await.err(),
+    ]
+}
+
+#[tokio::test]
+async fn only_a_team_uses_and_manages_its_topics() {
+    let broker = broker_with_teams().await;
+    let denied = [Some(ResponseError::TopicAuthorizationFailed); 8];
+    let mut shop = member(&broker, "shop/app", "g", "shop.topic").await;
+    create(&mut shop, new_topic("shop.topic", 1, 1)).await.unwrap();
+    assert_eq!(
+        get(&broker, "streams/shop.topic").await["stream"]["spec"]["team"],
+        "shop"
+    );
+    for (account, topics, listed) in [
+        ("reports/app", ["shop.topic", "shop.private", "shop.new"], 1),
+        ("stranger/app", ["shop.topic", "shop.orders", "stranger.new"], 0),
+        ("shop/app", ["shop.old", "shopping", "shop-2.new"], 3),
+    ] {
+        for topic in topics {
+            let mut other = member(&broker, account, "g", topic).await;
+            assert_eq!(errors_on_topic(&mut other).await, denied, "{account} {topic}");
+            assert_eq!(other.kafka.metadata().await.topics.len(), listed);
+        }
+    }
+    let mut reader = member(&broker, "reports/app", "g", "shop.orders").await;
+    let allowed = errors_on_topic(&mut reader).await.map(|error| error.is_none());
+    assert_eq!(allowed, [false, true, true, false, false, false, false, false]);
+    assert_eq!(errors_on_topic(&mut shop).await, [None; 8]);
+    set_teams(&broker, &[]).await;
+    assert_eq!(errors_on_topic(&mut shop).await, denied);
+}
+
+#[tokio::test]
+async fn no_reader_reaches_the_groups_of_another_team() {
+    let broker = broker_with_teams().await;
+    for (group, owner, other) in [
+        ("workers", "shop/app", "reports/app"),
+        ("shop.workers", "shop/app", "reports/app"),
+        ("reports.daily", "reports/app", "shop/app"),
+    ] {
+        let mut owner = member(&broker, owner, group, "shop.orders").await;
+        let mut other = member(&broker, other, group, "shop.orders").await;
+        let denied = Some(ResponseError::GroupAuthorizationFailed);
+        assert_eq!(other.enter().await.err(), denied, "{group} before its first use");
+        owner.enter().await.unwrap();
+        owner.commit(7).await.unwrap();
+        other.id = owner.id.clone();
+        other.generation = owner.generation;
+        let errors = [
+            other.heartbeat().await.err(),
+            other.commit(0).await.err(),
+            other.committed().await.err(),
+            other.leave().await.err(),
+            other.enter().await.err(),
+            other.describe().await.err(),
+            delete_offset(&mut other).await.err(),
+            other.delete().await.err(),
+        ];
+        assert_eq!(errors, [denied; 8], "{group}");
+        assert!(owner.is_listed().await && !other.is_listed().await);
+        assert_eq!(owner.committed().await, Ok(7));
+        owner.leave().await.unwrap();
+    }
+    // The group outlives its right to the other team's topic.
+    put_spec(
+        &broker,
+        "shop.orders",
+        json!({"class": "durable", "team": "shop", "access": []}),
+    )
+    .await;
+    let mut reports = member(&broker, "reports/app", "reports.daily", "reports.own").await;
+    reports.enter().await.unwrap();
+}
+
+#[tokio::test]
+async fn topics_stay_within_the_budget_also_in_a_dry_run() {
+    let broker = broker_with_teams().await;
+    let mut shop = member(&broker, "shop/app", "g", "shop.topic").await;
+    let endless = configured(new_topic("shop.topic", 1, 1), "retention.bytes", "-1");
+    create(&mut shop, endless).await.unwrap();
+    let refused = Err(ResponseError::PolicyViolation);
+    for is_dry in [true, false] {
+        let table = configured(new_topic("shop.table", 2, 1), "cleanup.policy", "compact");
+        let request = CreateTopicsRequest::default()
+            .with_topics(vec![table])
+            .with_validate_only(is_dry);
+        let message = shop.call(&request).await.topics.remove(0).error_message.unwrap();
+        assert!(
+            message.contains("76 MiB for this stream + 57 MiB for its others = 133 MiB of 100 MiB"),
+            "{message}"
+        );
+        let larger = change("shop.topic", "retention.bytes", SET, "100000000");
+        assert_eq!(alter(&mut shop, larger.with_validate_only(is_dry)).await, refused);
+        assert_eq!(
+            grow(&mut shop, asking("shop.topic", 4).with_validate_only(is_dry)).await,
+            refused
+        );
+    }
+    for bytes in ["9000000", "-1"] {
+        alter(&mut shop, change("shop.topic", "retention.bytes", SET, bytes))
+            .await
+            .unwrap();
+    }
+    assert_eq!(
+        get(&broker, "streams/shop.topic").await["stream"]["defaultMaxBytes"],
+        9_000_000
+    );
+}
