@@ -148,11 +148,12 @@ impl Producers {
 
     /// See [`Shard::adopt_producer`](crate::Shard::adopt_producer).
     pub(crate) fn adopt(&mut self, origin: Origin) {
-        if let Some(present) = self.present.get_mut(&origin.producer) {
-            present.known.get_or_insert_with(|| Producer {
-                next: origin.sequence,
-                ..Producer::new(origin.epoch)
-            });
+        let Some(present) = self.present.get_mut(&origin.producer) else {
+            return;
+        };
+        let producer = present.known.get_or_insert_with(|| Producer::new(origin.epoch));
+        if producer.is_new(origin.epoch) {
+            producer.next = origin.sequence;
         }
     }
 
@@ -217,6 +218,12 @@ impl Producers {
     /// Bytes of memory that the absent producers take.
     pub(crate) const fn absent_bytes(&self) -> u64 {
         self.absent_bytes
+    }
+
+    /// See [`Shard::is_new_producer`](crate::Shard::is_new_producer).
+    pub(crate) fn is_new(&self, id: ProducerId, epoch: ProducerEpoch) -> bool {
+        let known = self.present.get(&id).and_then(|present| present.known.as_ref());
+        known.is_some_and(|known| known.is_new(epoch))
     }
 
     /// See [`Shard::next_sequence`](crate::Shard::next_sequence).
@@ -286,6 +293,10 @@ impl Producer {
             next: Sequence(0),
             runs: VecDeque::new(),
         }
+    }
+
+    fn is_new(&self, epoch: ProducerEpoch) -> bool {
+        self.epoch == epoch && self.next == Sequence(0)
     }
 
     /// Bytes that it takes while it is absent: an entry in two trees, whose nodes are at least half full, and its runs.

@@ -181,7 +181,7 @@ impl Shard {
         self.producers.enter(producer, epoch, sent_before);
     }
 
-    /// Lets a producer with an open publisher go on at `origin`, unless the shard knows it. Batches before that count as forgotten
+    /// Lets a producer with an open publisher go on at `origin`, unless the shard has a batch of it. Batches before that count as forgotten
     /// duplicates, though they may never have been stored.
     pub fn adopt_producer(&mut self, origin: Origin) {
         self.producers.adopt(origin);
@@ -195,6 +195,11 @@ impl Shard {
     /// Whether the shard still has the offsets of all that a producer with an open publisher has stored since it became known.
     pub fn remembers_all_batches(&self, producer: ProducerId) -> bool {
         self.producers.remembers_all_batches(producer)
+    }
+
+    /// Whether the shard knows a producer with an open publisher in this epoch, and has no batch of it.
+    pub fn is_new_producer(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
+        self.producers.is_new(producer, epoch)
     }
 
     /// The sequence that the shard expects next of a producer with an open publisher; `None` if it does not know the producer.

@@ -14,8 +14,8 @@ use felix_wire::{Batch, IncomingBatch, Nanos, Offset};
 use crate::control::ControlState;
 use crate::summary::{TABLE, write_section};
 
-/// Maximum size of a table in a summary. A Raft snapshot has to fit into one message.
-pub const MAX_TABLE_BYTES: u64 = 12 << 20;
+/// Maximum size of a table in a summary. That has to fit into a state file, and as a Raft snapshot into one message.
+pub const MAX_TABLE_BYTES: u64 = 240 << 20;
 
 const KEY: &[u8] = b"table";
 /// What a summary has for an entry beside its key and value.
@@ -57,6 +57,29 @@ impl Table {
     /// Whether it has no key.
     pub fn is_empty(&self) -> bool {
         self.entries.is_empty()
+    }
+
+    /// Its size in a summary, in bytes.
+    pub const fn stored_bytes(&self) -> u64 {
+        self.stored_bytes
+    }
+
+    /// Bytes of memory that it takes.
+    pub fn memory_bytes(&self) -> u64 {
+        self.stored_bytes + self.entries.len() as u64 * ENTRY_BYTES
+    }
+
+    /// Bytes of memory that one entry takes.
+    pub const fn entry_bytes(key: &[u8], value: &[u8]) -> u64 {
+        stored_bytes(key, value) + ENTRY_BYTES
+    }
+
+    /// The keys that sort after `key`, in order, with their values.
+    pub fn after(&self, key: &[u8]) -> impl Iterator<Item = (&[u8], &[u8])> {
+        let later = self
+            .entries
+            .range::<[u8], _>((Bound::Excluded(key), Bound::Unbounded));
+        later.map(|(key, entry)| (&**key, &*entry.value))
     }
 
     /// The value of a key.
@@ -200,7 +223,7 @@ impl ControlState for Table {
     }
 
     fn bytes(&self) -> u64 {
-        self.stored_bytes + self.entries.len() as u64 * ENTRY_BYTES
+        self.memory_bytes()
     }
 
     fn written_to(&self) -> Offset {

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use crate::support::{config, shard};
-use felix_core::{Limits, MAX_TABLE_BYTES, ReplicatedState, Shard, StateUpdate, TableChange, TableFull};
+use felix_core::{Limits, ReplicatedState, Shard, StateUpdate, TableChange, TableFull};
 use felix_wire::{Batch, Nanos, Offset, Term};
 use proptest::{collection::vec, prelude::*};
 
@@ -99,9 +99,12 @@ fn a_replica_has_the_leaders_table_also_from_a_snapshot() {
 #[test]
 fn a_full_table_takes_only_changes_that_do_not_grow() {
     let mut shard = shard(1 << 20);
-    let large = |key: u8| [(vec![key], vec![key; MAX_TABLE_BYTES as usize / 3])];
+    let large = |key: u8| [(vec![key], vec![key; 4000])];
     assert_eq!(change(&mut shard, &large(1), 1000).err(), Some(TableFull));
-    let fits = [1, 2, 3].map(|key| change(&mut shard, &large(key), u64::MAX).is_ok());
+    let fits = [1, 2, 3].map(|key| {
+        let room = 12_000 - shard.table().memory_bytes();
+        change(&mut shard, &large(key), room).is_ok()
+    });
     assert_eq!(fits, [true, true, false]);
     assert!(change(&mut shard, &large(2), 0).is_ok());
     assert!(change(&mut shard, &[(vec![1], vec![]), (vec![2], vec![])], 0).is_ok());

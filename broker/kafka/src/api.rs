@@ -1,9 +1,9 @@
-//! The table of the APIs that the broker advertises. Only ApiVersions and Metadata have flexible versions, with tagged fields.
+//! The table of the APIs that the broker advertises. Each has at least the versions of Kafka 3.0, because some clients do not negotiate.
 
 use std::ops::RangeInclusive;
 
 macro_rules! apis {
-    ($($name:ident = $code:literal, $versions:expr;)+) => {
+    ($($name:ident = $code:literal, $versions:expr $(, flexible from $flexible:literal)?;)+) => {
         /// An API that the broker advertises.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
         pub enum ApiKey {
@@ -36,6 +36,14 @@ macro_rules! apis {
                 }
             }
 
+            /// Whether this version has varints as lengths, and tagged fields at the end of each structure.
+            pub const fn is_flexible(self, version: i16) -> bool {
+                match self {
+                    $($(Self::$name => version >= $flexible,)?)+
+                    _ => false,
+                }
+            }
+
             /// The advertised versions.
             pub const fn versions(self) -> RangeInclusive<i16> {
                 match self {
@@ -48,35 +56,41 @@ macro_rules! apis {
 
 apis! {
     // Served from version 3. Without the older ones in the list, librdkafka silently stops compressing.
-    Produce = 0, 0..=8;
-    Fetch = 1, 4..=11;
-    ListOffsets = 2, 1..=5;
+    Produce = 0, 0..=9, flexible from 9;
+    // Later versions name topics only by id.
+    Fetch = 1, 4..=12, flexible from 12;
+    ListOffsets = 2, 1..=7, flexible from 6;
     // librdkafka sizes its buffer by the response. Below version 10, a topic that does not exist takes too few bytes for that.
-    Metadata = 3, 0..=10;
-    OffsetCommit = 8, 1..=7;
-    OffsetFetch = 9, 1..=5;
-    FindCoordinator = 10, 0..=2;
-    JoinGroup = 11, 0..=5;
-    Heartbeat = 12, 0..=3;
-    LeaveGroup = 13, 0..=3;
-    SyncGroup = 14, 0..=3;
-    DescribeGroups = 15, 0..=4;
-    ListGroups = 16, 0..=2;
+    Metadata = 3, 0..=13, flexible from 9;
+    OffsetCommit = 8, 1..=9, flexible from 8;
+    OffsetFetch = 9, 1..=9, flexible from 6;
+    FindCoordinator = 10, 0..=6, flexible from 3;
+    JoinGroup = 11, 0..=9, flexible from 6;
+    Heartbeat = 12, 0..=4, flexible from 4;
+    LeaveGroup = 13, 0..=5, flexible from 4;
+    SyncGroup = 14, 0..=5, flexible from 4;
+    DescribeGroups = 15, 0..=5, flexible from 5;
+    ListGroups = 16, 0..=5, flexible from 3;
     SaslHandshake = 17, 0..=1;
-    ApiVersions = 18, 0..=3;
-    CreateTopics = 19, 0..=4;
-    DeleteTopics = 20, 0..=3;
-    DeleteRecords = 21, 0..=1;
-    InitProducerId = 22, 0..=1;
-    DescribeAcls = 29, 0..=1;
-    CreateAcls = 30, 0..=1;
-    DeleteAcls = 31, 0..=1;
-    DescribeConfigs = 32, 0..=2;
-    AlterConfigs = 33, 0..=1;
-    DescribeLogDirs = 35, 0..=1;
-    SaslAuthenticate = 36, 0..=1;
-    CreatePartitions = 37, 0..=1;
-    DeleteGroups = 42, 0..=1;
-    IncrementalAlterConfigs = 44, 0..=0;
+    ApiVersions = 18, 0..=4, flexible from 3;
+    CreateTopics = 19, 0..=7, flexible from 5;
+    DeleteTopics = 20, 0..=6, flexible from 4;
+    DeleteRecords = 21, 0..=2, flexible from 2;
+    InitProducerId = 22, 0..=5, flexible from 2;
+    DescribeAcls = 29, 0..=3, flexible from 2;
+    CreateAcls = 30, 0..=3, flexible from 2;
+    DeleteAcls = 31, 0..=3, flexible from 2;
+    DescribeConfigs = 32, 0..=4, flexible from 4;
+    AlterConfigs = 33, 0..=2, flexible from 2;
+    DescribeLogDirs = 35, 0..=4, flexible from 2;
+    SaslAuthenticate = 36, 0..=2, flexible from 2;
+    CreatePartitions = 37, 0..=3, flexible from 2;
+    DeleteGroups = 42, 0..=2, flexible from 2;
+    IncrementalAlterConfigs = 44, 0..=1, flexible from 1;
+    // Without these two, Terraform deletes a topic to change its replication factor.
+    AlterPartitionReassignments = 45, 0..=0, flexible from 0;
+    ListPartitionReassignments = 46, 0..=0, flexible from 0;
     OffsetDelete = 47, 0..=0;
+    ConsumerGroupHeartbeat = 68, 0..=1, flexible from 0;
+    ConsumerGroupDescribe = 69, 0..=1, flexible from 0;
 }

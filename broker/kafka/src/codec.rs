@@ -8,12 +8,12 @@ pub use writer::Writer;
 
 /// The body of a request.
 pub trait Decode: Sized {
-    /// Reads a body of `version`, which is one of the advertised ones.
+    /// Reads a body of `version`, which is one of the advertised ones. The last fields may stay unread.
     fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError>;
 }
 
 /// The body of a response.
 pub trait Encode {
-    /// Writes the body in the version of its request.
+    /// Writes the body in the version of its request, without the tagged fields at its end.
     fn encode(&self, out: &mut Writer, version: i16);
 }

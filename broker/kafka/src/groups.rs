@@ -1,13 +1,16 @@
 //! The groups of a coordinator: their members and generations, and the limits on their number, size and idle time.
 //!
-//! A join or a sync may have to wait for other members. So the caller passes a *waiter* of any type `W` with it, and gets that
+//! In the classic protocol, a join or a sync may have to wait for other members. So the caller passes a *waiter* of any type `W` with it, and gets that
 //! back with its [`Answer`] from [`Groups::take_answers`], exactly once. Committed offsets are not kept here but in the caller's
 //! table, in the format of [`stored`].
 
+mod classic;
+mod consumer;
 mod fence;
 mod group;
 mod member;
 mod rebalance;
+mod shares;
 pub mod stored;
 #[cfg(test)]
 mod tests;
@@ -24,8 +27,13 @@ use crate::{
         sync_group::SyncGroupRequest,
     },
 };
+pub use classic::ClassicGroup;
+pub use consumer::{ConsumerGroup, Heartbeat, Pattern, Topics};
 pub use group::Group;
 pub use member::{Client, subscribed_topics};
+use shares::Shares;
+pub use shares::Usage;
+use stored::{Change, Commit, Key};
 
 /// Maximum number of groups of a cluster.
 pub const MAX_GROUPS: usize = 10_000;
@@ -70,6 +78,8 @@ struct Step<'a, W> {
     answers: &'a mut Vec<(W, Answer)>,
     /// The group as it has to be stored.
     to_store: Option<Vec<u8>>,
+    /// The same for members of the consumer protocol, by id. The value of one that has left is empty.
+    members_to_store: Vec<(String, Vec<u8>)>,
 }
 
 /// All groups of a coordinator.
@@ -78,7 +88,9 @@ pub struct Groups<W> {
     groups: BTreeMap<String, Group<W>>,
     bytes: u64,
     answers: Vec<(W, Answer)>,
-    unstored: BTreeMap<String, Vec<u8>>,
+    /// By group, the keys and values that have changed.
+    unstored: BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>,
+    shares: Shares,
 }
 
 /// Refuses an id that cannot be stored, or shown in a log.
@@ -95,24 +107,42 @@ impl<W> Groups<W> {
     /// The groups that the entries of a table describe. Each member gets a whole session to find this coordinator.
     pub fn load<'a>(entries: impl IntoIterator<Item = (&'a [u8], &'a [u8])>, now: Now) -> Self {
         let mut groups = BTreeMap::new();
+        let mut teams = Vec::new();
         for (key, value) in entries {
-            let Some(key) = stored::Key::decode(key) else {
+            let Some(key) = Key::decode(key) else {
                 continue;
             };
-            // A group's own entry sorts before those of its offsets.
-            let group = groups.entry(key.group.to_owned()).or_insert_with(|| {
-                let own = key.partition.is_none().then(|| stored::decode_group(value, now));
-                own.flatten().unwrap_or_else(|| Group::new(0))
-            });
-            if let Some(commit) = key.partition.and_then(|_| stored::Commit::decode(value)) {
-                group.used_at_ms = group.used_at_ms.max(commit.time_ms);
+            let group = groups
+                .entry(key.group.to_owned())
+                .or_insert_with(|| Group::new(0));
+            match (key.partition, key.member) {
+                // A group's own entry sorts before its others.
+                (None, None) => *group = stored::decode_group(value, now).unwrap_or_else(|| Group::new(0)),
+                (None, Some("")) => teams.extend(stored::decode_team(value).map(|team| (key.group, team))),
+                (None, Some(member_id)) => {
+                    if let Group::Consumer(group) = group {
+                        group.load_member(member_id, value, now);
+                    }
+                }
+                (Some(_), _) => {
+                    let time_ms = Commit::decode(value).map_or(0, |commit| commit.time_ms);
+                    group.set_used_at(time_ms.max(group.used_at_ms()));
+                }
             }
+        }
+        let mut shares = Shares::default();
+        for (group_id, group) in &groups {
+            shares.count(group_id, 0, group.bytes());
+        }
+        for (group_id, team) in teams {
+            shares.charge(group_id, &team);
         }
         Self {
             bytes: groups.values().map(Group::bytes).sum(),
             groups,
             answers: Vec::new(),
             unstored: BTreeMap::new(),
+            shares,
         }
     }
 
@@ -126,12 +156,18 @@ impl<W> Groups<W> {
         self.groups.iter().map(|(id, group)| (id.as_str(), group))
     }
 
+    /// The number of groups.
+    pub fn count(&self) -> u64 {
+        self.groups.len() as u64
+    }
+
     /// Bytes of memory that the groups take.
     pub const fn bytes(&self) -> u64 {
         self.bytes
     }
 
-    /// Takes a JoinGroup. The groups may grow by `room` bytes.
+    /// Takes a JoinGroup. The groups may grow by `room` bytes. While the group has members of the consumer protocol, the client gets an
+    /// error at which it tries again.
     pub fn join(&mut self, request: JoinGroupRequest, client: Client, waiter: W, now: Now, room: u64) {
         let group_id = request.group_id.clone();
         let is_new = !self.groups.contains_key(&group_id);
@@ -142,7 +178,16 @@ impl<W> Groups<W> {
         };
         match created {
             Ok(room) => self.change(&group_id, now, room, |group, step| {
-                group.join(request, client, waiter, step);
+                if group.consumer().is_some() && !group.has_members() {
+                    *group = Group::new(group.used_at_ms());
+                }
+                match group {
+                    Group::Classic(group) => group.join(request, client, waiter, step),
+                    Group::Consumer(_) => {
+                        let refused = Answer::Refused(ErrorCode::CoordinatorLoadInProgress);
+                        step.answers.push((waiter, refused));
+                    }
+                }
             }),
             Err(error) => return self.answers.push((waiter, Answer::Refused(error))),
         };
@@ -154,21 +199,22 @@ impl<W> Groups<W> {
     /// Takes a SyncGroup. The groups may grow by `room` bytes.
     pub fn sync(&mut self, request: SyncGroupRequest, waiter: W, now: Now, room: u64) {
         let group_id = request.membership.group_id.clone();
+        let refused = Answer::Refused(ErrorCode::UnknownMemberId);
         if !self.groups.contains_key(&group_id) {
-            let refused = Answer::Refused(ErrorCode::UnknownMemberId);
             return self.answers.push((waiter, refused));
         }
-        self.change(&group_id, now, room, |group, step| {
-            group.sync(request, waiter, step);
+        self.change(&group_id, now, room, |group, step| match group {
+            Group::Classic(group) => group.sync(request, waiter, step),
+            Group::Consumer(_) => step.answers.push((waiter, refused)),
         });
     }
 
     /// Takes a Heartbeat.
     pub fn heartbeat(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        let group = self.groups.get_mut(&membership.group_id);
-        group
-            .ok_or(ErrorCode::UnknownMemberId)?
-            .heartbeat(membership, now)
+        match self.groups.get_mut(&membership.group_id) {
+            Some(Group::Classic(group)) => group.heartbeat(membership, now),
+            Some(Group::Consumer(_)) | None => Err(ErrorCode::UnknownMemberId),
+        }
     }
 
     /// Removes a member.
@@ -189,7 +235,7 @@ impl<W> Groups<W> {
             .admit_commit(membership, now)
     }
 
-    /// Prepares a group for the offsets of a restored topic, and creates it if it is missing. If a member subscribes to the topic, all
+    /// Prepares a group for the offsets of a restored topic, and creates it if it is missing. If a classic member subscribes to the topic, all
     /// members have to join anew. The caller has to store the group before clients can see the topic.
     pub fn admit_restore(
         &mut self,
@@ -199,7 +245,13 @@ impl<W> Groups<W> {
         room: u64,
     ) -> Result<(), ErrorCode> {
         self.create(group_id, now, room)?;
-        self.change(group_id, now, 0, |group, step| group.fence(topic, step));
+        self.change(group_id, now, 0, |group, step| {
+            group.set_used_at(now.wall_ms);
+            // In the consumer protocol, the topic's new id makes the members drop their positions.
+            if let Group::Classic(group) = group {
+                group.fence(topic, step);
+            }
+        });
         Ok(())
     }
 
@@ -214,6 +266,7 @@ impl<W> Groups<W> {
     /// Forgets a group without waiters, after the caller has deleted its entries.
     pub fn remove(&mut self, group_id: &str) {
         self.unstored.remove(group_id);
+        self.shares.remove(group_id);
         self.bytes -= self.groups.remove(group_id).map_or(0, |group| group.bytes());
     }
 
@@ -222,16 +275,22 @@ impl<W> Groups<W> {
         std::mem::take(&mut self.answers)
     }
 
-    /// Offers `store` the id and the stored value of each group that has become stable or empty, until it returns false or fails.
-    /// Returns whether it has taken all. No assignment may leave before its group is synced.
-    pub fn store<E>(&mut self, mut store: impl FnMut(&str, &[u8]) -> Result<bool, E>) -> Result<bool, E> {
-        while let Some(entry) = self.unstored.first_entry() {
-            if !store(entry.key(), entry.get())? {
-                return Ok(false);
-            }
-            entry.remove();
-        }
-        Ok(true)
+    /// The id of a group that has changed, with the entries that have to be stored at once. No assignment may leave before they are synced.
+    pub fn next_unstored(&self) -> Option<(String, Vec<Change>)> {
+        let (group_id, changes) = self.unstored.first_key_value()?;
+        Some((group_id.clone(), Vec::from_iter(changes.clone())))
+    }
+
+    /// Notes that the caller has stored what [`Self::next_unstored`] gave it.
+    pub fn mark_stored(&mut self, group_id: &str) {
+        self.unstored.remove(group_id);
+    }
+
+    fn queue(&mut self, group_id: &str, key: Vec<u8>, value: Vec<u8>) {
+        self.unstored
+            .entry(group_id.to_owned())
+            .or_default()
+            .insert(key, value);
     }
 
     /// Creates a group unless it exists. Returns the room that is left.
@@ -246,6 +305,7 @@ impl<W> Groups<W> {
         }
         let left = room - group.bytes();
         self.bytes += group.bytes();
+        self.shares.count(group_id, 0, group.bytes());
         self.groups.insert(group_id.to_owned(), group);
         Ok(left)
     }
@@ -264,11 +324,23 @@ impl<W> Groups<W> {
             room: room.min(MAX_GROUP_BYTES.saturating_sub(before)),
             answers: &mut self.answers,
             to_store: None,
+            members_to_store: Vec::new(),
         };
         let outcome = change(group, &mut step);
-        self.bytes = self.bytes - before + group.bytes();
-        self.unstored
-            .extend(step.to_store.map(|value| (group_id.to_owned(), value)));
+        let Step {
+            to_store,
+            members_to_store,
+            ..
+        } = step;
+        let after = group.bytes();
+        self.bytes = self.bytes - before + after;
+        self.shares.count(group_id, before, after);
+        if let Some(value) = to_store {
+            self.queue(group_id, Key::of_group(group_id), value);
+        }
+        for (member_id, value) in members_to_store {
+            self.queue(group_id, Key::of_member(group_id, &member_id), value);
+        }
         Some(outcome)
     }
 }

@@ -14,7 +14,9 @@ pub mod proxy;
 mod records;
 mod refusal;
 mod sequence;
+mod topic_id;
 pub mod topic_settings;
+pub mod unserved;
 
 pub use api::ApiKey;
 pub use codec::{Decode, DecodeError, Encode, MAX_ELEMENTS, Reader, Writer};
@@ -27,6 +29,7 @@ pub use records::{
 };
 pub use refusal::Refusal;
 pub use sequence::widen_sequence;
+pub use topic_id::TopicId;
 
 /// The leader epoch in every response. With it, clients never ask where an epoch ends: they read only committed records.
 pub const NO_LEADER_EPOCH: i32 = -1;

@@ -1,10 +1,12 @@
-//! What a proxy has to read and write: it logs in for its clients, and replaces the brokers' addresses in responses.
+//! What a proxy has to read and write: it logs in for its clients, and replaces the brokers' addresses and versions in responses.
 //!
 //! A *head* is the beginning of a request or response, after its length. The proxy passes the rest on without holding it.
 
 use bytes::Bytes;
 
-use crate::{ApiKey, DecodeError, Reader, RequestHeader, Writer, messages::metadata};
+use crate::{
+    ApiKey, DecodeError, Reader, RequestHeader, Writer, messages::find_coordinator::FIRST_BATCHED_VERSION,
+};
 
 /// Whether the broker responds to the request with this header. `body` is the rest of the request's head.
 pub fn gets_response(header: &RequestHeader, body: &mut Reader) -> Result<bool, DecodeError> {
@@ -18,7 +20,7 @@ pub fn gets_response(header: &RequestHeader, body: &mut Reader) -> Result<bool, 
 }
 
 /// The head of the response to a request of this API and version, with the host and port that `replace` returns for each broker's host.
-/// The head must have all brokers. They precede the topics.
+/// The head must have all brokers. In Metadata they precede the topics, and in FindCoordinator they are the whole response.
 pub fn replace_addresses<E: From<DecodeError>>(
     api: ApiKey,
     version: i16,
@@ -28,56 +30,141 @@ pub fn replace_addresses<E: From<DecodeError>>(
     if api != ApiKey::Metadata && api != ApiKey::FindCoordinator {
         return Ok(head);
     }
-    let mut from = Reader::new(head);
-    let mut to = Writer::default();
-    let mut broker = |from: &mut Reader, to: &mut Writer| -> Result<(), E> {
-        to.i32(from.i32("node_id")?);
-        let mut host = from.string("host")?;
-        let mut port = from.i32("port")?;
+    let mut copy = Copier::new(api, version, head)?;
+    copy.tagged_fields()?;
+    if api == ApiKey::Metadata {
+        if version >= 3 {
+            copy.i32("throttle_time_ms")?;
+        }
+        for _ in 0..copy.count("brokers")? {
+            copy.broker(&mut replace)?;
+            if version >= 1 {
+                copy.string("rack")?;
+            }
+            copy.tagged_fields()?;
+        }
+    } else if version >= FIRST_BATCHED_VERSION {
+        copy.i32("throttle_time_ms")?;
+        for _ in 0..copy.count("coordinators")? {
+            copy.string("key")?;
+            copy.broker(&mut replace)?;
+            copy.error_code()?;
+            copy.string("error_message")?;
+            copy.tagged_fields()?;
+        }
+    } else {
+        if version >= 1 {
+            copy.i32("throttle_time_ms")?;
+        }
+        copy.error_code()?;
+        if version >= 1 {
+            copy.string("error_message")?;
+        }
+        copy.broker(&mut replace)?;
+    }
+    Ok(copy.finish())
+}
+
+/// The head of a response to ApiVersions, without what only a newer broker knows. The proxy could not find the addresses in that.
+pub fn limit_versions(version: i16, head: Bytes) -> Result<Bytes, DecodeError> {
+    let mut copy = Copier::new(ApiKey::ApiVersions, version, head.clone())?;
+    // The refusal of an older broker has version 0.
+    if copy.error_code()? != 0 {
+        return Ok(head);
+    }
+    let offered = copy.from.structs("api_keys", |from| {
+        Ok((
+            from.i16("api_key")?,
+            from.i16("min_version")?,
+            from.i16("max_version")?,
+        ))
+    })?;
+    let known = offered.into_iter().filter_map(|(key, min, max)| {
+        let newest = *ApiKey::from_code(key)?.versions().end();
+        Some((key, min, max.min(newest)))
+    });
+    copy.to.structs(Vec::from_iter(known), |to, (key, min, max)| {
+        to.i16(key);
+        to.i16(min);
+        to.i16(max);
+    });
+    Ok(copy.finish())
+}
+
+/// Copies the head of a response field by field.
+struct Copier {
+    from: Reader,
+    to: Writer,
+}
+
+impl Copier {
+    /// Copies the correlation id.
+    fn new(api: ApiKey, version: i16, head: Bytes) -> Result<Self, DecodeError> {
+        let mut copy = Self {
+            from: Reader::new(head),
+            to: Writer::default(),
+        };
+        if api.is_flexible(version) {
+            copy.from.begin_flexible();
+            copy.to.begin_flexible();
+        }
+        copy.i32("correlation_id")?;
+        Ok(copy)
+    }
+
+    fn i32(&mut self, field: &'static str) -> Result<(), DecodeError> {
+        self.to.i32(self.from.i32(field)?);
+        Ok(())
+    }
+
+    fn error_code(&mut self) -> Result<i16, DecodeError> {
+        let code = self.from.i16("error_code")?;
+        self.to.i16(code);
+        Ok(code)
+    }
+
+    fn string(&mut self, field: &'static str) -> Result<(), DecodeError> {
+        self.to
+            .nullable_string(self.from.nullable_string(field)?.as_deref());
+        Ok(())
+    }
+
+    fn count(&mut self, field: &'static str) -> Result<usize, DecodeError> {
+        let count = usize::try_from(self.from.count(field)?).map_err(|_| DecodeError::Null(field))?;
+        self.to.length(count);
+        Ok(count)
+    }
+
+    /// Drops them.
+    fn tagged_fields(&mut self) -> Result<(), DecodeError> {
+        self.to.no_tagged_fields();
+        self.from.skip_tagged_fields()
+    }
+
+    fn broker<E: From<DecodeError>>(
+        &mut self,
+        replace: impl FnOnce(&str) -> Result<(String, u16), E>,
+    ) -> Result<(), E> {
+        self.i32("node_id")?;
+        let mut host = self.from.string("host")?;
+        let mut port = self.from.i32("port")?;
         // A refusal of FindCoordinator has no host.
         if !host.is_empty() {
             let replaced = replace(&host)?;
             host = replaced.0;
             port = replaced.1.into();
         }
-        to.string(&host);
-        to.i32(port);
+        self.to.string(&host);
+        self.to.i32(port);
         Ok(())
-    };
-    to.i32(from.i32("correlation_id")?);
-    if api == ApiKey::Metadata {
-        if version >= metadata::FIRST_FLEXIBLE_VERSION {
-            from.begin_flexible();
-            to.begin_flexible();
-        }
-        from.skip_tagged_fields()?;
-        to.no_tagged_fields();
-        if version >= 3 {
-            to.i32(from.i32("throttle_time_ms")?);
-        }
-        let brokers = usize::try_from(from.count("brokers")?).map_err(|_| DecodeError::Null("brokers"))?;
-        to.length(brokers);
-        for _ in 0..brokers {
-            broker(&mut from, &mut to)?;
-            if version >= 1 {
-                to.nullable_string(from.nullable_string("rack")?.as_deref());
-            }
-            from.skip_tagged_fields()?;
-            to.no_tagged_fields();
-        }
-    } else {
-        if version >= 1 {
-            to.i32(from.i32("throttle_time_ms")?);
-        }
-        to.i16(from.i16("error_code")?);
-        if version >= 1 {
-            to.nullable_string(from.nullable_string("error_message")?.as_deref());
-        }
-        broker(&mut from, &mut to)?;
     }
-    let mut chunks = to.into_chunks();
-    chunks.push(from.into_rest());
-    Ok(chunks.concat().into())
+
+    /// Copies the rest.
+    fn finish(self) -> Bytes {
+        let mut chunks = self.to.into_chunks();
+        chunks.push(self.from.into_rest());
+        chunks.concat().into()
+    }
 }
 
 /// A whole ApiVersions request, which every broker answers.
@@ -131,8 +218,8 @@ mod tests {
         },
     };
 
-    fn head(response: &impl Encode, version: i16) -> Bytes {
-        Bytes::from(encode_response(7, version, response).concat()).slice(4..)
+    fn head(api: ApiKey, response: &impl Encode, version: i16) -> Bytes {
+        Bytes::from(encode_response(api.code(), 7, version, response).concat()).slice(4..)
     }
 
     fn replaced(api: ApiKey, version: i16, head: Bytes) -> Result<Bytes, DecodeError> {
@@ -156,29 +243,70 @@ mod tests {
             }
         };
         for version in ApiKey::Metadata.versions() {
-            let given = head(&metadata("", 9092), version);
-            let expected = head(&metadata("local-", 1), version);
+            let given = head(ApiKey::Metadata, &metadata("", 9092), version);
+            let expected = head(ApiKey::Metadata, &metadata("local-", 1), version);
             assert_eq!(replaced(ApiKey::Metadata, version, given.clone()), Ok(expected));
             assert!(replaced(ApiKey::Metadata, version, given.slice(..20)).is_err());
         }
     }
 
+    /// A response to ApiVersions with an error, and with the key, the lowest and the highest version of each API.
+    struct Offered<'a>(ErrorCode, &'a [[i16; 3]]);
+
+    impl Encode for Offered<'_> {
+        fn encode(&self, out: &mut Writer, _: i16) {
+            out.error(self.0);
+            out.structs(self.1, |out, api| api.iter().for_each(|number| out.i16(*number)));
+            out.no_throttle();
+        }
+    }
+
+    #[test]
+    fn clients_see_only_the_versions_that_both_proxy_and_broker_know() {
+        let newest = *ApiKey::Metadata.versions().end();
+        let offered = Offered(ErrorCode::None, &[[0, 3, 5], [3, 0, 99], [999, 0, 1]]);
+        let limited = Offered(ErrorCode::None, &[[0, 3, 5], [3, 0, newest]]);
+        let refusal = head(
+            ApiKey::ApiVersions,
+            &Offered(ErrorCode::UnsupportedVersion, &[[18, 0, 3]]),
+            0,
+        );
+        for version in ApiKey::ApiVersions.versions() {
+            let expected = head(ApiKey::ApiVersions, &limited, version);
+            assert_eq!(
+                limit_versions(version, head(ApiKey::ApiVersions, &offered, version)),
+                Ok(expected)
+            );
+            assert_eq!(limit_versions(version, refusal.clone()).as_ref(), Ok(&refusal));
+        }
+    }
+
     #[test]
     fn a_coordinator_of_each_version_is_replaced_and_a_refusal_stays() {
-        let found = |host: &str, port| FindCoordinatorResponse::Found {
-            node_id: 3,
-            host: host.to_owned(),
-            port,
+        let response = |coordinator| FindCoordinatorResponse {
+            keys: vec!["one".to_owned(), "other".to_owned()],
+            coordinator,
         };
-        let refused =
-            FindCoordinatorResponse::Refused(Refusal::new(ErrorCode::CoordinatorNotAvailable, "down"));
+        let found = |host: &str, port| {
+            response(Ok(Broker {
+                node_id: 3,
+                host: host.to_owned(),
+                port,
+                rack: None,
+            }))
+        };
+        let refused = response(Err(Refusal::new(ErrorCode::CoordinatorNotAvailable, "down")));
         for version in ApiKey::FindCoordinator.versions() {
             for (given, expected) in [
                 (found("b", 9092), found("local-b", 1)),
                 (refused.clone(), refused.clone()),
             ] {
-                let replaced = replaced(ApiKey::FindCoordinator, version, head(&given, version));
-                assert_eq!(replaced, Ok(head(&expected, version)));
+                let replaced = replaced(
+                    ApiKey::FindCoordinator,
+                    version,
+                    head(ApiKey::FindCoordinator, &given, version),
+                );
+                assert_eq!(replaced, Ok(head(ApiKey::FindCoordinator, &expected, version)));
             }
         }
     }

@@ -24,6 +24,12 @@ impl Refusal {
     }
 }
 
+impl From<ErrorCode> for Refusal {
+    fn from(code: ErrorCode) -> Self {
+        Self::new(code, code.name())
+    }
+}
+
 impl From<FelixCode> for ErrorCode {
     /// Kafka's clients retry exactly the errors that Felix's retry.
     #[expect(

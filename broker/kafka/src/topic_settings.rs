@@ -3,6 +3,7 @@
 
 mod cleanup;
 mod describe;
+mod stored;
 mod table;
 #[cfg(test)]
 mod tests;
@@ -12,17 +13,18 @@ use std::collections::BTreeMap;
 use felix_wire::Compression;
 
 pub use cleanup::{Cleanup, MAX_AGE_SECONDS, MIN_AGE_SECONDS, MIN_RETENTION_BYTES};
-use table::{
-    COMPACT, COMPRESSION, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS, POLICY,
-    RETENTION_BYTES, RETENTION_MS, Setting, Treatment,
-};
+pub use describe::broker_defaults;
+pub use stored::{message_bytes, only_codec, protects_records};
+use table::{COMPRESSION, DELETE, MESSAGE_BYTES, POLICY, RETENTION_BYTES, RETENTION_MS, Setting, list_items};
 
 use crate::{ErrorCode, Refusal};
 
 const MAX_QUOTED_CHARS: usize = 100;
+/// The limit of a topic's settings in the catalogue. All of Kafka's together take about half of it.
+pub const MAX_DECLARED_BYTES: usize = 4096;
 
-/// The settings that a topic has, each in its one spelling.
-type Values = BTreeMap<&'static str, String>;
+/// The settings that a topic has as its own, each with its value as a client has given it.
+pub type Declared = BTreeMap<String, String>;
 
 /// What a request does to one setting.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -62,46 +64,57 @@ pub struct StreamFacts {
     pub replicas_per_ack: i64,
     /// The largest batch that is sure to be taken.
     pub max_message_bytes: i64,
+    /// The largest batch without its compression.
+    pub max_batch_bytes: usize,
     /// The cluster's default for the size of a shard, while it applies to the stream.
     pub default_retention_bytes: Option<u64>,
 }
 
-impl StreamFacts {
-    /// Whether this value of `max.message.bytes` has an effect. A topic can only lower the brokers' limit.
-    fn is_lowered_by(&self, message_bytes: &str) -> bool {
-        message_bytes
-            .parse::<i64>()
-            .is_ok_and(|bytes| bytes < self.max_message_bytes)
-    }
-}
-
-/// The settings of a topic, as they are stored.
+/// The settings of a topic, and what its stream keeps for them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct TopicSettings {
     /// What the stream's spec says.
     pub cleanup: Cleanup,
-    /// The settings for which the spec has no field. Most are only described again; see [`protects_records`] and
-    /// [`message_bytes`].
-    pub remembered: BTreeMap<String, String>,
+    /// The settings that lead to it, and all others that were given.
+    pub declared: Declared,
 }
 
 impl TopicSettings {
     /// The settings of a new topic.
     pub fn new(changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
-        Self::default().apply_all(changes, facts, true)
+        let declared = apply_all(Declared::new(), changes, facts)?;
+        let cleanup = Cleanup::from_values(&cleanup::values(&declared), true)?;
+        Ok(Self { cleanup, declared })
     }
 
     /// The settings of an existing topic after these changes.
     pub fn changed(&self, changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
-        self.apply_all(changes, facts, self.cleanup.is_compacted)
+        self.with_declared(apply_all(self.declared.clone(), changes, facts)?)
     }
 
     /// Like [`Self::changed`], but all other settings get their defaults.
     pub fn replaced(&self, changes: &Changes, facts: &StreamFacts) -> Result<Self, Refusal> {
-        Self::default().apply_all(changes, facts, self.cleanup.is_compacted)
+        self.with_declared(apply_all(Declared::new(), changes, facts)?)
     }
 
-    /// Whether the topic would be described with the same values if these `changes` gave it the settings `after`.
+    fn with_declared(&self, declared: Declared) -> Result<Self, Refusal> {
+        let values = cleanup::values(&declared);
+        // A spec can say what no settings can, such as an unlimited history. An unrelated change must keep that.
+        let cleanup = if values == cleanup::values(&self.declared) {
+            self.cleanup
+        } else {
+            Cleanup::from_values(&values, self.cleanup.is_compacted)?
+        };
+        Ok(Self { cleanup, declared })
+    }
+
+    /// Whether the topic has a `compression.type` of its own.
+    pub fn declares_compression(&self) -> bool {
+        self.declared.contains_key(COMPRESSION)
+    }
+
+    /// Whether these `changes`, which lead to the settings `after`, ask for nothing but what the stream does already. This is for
+    /// streams that cannot store any settings.
     pub fn is_repeated_by(&self, after: &Self, changes: &Changes, facts: &StreamFacts) -> bool {
         let sets_bytes = changes.iter().any(|(name, operation)| {
             matches!(operation, Operation::Set(_))
@@ -112,64 +125,15 @@ impl TopicSettings {
             ..*facts
         };
         let values = |settings: &Self, facts: &StreamFacts| {
-            let configs = settings.describe(facts).into_iter();
-            Vec::from_iter(configs.map(|config| (config.name, config.value)))
+            let mut stored = settings.beyond_spec();
+            if exceeds_message_bytes(changes, facts) {
+                stored.remove(MESSAGE_BYTES);
+            }
+            let configs = Self::read(settings.cleanup, None, stored).describe(facts);
+            Vec::from_iter(configs.into_iter().map(|config| (config.name, config.value)))
         };
         values(self, facts) == values(after, &facts_after)
     }
-
-    fn apply_all(&self, changes: &Changes, facts: &StreamFacts, may_compact: bool) -> Result<Self, Refusal> {
-        let before = self.values();
-        let mut values = before.clone();
-        for (name, operation) in changes {
-            apply(&mut values, name, operation, facts)?;
-        }
-        if values == before {
-            return Ok(self.clone());
-        }
-        let cleanup = Cleanup::from_values(&values, may_compact)?;
-        let has_no_policy = values.get(POLICY).is_some_and(String::is_empty);
-        let is_only_compacted = values.get(POLICY).is_some_and(|policy| policy == COMPACT);
-        values.retain(|name, value| match *name {
-            POLICY => value != COMPACT && value != DELETE,
-            DELETION_MS => !cleanup.is_compacted,
-            // A limit that another setting overrules applies again when that setting changes.
-            RETENTION_MS => has_no_policy || (is_only_compacted && value == "-1"),
-            RETENTION_BYTES => cleanup.bytes.is_none() && !value.starts_with('-'),
-            _ => true,
-        });
-        let remembered = values.into_iter().map(|(name, value)| (name.to_owned(), value));
-        Ok(Self {
-            cleanup,
-            remembered: remembered.collect(),
-        })
-    }
-
-    /// The settings that are not at their default. The spec can also be changed through the admin API, and then overrules what is
-    /// remembered.
-    fn values(&self) -> Values {
-        let known = |(name, value): (&String, &String)| Some((Setting::find(name)?.name, value.clone()));
-        let mut remembered: Values = self.remembered.iter().filter_map(known).collect();
-        let values = self.cleanup.to_values(remembered.clone());
-        let history = |cleanup: Cleanup| (cleanup.is_compacted, cleanup.age_seconds, cleanup.bytes);
-        if Cleanup::from_values(&values, self.cleanup.is_compacted).map(history) == Ok(history(self.cleanup))
-        {
-            return values;
-        }
-        let overruled = [POLICY, MIN_LAG_MS, MAX_LAG_MS, RETENTION_MS, RETENTION_BYTES];
-        remembered.retain(|name, _| !overruled.contains(name));
-        self.cleanup.to_values(remembered)
-    }
-}
-
-/// Whether these remembered settings limit what a later change may remove. A topic that cannot store them has to be refused, because
-/// that change would then cut records which Kafka keeps.
-pub fn protects_records(remembered: &BTreeMap<String, String>) -> bool {
-    remembered.iter().any(|(name, value)| match name.as_str() {
-        POLICY => true,
-        MIN_LAG_MS => value != "0",
-        _ => false,
-    })
 }
 
 /// Whether the changes say which records the topic needs. The cluster's default size must not cut such a topic: the changelogs of
@@ -219,12 +183,30 @@ pub fn exceeds_message_bytes(changes: &Changes, facts: &StreamFacts) -> bool {
     })
 }
 
-/// The `max.message.bytes` among these remembered settings.
-pub fn message_bytes(remembered: &BTreeMap<String, String>) -> Option<usize> {
-    remembered.get(MESSAGE_BYTES)?.parse().ok()
+fn apply_all(mut declared: Declared, changes: &Changes, facts: &StreamFacts) -> Result<Declared, Refusal> {
+    for (name, operation) in changes {
+        apply(&mut declared, name, operation, facts)?;
+    }
+    // JSON adds two quotes and a separator.
+    let quoted_bytes = |text: &str| text.escape_default().count() + 3;
+    let bytes: usize = declared
+        .iter()
+        .map(|(name, value)| quoted_bytes(name) + quoted_bytes(value))
+        .sum();
+    if bytes > MAX_DECLARED_BYTES {
+        return Err(invalid(format!(
+            "the topic's settings take {bytes} bytes, and the limit is {MAX_DECLARED_BYTES}; leave out those without an effect in Felix, such as replica throttles"
+        )));
+    }
+    Ok(declared)
 }
 
-fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamFacts) -> Result<(), Refusal> {
+fn apply(
+    declared: &mut Declared,
+    name: &str,
+    operation: &Operation,
+    facts: &StreamFacts,
+) -> Result<(), Refusal> {
     let Some(setting) = Setting::find(name) else {
         // MirrorMaker deletes every setting that has its default at the source, also those of a later Kafka.
         if *operation == Operation::Delete {
@@ -235,9 +217,10 @@ fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamF
             printable(name)
         )));
     };
+    let name = name.trim().to_ascii_lowercase();
     let value = match operation {
         Operation::Delete => {
-            values.remove(setting.name);
+            declared.remove(&name);
             return Ok(());
         }
         Operation::Invalid => {
@@ -247,32 +230,37 @@ fn apply(values: &mut Values, name: &str, operation: &Operation, facts: &StreamF
             );
             return Err(Refusal::new(ErrorCode::InvalidRequest, message));
         }
-        Operation::Set(value) => setting.parse(value)?,
-        Operation::Append(items) | Operation::Subtract(items) if setting.name == POLICY => {
-            let items = setting.parse(items)?;
-            let before = values.get(POLICY).map_or(DELETE, String::as_str);
-            let is_added = matches!(operation, Operation::Append(_));
-            let stays = |item: &&str| {
-                if items.contains(*item) {
-                    is_added
-                } else {
-                    before.contains(*item)
-                }
-            };
-            Vec::from_iter([COMPACT, DELETE].into_iter().filter(stays)).join(",")
+        Operation::Set(value) => value.clone(),
+        Operation::Append(items) | Operation::Subtract(items) if setting.is_list() => {
+            setting.parse(items)?;
+            let before = declared
+                .get(&name)
+                .map(String::as_str)
+                .or(setting.default)
+                .unwrap_or_default();
+            if before.len() + items.len() > 2 * MAX_DECLARED_BYTES {
+                return Err(invalid(format!(
+                    "the list for {} is too long; leave it out",
+                    setting.name
+                )));
+            }
+            change_list(before, items, matches!(operation, Operation::Append(_)))
         }
-        Operation::Append(_) | Operation::Subtract(_) if setting.may_be_a_list() => return Ok(()),
         Operation::Append(_) | Operation::Subtract(_) => {
             return Err(invalid(format!("{} is not a list; use SET", setting.name)));
         }
     };
-    setting.check_promise(&value, facts)?;
-    if setting.name == MESSAGE_BYTES && !facts.is_lowered_by(&value) {
-        values.remove(MESSAGE_BYTES);
-    } else if matches!(setting.treatment, Treatment::Honoured | Treatment::Remembered) {
-        values.insert(setting.name, value);
-    }
+    setting.check_promise(&setting.parse(&value)?, facts)?;
+    declared.insert(name, value);
     Ok(())
+}
+
+/// Adds `items` to a list, or removes them. The result is sorted.
+fn change_list(list: &str, items: &str, is_added: bool) -> String {
+    let list = list_items(list);
+    let items = list_items(items);
+    let changed = if is_added { &list | &items } else { &list - &items };
+    Vec::from_iter(changed).join(",")
 }
 
 /// A client's text for a message, which also goes to the broker's log.

@@ -1,8 +1,10 @@
 //! The tests that compare the codec and the conversion of records with the crate kafka-protocol.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod consumer_messages_agree;
 mod headers_are_packed;
 mod messages_agree;
 mod payloads_are_kept;
 mod records_convert;
 mod topic_messages_agree;
+mod unserved_requests;

@@ -1,8 +1,10 @@
 //! In every advertised version, requests are read as a second implementation writes them, and it reads the responses.
 
+use std::any::{type_name, type_name_of_val};
+
 use bytes::{Buf, Bytes, BytesMut};
 use felix_kafka::{
-    ApiKey, Decode, Encode, ErrorCode, Reader, Refusal, RequestHeader, encode_response,
+    ApiKey, Decode, Encode, ErrorCode, Reader, Refusal, RequestHeader, TopicId, encode_response,
     messages::{
         Topic, api_versions::*, fetch::*, init_producer_id::*, list_offsets::*, metadata::*, produce::*,
         sasl::*,
@@ -16,19 +18,30 @@ use kafka_protocol::{
 
 /// What this crate reads of their request.
 pub(crate) fn read<T: Decode>(request: &(impl Encodable + HeaderVersion), version: i16) -> T {
-    let mut bytes = end_of_header(request, version);
+    let mut bytes = BytesMut::new();
     request.encode(&mut bytes, version).unwrap();
-    T::decode(&mut Reader::new(bytes.freeze()), version).unwrap()
+    let mut body = Reader::new(bytes.freeze());
+    if api_of(type_name_of_val(request)).is_flexible(version) {
+        body.begin_flexible();
+    }
+    T::decode(&mut body, version).unwrap()
 }
 
-/// The tagged fields of a flexible header, which the decoder of the body skips.
-fn end_of_header<R: HeaderVersion>(_request: &R, version: i16) -> BytesMut {
-    BytesMut::zeroed(usize::from(R::header_version(version) == 2))
+/// The API of one of their types. The crate tells it only with its feature `broker`, which doubles the time of its build.
+fn api_of(type_name: &str) -> ApiKey {
+    let name = type_name.rsplit(':').next().unwrap();
+    let name = name.trim_end_matches("Request").trim_end_matches("Response");
+    *ApiKey::ALL.iter().find(|api| api.name() == name).unwrap()
 }
 
 /// What they read of this crate's response. No byte may be left.
 pub(crate) fn written<T: Decodable + HeaderVersion>(response: &impl Encode, version: i16) -> T {
-    let mut bytes = Bytes::from(encode_response(7, version, response).concat());
+    let api = api_of(type_name::<T>());
+    decode_response(&encode_response(api.code(), 7, version, response), version)
+}
+
+pub(crate) fn decode_response<T: Decodable + HeaderVersion>(chunks: &[Bytes], version: i16) -> T {
+    let mut bytes = Bytes::from(chunks.concat());
     assert_eq!(bytes.get_u32() as usize, bytes.len());
     let header = theirs::ResponseHeader::decode(&mut bytes, T::header_version(version)).unwrap();
     let response = T::decode(&mut bytes, version).unwrap();
@@ -63,19 +76,27 @@ fn keys_and_error_codes_have_the_numbers_of_their_names() {
 
 #[test]
 fn headers_with_and_without_tagged_fields() {
-    for header_version in [1, 2] {
-        let header = theirs::RequestHeader::default()
-            .with_request_api_key(18)
-            .with_request_api_version(3)
-            .with_correlation_id(9)
-            .with_client_id(Some("me".into()));
-        let mut bytes = BytesMut::new();
-        header.encode(&mut bytes, header_version).unwrap();
-        let read = RequestHeader::decode(&mut Reader::new(bytes.freeze())).unwrap();
-        assert_eq!(
-            (read.api(), read.correlation_id, &*read.client_id),
-            (Some(ApiKey::ApiVersions), 9, "me")
-        );
+    for api in ApiKey::ALL {
+        for version in api.versions() {
+            let header = theirs::RequestHeader::default()
+                .with_request_api_key(api.code())
+                .with_request_api_version(version)
+                .with_correlation_id(9)
+                .with_client_id(Some("me".into()))
+                .with_unknown_tagged_field(5, "tag".into());
+            let header_version = theirs::ApiKey::try_from(api.code())
+                .unwrap()
+                .request_header_version(version);
+            let mut bytes = BytesMut::new();
+            header.encode(&mut bytes, header_version).unwrap();
+            let mut request = Reader::new(bytes.freeze());
+            let read = RequestHeader::decode(&mut request).unwrap();
+            assert_eq!(
+                (read.api(), read.correlation_id, &*read.client_id),
+                (Some(*api), 9, "me")
+            );
+            assert!(request.into_rest().is_empty(), "{api:?} {version}");
+        }
     }
 }
 
@@ -291,11 +312,13 @@ fn metadata() {
         controller_id: 4,
         topics: vec![
             TopicMetadata {
-                name: "orders".to_owned(),
+                name: Some("orders".to_owned()),
+                id: TopicId(6),
                 partitions: Ok(vec![partition(Some(4)), partition(None)]),
             },
             TopicMetadata {
-                name: "other".to_owned(),
+                name: Some("other".to_owned()),
+                id: TopicId::NONE,
                 partitions: Err(ErrorCode::UnknownTopicOrPartition),
             },
         ],
@@ -311,6 +334,19 @@ fn metadata() {
             (response.brokers[0].port, response.topics[1].error_code),
             (60_000, 3)
         );
+        let id = response.topics[0].topic_id;
+        assert_eq!(id.as_u128(), if version >= 10 { 6 } else { 0 });
+        if version >= 12 {
+            let by_id = topic.clone().with_name(None).with_topic_id(id);
+            let request: MetadataRequest = read(
+                &theirs::MetadataRequest::default().with_topics(Some(vec![by_id])),
+                version,
+            );
+            assert_eq!(
+                (request.topics, request.topic_ids),
+                (Some(Vec::new()), vec![TopicId(6)])
+            );
+        }
         let partitions = response.topics[0].partitions.iter();
         let partitions = partitions.map(|it| {
             (
@@ -329,7 +365,8 @@ fn metadata() {
 fn a_missing_topic_takes_enough_bytes_for_librdkafka() {
     let length = |count| {
         let missing = TopicMetadata {
-            name: "a".to_owned(),
+            name: Some("a".to_owned()),
+            id: TopicId::NONE,
             partitions: Err(ErrorCode::UnknownTopicOrPartition),
         };
         let response = MetadataResponse {
@@ -339,7 +376,9 @@ fn a_missing_topic_takes_enough_bytes_for_librdkafka() {
             topics: vec![missing; count],
         };
         let newest = *ApiKey::Metadata.versions().end();
-        encode_response(7, newest, &response).concat().len()
+        encode_response(ApiKey::Metadata.code(), 7, newest, &response)
+            .concat()
+            .len()
     };
     assert!(4 * (length(2) - length(1)) >= 104);
 }
@@ -391,6 +430,6 @@ fn sasl() {
             session_lifetime_ms: Ok(9),
         };
         let response: theirs::SaslAuthenticateResponse = written(&response, version);
-        assert_eq!(response.session_lifetime_ms, 9 * i64::from(version));
+        assert_eq!(response.session_lifetime_ms, 9 * i64::from(version >= 1));
     }
 }

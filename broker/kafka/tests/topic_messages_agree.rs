@@ -2,7 +2,10 @@
 
 use felix_kafka::{
     ApiKey, ErrorCode, Refusal,
-    messages::{alter_configs::*, create_partitions::*, describe_configs::*, metadata::MetadataRequest},
+    messages::{
+        alter_configs::*, by_topic, create_partitions::*, describe_configs::*, metadata::MetadataRequest,
+        reassignments::*,
+    },
     topic_settings::Operation,
 };
 use kafka_protocol::messages::{self as theirs, BrokerId, TopicName};
@@ -153,4 +156,32 @@ fn old_versions_of_metadata_always_allow_creation() {
             assert_eq!(read::<MetadataRequest>(&request, version).allows_creation, allows);
         }
     }
+}
+
+#[test]
+fn reassignments() {
+    use theirs::alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic};
+    let partitions = [Some(vec![BrokerId(2)]), None].map(|replicas| {
+        ReassignablePartition::default()
+            .with_partition_index(7)
+            .with_replicas(replicas)
+    });
+    let topic = ReassignableTopic::default()
+        .with_name(TopicName("orders".into()))
+        .with_partitions(partitions.into());
+    let request = theirs::AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    let expected =
+        by_topic::collect([Some(vec![2]), None].map(|replicas| ("orders".to_owned(), 7, replicas)));
+    assert_eq!(read::<AlterReassignmentsRequest>(&request, 0).0, expected);
+    let response = AlterReassignmentsResponse(by_topic::map(&expected, |_, _, _| refused()));
+    let got: theirs::AlterPartitionReassignmentsResponse = written(&response, 0);
+    let got = &got.responses[0].partitions[1];
+    assert_eq!(
+        (got.partition_index, got.error_code, got.error_message.as_deref()),
+        (7, 40, Some("why"))
+    );
+
+    read::<ListReassignmentsRequest>(&theirs::ListPartitionReassignmentsRequest::default(), 0);
+    let got: theirs::ListPartitionReassignmentsResponse = written(&ListReassignmentsResponse, 0);
+    assert_eq!((got.error_code, got.topics.len()), (0, 0));
 }

@@ -20,4 +20,5 @@ mod produce;
 mod request;
 mod sasl;
 mod tls_input;
+mod topic_ids;
 mod topics;

@@ -7,6 +7,7 @@ pub(crate) mod client;
 mod compaction;
 mod compression;
 mod consoles;
+pub(crate) mod consumer_protocol;
 mod crowds;
 mod deleted_records;
 mod groups;

@@ -8,7 +8,8 @@ use kafka_protocol::{
     ResponseError,
     messages::{
         ApiKey, FindCoordinatorRequest, FindCoordinatorResponse, MetadataRequest, MetadataResponse,
-        ProduceRequest, ProduceResponse, RequestHeader, SaslHandshakeRequest, SaslHandshakeResponse,
+        ProduceRequest, ProduceResponse, RequestHeader, ResponseHeader, SaslHandshakeRequest,
+        SaslHandshakeResponse,
         produce_request::{PartitionProduceData, TopicProduceData},
     },
     protocol::{Decodable, Encodable, StrBytes},
@@ -82,7 +83,7 @@ impl Kafka {
         let mut bytes = BytesMut::new();
         header
             .with_request_api_version(version)
-            .encode(&mut bytes, 1)
+            .encode(&mut bytes, api.request_header_version(version))
             .unwrap();
         request.encode(&mut bytes, version).unwrap();
         let frame = [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), &bytes[..]].concat();
@@ -98,12 +99,14 @@ impl Kafka {
         self.send(api, version, request).await?;
         let mut bytes = vec![0; in_time(self.0.read_u32()).await? as usize];
         in_time(self.0.read_exact(&mut bytes)).await?;
-        Ok(R::decode(&mut Bytes::from(bytes).slice(4..), version).unwrap())
+        let mut bytes = Bytes::from(bytes);
+        ResponseHeader::decode(&mut bytes, api.response_header_version(version)).unwrap();
+        Ok(R::decode(&mut bytes, version).unwrap())
     }
 
     async fn metadata(&mut self) -> io::Result<MetadataResponse> {
         let request = MetadataRequest::default().with_topics(None);
-        self.call(ApiKey::Metadata, 8, &request).await
+        self.call(ApiKey::Metadata, 13, &request).await
     }
 
     /// The address of the only broker.
@@ -202,13 +205,18 @@ async fn large_batches_and_those_without_a_response_pass_with_and_without_tls() 
         let mut kafka = Kafka::connect(&bootstrap).await;
         let address = kafka.broker().await;
         let first = kafka.produce(200_000).await.unwrap();
-        kafka.send(ApiKey::Produce, 8, &produce(0, 1)).await.unwrap();
+        kafka.send(ApiKey::Produce, 9, &produce(0, 1)).await.unwrap();
         assert_eq!(kafka.broker().await, address);
         assert_eq!(kafka.produce(1).await, Ok(first + 2));
 
         let request = FindCoordinatorRequest::default().with_key("billing".into());
         let found: FindCoordinatorResponse = kafka.call(ApiKey::FindCoordinator, 2, &request).await.unwrap();
         assert_eq!(format!("{}:{}", found.host, found.port), address);
+        // This response is larger than the head of other messages.
+        let request = FindCoordinatorRequest::default().with_coordinator_keys(vec!["billing".into(); 2000]);
+        let found: FindCoordinatorResponse = kafka.call(ApiKey::FindCoordinator, 4, &request).await.unwrap();
+        let last = &found.coordinators[1999];
+        assert_eq!(format!("{}:{}", last.host, last.port), address);
 
         kafka
             .send(ApiKey::Produce, 8, &produce(0, 200_000))

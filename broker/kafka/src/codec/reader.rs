@@ -19,7 +19,7 @@ pub enum DecodeError {
     /// A string is not UTF-8.
     #[error("`{0}` is not UTF-8")]
     NotUtf8(&'static str),
-    /// A varint has more than 31 bits.
+    /// A varint has more than 31 bits, or the length of a string more than 15.
     #[error("the length of `{0}` is too large")]
     TooLong(&'static str),
     /// The arrays exceed [`MAX_ELEMENTS`].
@@ -28,10 +28,10 @@ pub enum DecodeError {
 }
 
 /// Takes fields from the front of a request. Each method gets the field's name, for the error.
-#[derive(Debug)]
+#[derive(Debug, Clone, Default)]
 pub struct Reader {
     rest: Bytes,
-    elements_left: usize,
+    elements: usize,
     string_bytes: usize,
     is_flexible: bool,
 }
@@ -53,7 +53,7 @@ impl Reader {
     pub fn new(request: Bytes) -> Self {
         Self {
             rest: request,
-            elements_left: MAX_ELEMENTS,
+            elements: 0,
             string_bytes: 0,
             is_flexible: false,
         }
@@ -71,7 +71,10 @@ impl Reader {
         if !self.is_flexible {
             return Ok(());
         }
-        for _ in 0..self.varint("tagged_fields")? {
+        let count = self.varint("tagged_fields")?;
+        // They take no memory, but millions of them would take time.
+        self.count_elements("tagged_fields", count.unsigned_abs() as usize)?;
+        for _ in 0..count {
             self.varint("tag")?;
             let length = self.varint("tagged_field")?;
             self.take("tagged_field", length)?;
@@ -96,6 +99,9 @@ impl Reader {
         } else {
             self.i16(field)?.into()
         };
+        if length > i16::MAX.into() {
+            return Err(DecodeError::TooLong(field));
+        }
         let Some(bytes) = self.take(field, length)? else {
             return Ok(None);
         };
@@ -104,18 +110,41 @@ impl Reader {
         Ok(Some(text.to_owned()))
     }
 
-    /// Bytes with a length of 32 bits. They share the request's memory, so copy what outlives the request.
+    /// Bytes, after their length. They share the request's memory, so copy what outlives the request.
     pub fn bytes(&mut self, field: &'static str) -> Result<Bytes, DecodeError> {
         self.nullable_bytes(field)?.ok_or(DecodeError::Null(field))
     }
 
     /// Bytes, or `None` for a negative length.
     pub fn nullable_bytes(&mut self, field: &'static str) -> Result<Option<Bytes>, DecodeError> {
-        let length = self.i32(field)?;
+        let length = self.count(field)?;
         self.take(field, length)
     }
 
-    /// An array, whose elements `element` reads.
+    /// An array of structures, whose fields `fields` reads.
+    pub fn structs<T>(
+        &mut self,
+        field: &'static str,
+        fields: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Vec<T>, DecodeError> {
+        self.nullable_structs(field, fields)?
+            .ok_or(DecodeError::Null(field))
+    }
+
+    /// An array of structures, or `None` for a negative count.
+    pub fn nullable_structs<T>(
+        &mut self,
+        field: &'static str,
+        mut fields: impl FnMut(&mut Self) -> Result<T, DecodeError>,
+    ) -> Result<Option<Vec<T>>, DecodeError> {
+        self.nullable_array(field, |body| {
+            let element = fields(body)?;
+            body.skip_tagged_fields()?;
+            Ok(element)
+        })
+    }
+
+    /// An array whose elements have no tagged fields, such as numbers and strings.
     pub fn array<T>(
         &mut self,
         field: &'static str,
@@ -137,10 +166,7 @@ impl Reader {
         if count > self.rest.len() {
             return Err(DecodeError::Truncated(field));
         }
-        self.elements_left = self
-            .elements_left
-            .checked_sub(count)
-            .ok_or(DecodeError::TooManyElements(field))?;
+        self.count_elements(field, count)?;
         let mut elements = Vec::with_capacity(count);
         for _ in 0..count {
             elements.push(element(self)?);
@@ -164,7 +190,15 @@ impl Reader {
 
     /// About how much memory the fields that were read take, with their part of the response. It leaves out [`Self::bytes`].
     pub fn memory_bytes(&self) -> usize {
-        (MAX_ELEMENTS - self.elements_left) * ELEMENT_BYTES + 2 * self.string_bytes
+        self.elements * ELEMENT_BYTES + 2 * self.string_bytes
+    }
+
+    fn count_elements(&mut self, field: &'static str, count: usize) -> Result<(), DecodeError> {
+        if count > MAX_ELEMENTS - self.elements {
+            return Err(DecodeError::TooManyElements(field));
+        }
+        self.elements += count;
+        Ok(())
     }
 
     /// An unsigned varint.
@@ -214,9 +248,15 @@ mod tests {
         reader.skip_tagged_fields().unwrap();
         assert_eq!(reader.nullable_string("a"), Ok(None));
         assert_eq!(reader.string("b"), Ok("x".repeat(128)));
-        for too_long in [vec![0xff; 6], vec![0xff, 0xff, 0xff, 0xff, 8]] {
+        for too_long in [
+            vec![0xff; 6],
+            vec![0xff, 0xff, 0xff, 0xff, 8],
+            vec![0x81, 0x80, 2],
+        ] {
             assert_eq!(flexible(too_long).string("c"), Err(DecodeError::TooLong("c")));
         }
+        let many_tags = flexible(vec![0x81, 0x80, 1]).skip_tagged_fields();
+        assert_eq!(many_tags, Err(DecodeError::TooManyElements("tagged_fields")));
     }
 
     #[test]

@@ -48,7 +48,7 @@ impl Writer {
     }
 
     /// The error code of an outcome, and then its message or null.
-    pub fn outcome_with_message(&mut self, outcome: &Result<(), Refusal>) {
+    pub fn outcome_with_message<T>(&mut self, outcome: &Result<T, Refusal>) {
         let refusal = outcome.as_ref().err();
         self.error(refusal.map_or(ErrorCode::None, |refusal| refusal.code));
         self.nullable_string(refusal.map(|refusal| &*refusal.message));
@@ -89,7 +89,18 @@ impl Writer {
         }
     }
 
-    /// An array, whose elements `element` writes.
+    /// An array of structures, whose fields `fields` writes.
+    pub fn structs<I>(&mut self, elements: I, mut fields: impl FnMut(&mut Self, I::Item))
+    where
+        I: IntoIterator<IntoIter: ExactSizeIterator>,
+    {
+        self.array(elements, |out, element| {
+            fields(out, element);
+            out.no_tagged_fields();
+        });
+    }
+
+    /// An array whose elements have no tagged fields, such as numbers and strings.
     pub fn array<I>(&mut self, elements: I, mut element: impl FnMut(&mut Self, I::Item))
     where
         I: IntoIterator<IntoIter: ExactSizeIterator>,

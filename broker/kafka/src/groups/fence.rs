@@ -11,7 +11,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 
-use super::{Group, Groups, Now, Step, rebalance::Phase};
+use super::{ClassicGroup, Group, Groups, Now, Step, rebalance::Phase};
 use crate::ErrorCode;
 
 /// A consumer's assignment of version 0, without topics and without user data.
@@ -31,7 +31,8 @@ impl<W> Groups<W> {
     /// commit for as long as one of its topics is missing.
     pub fn renew_fences(&mut self, now: Now) {
         for group in self.groups.values_mut() {
-            if group.is_fenced(now)
+            if let Group::Classic(group) = group
+                && group.is_fenced(now)
                 && let Some(fence) = &mut group.fence
             {
                 fence.renewed_at = now.session;
@@ -40,7 +41,7 @@ impl<W> Groups<W> {
     }
 }
 
-impl<W> Group<W> {
+impl<W> ClassicGroup<W> {
     pub(super) fn is_fenced(&self, now: Now) -> bool {
         self.fence
             .as_ref()
@@ -49,8 +50,11 @@ impl<W> Group<W> {
 
     /// Removes all members if one subscribes to this topic.
     pub(super) fn fence(&mut self, topic: &str, step: &mut Step<'_, W>) {
-        self.used_at_ms = step.now.wall_ms;
-        if !self.topics().contains(topic) {
+        if !self
+            .members
+            .values()
+            .any(|member| member.profile.topics.contains(topic))
+        {
             return;
         }
         let sessions = self

@@ -1,370 +1,181 @@
-//! One classic group, and how it takes the requests of its members. [`super::rebalance`] has the changes of its phase.
+//! A group of either protocol, and what the two have in common. A group without members takes the protocol of the next one that joins.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    time::Duration,
-};
-
-use bytes::Bytes;
+use std::{collections::BTreeSet, time::Duration};
 
 use super::{
-    Answer, Client, MAX_IDLE, MAX_IDLE_WITHOUT_OFFSETS, MAX_MEMBERS, Now, Step,
-    fence::Fence,
-    member::{CONSUMER, MEMBER_BYTES, Member, Profile},
-    rebalance::Phase,
-    stored,
+    MAX_IDLE, MAX_IDLE_WITHOUT_OFFSETS, Now, Step, classic::ClassicGroup, consumer::ConsumerGroup,
+    member::CONSUMER,
 };
 use crate::{
     ErrorCode,
-    messages::{
-        describe_groups::{DescribedGroup, DescribedMember},
-        join_group::{JoinGroupRequest, JoinGroupResponse},
-        member::{MemberRef, Membership},
-        sync_group::SyncGroupRequest,
-    },
+    messages::member::{MemberRef, Membership},
 };
 
 /// The memory of a group without members, with the longest id and protocol type.
-const GROUP_BYTES: u64 = 1024;
-const MAX_PROTOCOL_TYPE_BYTES: usize = 255;
+pub(super) const GROUP_BYTES: u64 = 1024;
 
-/// A group. Its members compute the assignment, so eager and cooperative rebalancing are the same here.
+/// A group.
 #[derive(Debug)]
-pub struct Group<W> {
-    pub(super) phase: Phase,
-    pub(super) generation: i32,
-    pub(super) protocol_type: String,
-    /// The assignor of this generation.
-    pub(super) protocol: String,
-    /// The id of the member that computes the assignment of this generation.
-    pub(super) leader: String,
-    pub(super) members: BTreeMap<String, Member<W>>,
-    /// The ids that were given out with `MemberIdRequired`, and until when they may join.
-    pub(super) pending: BTreeMap<String, Duration>,
-    /// When it last had a member or a commit, in milliseconds since 1970.
-    pub(super) used_at_ms: i64,
-    /// Set by the last restore of one of its topics.
-    pub(super) fence: Option<Fence>,
-    /// Whether the fence has emptied a part of the last assignment.
-    pub(super) withholds_partitions: bool,
-}
-
-/// A join that was admitted.
-struct Admitted {
-    member_id: String,
-    /// The id under which the group has the member so far. It differs if a static member has restarted.
-    former_id: Option<String>,
-    profile: Profile,
+pub enum Group<W> {
+    /// Its members compute the assignment. A group that only ever had commits is classic too.
+    Classic(ClassicGroup<W>),
+    /// The coordinator computes the assignment (KIP-848).
+    Consumer(ConsumerGroup),
 }
 
 impl<W> Group<W> {
     pub(super) const fn new(used_at_ms: i64) -> Self {
-        Self {
-            phase: Phase::Empty,
-            generation: 0,
-            protocol_type: String::new(),
-            protocol: String::new(),
-            leader: String::new(),
-            members: BTreeMap::new(),
-            pending: BTreeMap::new(),
-            used_at_ms,
-            fence: None,
-            withholds_partitions: false,
+        Self::Classic(ClassicGroup::new(used_at_ms))
+    }
+
+    /// The group, if it has the classic protocol.
+    pub const fn classic(&self) -> Option<&ClassicGroup<W>> {
+        match self {
+            Self::Classic(group) => Some(group),
+            Self::Consumer(_) => None,
+        }
+    }
+
+    /// The group, if it has the consumer protocol.
+    pub const fn consumer(&self) -> Option<&ConsumerGroup> {
+        match self {
+            Self::Classic(_) => None,
+            Self::Consumer(group) => Some(group),
+        }
+    }
+
+    /// The `group.protocol` of its members.
+    pub const fn kind(&self) -> &'static str {
+        match self {
+            Self::Classic(_) => "classic",
+            Self::Consumer(_) => "consumer",
+        }
+    }
+
+    /// Kafka's name of its state.
+    pub fn state(&self) -> &'static str {
+        match self {
+            Self::Classic(group) => group.phase.name(),
+            Self::Consumer(group) => group.state(),
         }
     }
 
     /// `consumer` for consumers; empty if the group only ever had commits.
     pub fn protocol_type(&self) -> &str {
-        &self.protocol_type
+        match self {
+            Self::Classic(group) => &group.protocol_type,
+            Self::Consumer(_) => CONSUMER,
+        }
     }
 
     /// Whether any member has joined.
     pub fn has_members(&self) -> bool {
-        !self.members.is_empty()
+        match self {
+            Self::Classic(group) => group.has_members(),
+            Self::Consumer(group) => group.has_members(),
+        }
     }
 
     /// Whether it has members whose topics are unknown, because they are no consumers.
     pub fn has_opaque_members(&self) -> bool {
-        self.has_members() && self.protocol_type != CONSUMER
+        self.has_members() && self.protocol_type() != CONSUMER
     }
 
     /// The topics that any member subscribes to.
     pub fn topics(&self) -> BTreeSet<&str> {
-        let topics = self.members.values().flat_map(|member| &member.profile.topics);
-        topics.map(String::as_str).collect()
+        self.subscriptions().map(|(_, topic)| topic).collect()
     }
 
     /// The topics that one member subscribes to.
-    pub fn topics_of(&self, member_id: &str) -> impl Iterator<Item = &str> {
-        let member = self.members.get(member_id).into_iter();
-        member.flat_map(|member| member.profile.topics.iter().map(String::as_str))
+    pub fn topics_of(&self, member_id: &str) -> Box<dyn Iterator<Item = &str> + '_> {
+        match self {
+            Self::Classic(group) => {
+                let member = group.members.get(member_id).into_iter();
+                Box::new(member.flat_map(|member| member.profile.topics.iter().map(String::as_str)))
+            }
+            Self::Consumer(group) => {
+                let member = group.members.get(member_id).into_iter();
+                Box::new(member.flat_map(|member| member.profile().topics()))
+            }
+        }
     }
 
     /// The id of each member with each of its topics.
     pub fn subscriptions(&self) -> impl Iterator<Item = (&str, &str)> {
-        let ids = self.members.keys().map(String::as_str);
-        ids.flat_map(|id| self.topics_of(id).map(move |topic| (id, topic)))
+        let ids = match self {
+            Self::Classic(group) => Vec::from_iter(group.members.keys()),
+            Self::Consumer(group) => Vec::from_iter(group.members.keys()),
+        };
+        ids.into_iter()
+            .flat_map(|id| self.topics_of(id).map(move |topic| (id.as_str(), topic)))
     }
 
     /// When the group was created, last became empty or last committed, in milliseconds since 1970.
     pub const fn used_at_ms(&self) -> i64 {
-        self.used_at_ms
+        match self {
+            Self::Classic(group) => group.used_at_ms,
+            Self::Consumer(group) => group.used_at_ms,
+        }
     }
 
     /// Whether the group has been idle for so long that it has to be deleted.
     pub fn has_expired(&self, now: Now, has_offsets: bool) -> bool {
-        let idle = Duration::from_millis(
-            now.wall_ms
-                .saturating_sub(self.used_at_ms)
-                .try_into()
-                .unwrap_or(0),
-        );
-        self.is_unused()
-            && idle
-                >= if has_offsets {
-                    MAX_IDLE
-                } else {
-                    MAX_IDLE_WITHOUT_OFFSETS
-                }
+        let idle_ms = now.wall_ms.saturating_sub(self.used_at_ms());
+        let limit = if has_offsets {
+            MAX_IDLE
+        } else {
+            MAX_IDLE_WITHOUT_OFFSETS
+        };
+        self.is_unused() && Duration::from_millis(idle_ms.try_into().unwrap_or(0)) >= limit
     }
 
-    /// The group as DescribeGroups shows it.
-    pub fn describe(&self) -> DescribedGroup {
-        let is_stable = self.phase == Phase::Stable;
-        let if_stable = |bytes: Option<&Bytes>| match bytes {
-            Some(bytes) if is_stable => bytes.clone(),
-            Some(_) | None => Bytes::new(),
-        };
-        let members = self.members.iter().map(|(id, member)| DescribedMember {
-            member: MemberRef {
-                member_id: id.clone(),
-                instance_id: member.profile.instance_id.clone(),
-            },
-            client_id: member.profile.client_id.clone(),
-            client_host: member.profile.client_host.clone(),
-            metadata: if_stable(member.profile.metadata(&self.protocol)),
-            assignment: if_stable(Some(&member.assignment)),
-        });
-        DescribedGroup {
-            state: self.phase.name(),
-            protocol_type: self.protocol_type.clone(),
-            protocol: if is_stable { &self.protocol } else { "" }.to_owned(),
-            members: members.collect(),
+    pub(super) const fn set_used_at(&mut self, time_ms: i64) {
+        match self {
+            Self::Classic(group) => group.used_at_ms = time_ms,
+            Self::Consumer(group) => group.used_at_ms = time_ms,
         }
     }
 
     pub(super) fn is_unused(&self) -> bool {
-        self.members.is_empty() && self.pending.is_empty()
+        match self {
+            Self::Classic(group) => group.is_unused(),
+            Self::Consumer(group) => !group.has_members(),
+        }
     }
 
     pub(super) fn bytes(&self) -> u64 {
-        let members = self.members.values().map(Member::bytes).sum::<u64>();
-        GROUP_BYTES + members + self.pending.len() as u64 * MEMBER_BYTES
-    }
-
-    pub(super) fn join(
-        &mut self,
-        request: JoinGroupRequest,
-        client: Client,
-        waiter: W,
-        step: &mut Step<'_, W>,
-    ) {
-        let admitted = match self.admit(&request, &client, step.room) {
-            Ok(admitted) => admitted,
-            Err(error) => return step.answers.push((waiter, Answer::Refused(error))),
-        };
-        // A client whose first join times out would otherwise leave a member behind with each try.
-        if request.takes_id_first && request.member == MemberRef::default() {
-            let expires = step.now.session + admitted.profile.session_timeout();
-            self.pending.insert(admitted.member_id.clone(), expires);
-            let response = JoinGroupResponse::refused(ErrorCode::MemberIdRequired, admitted.member_id);
-            return step.answers.push((waiter, Answer::Joined(response)));
-        }
-        self.protocol_type = request.protocol_type;
-        self.enter(admitted, waiter, step);
-    }
-
-    /// Checks a join, and changes nothing.
-    fn admit(&self, request: &JoinGroupRequest, client: &Client, room: u64) -> Result<Admitted, ErrorCode> {
-        let mut profile = Profile::new(request, client)?;
-        let MemberRef {
-            member_id,
-            instance_id,
-        } = &request.member;
-        let is_pending = instance_id.is_none() && self.pending.contains_key(member_id);
-        let (member_id, former_id) = if member_id.is_empty() {
-            let former_id = instance_id.as_deref().and_then(|instance| self.id_of(instance));
-            (client.new_member_id(instance_id.as_deref()), former_id.cloned())
-        } else if is_pending {
-            (member_id.clone(), None)
-        } else {
-            profile.instance_id = self.find(&request.member)?.profile.instance_id.clone();
-            (member_id.clone(), Some(member_id.clone()))
-        };
-        let others = || {
-            self.members
-                .iter()
-                .filter(|(id, _)| Some(*id) != former_id.as_ref())
-        };
-        let is_shared = |name: &str| others().all(|(_, other)| other.profile.metadata(name).is_some());
-        if request.protocol_type.len() > MAX_PROTOCOL_TYPE_BYTES
-            || (self.has_members() && request.protocol_type != self.protocol_type)
-            || !profile.protocols.iter().any(|offered| is_shared(&offered.name))
-        {
-            return Err(ErrorCode::InconsistentGroupProtocol);
-        }
-        let former = former_id.as_ref().and_then(|id| self.members.get(id));
-        let is_full = self.members.len() + self.pending.len() >= MAX_MEMBERS;
-        let growth = profile
-            .bytes()
-            .saturating_sub(former.map_or(0, |former| former.profile.bytes()));
-        if growth > room || (is_full && former.is_none() && !is_pending) {
-            return Err(ErrorCode::GroupMaxSizeReached);
-        }
-        Ok(Admitted {
-            member_id,
-            former_id,
-            profile,
-        })
-    }
-
-    fn enter(&mut self, admitted: Admitted, waiter: W, step: &mut Step<'_, W>) {
-        let Admitted {
-            member_id,
-            former_id,
-            profile,
-        } = admitted;
-        self.pending.remove(&member_id);
-        let has_restarted = former_id.as_ref().is_some_and(|former| *former != member_id);
-        let superseded = if has_restarted {
-            ErrorCode::FencedInstanceId
-        } else {
-            ErrorCode::RebalanceInProgress
-        };
-        let former = former_id.as_ref().and_then(|id| self.expel(id, superseded, step));
-        let keeps_generation = former.as_ref().is_some_and(|former| match self.phase {
-            // After a restart the metadata lacks the partitions that the member had, so only its topics are compared.
-            Phase::Stable if has_restarted => {
-                former.profile.topics == profile.topics && profile.metadata(&self.protocol).is_some()
-            }
-            // The leader joins when it wants a new assignment, for example because a topic has appeared.
-            Phase::Stable => former.profile.protocols == profile.protocols && member_id != self.leader,
-            Phase::Completing { .. } => former.profile.protocols == profile.protocols && !has_restarted,
-            Phase::Empty | Phase::Preparing { .. } => false,
-        });
-        let may_have_former_positions = match &former {
-            Some(former) => former.may_have_former_positions,
-            None => self.is_fenced(step.now),
-        };
-        let assignment = former.map(|former| former.assignment).unwrap_or_default();
-        let mut member = Member::new(profile, assignment, step.now.session);
-        member.may_have_former_positions = may_have_former_positions;
-        self.members.insert(member_id.clone(), member);
-        if !keeps_generation || (self.withholds_partitions && self.phase == Phase::Stable) {
-            self.begin_rebalance(step);
-            self.members
-                .entry(member_id)
-                .and_modify(|member| member.waiter = Some(waiter));
-            return self.advance(step);
-        }
-        // A leader that has restarted is told its former id as the leader's. So it computes no assignment, which would be ignored.
-        step.answers.push((waiter, self.joined(&member_id)));
-        if has_restarted {
-            if former_id.as_ref() == Some(&self.leader) {
-                self.leader = member_id;
-            }
-            step.to_store = Some(stored::encode_group(self));
+        match self {
+            Self::Classic(group) => group.bytes(),
+            Self::Consumer(group) => group.bytes(),
         }
     }
 
-    pub(super) fn sync(&mut self, request: SyncGroupRequest, waiter: W, step: &mut Step<'_, W>) {
-        let phase = self.phase;
-        let member = match self.renew(&request.membership, step.now) {
-            Ok(member) => member,
-            Err(error) => return step.answers.push((waiter, Answer::Refused(error))),
-        };
-        let rebalancing = Answer::Refused(ErrorCode::RebalanceInProgress);
-        match phase {
-            Phase::Empty | Phase::Preparing { .. } => step.answers.push((waiter, rebalancing)),
-            Phase::Stable => {
-                member.may_have_former_positions = false;
-                step.answers
-                    .push((waiter, Answer::Assigned(member.assignment.clone())));
-            }
-            Phase::Completing { .. } => {
-                let superseded = member.waiter.replace(waiter);
-                step.answers
-                    .extend(superseded.map(|former| (former, rebalancing)));
-                if request.membership.member.member_id == self.leader {
-                    self.assign(request.assignments.into_iter().collect(), step);
-                }
-            }
+    /// Whether [`Self::tick`] may have something to do.
+    pub(super) fn is_due(&self, now: Duration) -> bool {
+        match self {
+            Self::Classic(group) => group.is_due(now),
+            Self::Consumer(group) => group.expired(now).next().is_some(),
         }
     }
 
-    pub(super) fn heartbeat(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        self.renew(membership, now)?;
-        match self.phase {
-            Phase::Preparing { .. } => Err(ErrorCode::RebalanceInProgress),
-            Phase::Empty | Phase::Completing { .. } | Phase::Stable => Ok(()),
+    pub(super) fn tick(&mut self, step: &mut Step<'_, W>) {
+        match self {
+            Self::Classic(group) => group.tick(step),
+            Self::Consumer(group) => group.tick(step),
         }
     }
 
     pub(super) fn leave(&mut self, member: &MemberRef, step: &mut Step<'_, W>) -> Result<(), ErrorCode> {
-        if self.pending.remove(&member.member_id).is_some() {
-            return Ok(());
+        match self {
+            Self::Classic(group) => group.leave(member, step),
+            Self::Consumer(group) => group.leave(member, step),
         }
-        let member_id = match &member.instance_id {
-            Some(instance) if member.member_id.is_empty() => {
-                self.id_of(instance).ok_or(ErrorCode::UnknownMemberId)?.clone()
-            }
-            Some(_) | None => self.find(member).map(|_| member.member_id.clone())?,
-        };
-        self.expel(&member_id, ErrorCode::UnknownMemberId, step);
-        self.begin_rebalance(step);
-        self.advance(step);
-        Ok(())
     }
 
     pub(super) fn admit_commit(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        if membership.generation >= 0 || self.has_members() || self.is_fenced(now) {
-            self.renew(membership, now)?;
+        match self {
+            Self::Classic(group) => group.admit_commit(membership, now),
+            Self::Consumer(group) => group.admit_commit(membership, now),
         }
-        // Members commit while a rebalance is prepared, before they give up their partitions. While it is completed, no member has a
-        // partition to commit. A cooperative member would commit its former positions when it gets an empty assignment.
-        if matches!(self.phase, Phase::Completing { .. }) || self.withholds_partitions {
-            return Err(ErrorCode::RebalanceInProgress);
-        }
-        self.used_at_ms = now.wall_ms;
-        Ok(())
-    }
-
-    /// Renews the session of a member of this generation.
-    fn renew(&mut self, membership: &Membership, now: Now) -> Result<&mut Member<W>, ErrorCode> {
-        self.find(&membership.member)?;
-        if membership.generation != self.generation {
-            return Err(ErrorCode::IllegalGeneration);
-        }
-        let member = self.members.get_mut(&membership.member.member_id);
-        let member = member.ok_or(ErrorCode::UnknownMemberId)?;
-        member.renew(now.session);
-        Ok(member)
-    }
-
-    fn find(&self, wanted: &MemberRef) -> Result<&Member<W>, ErrorCode> {
-        match (self.members.get(&wanted.member_id), &wanted.instance_id) {
-            (Some(member), None) => Ok(member),
-            (Some(member), instance) if member.profile.instance_id == *instance => Ok(member),
-            (_, Some(instance)) if self.id_of(instance).is_some() => Err(ErrorCode::FencedInstanceId),
-            _ => Err(ErrorCode::UnknownMemberId),
-        }
-    }
-
-    /// The member id that a static member has now.
-    fn id_of(&self, instance_id: &str) -> Option<&String> {
-        let mut members = self.members.iter();
-        members.find_map(|(id, member)| {
-            (member.profile.instance_id.as_deref() == Some(instance_id)).then_some(id)
-        })
     }
 }

@@ -18,7 +18,7 @@ const MAX_PROTOCOLS: usize = 8;
 /// The memory of a member with its id, in a tree whose nodes may be half empty.
 pub(super) const MEMBER_BYTES: u64 = 768;
 /// The memory of a text or a list's element apart from its bytes.
-const ELEMENT_BYTES: usize = 64;
+pub(super) const ELEMENT_BYTES: usize = 64;
 
 /// Who sends a join.
 #[derive(Debug, Clone, Default)]
@@ -109,7 +109,7 @@ impl Profile {
     }
 }
 
-fn millis(millis: i32) -> Duration {
+pub(super) fn millis(millis: i32) -> Duration {
     Duration::from_millis(millis.try_into().unwrap_or(0))
 }
 

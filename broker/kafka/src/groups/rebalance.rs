@@ -4,7 +4,7 @@ use std::{cmp::Reverse, collections::BTreeMap, time::Duration};
 
 use bytes::Bytes;
 
-use super::{Answer, Group, Step, member::Member, stored};
+use super::{Answer, ClassicGroup, Step, member::Member, stored};
 use crate::{
     ErrorCode,
     messages::{join_group::JoinGroupResponse, member::MemberRef},
@@ -44,7 +44,7 @@ impl Phase {
     }
 }
 
-impl<W> Group<W> {
+impl<W> ClassicGroup<W> {
     /// Whether [`Self::tick`] may have something to do.
     pub(super) fn is_due(&self, now: Duration) -> bool {
         matches!(self.phase, Phase::Preparing { .. })
@@ -138,7 +138,7 @@ impl<W> Group<W> {
         self.phase = Phase::Completing {
             deadline: self.deadline(step),
         };
-        self.answer_all(step, Self::joined);
+        self.answer_all(step, |group, id| Answer::Joined(group.joined(id)));
     }
 
     /// Takes the leader's assignment. A member that it leaves out gets an empty one.
@@ -172,7 +172,7 @@ impl<W> Group<W> {
     }
 
     /// The answer to a member's join in this generation.
-    pub(super) fn joined(&self, member_id: &str) -> Answer {
+    pub(super) fn joined(&self, member_id: &str) -> JoinGroupResponse {
         let shown = (member_id == self.leader).then_some(&self.members);
         let members = shown.into_iter().flatten().map(|(id, member)| {
             let ids = MemberRef {
@@ -188,14 +188,16 @@ impl<W> Group<W> {
                     .unwrap_or_default(),
             )
         });
-        Answer::Joined(JoinGroupResponse {
+        JoinGroupResponse {
             error: ErrorCode::None,
             generation: self.generation,
+            protocol_type: Some(self.protocol_type.clone()),
             protocol: self.protocol.clone(),
             leader: self.leader.clone(),
+            skips_assignment: false,
             member_id: member_id.to_owned(),
             members: members.collect(),
-        })
+        }
     }
 
     /// Answers the members that wait. Their sessions begin again.

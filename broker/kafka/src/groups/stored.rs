@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use super::{
-    Group, Now,
+    ClassicGroup, ConsumerGroup, Group, Now,
     member::{Member, Profile, subscribed_topics},
     rebalance::Phase,
 };
@@ -18,14 +18,21 @@ use crate::{
 const CLASSIC: i8 = 1;
 /// The first byte of a committed offset's value.
 const COMMIT: i8 = 1;
+/// The first byte of the value that names a group's team.
+const TEAM: i8 = 4;
 
-/// Names the entry of a group, or that of one of its committed offsets.
+/// A key with its new value. An empty value deletes the key.
+pub type Change = (Vec<u8>, Vec<u8>);
+
+/// Names an entry of a group: its own, or that of a committed offset, a member or its team.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key<'a> {
     /// The group's id, of at most 255 bytes.
     pub group: &'a str,
     /// The topic, of at most 255 bytes, and the partition.
     pub partition: Option<(&'a str, i32)>,
+    /// The id of a member of the consumer protocol; empty in the key of the team.
+    pub(super) member: Option<&'a str>,
 }
 
 impl<'a> Key<'a> {
@@ -44,15 +51,35 @@ impl<'a> Key<'a> {
         [&Self::of_topic(group, topic)[..], &partition.to_be_bytes()].concat()
     }
 
+    /// The key of a member. No topic has an empty name, so it is not that of an offset.
+    pub(super) fn of_member(group: &str, member_id: &str) -> Vec<u8> {
+        [&Self::of_topic(group, "")[..], member_id.as_bytes()].concat()
+    }
+
+    /// The key of the group's team. No member has an empty id.
+    pub(super) fn of_team(group: &str) -> Vec<u8> {
+        Self::of_member(group, "")
+    }
+
+    /// Whether a key is that of a committed offset.
+    pub fn is_offset(key: &[u8]) -> bool {
+        Key::decode(key).is_some_and(|key| key.partition.is_some())
+    }
+
     /// Reads a key.
-    pub fn decode(mut key: &'a [u8]) -> Option<Self> {
-        let group = take_text(&mut key)?;
-        let partition = if key.is_empty() {
-            None
-        } else {
-            Some((take_text(&mut key)?, i32::from_be_bytes(key.try_into().ok()?)))
+    pub fn decode(mut rest: &'a [u8]) -> Option<Self> {
+        let mut key = Self {
+            group: take_text(&mut rest)?,
+            partition: None,
+            member: None,
         };
-        Some(Self { group, partition })
+        if !rest.is_empty() {
+            match take_text(&mut rest)? {
+                "" => key.member = Some(str::from_utf8(rest).ok()?),
+                topic => key.partition = Some((topic, i32::from_be_bytes(rest.try_into().ok()?))),
+            }
+        }
+        Some(key)
     }
 }
 
@@ -121,13 +148,29 @@ impl Commit {
     }
 }
 
-fn reader(value: &[u8], kind: i8) -> Option<Reader> {
+/// Whether a value from [`Groups::next_unstored`](super::Groups::next_unstored) is that of a classic group.
+pub fn is_classic(value: &[u8]) -> bool {
+    value.first() == Some(&CLASSIC.cast_unsigned())
+}
+
+pub(super) fn encode_team(team: &str) -> Vec<u8> {
+    let mut out = Writer::default();
+    out.i8(TEAM);
+    out.string(team);
+    out.into_chunks().concat()
+}
+
+pub(super) fn decode_team(value: &[u8]) -> Option<String> {
+    reader(value, TEAM)?.string("team").ok()
+}
+
+pub(super) fn reader(value: &[u8], kind: i8) -> Option<Reader> {
     let mut value = Reader::new(Bytes::copy_from_slice(value));
     (value.i8("kind") == Ok(kind)).then_some(value)
 }
 
 /// The value of a group that is stable or empty.
-pub(super) fn encode_group<W>(group: &Group<W>) -> Vec<u8> {
+pub(super) fn encode_group<W>(group: &ClassicGroup<W>) -> Vec<u8> {
     let mut out = Writer::default();
     out.i8(CLASSIC);
     out.i64(group.used_at_ms);
@@ -153,11 +196,14 @@ pub(super) fn encode_group<W>(group: &Group<W>) -> Vec<u8> {
 }
 
 pub(super) fn decode_group<W>(value: &[u8], now: Now) -> Option<Group<W>> {
-    read_group(&mut reader(value, CLASSIC)?, now).ok()
+    match reader(value, CLASSIC) {
+        Some(mut value) => read_group(&mut value, now).ok().map(Group::Classic),
+        None => ConsumerGroup::decode(value).map(Group::Consumer),
+    }
 }
 
-fn read_group<W>(value: &mut Reader, now: Now) -> Result<Group<W>, DecodeError> {
-    let mut group = Group::new(value.i64("used_at_ms")?);
+fn read_group<W>(value: &mut Reader, now: Now) -> Result<ClassicGroup<W>, DecodeError> {
+    let mut group = ClassicGroup::new(value.i64("used_at_ms")?);
     group.generation = value.i32("generation")?;
     group.protocol_type = value.string("protocol_type")?;
     group.protocol = value.string("protocol")?;

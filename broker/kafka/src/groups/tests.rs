@@ -2,19 +2,19 @@
 
 mod model;
 
-use super::{stored::Key, *};
+use super::*;
 use crate::{Writer, messages::join_group::Protocol};
 
-const GROUP: &str = "billing";
+pub(super) const GROUP: &str = "billing";
 const SESSION_MS: i32 = 10_000;
 const REBALANCE_MS: i32 = 30_000;
 
 /// A coordinator with its table. A waiter is the number of a client.
-struct World {
-    groups: Groups<usize>,
-    table: BTreeMap<Vec<u8>, Vec<u8>>,
-    now: Now,
-    room: u64,
+pub(super) struct World {
+    pub(super) groups: Groups<usize>,
+    pub(super) table: BTreeMap<Vec<u8>, Vec<u8>>,
+    pub(super) now: Now,
+    pub(super) room: u64,
     joins: u128,
 }
 
@@ -28,14 +28,14 @@ fn protocol(name: &str, topic: &str) -> Protocol {
     }
 }
 
-fn ids(member_id: &str, instance_id: Option<&str>) -> MemberRef {
+pub(super) fn ids(member_id: &str, instance_id: Option<&str>) -> MemberRef {
     MemberRef {
         member_id: member_id.to_owned(),
         instance_id: instance_id.map(str::to_owned),
     }
 }
 
-fn request(member: MemberRef) -> JoinGroupRequest {
+pub(super) fn request(member: MemberRef) -> JoinGroupRequest {
     JoinGroupRequest {
         group_id: GROUP.to_owned(),
         session_timeout_ms: SESSION_MS,
@@ -44,10 +44,11 @@ fn request(member: MemberRef) -> JoinGroupRequest {
         protocol_type: "consumer".to_owned(),
         protocols: vec![protocol("range", "orders")],
         takes_id_first: false,
+        can_skip_assignment: false,
     }
 }
 
-fn membership(generation: i32, member: MemberRef) -> Membership {
+pub(super) fn membership(generation: i32, member: MemberRef) -> Membership {
     Membership {
         group_id: GROUP.to_owned(),
         generation,
@@ -63,7 +64,7 @@ fn joined(answer: &Answer) -> &JoinGroupResponse {
 }
 
 impl World {
-    fn new() -> Self {
+    pub(super) fn new() -> Self {
         Self {
             groups: Groups::load([], Now::default()),
             table: BTreeMap::new(),
@@ -73,12 +74,12 @@ impl World {
         }
     }
 
-    fn answers(&mut self) -> BTreeMap<usize, Answer> {
-        let store = |id: &str, value: &[u8]| {
-            self.table.insert(Key::of_group(id), value.to_vec());
-            Ok::<_, ()>(true)
-        };
-        assert_eq!(self.groups.store(store), Ok(true));
+    pub(super) fn answers(&mut self) -> BTreeMap<usize, Answer> {
+        while let Some((group_id, changes)) = self.groups.next_unstored() {
+            self.table.extend(changes);
+            self.groups.mark_stored(&group_id);
+        }
+        self.table.retain(|_, value| !value.is_empty());
         let sizes = self.groups.iter().map(|(_, group)| group.bytes());
         assert_eq!(self.groups.bytes(), sizes.sum::<u64>());
         let answers = self.groups.take_answers();
@@ -88,7 +89,7 @@ impl World {
         by_waiter
     }
 
-    fn join(&mut self, waiter: usize, request: JoinGroupRequest) -> BTreeMap<usize, Answer> {
+    pub(super) fn join(&mut self, waiter: usize, request: JoinGroupRequest) -> BTreeMap<usize, Answer> {
         self.joins += 1;
         let client = Client {
             random: self.joins,
@@ -106,26 +107,27 @@ impl World {
     ) -> BTreeMap<usize, Answer> {
         let request = SyncGroupRequest {
             membership,
+            protocol: Default::default(),
             assignments,
         };
         self.groups.sync(request, waiter, self.now, self.room);
         self.answers()
     }
 
-    fn pass(&mut self, millis: i32) -> BTreeMap<usize, Answer> {
+    pub(super) fn pass(&mut self, millis: i32) -> BTreeMap<usize, Answer> {
         self.now.session += Duration::from_millis(millis.try_into().unwrap());
         self.now.wall_ms += i64::from(millis);
         self.groups.tick(self.now);
         self.answers()
     }
 
-    fn fail_over(&mut self) {
+    pub(super) fn fail_over(&mut self) {
         let entries = self.table.iter().map(|(key, value)| (&key[..], &value[..]));
         self.groups = Groups::load(entries, self.now);
     }
 
     /// Makes a stable group. Each member is assigned its own id. The leader is first.
-    fn stable<const N: usize>(&mut self, instances: [Option<&str>; N]) -> [Membership; N] {
+    pub(super) fn stable<const N: usize>(&mut self, instances: [Option<&str>; N]) -> [Membership; N] {
         for (waiter, instance) in instances.iter().enumerate() {
             assert!(self.join(waiter, request(ids("", *instance))).is_empty());
         }
@@ -212,6 +214,26 @@ fn a_static_member_restarts_without_a_rebalance_and_fences_its_former_self() {
     assert_eq!(world.commit(&former), Err(ErrorCode::FencedInstanceId));
     assert_eq!(world.groups.leave(GROUP, &ids("", Some("a")), world.now), Ok(()));
     assert_eq!(world.heartbeat(&other), Err(ErrorCode::RebalanceInProgress));
+}
+
+#[test]
+fn a_restarted_leader_that_can_skip_the_assignment_learns_that_it_leads() {
+    let mut world = World::new();
+    world.stable([Some("a"), Some("b")]);
+    let join = JoinGroupRequest {
+        can_skip_assignment: true,
+        ..request(ids("", Some("a")))
+    };
+    let response = joined(&world.join(2, join)[&2]).clone();
+    assert_eq!(response.leader, response.member_id);
+    assert_eq!(
+        (
+            response.generation,
+            response.members.len(),
+            response.skips_assignment
+        ),
+        (1, 2, true)
+    );
 }
 
 #[test]
@@ -309,7 +331,7 @@ fn the_idle_time_counts_from_the_last_member_or_commit_under_any_coordinator() {
         [true, false].map(|offsets| world.group().has_expired(world.now, offsets)),
         [false, true]
     );
-    let commit = stored::Commit {
+    let commit = Commit {
         committed: crate::messages::offset_commit::CommittedOffset {
             offset: 7,
             metadata: "m".to_owned(),
@@ -320,7 +342,7 @@ fn the_idle_time_counts_from_the_last_member_or_commit_under_any_coordinator() {
             catalogue_version: 2,
         },
     };
-    assert_eq!(stored::Commit::decode(&commit.encode()).as_ref(), Some(&commit));
+    assert_eq!(Commit::decode(&commit.encode()).as_ref(), Some(&commit));
     world
         .table
         .insert(Key::of_partition(GROUP, "orders", 0), commit.encode());

@@ -20,7 +20,7 @@ pub struct ChangeAclsRequest(pub usize);
 
 impl Decode for ChangeAclsRequest {
     fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        let acls = body.array("acls", |body| {
+        let acls = body.structs("acls", |body| {
             body.i8("resource_type")?;
             body.nullable_string("resource_name")?;
             if version >= 1 {
@@ -58,8 +58,8 @@ impl Encode for AclsResponse {
         out.no_throttle();
         match *self {
             Self::Describe => refuse(out, true),
-            Self::Create(ChangeAclsRequest(count)) => out.array(0..count, |out, _| refuse(out, false)),
-            Self::Delete(ChangeAclsRequest(count)) => out.array(0..count, |out, _| refuse(out, true)),
+            Self::Create(ChangeAclsRequest(count)) => out.structs(0..count, |out, _| refuse(out, false)),
+            Self::Delete(ChangeAclsRequest(count)) => out.structs(0..count, |out, _| refuse(out, true)),
         }
     }
 }

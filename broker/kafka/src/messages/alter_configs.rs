@@ -30,11 +30,11 @@ impl AlterConfigsRequest {
         body: &mut Reader,
         operation: fn(&mut Reader) -> Result<Operation, DecodeError>,
     ) -> Result<Self, DecodeError> {
-        let resources = body.array("resources", |body| {
+        let resources = body.structs("resources", |body| {
             Ok(AlteredResource {
                 kind: body.i8("resource_type")?,
                 name: body.string("resource_name")?,
-                changes: body.array("configs", |body| Ok((body.string("name")?, operation(body)?)))?,
+                changes: body.structs("configs", |body| Ok((body.string("name")?, operation(body)?)))?,
             })
         })?;
         Ok(Self {
@@ -79,7 +79,7 @@ pub struct AlterConfigsResponse(pub Vec<(i8, String, Result<(), Refusal>)>);
 impl Encode for AlterConfigsResponse {
     fn encode(&self, out: &mut Writer, _: i16) {
         out.no_throttle();
-        out.array(&self.0, |out, (kind, name, outcome)| {
+        out.structs(&self.0, |out, (kind, name, outcome)| {
             out.outcome_with_message(outcome);
             out.i8(*kind);
             out.string(name);

@@ -11,19 +11,14 @@ pub struct ApiVersionsResponse {
 
 impl Encode for ApiVersionsResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
-        if version >= 3 {
-            out.begin_flexible();
-        }
         out.error(self.error);
-        out.array(ApiKey::ALL, |out, api| {
+        out.structs(ApiKey::ALL, |out, api| {
             out.i16(api.code());
             out.i16(*api.versions().start());
             out.i16(*api.versions().end());
-            out.no_tagged_fields();
         });
         if version >= 1 {
             out.no_throttle();
         }
-        out.no_tagged_fields();
     }
 }

@@ -34,22 +34,25 @@ pub fn collect<T>(values: impl IntoIterator<Item = (String, i32, T)>) -> ByTopic
     topics
 }
 
-/// `None` for a null array.
-pub(super) fn decode<T>(
-    body: &mut Reader,
-    mut value: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
-) -> Result<Option<ByTopic<T>>, DecodeError> {
-    body.nullable_array("topics", |body| {
+/// Reads topics with the bare numbers of their partitions. `None` for a null array.
+pub(crate) fn decode_numbers(body: &mut Reader) -> Result<Option<ByTopic<()>>, DecodeError> {
+    body.nullable_structs("topics", |body| {
         Ok(Topic {
             name: body.string("name")?,
-            partitions: body.array("partitions", |body| {
-                Ok((body.i32("partition_index")?, value(body)?))
-            })?,
+            partitions: body.array("partitions", |body| Ok((body.i32("partition_index")?, ())))?,
         })
     })
 }
 
-pub(super) fn encode<T>(out: &mut Writer, topics: &ByTopic<T>, mut value: impl FnMut(&mut Writer, &T)) {
+/// Reads topics whose partitions are structures that begin with their number.
+pub(super) fn decode<T>(
+    body: &mut Reader,
+    mut value: impl FnMut(&mut Reader) -> Result<T, DecodeError>,
+) -> Result<ByTopic<T>, DecodeError> {
+    Topic::decode_all(body, |body| Ok((body.i32("partition_index")?, value(body)?)))
+}
+
+pub(crate) fn encode<T>(out: &mut Writer, topics: &ByTopic<T>, mut value: impl FnMut(&mut Writer, &T)) {
     Topic::encode_all(topics, out, |out, (index, each)| {
         out.i32(*index);
         value(out, each);

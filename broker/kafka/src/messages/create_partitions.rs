@@ -25,10 +25,10 @@ pub struct NewPartitions {
 impl Decode for CreatePartitionsRequest {
     fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
         let assignment = |body: &mut Reader| body.array("broker_ids", |body| body.i32("broker_id").map(drop));
-        let topics = body.array("topics", |body| {
+        let topics = body.structs("topics", |body| {
             let name = body.string("name")?;
             let count = body.i32("count")?;
-            let assignments = body.nullable_array("assignments", assignment)?;
+            let assignments = body.nullable_structs("assignments", assignment)?;
             Ok(NewPartitions {
                 name,
                 count,
@@ -51,7 +51,7 @@ pub struct CreatePartitionsResponse(pub Vec<(String, Result<(), Refusal>)>);
 impl Encode for CreatePartitionsResponse {
     fn encode(&self, out: &mut Writer, _: i16) {
         out.no_throttle();
-        out.array(&self.0, |out, (name, outcome)| {
+        out.structs(&self.0, |out, (name, outcome)| {
             out.string(name);
             out.outcome_with_message(outcome);
         });

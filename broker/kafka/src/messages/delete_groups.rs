@@ -20,7 +20,7 @@ pub struct DeleteGroupsResponse(pub Vec<(String, Result<(), ErrorCode>)>);
 impl Encode for DeleteGroupsResponse {
     fn encode(&self, out: &mut Writer, _: i16) {
         out.no_throttle();
-        out.array(&self.0, |out, (group_id, outcome)| {
+        out.structs(&self.0, |out, (group_id, outcome)| {
             out.string(group_id);
             out.outcome(outcome);
         });

@@ -1,11 +1,15 @@
 //! DescribeConfigs: the configuration of topics and brokers.
 
+use std::borrow::Cow;
+
 use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
 
 /// The type of a resource that is a topic.
 pub const TOPIC: i8 = 2;
 /// The type of a resource that is a broker.
 pub const BROKER: i8 = 4;
+/// Says that the type of a setting is not told.
+const UNKNOWN_TYPE: i8 = 0;
 
 /// Something that has a configuration.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -33,7 +37,7 @@ impl Decode for DescribeConfigsRequest {
                     .unwrap_or_default(),
             })
         };
-        body.array("resources", resource).map(Self)
+        body.structs("resources", resource).map(Self)
     }
 }
 
@@ -52,7 +56,7 @@ pub enum Source {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct Config {
     /// Its name.
-    pub name: &'static str,
+    pub name: Cow<'static, str>,
     /// Its value.
     pub value: String,
     /// Where the value comes from.
@@ -65,7 +69,7 @@ impl Config {
     /// A setting of the broker that no request can change.
     pub fn fixed(name: &'static str, value: impl ToString) -> Self {
         Self {
-            name,
+            name: name.into(),
             value: value.to_string(),
             source: Source::Broker,
             is_read_only: true,
@@ -73,21 +77,24 @@ impl Config {
     }
 }
 
-/// Each resource with its configuration.
+/// Each resource with its configuration. With an iterator, only one of them is in memory at a time.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct DescribeConfigsResponse(pub Vec<(Resource, Result<Vec<Config>, ErrorCode>)>);
+pub struct DescribeConfigsResponse<I>(pub I);
 
-impl Encode for DescribeConfigsResponse {
+impl<I> Encode for DescribeConfigsResponse<I>
+where
+    I: Clone + IntoIterator<Item = (Resource, Result<Vec<Config>, ErrorCode>), IntoIter: ExactSizeIterator>,
+{
     fn encode(&self, out: &mut Writer, version: i16) {
         out.no_throttle();
-        out.array(&self.0, |out, (resource, outcome)| {
-            out.outcome(outcome);
+        out.structs(self.0.clone(), |out, (resource, outcome)| {
+            out.outcome(&outcome);
             out.nullable_string(None);
             out.i8(resource.kind);
             out.string(&resource.name);
-            out.array(outcome.as_deref().unwrap_or_default(), |out, config| {
+            out.structs(outcome.as_deref().unwrap_or_default(), |out, config| {
                 let is_sensitive = false;
-                out.string(config.name);
+                out.string(&config.name);
                 out.string(&config.value);
                 out.bool(config.is_read_only);
                 if version == 0 {
@@ -98,6 +105,11 @@ impl Encode for DescribeConfigsResponse {
                 out.bool(is_sensitive);
                 if version >= 1 {
                     out.empty_array();
+                }
+                if version >= 3 {
+                    let documentation = None;
+                    out.i8(UNKNOWN_TYPE);
+                    out.nullable_string(documentation);
                 }
             });
         });

@@ -56,14 +56,14 @@ impl Encode for DescribeGroupsResponse {
             out.no_throttle();
         }
         let refused = DescribedGroup::default();
-        out.array(&self.0, |out, (group_id, outcome)| {
+        out.structs(&self.0, |out, (group_id, outcome)| {
             let group = outcome.as_ref().unwrap_or(&refused);
             out.outcome(outcome);
             out.string(group_id);
             out.string(group.state);
             out.string(&group.protocol_type);
             out.string(&group.protocol);
-            out.array(&group.members, |out, described| {
+            out.structs(&group.members, |out, described| {
                 out.string(&described.member.member_id);
                 if version >= 4 {
                     out.nullable_string(described.member.instance_id.as_deref());

@@ -9,7 +9,7 @@ pub struct DescribeLogDirsRequest(pub Option<ByTopic<()>>);
 
 impl Decode for DescribeLogDirsRequest {
     fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
-        by_topic::decode(body, |_| Ok(())).map(Self)
+        by_topic::decode_numbers(body).map(Self)
     }
 }
 
@@ -23,9 +23,12 @@ pub struct DescribeLogDirsResponse {
 }
 
 impl Encode for DescribeLogDirsResponse {
-    fn encode(&self, out: &mut Writer, _: i16) {
+    fn encode(&self, out: &mut Writer, version: i16) {
         out.no_throttle();
-        out.array([self], |out, only| {
+        if version >= 3 {
+            out.error(ErrorCode::None);
+        }
+        out.structs([self], |out, only| {
             out.error(ErrorCode::None);
             out.string(only.directory);
             by_topic::encode(out, &only.topics, |out, bytes| {
@@ -35,6 +38,11 @@ impl Encode for DescribeLogDirsResponse {
                 out.i64(offset_lag);
                 out.bool(is_future);
             });
+            if version >= 4 {
+                // The volume's total and usable bytes are not told.
+                out.i64(-1);
+                out.i64(-1);
+            }
         });
     }
 }

@@ -55,6 +55,9 @@ impl Decode for FetchRequest {
                 body.i32("current_leader_epoch")?;
             }
             let offset = body.i64("fetch_offset")?;
+            if version >= 12 {
+                body.i32("last_fetched_epoch")?;
+            }
             if version >= 5 {
                 body.i64("log_start_offset")?;
             }

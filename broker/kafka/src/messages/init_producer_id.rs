@@ -10,6 +10,7 @@ pub struct InitProducerIdRequest {
 }
 
 impl Decode for InitProducerIdRequest {
+    /// The former id is not read. As in Kafka, a producer without transactions always gets a new one.
     fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
         let id = body.nullable_string("transactional_id")?;
         Ok(Self {

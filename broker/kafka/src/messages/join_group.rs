@@ -41,6 +41,8 @@ pub struct JoinGroupRequest {
     pub protocols: Vec<Protocol>,
     /// Whether the client understands `MemberIdRequired`.
     pub takes_id_first: bool,
+    /// Whether the client understands [`JoinGroupResponse::skips_assignment`].
+    pub can_skip_assignment: bool,
 }
 
 impl Decode for JoinGroupRequest {
@@ -56,8 +58,9 @@ impl Decode for JoinGroupRequest {
             },
             member: MemberRef::decode(body, version >= 5)?,
             protocol_type: body.string("protocol_type")?,
-            protocols: body.array("protocols", Protocol::decode)?,
+            protocols: body.structs("protocols", Protocol::decode)?,
             takes_id_first: version >= 4,
+            can_skip_assignment: version >= 9,
         })
     }
 }
@@ -69,10 +72,14 @@ pub struct JoinGroupResponse {
     pub error: ErrorCode,
     /// The generation.
     pub generation: i32,
+    /// That of the request; `None` with an error.
+    pub protocol_type: Option<String>,
     /// The assignor that the group uses.
     pub protocol: String,
     /// The id of the member that computes the assignment.
     pub leader: String,
+    /// Tells a static leader that has restarted that the assignment stays.
+    pub skips_assignment: bool,
     /// The id of this member.
     pub member_id: String,
     /// For the leader, all members with their metadata.
@@ -85,8 +92,10 @@ impl JoinGroupResponse {
         Self {
             error,
             generation: -1,
+            protocol_type: None,
             protocol: String::new(),
             leader: String::new(),
+            skips_assignment: false,
             member_id,
             members: Vec::new(),
         }
@@ -100,10 +109,17 @@ impl Encode for JoinGroupResponse {
         }
         out.error(self.error);
         out.i32(self.generation);
-        out.string(&self.protocol);
+        if version >= 7 {
+            out.nullable_string(self.protocol_type.as_deref());
+        }
+        let has_protocol = version < 7 || self.error == ErrorCode::None;
+        out.nullable_string(has_protocol.then_some(self.protocol.as_str()));
         out.string(&self.leader);
+        if version >= 9 {
+            out.bool(self.skips_assignment);
+        }
         out.string(&self.member_id);
-        out.array(&self.members, |out, (member, metadata)| {
+        out.structs(&self.members, |out, (member, metadata)| {
             out.string(&member.member_id);
             if version >= 5 {
                 out.nullable_string(member.instance_id.as_deref());

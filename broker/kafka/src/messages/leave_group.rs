@@ -17,7 +17,13 @@ impl Decode for LeaveGroupRequest {
         Ok(Self {
             group_id: body.string("group_id")?,
             members: if version >= 3 {
-                body.array("members", |body| MemberRef::decode(body, true))?
+                body.structs("members", |body| {
+                    let member = MemberRef::decode(body, true)?;
+                    if version >= 5 {
+                        body.nullable_string("reason")?;
+                    }
+                    Ok(member)
+                })?
             } else {
                 vec![MemberRef::decode(body, false)?]
             },
@@ -43,7 +49,7 @@ impl Encode for LeaveGroupResponse {
             _ => out.outcome(&self.0),
         }
         if version >= 3 {
-            out.array(members, |out, (member, outcome)| {
+            out.structs(members, |out, (member, outcome)| {
                 out.string(&member.member_id);
                 out.nullable_string(member.instance_id.as_deref());
                 out.outcome(outcome);

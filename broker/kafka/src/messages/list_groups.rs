@@ -1,20 +1,58 @@
 //! ListGroups: the groups that one broker coordinates.
 
+use std::collections::BTreeSet;
+
 use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
 
-/// It has no fields in these versions.
-#[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct ListGroupsRequest;
+/// Asks for the groups that match both filters. An empty filter matches all.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ListGroupsRequest {
+    /// In lower case.
+    states: BTreeSet<String>,
+    /// In lower case.
+    types: BTreeSet<String>,
+}
 
-impl Decode for ListGroupsRequest {
-    fn decode(_: &mut Reader, _: i16) -> Result<Self, DecodeError> {
-        Ok(Self)
+impl ListGroupsRequest {
+    /// Whether the client asks for this group. As in Kafka, the filters ignore case.
+    pub fn matches(&self, group: &ListedGroup) -> bool {
+        let passes = |filter: &BTreeSet<String>, value: &str| {
+            filter.is_empty() || filter.contains(&value.to_ascii_lowercase())
+        };
+        passes(&self.states, group.state) && passes(&self.types, group.group_type)
     }
 }
 
-/// The id and the protocol type of each group.
+impl Decode for ListGroupsRequest {
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let value = |body: &mut Reader| Ok(body.string("filter")?.trim().to_ascii_lowercase());
+        let mut request = Self::default();
+        if version >= 4 {
+            request.states.extend(body.array("states_filter", value)?);
+        }
+        if version >= 5 {
+            request.types.extend(body.array("types_filter", value)?);
+        }
+        Ok(request)
+    }
+}
+
+/// A group.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ListGroupsResponse(pub Result<Vec<(String, String)>, ErrorCode>);
+pub struct ListedGroup {
+    /// Its id.
+    pub group_id: String,
+    /// `consumer` for consumers.
+    pub protocol_type: String,
+    /// Kafka's name of its state.
+    pub state: &'static str,
+    /// The `group.protocol` of its members: `classic` or `consumer`.
+    pub group_type: &'static str,
+}
+
+/// The groups.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct ListGroupsResponse(pub Result<Vec<ListedGroup>, ErrorCode>);
 
 impl Encode for ListGroupsResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
@@ -23,9 +61,15 @@ impl Encode for ListGroupsResponse {
         }
         out.outcome(&self.0);
         let groups = self.0.as_deref().unwrap_or_default();
-        out.array(groups, |out, (group_id, protocol_type)| {
-            out.string(group_id);
-            out.string(protocol_type);
+        out.structs(groups, |out, group| {
+            out.string(&group.group_id);
+            out.string(&group.protocol_type);
+            if version >= 4 {
+                out.string(group.state);
+            }
+            if version >= 5 {
+                out.string(group.group_type);
+            }
         });
     }
 }

@@ -7,6 +7,8 @@ use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
 pub const LATEST: i64 = -1;
 /// The timestamp that asks for the first offset.
 pub const EARLIEST: i64 = -2;
+/// The timestamp that asks for the first record with the highest timestamp.
+pub const MAX_TIMESTAMP: i64 = -3;
 
 /// Asks for one offset of each of some partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,7 +22,7 @@ pub struct ListOffsetsRequest {
 pub struct OffsetQuery {
     /// The partition.
     pub index: i32,
-    /// Milliseconds since 1970, [`LATEST`] or [`EARLIEST`].
+    /// Milliseconds since 1970, [`LATEST`], [`EARLIEST`] or [`MAX_TIMESTAMP`].
     pub timestamp: i64,
 }
 

@@ -1,19 +1,17 @@
 //! Metadata.
 
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, TopicId, Writer};
 
-/// From this version on, the headers and bodies of requests and responses are flexible.
-pub(crate) const FIRST_FLEXIBLE_VERSION: i16 = 9;
 /// Says that the operations which a client may do are not listed.
 const NO_OPERATIONS: i32 = i32::MIN;
-/// Tells clients to name the topic in their requests.
-const NO_TOPIC_ID: i128 = 0;
 
 /// Asks for the brokers, and for the partitions of topics.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct MetadataRequest {
-    /// `None` for all topics.
+    /// The topics that are given by name; `None` for all topics.
     pub topics: Option<Vec<String>>,
+    /// The topics that are given by id.
+    pub topic_ids: Vec<TopicId>,
     /// Whether the broker may create those that do not exist.
     pub allows_creation: bool,
 }
@@ -21,23 +19,27 @@ pub struct MetadataRequest {
 impl Decode for MetadataRequest {
     /// The last flags are not read, because no operations are listed.
     fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
-        if version >= FIRST_FLEXIBLE_VERSION {
-            body.begin_flexible();
-        }
-        // They end the request's header.
-        body.skip_tagged_fields()?;
-        let topics = body.nullable_array("topics", |body| {
+        let mut names = Vec::new();
+        let mut topic_ids = Vec::new();
+        let listed = body.nullable_structs("topics", |body| {
+            let mut id = TopicId::NONE;
             if version >= 10 {
-                // Only from version 12 on can a client ask by id.
-                body.i128("topic_id")?;
+                id = TopicId(body.i128("topic_id")?);
             }
-            let name = body.string("name")?;
-            body.skip_tagged_fields()?;
-            Ok(name)
+            let name = body.nullable_string("name")?;
+            // An older response could not leave out the name of an unknown id.
+            if version >= 12 && (id != TopicId::NONE || name.is_none()) {
+                topic_ids.push(id);
+            } else {
+                names.push(name.ok_or(DecodeError::Null("name"))?);
+            }
+            Ok(())
         })?;
+        // Version 0 has no null, and asks for all with an empty array.
+        let asks_for_all = listed.is_none() || (version == 0 && names.is_empty());
         Ok(Self {
-            // Version 0 has no null, and asks for all with an empty array.
-            topics: topics.filter(|topics| version > 0 || !topics.is_empty()),
+            topics: (!asks_for_all).then_some(names),
+            topic_ids,
             allows_creation: version < 4 || body.bool("allow_auto_topic_creation")?,
         })
     }
@@ -72,8 +74,10 @@ pub struct Broker {
 /// One topic.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct TopicMetadata {
-    /// Its name.
-    pub name: String,
+    /// `None` for an id that is not known.
+    pub name: Option<String>,
+    /// [`TopicId::NONE`] for a name that is not known.
+    pub id: TopicId,
     /// Its partitions, from 0 on.
     pub partitions: Result<Vec<PartitionMetadata>, ErrorCode>,
 }
@@ -91,22 +95,16 @@ pub struct PartitionMetadata {
 
 impl Encode for MetadataResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
-        if version >= FIRST_FLEXIBLE_VERSION {
-            out.begin_flexible();
-        }
-        // They end the response's header.
-        out.no_tagged_fields();
         if version >= 3 {
             out.no_throttle();
         }
-        out.array(&self.brokers, |out, broker| {
+        out.structs(&self.brokers, |out, broker| {
             out.i32(broker.node_id);
             out.string(&broker.host);
             out.i32(broker.port.into());
             if version >= 1 {
                 out.nullable_string(broker.rack.as_deref());
             }
-            out.no_tagged_fields();
         });
         if version >= 2 {
             out.string(&self.cluster_id);
@@ -114,27 +112,29 @@ impl Encode for MetadataResponse {
         if version >= 1 {
             out.i32(self.controller_id);
         }
-        out.array(&self.topics, |out, topic| topic.encode(out, version));
-        if version >= 8 {
+        out.structs(&self.topics, |out, topic| topic.encode(out, version));
+        if (8..=10).contains(&version) {
             out.i32(NO_OPERATIONS);
         }
-        out.no_tagged_fields();
+        if version >= 13 {
+            out.error(ErrorCode::None);
+        }
     }
 }
 
 impl TopicMetadata {
     fn encode(&self, out: &mut Writer, version: i16) {
         out.error(*self.partitions.as_ref().err().unwrap_or(&ErrorCode::None));
-        out.string(&self.name);
+        out.nullable_string(self.name.as_deref());
         if version >= 10 {
-            out.i128(NO_TOPIC_ID);
+            out.i128(self.id.0);
         }
         if version >= 1 {
             // It is not internal.
             out.bool(false);
         }
         let partitions = self.partitions.as_deref().unwrap_or_default();
-        out.array((0..i32::MAX).zip(partitions), |out, (index, partition)| {
+        out.structs((0..i32::MAX).zip(partitions), |out, (index, partition)| {
             out.error(
                 partition
                     .leader
@@ -150,11 +150,9 @@ impl TopicMetadata {
             if version >= 5 {
                 out.array(partition.offline.iter().copied(), Writer::i32);
             }
-            out.no_tagged_fields();
         });
         if version >= 8 {
             out.i32(NO_OPERATIONS);
         }
-        out.no_tagged_fields();
     }
 }

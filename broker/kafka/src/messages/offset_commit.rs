@@ -40,7 +40,6 @@ impl Decode for OffsetCommitRequest {
             let metadata = body.nullable_string("committed_metadata")?.unwrap_or_default();
             Ok(CommittedOffset { offset, metadata })
         })?;
-        let topics = topics.ok_or(DecodeError::Null("topics"))?;
         Ok(Self { membership, topics })
     }
 }

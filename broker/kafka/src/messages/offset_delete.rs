@@ -16,7 +16,7 @@ impl Decode for OffsetDeleteRequest {
     fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
         Ok(Self {
             group_id: body.string("group_id")?,
-            topics: by_topic::decode(body, |_| Ok(()))?.ok_or(DecodeError::Null("topics"))?,
+            topics: by_topic::decode(body, |_| Ok(()))?,
         })
     }
 }

@@ -1,4 +1,4 @@
-//! OffsetFetch: reads the committed offsets of a group.
+//! OffsetFetch: reads the committed offsets of groups.
 
 use super::{
     by_topic::{self, ByTopic},
@@ -6,9 +6,16 @@ use super::{
 };
 use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
 
-/// Asks for committed offsets.
+/// From this version on, a request has several groups.
+const FIRST_BATCHED_VERSION: i16 = 8;
+
+/// The groups. Exactly one before version 8.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OffsetFetchRequest {
+pub struct OffsetFetchRequest(pub Vec<GroupQuery>);
+
+/// Asks for the committed offsets of one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupQuery {
     /// The group.
     pub group_id: String,
     /// `None` asks for all that the group has.
@@ -16,39 +23,51 @@ pub struct OffsetFetchRequest {
 }
 
 impl Decode for OffsetFetchRequest {
-    fn decode(body: &mut Reader, _: i16) -> Result<Self, DecodeError> {
-        Ok(Self {
-            group_id: body.string("group_id")?,
-            topics: by_topic::decode(body, |_| Ok(()))?,
-        })
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        let group = |body: &mut Reader| {
+            let group_id = body.string("group_id")?;
+            if version >= 9 {
+                // They are not checked, because clients mishandle the error for a stale epoch.
+                body.nullable_string("member_id")?;
+                body.i32("member_epoch")?;
+            }
+            let topics = by_topic::decode_numbers(body)?;
+            Ok(GroupQuery { group_id, topics })
+        };
+        if version >= FIRST_BATCHED_VERSION {
+            return body.structs("groups", group).map(Self);
+        }
+        Ok(Self(vec![group(body)?]))
     }
 }
 
-/// The committed offsets.
+/// The groups of the request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct OffsetFetchResponse {
-    /// An error of the whole request.
+pub struct OffsetFetchResponse(pub Vec<GroupOffsets>);
+
+/// The committed offsets of one group.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub struct GroupOffsets {
+    /// The group.
+    pub group_id: String,
+    /// An error of the whole group.
     pub error: ErrorCode,
     /// `Ok(None)` says that nothing is committed.
     pub topics: ByTopic<Result<Option<CommittedOffset>, ErrorCode>>,
 }
 
-impl OffsetFetchResponse {
-    /// Refuses a whole request. Each partition gets the error too, because version 1 has no other place for it.
-    pub fn refused(request: &OffsetFetchRequest, error: ErrorCode) -> Self {
+impl GroupOffsets {
+    /// Refuses a whole group. Each partition gets the error too, because version 1 has no other place for it.
+    pub fn refused(query: &GroupQuery, error: ErrorCode) -> Self {
         let refuse = |topics| by_topic::map(topics, |_, _, ()| Err(error));
         Self {
+            group_id: query.group_id.clone(),
             error,
-            topics: request.topics.as_ref().map(refuse).unwrap_or_default(),
+            topics: query.topics.as_ref().map(refuse).unwrap_or_default(),
         }
     }
-}
 
-impl Encode for OffsetFetchResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
-        if version >= 3 {
-            out.no_throttle();
-        }
         by_topic::encode(out, &self.topics, |out, outcome| {
             let committed = outcome.as_ref().ok().and_then(Option::as_ref);
             out.i64(committed.map_or(-1, |committed| committed.offset));
@@ -61,6 +80,22 @@ impl Encode for OffsetFetchResponse {
         });
         if version >= 2 {
             out.error(self.error);
+        }
+    }
+}
+
+impl Encode for OffsetFetchResponse {
+    fn encode(&self, out: &mut Writer, version: i16) {
+        if version >= 3 {
+            out.no_throttle();
+        }
+        if version >= FIRST_BATCHED_VERSION {
+            out.structs(&self.0, |out, group| {
+                out.string(&group.group_id);
+                group.encode(out, version);
+            });
+        } else if let Some(only) = self.0.first() {
+            only.encode(out, version);
         }
     }
 }

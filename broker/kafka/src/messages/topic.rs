@@ -12,24 +12,24 @@ pub struct Topic<P> {
 }
 
 impl<P> Topic<P> {
-    /// Reads an array of topics.
+    /// Reads an array of topics, whose partitions are structures.
     pub fn decode_all(
         body: &mut Reader,
         mut partition: impl FnMut(&mut Reader) -> Result<P, DecodeError>,
     ) -> Result<Vec<Self>, DecodeError> {
-        body.array("topics", |body| {
+        body.structs("topics", |body| {
             Ok(Self {
                 name: body.string("topic")?,
-                partitions: body.array("partitions", &mut partition)?,
+                partitions: body.structs("partitions", &mut partition)?,
             })
         })
     }
 
     /// Writes an array of topics.
     pub fn encode_all(topics: &[Self], out: &mut Writer, mut partition: impl FnMut(&mut Writer, &P)) {
-        out.array(topics, |out, topic| {
+        out.structs(topics, |out, topic| {
             out.string(&topic.name);
-            out.array(&topic.partitions, &mut partition);
+            out.structs(&topic.partitions, &mut partition);
         });
     }
 

@@ -95,6 +95,11 @@ impl<'a> StoredPayload<'a> {
         (batch.codec() == Codec::Kafka).then_some(Self { batch, codec, bytes })
     }
 
+    /// The number of its codec in Kafka's batches.
+    pub const fn codec(&self) -> u8 {
+        self.codec
+    }
+
     /// Whether only a consumer that [takes zstd](crate::messages::fetch::FetchRequest::takes_zstd) may get it.
     pub const fn is_zstd(&self) -> bool {
         self.codec == ZSTD

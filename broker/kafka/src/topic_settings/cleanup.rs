@@ -1,10 +1,12 @@
 //! Which records a stream keeps for the settings of its topic. It never removes a record that Kafka would still have to keep.
 
+use std::collections::BTreeMap;
+
 use super::{
-    Values, invalid,
+    Declared, invalid,
     table::{
         COMPACT, COMPACT_AND_DELETE, DELETE, DELETION_MS, MAX_LAG_MS, MIN_LAG_MS, POLICY, RETENTION_BYTES,
-        RETENTION_MS,
+        RETENTION_MS, parsed,
     },
 };
 use crate::Refusal;
@@ -20,6 +22,24 @@ const DEFAULT_AGE_SECONDS: u64 = 7 * DAY_SECONDS;
 const DEFAULT_HISTORY_SECONDS: u64 = 60 * 60;
 /// A shard with few new records is compacted when the oldest of them has this age.
 const COMPACTION_DELAY_SECONDS: u64 = DAY_SECONDS;
+
+/// The settings that decide what a stream keeps, each in its one spelling.
+type Values = BTreeMap<&'static str, String>;
+
+pub(super) fn values(declared: &Declared) -> Values {
+    let names = [
+        POLICY,
+        RETENTION_MS,
+        RETENTION_BYTES,
+        DELETION_MS,
+        MIN_LAG_MS,
+        MAX_LAG_MS,
+    ];
+    names
+        .into_iter()
+        .filter_map(|name| Some((name, parsed(declared, name)?)))
+        .collect()
+}
 
 /// The fields of a stream's spec that say what it keeps. `None` is the field's default.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
@@ -102,32 +122,6 @@ impl Cleanup {
         let deletion_seconds = seconds(values, DELETION_MS).map(|seconds| seconds + cleanup.effective_age());
         cleanup.deletion_seconds = deletion_seconds.filter(|seconds| *seconds < MAX_AGE_SECONDS);
         Ok(cleanup)
-    }
-
-    /// Adds the settings that lead to this cleanup to the remembered ones.
-    pub(super) fn to_values(self, mut values: Values) -> Values {
-        let mut age_seconds = self.age_seconds;
-        if self.is_compacted {
-            if values.contains_key(POLICY) {
-                // With `compact,delete`, any other age would say that keys expire.
-                age_seconds = Some(MAX_AGE_SECONDS);
-            } else {
-                values.insert(POLICY, COMPACT.to_owned());
-                // An age that comes from the lag has to follow the lag when that is lowered.
-                let min_lag = seconds(&values, MIN_LAG_MS).filter(|lag| *lag > DEFAULT_HISTORY_SECONDS);
-                age_seconds = age_seconds.filter(|age| Some(*age) != min_lag);
-            }
-        } else if values.get(POLICY).is_some_and(String::is_empty) {
-            // The unlimited age comes from the policy, and ends with it.
-            age_seconds = None;
-        }
-        values.extend(age_seconds.map(|age| (RETENTION_MS, retention_ms(age))));
-        values.extend(self.bytes.map(|bytes| (RETENTION_BYTES, bytes.to_string())));
-        let deletion_ms = self
-            .deletion_seconds
-            .map(|seconds| seconds.saturating_sub(self.effective_age()) * 1000);
-        values.extend(deletion_ms.map(|millis| (DELETION_MS, millis.to_string())));
-        values
     }
 }
 

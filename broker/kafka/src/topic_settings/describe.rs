@@ -1,66 +1,86 @@
-//! What DescribeConfigs says of a topic.
+//! What DescribeConfigs says of a topic, and of the defaults of topics.
 //!
-//! MirrorMaker copies a setting whose source is the topic, resets one that has its default, and skips one that is read-only or the
-//! broker's. So the sources decide what a copy in Kafka becomes.
+//! Terraform compares the settings whose source is the topic with its declaration, and other tools all that are not a default.
+//! MirrorMaker copies a topic's own settings, resets a default, and skips what is read-only or the broker's.
 
 use super::{
     StreamFacts, TopicSettings,
     cleanup::retention_ms,
-    table::{COMPRESSION, DELETE, DELETION_MS, MESSAGE_BYTES, POLICY, RETENTION_BYTES, RETENTION_MS},
+    table::{COMPRESSION, MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting},
 };
 use crate::messages::describe_configs::{Config, Source};
 
 impl TopicSettings {
     /// All settings of the topic, ordered by name.
     pub fn describe(&self, facts: &StreamFacts) -> Vec<Config> {
-        let mut values = self.values();
-        // The brokers' limit may have fallen below that of the topic.
-        values.retain(|name, value| *name != MESSAGE_BYTES || facts.is_lowered_by(value));
-        let writable = |name, value: String, source| Config {
-            name,
-            value,
-            source,
-            is_read_only: false,
-        };
-        let mut unset = vec![
-            writable(POLICY, DELETE.to_owned(), Source::Default),
-            writable(MESSAGE_BYTES, facts.max_message_bytes.to_string(), Source::Broker),
-            writable(
-                RETENTION_MS,
-                retention_ms(self.cleanup.effective_age()),
-                Source::Default,
-            ),
-            match facts.default_retention_bytes {
-                Some(bytes) => writable(RETENTION_BYTES, bytes.to_string(), Source::Broker),
-                None => writable(RETENTION_BYTES, "-1".to_owned(), Source::Default),
-            },
-        ];
-        if self.cleanup.is_compacted {
-            // Kafka does not allow -1 for "unlimited" in this setting.
-            unset.push(writable(DELETION_MS, i64::MAX.to_string(), Source::Default));
+        let defaults = SETTINGS
+            .iter()
+            .filter_map(|setting| self.default_of(setting, facts));
+        let mut configs = Vec::from_iter(defaults);
+        for (name, value) in &self.declared {
+            let own = Config {
+                name: name.clone().into(),
+                value: value.clone(),
+                source: Source::Topic,
+                is_read_only: false,
+            };
+            match configs.iter_mut().find(|config| config.name == own.name) {
+                Some(config) if config.is_read_only => config.source = Source::Topic,
+                Some(config) => *config = own,
+                None => configs.push(own),
+            }
         }
-        unset.retain(|config| !values.contains_key(config.name));
-        let of_stream = |name, value: &str| Config {
-            source: Source::Topic,
-            ..Config::fixed(name, value)
-        };
-        let compression = if facts.has_compression {
-            "producer"
-        } else {
-            "uncompressed"
-        };
-        let mut configs = vec![
-            writable(COMPRESSION, compression.to_owned(), Source::Broker),
-            of_stream("felix.class", facts.class),
-            of_stream("felix.partitioner", facts.partitioner),
-            Config::fixed("message.timestamp.type", "CreateTime"),
-            Config::fixed("min.insync.replicas", facts.replicas_per_ack),
-            Config::fixed("unclean.leader.election.enable", false),
-        ];
-        configs.extend(unset);
-        let set = values.into_iter();
-        configs.extend(set.map(|(name, value)| writable(name, value, Source::Topic)));
-        configs.sort_by_key(|config| config.name);
+        configs.sort_by(|one, other| one.name.cmp(&other.name));
         configs
     }
+
+    /// What applies while the topic does not declare a setting. `None` for one that Apache Kafka does not list either.
+    fn default_of(&self, setting: &Setting, facts: &StreamFacts) -> Option<Config> {
+        let is_synced = facts.class != "memory";
+        let value = match setting.name {
+            RETENTION_MS => retention_ms(self.cleanup.effective_age()),
+            RETENTION_BYTES => facts.default_retention_bytes.map_or(-1, i128::from).to_string(),
+            MESSAGE_BYTES => facts.max_message_bytes.to_string(),
+            COMPRESSION if !facts.has_compression => "uncompressed".to_owned(),
+            "flush.messages" if is_synced => "1".to_owned(),
+            "flush.ms" if is_synced => "0".to_owned(),
+            "max.decompressed.message.bytes" => facts.max_batch_bytes.to_string(),
+            "min.insync.replicas" => facts.replicas_per_ack.to_string(),
+            "felix.class" => facts.class.to_owned(),
+            "felix.partitioner" => facts.partitioner.to_owned(),
+            _ => setting.default?.to_owned(),
+        };
+        let is_configured =
+            [RETENTION_BYTES, MESSAGE_BYTES].contains(&setting.name) && setting.default != Some(&value);
+        Some(Config {
+            name: setting.name.into(),
+            value,
+            source: if is_configured {
+                Source::Broker
+            } else {
+                Source::Default
+            },
+            // Kafka would refuse a copy of these.
+            is_read_only: setting.name.starts_with("felix."),
+        })
+    }
+}
+
+/// The defaults of a new topic with these facts, as settings of a broker.
+pub fn broker_defaults(facts: &StreamFacts) -> Vec<Config> {
+    let topic = TopicSettings::default();
+    let defaults = SETTINGS.iter().filter_map(|setting| {
+        Some(Config::fixed(
+            setting.broker_name?,
+            topic.default_of(setting, facts)?.value,
+        ))
+    });
+    let age_seconds = topic.cleanup.effective_age();
+    let mut configs = Vec::from_iter(defaults);
+    configs.extend([
+        Config::fixed("log.cleaner.enable", true),
+        Config::fixed("log.retention.hours", age_seconds / 3600),
+        Config::fixed("log.retention.minutes", age_seconds / 60),
+    ]);
+    configs
 }

@@ -1,9 +1,11 @@
-//! The table of Kafka's topic settings: which values each takes, and what Felix does with it.
+//! The table of Kafka's topic settings: which values each takes, its default, and what Felix does with it.
 
-use super::{StreamFacts, invalid, printable};
+use std::collections::BTreeSet;
+
+use super::{Declared, MAX_DECLARED_BYTES, StreamFacts, invalid, printable};
 use crate::Refusal;
 use Form::{Any, Number, Policy, Ratio, Word};
-use Treatment::{Class, Honoured, Ignored, Only, Remembered, Replicas};
+use Treatment::{Class, Honoured, Ignored, Only, Replicas, Tuning};
 
 pub(super) const POLICY: &str = "cleanup.policy";
 pub(super) const RETENTION_MS: &str = "retention.ms";
@@ -18,6 +20,8 @@ pub(super) const COMPACT: &str = "compact";
 pub(super) const DELETE: &str = "delete";
 pub(super) const COMPACT_AND_DELETE: &str = "compact,delete";
 
+/// Kafka does not allow -1 for "unlimited" in most settings.
+const UNLIMITED: &str = "9223372036854775807";
 /// From the weakest promise to the strongest.
 const CLASSES: &[&str] = &["memory", "durable", "quorum"];
 const SWITCH: Form = Word(&["true", "false"]);
@@ -30,6 +34,10 @@ pub(super) struct Setting {
     pub(super) name: &'static str,
     form: Form,
     pub(super) treatment: Treatment,
+    /// The default, unless it depends on the stream. It is Kafka's if Felix has nothing that compares.
+    pub(super) default: Option<&'static str>,
+    /// The name of the default among a broker's settings.
+    pub(super) broker_name: Option<&'static str>,
 }
 
 #[derive(Clone, Copy)]
@@ -47,11 +55,11 @@ enum Form {
 /// What Felix does with a setting.
 #[derive(Clone, Copy)]
 pub(super) enum Treatment {
-    /// It decides what the stream takes or keeps.
+    /// It decides what the stream takes, keeps or delivers.
     Honoured,
-    /// It only tunes Kafka's files. It is described as it was given, so that tools see no drift and a mirror gets it back.
-    Remembered,
-    /// Felix does at least as much, or has no need for it. It is not stored, because its value would not be true of Felix.
+    /// It only tunes Kafka's files.
+    Tuning,
+    /// Felix does at least as much, or has no need for it.
     Ignored,
     /// Any other value than this one is refused, for this reason.
     Only(&'static str, &'static str),
@@ -66,50 +74,99 @@ const fn row(name: &'static str, form: Form, treatment: Treatment) -> Setting {
         name,
         form,
         treatment,
+        default: None,
+        broker_name: None,
     }
 }
 
-const SETTINGS: &[Setting] = &[
-    row(POLICY, Policy, Honoured),
-    row(RETENTION_MS, Number(-1), Honoured),
-    row(RETENTION_BYTES, Number(i64::MIN), Honoured),
-    row(DELETION_MS, Number(0), Honoured),
-    row(MIN_LAG_MS, Number(0), Honoured),
-    row(MAX_LAG_MS, Number(1), Honoured),
+pub(super) const SETTINGS: &[Setting] = &[
+    row(POLICY, Policy, Honoured)
+        .by_default(DELETE)
+        .in_broker("log.cleanup.policy"),
+    row(RETENTION_MS, Number(-1), Honoured).in_broker("log.retention.ms"),
+    row(RETENTION_BYTES, Number(i64::MIN), Honoured)
+        .by_default("-1")
+        .in_broker("log.retention.bytes"),
+    row(DELETION_MS, Number(0), Honoured)
+        .by_default(UNLIMITED)
+        .in_broker("log.cleaner.delete.retention.ms"),
+    row(MIN_LAG_MS, Number(0), Honoured)
+        .by_default("0")
+        .in_broker("log.cleaner.min.compaction.lag.ms"),
+    row(MAX_LAG_MS, Number(1), Honoured)
+        .by_default(UNLIMITED)
+        .in_broker("log.cleaner.max.compaction.lag.ms"),
     // Topics often allow far more than the brokers take. A refusal would stop MirrorMaker for all topics, while a record that is
     // too large is refused anyway, and its producer is told.
-    row(MESSAGE_BYTES, Number(0), Honoured),
-    row("file.delete.delay.ms", Number(0), Remembered),
-    row("flush.messages", Number(1), Remembered),
-    row("flush.ms", Number(0), Remembered),
-    row("index.interval.bytes", Number(0), Remembered),
-    row("min.cleanable.dirty.ratio", Ratio, Remembered),
-    row("preallocate", SWITCH, Remembered),
-    row("segment.bytes", Number(14), Remembered),
-    row("segment.index.bytes", Number(4), Remembered),
-    row("segment.jitter.ms", Number(0), Remembered),
-    row("segment.ms", Number(1), Remembered),
-    // It sets a field of the stream; see `compression_after`. Felix never compresses a batch anew, so a codec would not be true.
-    row(COMPRESSION, CODECS, Ignored),
-    row("compression.gzip.level", Number(-1), Ignored),
-    row("compression.lz4.level", Number(1), Ignored),
-    row("compression.zstd.level", Number(i64::MIN), Ignored),
-    row("errors.deadletterqueue.group.enable", SWITCH, Ignored),
-    row("follower.replication.throttled.replicas", Any, Ignored),
+    row(MESSAGE_BYTES, Number(0), Honoured)
+        .by_default("1048588")
+        .in_broker("message.max.bytes"),
+    row("file.delete.delay.ms", Number(0), Tuning)
+        .by_default("60000")
+        .in_broker("log.segment.delete.delay.ms"),
+    row("flush.messages", Number(1), Tuning)
+        .by_default(UNLIMITED)
+        .in_broker("log.flush.interval.messages"),
+    row("flush.ms", Number(0), Tuning)
+        .by_default(UNLIMITED)
+        .in_broker("log.flush.interval.ms"),
+    row("index.interval.bytes", Number(0), Tuning)
+        .by_default("4096")
+        .in_broker("log.index.interval.bytes"),
+    row("min.cleanable.dirty.ratio", Ratio, Tuning)
+        .by_default("0.5")
+        .in_broker("log.cleaner.min.cleanable.ratio"),
+    row("preallocate", SWITCH, Tuning)
+        .by_default("false")
+        .in_broker("log.preallocate"),
+    row("segment.bytes", Number(14), Tuning)
+        .by_default("67108864")
+        .in_broker("log.segment.bytes"),
+    row("segment.index.bytes", Number(4), Tuning)
+        .by_default("10485760")
+        .in_broker("log.index.size.max.bytes"),
+    row("segment.jitter.ms", Number(0), Tuning)
+        .by_default("0")
+        .in_broker("log.roll.jitter.ms"),
+    row("segment.ms", Number(1), Tuning)
+        .by_default("604800000")
+        .in_broker("log.roll.ms"),
+    // See `compression_after` and `only_codec`.
+    row(COMPRESSION, CODECS, Honoured)
+        .by_default("producer")
+        .in_broker("compression.type"),
+    row("compression.gzip.level", Number(-1), Ignored).by_default("-1"),
+    row("compression.lz4.level", Number(1), Ignored).by_default("9"),
+    row("compression.zstd.level", Number(i64::MIN), Ignored).by_default("3"),
+    row("errors.deadletterqueue.group.enable", SWITCH, Ignored).by_default("false"),
+    row("follower.replication.throttled.replicas", Any, Ignored).by_default(""),
     row("internal.segment.bytes", Number(1), Ignored),
-    row("leader.replication.throttled.replicas", Any, Ignored),
-    row("local.retention.bytes", Number(-2), Ignored),
-    row("local.retention.ms", Number(-2), Ignored),
+    row("leader.replication.throttled.replicas", Any, Ignored).by_default(""),
+    row("local.retention.bytes", Number(-2), Ignored).by_default("-2"),
+    row("local.retention.ms", Number(-2), Ignored).by_default("-2"),
     row("max.decompressed.message.bytes", Number(-1), Ignored),
-    row("message.downconversion.enable", SWITCH, Ignored),
-    row("message.format.version", Any, Ignored),
+    row("message.downconversion.enable", SWITCH, Ignored).by_default("false"),
+    row("message.format.version", Any, Ignored)
+        .by_default("3.0-IV1")
+        .in_broker("log.message.format.version"),
     // These protect Kafka's retention, which goes by the records' timestamps. Felix's goes by the time of the append.
-    row("message.timestamp.after.max.ms", Number(0), Ignored),
-    row("message.timestamp.before.max.ms", Number(0), Ignored),
-    row("message.timestamp.difference.max.ms", Number(0), Ignored),
+    row("message.timestamp.after.max.ms", Number(0), Ignored)
+        .by_default(UNLIMITED)
+        .in_broker("log.message.timestamp.after.max.ms"),
+    row("message.timestamp.before.max.ms", Number(0), Ignored)
+        .by_default(UNLIMITED)
+        .in_broker("log.message.timestamp.before.max.ms"),
+    row("message.timestamp.difference.max.ms", Number(0), Ignored).by_default(UNLIMITED),
+    row("remote.copy.lag.bytes", Any, Ignored).by_default("-1"),
+    row("remote.copy.lag.ms", Any, Ignored).by_default("0"),
+    row("remote.log.copy.disable", Any, Ignored).by_default("false"),
+    row("remote.log.delete.on.disable", Any, Ignored).by_default("false"),
+    row("remote.storage.enable", Any, Ignored).by_default("false"),
     row("remote.", Any, Ignored),
-    row("unclean.leader.election.enable", SWITCH, Ignored),
-    row("min.insync.replicas", Number(1), Replicas),
+    row("unclean.leader.election.enable", SWITCH, Ignored)
+        .by_default("false")
+        .in_broker("unclean.leader.election.enable"),
+    row("min.insync.replicas", Number(1), Replicas).in_broker("min.insync.replicas"),
     row(
         "message.timestamp.type",
         Word(&["CreateTime", "LogAppendTime"]),
@@ -117,7 +174,9 @@ const SETTINGS: &[Setting] = &[
             "CreateTime",
             "Felix keeps the timestamp that the producer has set",
         ),
-    ),
+    )
+    .by_default("CreateTime")
+    .in_broker("log.message.timestamp.type"),
     row("confluent.key.schema.validation", SWITCH, NO_SCHEMAS),
     row("confluent.value.schema.validation", SWITCH, NO_SCHEMAS),
     row("confluent.", Any, Ignored),
@@ -127,6 +186,16 @@ const SETTINGS: &[Setting] = &[
 ];
 
 impl Setting {
+    const fn by_default(mut self, value: &'static str) -> Self {
+        self.default = Some(value);
+        self
+    }
+
+    const fn in_broker(mut self, name: &'static str) -> Self {
+        self.broker_name = Some(name);
+        self
+    }
+
     /// The first row for a name, which may have capitals and spaces around it.
     pub(super) fn find(name: &str) -> Option<&'static Self> {
         let name = name.trim().to_ascii_lowercase();
@@ -135,8 +204,8 @@ impl Setting {
             .find(|row| name == row.name || (row.name.ends_with('.') && name.starts_with(row.name)))
     }
 
-    pub(super) const fn may_be_a_list(&self) -> bool {
-        matches!(self.form, Any)
+    pub(super) const fn is_list(&self) -> bool {
+        matches!(self.form, Policy | Any)
     }
 
     /// The value in its one spelling.
@@ -189,18 +258,30 @@ impl Setting {
             Class if rank(value) > rank(class) => {
                 format!("the replication factor makes this a {class} stream; leave the setting out")
             }
-            Honoured | Remembered | Ignored | Only(..) | Replicas | Class => return Ok(()),
+            Honoured | Tuning | Ignored | Only(..) | Replicas | Class => return Ok(()),
         };
         Err(invalid(format!("{}={value} is refused: {why}", self.name)))
     }
 }
 
+/// The value of a declared setting in its one spelling.
+pub(super) fn parsed(declared: &Declared, name: &str) -> Option<String> {
+    let value = declared.get(name)?;
+    Setting::find(name)?.parse(value).ok()
+}
+
 /// Java prints a list in brackets, and people paste that.
+pub(super) fn list_items(list: &str) -> BTreeSet<String> {
+    let items = list.trim().trim_matches(['[', ']']).split(',').map(str::trim);
+    items
+        .filter(|item| !item.is_empty())
+        .take(MAX_DECLARED_BYTES)
+        .map(str::to_ascii_lowercase)
+        .collect()
+}
+
 fn parse_policy(value: &str) -> Option<String> {
-    let list = value.trim_matches(['[', ']']).to_ascii_lowercase();
-    let items = Vec::from_iter(list.split(',').map(str::trim).filter(|item| !item.is_empty()));
-    let known = [COMPACT, DELETE];
-    let present = Vec::from_iter(known.into_iter().filter(|item| items.contains(item)));
-    let is_valid = items.iter().all(|item| known.contains(item));
-    is_valid.then(|| present.join(","))
+    let items = list_items(value);
+    let is_valid = items.iter().all(|item| item == COMPACT || item == DELETE);
+    is_valid.then(|| Vec::from_iter(items).join(","))
 }

@@ -2,8 +2,8 @@
 
 use proptest::{prelude::*, sample::select};
 
-use super::*;
-use crate::messages::describe_configs::Source;
+use super::{table::*, *};
+use crate::messages::describe_configs::{Config, Source};
 
 const DAY: u64 = 86_400;
 const QUORUM: StreamFacts = StreamFacts {
@@ -12,6 +12,7 @@ const QUORUM: StreamFacts = StreamFacts {
     has_compression: true,
     replicas_per_ack: 2,
     max_message_bytes: 1_048_588,
+    max_batch_bytes: 4 << 20,
     default_retention_bytes: None,
 };
 
@@ -29,9 +30,14 @@ fn change(topic: &TopicSettings, name: &str, operation: Operation) -> Result<Top
     topic.changed(&vec![(name.to_owned(), operation)], &QUORUM)
 }
 
+/// The topic as it is read from the catalogue.
+fn stored(topic: &TopicSettings) -> TopicSettings {
+    TopicSettings::read(topic.cleanup, Some(Compression::Zstd), topic.declared.clone())
+}
+
 /// The settings that MirrorMaker would copy.
 fn copied(topic: &TopicSettings) -> String {
-    let mut configs = topic.describe(&QUORUM);
+    let mut configs = stored(topic).describe(&QUORUM);
     configs.retain(|config| config.source == Source::Topic && !config.is_read_only);
     Vec::from_iter(
         configs
@@ -126,9 +132,9 @@ fn a_refusal_names_its_setting() {
 }
 
 #[test]
-fn a_larger_message_size_is_noticed_and_not_described() {
+fn a_larger_message_size_is_noticed() {
     let larger = "max.message.bytes=1048589";
-    assert_eq!(create(larger), Ok(TopicSettings::default()));
+    assert_eq!(copied(&create(larger).unwrap()), larger);
     assert!(exceeds_message_bytes(&sets(larger), &QUORUM));
     assert!(!exceeds_message_bytes(
         &sets("max.message.bytes=1048588"),
@@ -137,21 +143,102 @@ fn a_larger_message_size_is_noticed_and_not_described() {
 }
 
 #[test]
-fn a_lower_message_size_is_enforced_and_described_while_it_is_the_lower_one() {
-    let topic = create("max.message.bytes=1000").unwrap();
-    assert_eq!(copied(&topic), "max.message.bytes=1000");
-    assert_eq!(message_bytes(&topic.remembered), Some(1000));
-    let raised = topic.changed(&sets("max.message.bytes=1048588"), &QUORUM);
-    assert_eq!(raised, Ok(TopicSettings::default()));
-    let small = StreamFacts {
-        max_message_bytes: 500,
-        ..QUORUM
-    };
-    assert_eq!(topic.describe(&small), TopicSettings::default().describe(&small));
+fn a_message_size_is_enforced_as_it_was_written() {
+    let topic = change(
+        &TopicSettings::default(),
+        MESSAGE_BYTES,
+        Operation::Set(" +1000".to_owned()),
+    )
+    .unwrap();
+    assert_eq!(message_bytes(&topic.declared), Some(1000));
 }
 
 #[test]
-fn compression_type_sets_the_field_and_is_not_copied() {
+fn a_topic_without_settings_has_only_defaults() {
+    let configs = TopicSettings::default().describe(&QUORUM);
+    assert!(configs.iter().all(|config| config.source == Source::Default));
+    for setting in SETTINGS {
+        let is_listed = configs.iter().any(|config| config.name == setting.name);
+        let is_private = setting.name.starts_with("confluent.") || setting.name.starts_with("internal.");
+        assert_eq!(
+            is_listed,
+            !is_private && setting.name != "remote.",
+            "{}",
+            setting.name
+        );
+    }
+    assert!(broker_defaults(&QUORUM).contains(&Config::fixed("min.insync.replicas", 2)));
+}
+
+#[test]
+fn the_class_is_always_the_true_one_and_never_copied() {
+    let topic = create("felix.class=durable").unwrap();
+    assert_eq!(copied(&topic), "");
+    assert!(
+        topic
+            .describe(&QUORUM)
+            .iter()
+            .any(|config| config.value == "quorum")
+    );
+}
+
+#[test]
+fn the_settings_of_a_topic_are_bounded() {
+    let long = |name: &str| {
+        sets(&format!(
+            "confluent.{name}={}",
+            "x".repeat(MAX_DECLARED_BYTES / 2)
+        ))
+    };
+    let topic = TopicSettings::new(&long("a"), &QUORUM).unwrap();
+    assert!(
+        topic
+            .changed(&long("b"), &QUORUM)
+            .unwrap_err()
+            .message
+            .contains("4096")
+    );
+}
+
+#[test]
+fn a_changed_spec_updates_only_its_own_setting() {
+    let mut topic = create("cleanup.policy=delete retention.bytes=-1 retention.ms=1000").unwrap();
+    topic.cleanup.age_seconds = Some(90);
+    assert_eq!(
+        copied(&topic),
+        "cleanup.policy=delete retention.bytes=-1 retention.ms=90000"
+    );
+}
+
+#[test]
+fn an_unrelated_change_keeps_an_unlimited_history() {
+    let mut topic = create("cleanup.policy=compact").unwrap();
+    topic.cleanup.age_seconds = Some(MAX_AGE_SECONDS);
+    let changed = stored(&topic).changed(&sets("segment.ms=5"), &QUORUM).unwrap();
+    assert_eq!(changed.cleanup, topic.cleanup);
+}
+
+#[test]
+fn the_codec_for_consumers_follows_the_field() {
+    let (zstd, lz4) = (Some(Compression::Zstd), Some(Compression::Lz4));
+    for (given, field, described, codec) in [
+        ("producer", zstd, "producer", None),
+        ("GZIP", lz4, "GZIP", Some(1)),
+        ("zstd", lz4, "lz4", Some(3)),
+        ("gzip", None, "uncompressed", Some(0)),
+        ("uncompressed", zstd, "zstd", Some(4)),
+    ] {
+        let topic = create(&format!("{COMPRESSION}={given}")).unwrap();
+        assert_eq!(only_codec(&topic.declared, field), codec);
+        assert_eq!(
+            TopicSettings::read(topic.cleanup, field, topic.declared).declared[COMPRESSION],
+            described
+        );
+    }
+}
+
+#[test]
+fn compression_type_sets_the_field() {
     let (zstd, lz4) = (Some(Compression::Zstd), Some(Compression::Lz4));
     for (settings, before, expected) in [
         ("retention.ms=5", None, None),
@@ -165,14 +252,14 @@ fn compression_type_sets_the_field_and_is_not_copied() {
     }
     let deletion = vec![(COMPRESSION.to_owned(), Operation::Delete)];
     assert_eq!(compression_after(&deletion, None), None);
-    assert_eq!(copied(&create("compression.type=zstd").unwrap()), "");
 }
 
 #[test]
 fn case_and_spaces_do_not_matter() {
     let policy = Operation::Set(" [Delete, COMPACT] ".to_owned());
     let topic = change(&TopicSettings::default(), " Cleanup.Policy", policy).unwrap();
-    assert_eq!(copied(&topic), "cleanup.policy=compact,delete");
+    assert_eq!(copied(&topic), "cleanup.policy= [Delete, COMPACT] ");
+    assert_eq!(topic.beyond_spec()[POLICY], "compact,delete");
 }
 
 #[test]
@@ -184,6 +271,9 @@ fn a_mirror_gets_the_settings_back() {
         "cleanup.policy=compact,delete delete.retention.ms=5 retention.ms=172800000",
         "cleanup.policy=compact,delete retention.ms=-1",
         "retention.bytes=2000000 retention.ms=-1 segment.bytes=52428800",
+        "cleanup.policy=delete compression.type=gzip min.insync.replicas=1 retention.bytes=-1",
+        "cleanup.policy=compact compression.type=lz4 min.cleanable.dirty.ratio=0.10",
+        "cleanup.policy=delete,compact confluent.tier.enable=true retention.ms=1000",
     ] {
         assert_eq!(copied(&create(settings).unwrap()), settings);
     }
@@ -199,7 +289,7 @@ fn operations_change_one_setting_and_keep_the_others() {
     );
     assert_eq!(
         change(&both, POLICY, Operation::Subtract(COMPACT.to_owned())),
-        Ok(topic.clone())
+        create("cleanup.policy=delete retention.ms=90000 segment.ms=5")
     );
     assert_eq!(
         change(&topic, RETENTION_MS, Operation::Delete),
@@ -218,7 +308,7 @@ fn operations_change_one_setting_and_keep_the_others() {
 }
 
 #[test]
-fn a_changed_spec_overrules_what_is_remembered() {
+fn a_changed_spec_overrules_what_is_declared() {
     let mut topic = create("cleanup.policy=compact min.compaction.lag.ms=90000000 segment.ms=5").unwrap();
     topic.cleanup.age_seconds = Some(60);
     assert_eq!(
@@ -296,7 +386,11 @@ fn limits_apply_again_when_the_policy_that_overruled_them_ends() {
         let overruled = change(&topic, POLICY, Operation::Set(between.to_owned())).unwrap();
         assert_eq!(overruled.cleanup.is_compacted, topic.cleanup.is_compacted);
         let back = change(&overruled, POLICY, Operation::Set(last.to_owned()));
-        assert_eq!(back, Ok(topic), "{settings} by way of {between}");
+        assert_eq!(
+            back.unwrap().cleanup,
+            topic.cleanup,
+            "{settings} by way of {between}"
+        );
     }
 }
 
@@ -305,7 +399,7 @@ fn a_longer_history_in_the_spec_keeps_the_lag() {
     let mut topic =
         create("cleanup.policy=compact min.compaction.lag.ms=90000000 delete.retention.ms=5000").unwrap();
     topic.cleanup.age_seconds = Some(14 * DAY);
-    let lowered = change(&topic, RETENTION_MS, Operation::Set("60000".to_owned())).unwrap();
+    let lowered = change(&stored(&topic), RETENTION_MS, Operation::Set("60000".to_owned())).unwrap();
     assert_eq!(lowered.cleanup.age_seconds, Some(90_000));
 }
 
@@ -318,8 +412,8 @@ fn only_settings_that_limit_a_later_change_have_to_be_stored() {
         ("cleanup.policy=compact min.compaction.lag.ms=0", false),
         ("cleanup.policy=delete segment.bytes=52428800", false),
     ] {
-        let remembered = create(settings).unwrap().remembered;
-        assert_eq!(protects_records(&remembered), expected, "{settings}");
+        let declared = create(settings).unwrap().declared;
+        assert_eq!(protects_records(&declared), expected, "{settings}");
     }
 }
 
@@ -333,6 +427,9 @@ fn described_values_are_a_repeat_even_if_they_are_defaults() {
     for (settings, expected) in [
         ("retention.ms=604800000 cleanup.policy=delete", true),
         ("retention.bytes=2000000", true),
+        ("compression.type=gzip min.insync.replicas=1", true),
+        ("max.message.bytes=9000000", true),
+        ("max.message.bytes=9000", false),
         ("retention.bytes=-1", false),
         ("retention.ms=90000", false),
     ] {
@@ -364,6 +461,10 @@ proptest! {
             return Ok(());
         };
         prop_assert_eq!(topic.changed(&sets(&settings), &QUORUM), Ok(topic.clone()));
+        prop_assert_eq!(&stored(&topic), &topic);
+        let of_0_5 = TopicSettings::read(topic.cleanup, None, topic.beyond_spec());
+        prop_assert_eq!(of_0_5.beyond_spec(), topic.beyond_spec());
+        prop_assert_eq!(create(&copied(&of_0_5)).unwrap().cleanup, topic.cleanup);
         let described = topic.describe(&QUORUM).into_iter();
         let described = Vec::from_iter(described.map(|config| format!("{}={}", config.name, config.value)));
         let copy = create(&described.join(" ")).unwrap();

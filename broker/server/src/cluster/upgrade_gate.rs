@@ -14,12 +14,15 @@ use crate::{
 /// A feature that release 0.2.0 lacks. The fields of a stream are not among these: the catalogue reports their [`Requirement`] itself.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Feature {
+    DeclaredTopics,
+    ConsumerProtocol,
     DeletedRecords,
     DirectSegments,
     Filters,
     GroupDeltas,
     Groups,
     Kafka,
+    LargeTable,
     LastRecords,
     PackedHeaders,
     PartialSnapshots,
@@ -27,6 +30,7 @@ pub(crate) enum Feature {
     Requests,
     RestoredShards,
     ScheduledRanges,
+    TopicIds,
     TopicSettings,
     UnfinishedJobs,
     Zones,
@@ -145,12 +149,15 @@ impl UpgradeGate {
 impl From<Feature> for Requirement {
     fn from(feature: Feature) -> Self {
         match feature {
+            Feature::DeclaredTopics => Self::new("declarations of topics", Release::V0_6),
+            Feature::ConsumerProtocol => Self::new("groups with group.protocol=consumer", Release::V0_6),
             Feature::DeletedRecords => Self::new("deletions of records", Release::V0_5),
             Feature::DirectSegments => Self::new("direct segments", Release::V0_3),
             Feature::Filters => Self::new("key filters", Release::V0_3),
             Feature::GroupDeltas => Self::new("deltas of groups", Release::V0_4),
             Feature::Groups => Self::new("groups", Release::V0_3),
             Feature::Kafka => Self::new("Kafka's groups and topics", Release::V0_4),
+            Feature::LargeTable => Self::new("more than 12 MiB of Kafka's groups", Release::V0_6),
             Feature::LastRecords => Self::new("subscriptions to the last records", Release::V0_6),
             Feature::PackedHeaders => Self::new("packed headers of Kafka's records", Release::V0_5),
             Feature::PartialSnapshots => Self::new("partial snapshots", Release::V0_5),
@@ -158,6 +165,7 @@ impl From<Feature> for Requirement {
             Feature::Requests => Self::new("requests", Release::V0_3),
             Feature::RestoredShards => Self::new("restores that do not count as a loss", Release::V0_5),
             Feature::ScheduledRanges => Self::new("scheduled jobs that wait on disk", Release::V0_5),
+            Feature::TopicIds => Self::new("ids of topics", Release::V0_6),
             Feature::TopicSettings => Self::new("remembered settings of topics", Release::V0_5),
             Feature::UnfinishedJobs => Self::new("lists of unfinished jobs", Release::V0_6),
             Feature::Zones => Self::new("zones", Release::V0_3),

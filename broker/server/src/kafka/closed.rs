@@ -36,7 +36,7 @@ pub(super) enum Closed {
     #[error(transparent)]
     Malformed(#[from] DecodeError),
     #[error(
-        "version {version} of the API with key {api_key} is not supported; let the client ask for the versions, or set it to Kafka 2.3"
+        "version {version} of the API with key {api_key} is not supported; let the client ask for the versions, or set it to Kafka 3.0"
     )]
     Unsupported { api_key: i16, version: i16 },
     #[error(

@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use felix_access::Mode;
-use felix_kafka::{ApiKey, ErrorCode, encode_response, messages::api_versions::ApiVersionsResponse};
+use felix_kafka::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     io::{self, AsyncRead, AsyncWrite},
@@ -359,7 +359,9 @@ impl Connection<'_> {
         }
         let mut request = Request::new(self.context, &self.own_memory, bytes)?;
         let Some(api) = request.header.api() else {
-            return unsupported(&request);
+            request.count_bytes(in_flight);
+            drop(permits.acquire_many(MAX_PENDING - 1).await);
+            return unsupported(self.context, request);
         };
         self.context
             .metrics()
@@ -387,19 +389,25 @@ fn check_length(bytes: u32, limit: u64) -> Result<(), Closed> {
     Ok(())
 }
 
-/// Only ApiVersions has a response for an unknown version. Clients begin with their newest, and learn the broker's from it.
-fn unsupported(request: &Request) -> Result<Response, Closed> {
+/// Refuses a request that is not advertised. The connection ends if no response is known for it.
+fn unsupported(context: &KafkaContext, mut request: Request) -> Result<Response, Closed> {
     let api_key = request.header.api_key;
     let version = request.header.version;
     if api_key != ApiKey::ApiVersions.code() {
-        return Err(Closed::Unsupported { api_key, version });
+        let reason = Closed::Unsupported { api_key, version };
+        let Some(response) = request.refuse()? else {
+            return Err(reason);
+        };
+        context.warn(
+            "unsupported",
+            format_args!("a Kafka client's request is refused: {reason}"),
+        );
+        return Ok(response);
     }
+    // Clients begin with their newest version, and learn the broker's from this response.
+    request.header.version = 0;
     let response = ApiVersionsResponse {
         error: ErrorCode::UnsupportedVersion,
     };
-    Ok(Response::Ready(encode_response(
-        request.header.correlation_id,
-        0,
-        &response,
-    )))
+    Ok(request.respond(&response))
 }

@@ -41,8 +41,8 @@ type Key = (Incarnation, ShardId);
 pub(super) struct FetchHints {
     /// The partition to read first; see [`order`].
     due: Mutex<Option<Key>>,
-    /// The client could not take a payload with zstd. The log cannot tell those from Kafka's other codecs.
-    has_met_zstd: AtomicBool,
+    /// A payload had a codec that the client must not get. The log cannot tell Kafka's codecs apart.
+    has_met_other_codec: AtomicBool,
 }
 
 /// A partition that was found, with what the request asks of it.

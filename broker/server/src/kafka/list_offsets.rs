@@ -1,4 +1,4 @@
-//! ListOffsets: the first offset of a partition, its end, or the first record whose timestamp is at or after a time.
+//! ListOffsets: the first offset of a partition, its end, or the first record whose timestamp is the highest, or at or after a time.
 
 use std::time::Duration;
 
@@ -7,11 +7,12 @@ use felix_kafka::{
     messages::{
         Topic,
         list_offsets::{
-            EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsResponse, ListedOffset, OffsetQuery,
+            EARLIEST, LATEST, ListOffsetsRequest, ListOffsetsResponse, ListedOffset, MAX_TIMESTAMP,
+            OffsetQuery,
         },
     },
 };
-use felix_wire::Nanos;
+use felix_wire::{Nanos, Offset};
 use tokio::time::{self, Instant};
 
 use super::client::Client;
@@ -65,21 +66,27 @@ async fn find(
     let partition = client
         .partition(topic, query.index, Action::Metadata, deadline)
         .await?;
+    let to_kafka = |(offset, timestamp): (Offset, Nanos)| {
+        (
+            partition.to_kafka(offset),
+            (timestamp.0 / NANOS_PER_MILLI).cast_signed(),
+        )
+    };
     match (query.timestamp, u64::try_from(query.timestamp)) {
         (EARLIEST, _) => Ok((partition.to_kafka(partition.offsets()?.start), NONE)),
         (LATEST, _) => Ok((partition.to_kafka(partition.end_of_records(context).await?), NONE)),
+        (MAX_TIMESTAMP, _) => {
+            let end = partition.end_of_records(context).await?;
+            let found = timestamp_search::find_highest(context, &partition, end).await?;
+            Ok(found.map_or((NONE, NONE), to_kafka))
+        }
         (_, Ok(millis)) => {
             // No record can have a timestamp that overflows.
             let Some(wanted) = millis.checked_mul(NANOS_PER_MILLI) else {
                 return Ok((NONE, NONE));
             };
             let found = timestamp_search::find(context, &partition, Nanos(wanted)).await?;
-            Ok(found.map_or((NONE, NONE), |(offset, timestamp)| {
-                (
-                    partition.to_kafka(offset),
-                    (timestamp.0 / NANOS_PER_MILLI).cast_signed(),
-                )
-            }))
+            Ok(found.map_or((NONE, NONE), to_kafka))
         }
         (_, Err(_)) => Err(Refusal::new(
             ErrorCode::UnsupportedVersion,

@@ -1,8 +1,10 @@
 //! Metadata: the brokers, and the leaders of the streams that a client may use.
 
-use felix_catalogue::{Catalogue, kafka_node_id};
+use std::collections::BTreeSet;
+
+use felix_catalogue::{Catalogue, StreamEntry, kafka_node_id};
 use felix_kafka::{
-    Refusal,
+    ErrorCode, Refusal, TopicId,
     messages::metadata::{Broker, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata},
 };
 use felix_wire::ShardId;
@@ -10,7 +12,8 @@ use felix_wire::ShardId;
 use super::{
     brokers,
     client::{Client, stream_name},
-    topics::create::create_missing,
+    topic_ids,
+    topics::{create::create_missing, pending::PendingTopics},
 };
 use crate::{auth::policy::Action, service::access::find_stream, shards::streams::Stream};
 
@@ -20,12 +23,15 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         // The response may have megabytes, and counts like a read of the log until it is sent.
         context.disk_reads.wait_for_capacity().await;
     }
+    let mut pending = PendingTopics::catch_up(client, request.topics.as_deref().unwrap_or_default()).await;
     if request.allows_creation
         && client.context.topics.are_auto_created
         && let Some(topics) = &request.topics
     {
-        create_missing(client, topics).await;
+        pending.postponed = create_missing(client, topics).await;
     }
+    let ids = BTreeSet::from_iter(request.topic_ids);
+    let names_of_ids = topic_ids::names(client, &ids).await;
     let brokers = brokers::list(client);
     let catalogue = context.catalogue.current();
     let mut names = request.topics.unwrap_or_else(|| {
@@ -45,12 +51,33 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
             .map(|shard| partition(&catalogue, &brokers, &stream, shard))
             .collect())
     };
-    let topics = names.into_iter().map(|name| TopicMetadata {
-        partitions: describe(&name).map_err(|refusal| refusal.code),
-        name,
+    let tells_ids = topic_ids::are_told(client);
+    let by_name = names.into_iter().map(|name| {
+        let partitions = describe(&name).map_err(|refusal| pending.explain(client, &name, refusal.code));
+        let id = if tells_ids && partitions.is_ok() {
+            topic_ids::of(&catalogue, &name)
+        } else {
+            TopicId::NONE
+        };
+        TopicMetadata {
+            name: Some(name),
+            id,
+            partitions,
+        }
+    });
+    let by_id = ids.into_iter().map(|id| {
+        let name = names_of_ids.get(&id);
+        let partitions = name
+            .ok_or(ErrorCode::UnknownTopicId)
+            .and_then(|name| describe(name).map_err(|refusal| refusal.code));
+        TopicMetadata {
+            name: name.filter(|_| partitions.is_ok()).cloned(),
+            id,
+            partitions,
+        }
     });
     MetadataResponse {
-        topics: topics.collect(),
+        topics: by_name.chain(by_id).collect(),
         cluster_id: context.identity.cluster_id.clone(),
         // Any broker takes what clients send to the controller.
         controller_id: brokers.first().map_or(-1, |broker| broker.node_id),
@@ -70,10 +97,18 @@ fn partition(
         .and_then(|entry| entry.shards.get(shard.0 as usize))
         .into_iter()
         .flat_map(|shard| shard.holders());
-    let (online, offline) = holders.map(kafka_node_id).partition(is_listed);
     let leader = stream
         .location(shard)
         .map(|location| kafka_node_id(location.broker));
+    let mut replicas = Vec::from_iter(holders.map(kafka_node_id));
+    // Tools take the length of this list for the replication factor, so it stays the same during a move.
+    let factor = entry.map_or(0, StreamEntry::listed_replicas);
+    if replicas.len() > factor {
+        replicas.sort_by_key(|id| (Some(*id) != leader, !is_listed(id), *id));
+        replicas.dedup();
+        replicas.truncate(factor);
+    }
+    let (online, offline) = replicas.into_iter().partition(is_listed);
     PartitionMetadata {
         leader: leader.filter(is_listed),
         online,

@@ -163,8 +163,8 @@ impl Offer<'_> {
     async fn send(self, batch: &ProducePartition) -> Result<Sent, Refusal> {
         let publishers = &self.client.publishers;
         let found = self.find_publisher(batch).await;
-        let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal())?;
-        publishers.adopt_if_forgotten(&publisher, &batch)?;
+        let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal(self.topic, batch))?;
+        publishers.adopt_if_unknown(&publisher, &batch)?;
         self.wait_for(until_admitted(&publisher.partition), None).await?;
         let stream = &publisher.partition.stream;
         let mut limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));

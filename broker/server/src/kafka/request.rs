@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_kafka::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response};
+use felix_kafka::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response, unserved};
 use tokio::time;
 
 use super::{closed::Closed, context::KafkaContext, input::SMALL_REQUEST_BYTES, output::Response};
@@ -31,9 +31,9 @@ impl ConnectionMemory {
 
 pub(super) struct Request {
     pub(super) header: RequestHeader,
-    body: Bytes,
+    body: Reader,
     length: usize,
-    /// The memory that is not counted yet, apart from that of the decoded body.
+    /// The memory that is not counted yet, apart from that of the decoded fields.
     uncounted_bytes: usize,
     context: Arc<BrokerContext>,
     own: ConnectionMemory,
@@ -56,8 +56,8 @@ impl Request {
         Ok(Self {
             header,
             length,
-            uncounted_bytes: reader.memory_bytes(),
-            body: reader.into_rest(),
+            uncounted_bytes: 0,
+            body: reader,
             context: Arc::clone(&context.broker),
             own: own.clone(),
             reserve: reserve.clone(),
@@ -84,9 +84,9 @@ impl Request {
     /// Like [`Self::decode`], for a request whose handler takes `more_bytes` of memory for the shards that it finds.
     pub(super) async fn decode_with<T: Decode>(&mut self, more_bytes: fn(&T) -> usize) -> Result<T, Closed> {
         // A Produce request waits for its acks after its bytes are freed.
-        let bytes = std::mem::take(&mut self.body);
+        let mut unread = std::mem::take(&mut self.body);
         let needed = {
-            let mut reader = Reader::new(bytes.clone());
+            let mut reader = unread.clone();
             let body = T::decode(&mut reader, self.header.version)?;
             let own = self.uncounted_bytes + reader.memory_bytes();
             let needed = own + more_bytes(&body);
@@ -103,15 +103,25 @@ impl Request {
         let turn = Box::pin(time::timeout(TURN_TIMEOUT, self.reserve.acquire(needed))).await;
         self.permits.push(turn.map_err(|_| Closed::Overloaded)?);
         self.in_flight = None;
-        Ok(T::decode(&mut Reader::new(bytes), self.header.version)?)
+        Ok(T::decode(&mut unread, self.header.version)?)
     }
 
     pub(super) fn encode(&self, body: &impl Encode) -> Vec<Bytes> {
-        encode_response(self.header.correlation_id, self.header.version, body)
+        encode_response(
+            self.header.api_key,
+            self.header.correlation_id,
+            self.header.version,
+            body,
+        )
     }
 
     pub(super) fn respond(&self, body: &impl Encode) -> Response {
         Response::Ready(self.encode(body))
+    }
+
+    /// The response to a request that is not advertised, if the protocol has one.
+    pub(super) fn refuse(mut self) -> Result<Option<Response>, Closed> {
+        Ok(unserved::refuse(&self.header, &mut self.body)?.map(Response::Ready))
     }
 
     /// Takes shared permits for a request that is too large to wait for its reserve.

@@ -1,26 +1,24 @@
-//! Who may manage topics, and DeleteTopics. Kafka's clients change and delete only the streams that they have created.
+//! Who may manage topics, and how refusals are told. Kafka's clients change and delete only the streams that they have created.
 
 pub(super) mod alter;
 pub(super) mod compression;
 pub(super) mod create;
+pub(super) mod delete;
+pub(super) mod describe;
 pub(super) mod partitions;
+pub(super) mod pending;
+pub(super) mod reassignments;
 pub(super) mod settings;
 
 use felix_access::Mode;
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{ChangeError, StreamEntry, TopicExtras};
-use felix_kafka::{
-    ApiKey, ErrorCode, Refusal,
-    messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse},
-    topic_settings::protects_records,
-};
+use felix_kafka::{ApiKey, ErrorCode, Refusal, topic_settings::protects_records};
 use felix_wire::StreamName;
 
-use super::client::{Client, stream_name};
+use super::client::Client;
 use crate::{
-    base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
-    service::streams::{self, PutError, Unowned},
+    base::request_error::RequestError, cluster::upgrade_gate::Feature, service::streams::PutError,
     shards::catalogue::CatalogueError,
 };
 
@@ -46,32 +44,6 @@ pub(super) fn may_manage(client: &Client, name: &StreamName) -> Result<(), Refus
     Ok(())
 }
 
-pub(super) async fn delete_topics(client: &Client, request: DeleteTopicsRequest) -> DeleteTopicsResponse {
-    let mut deleted = Vec::new();
-    for topic in request.0 {
-        let outcome = delete(client, &topic).await.map_err(|mut refusal| {
-            if refusal.code == ErrorCode::PolicyViolation {
-                refusal.code = ErrorCode::TopicDeletionDisabled;
-            }
-            // The response has no place for the message.
-            report(client, ApiKey::DeleteTopics, &topic, &refusal);
-            refusal.code
-        });
-        deleted.push((topic, outcome));
-        tokio::task::consume_budget().await;
-    }
-    DeleteTopicsResponse(deleted)
-}
-
-async fn delete(client: &Client, topic: &str) -> Result<(), Refusal> {
-    let name = stream_name(topic)?;
-    may_manage(client, &name)?;
-    let deleted = streams::delete(&client.broker, name.as_str(), KAFKA_OWNER, None, Unowned::Keep);
-    deleted.await.map_err(refusal)?;
-    client.session.log_managed(&name, "deleted");
-    Ok(())
-}
-
 /// Counts and logs a refusal. Many tools go on without showing it.
 pub(super) fn report(client: &Client, api: ApiKey, topic: &str, refusal: &Refusal) {
     client.context.count_error(api, refusal.code);
@@ -90,14 +62,14 @@ fn check_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
     checked.or_else(|error| do_without(extras, error))
 }
 
-/// Finalizes the upgrade to 0.5.0 if it can, also for a topic without extra settings. Kafka's clients need that sooner or later, and
+/// Finalizes the upgrade as far as it can, also for a topic without extra settings. Kafka's clients need that sooner or later, and
 /// then a broker may be down.
 async fn allow_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    let finalized = client
-        .broker
-        .upgrade_gate
-        .finalize_upgrade(Feature::TopicSettings)
-        .await;
+    let gate = &client.broker.upgrade_gate;
+    if gate.finalize_upgrade(Feature::DeclaredTopics).await.is_ok() {
+        return Ok(());
+    }
+    let finalized = gate.finalize_upgrade(Feature::TopicSettings).await;
     finalized.or_else(|error| do_without(extras, error))
 }
 

@@ -8,6 +8,7 @@ pub(crate) mod home;
 mod loaded_groups;
 mod peers;
 mod report;
+mod topics;
 
 use std::{sync::Arc, time::Duration};
 
@@ -21,11 +22,14 @@ use crate::{
     shards::{shard::ShardHandle, streams::Stream},
 };
 pub(crate) use loaded_groups::LoadedGroups;
+pub(crate) use topics::CatalogueTopics;
 
 /// The interval at which a broker looks whether it has become the coordinator, and at which that runs the timers of groups.
 const TICK: Duration = Duration::from_millis(250);
 /// The interval at which idle groups and the offsets of deleted streams are removed.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
+/// The interval at which the coordinator looks how full its table is.
+const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 
 /// This broker's part in the coordination of groups. It works also while Kafka's port is closed, for the admin API.
 pub(crate) struct Coordinator {
@@ -92,6 +96,12 @@ impl Coordinator {
                 loaded.sweep().await.ok();
             }
         };
+        let capacity = async {
+            loop {
+                loaded.watch_capacity().await.ok();
+                sleep(CAPACITY_INTERVAL).await;
+            }
+        };
         let ticks = async {
             while loaded.tick().is_ok() {
                 sleep(TICK).await;
@@ -100,6 +110,7 @@ impl Coordinator {
         tokio::select! {
             () = ticks => {}
             () = sweeps => {}
+            () = capacity => {}
             () = growth::begin_when_possible(&self.context) => {}
         }
         loaded.close();

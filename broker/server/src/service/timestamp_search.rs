@@ -1,7 +1,10 @@
 //! Finds the first record of a shard whose own timestamp is at or after a time, as Kafka does. Felix's start by time uses the times of
 //! the appends instead.
 
+use std::ops::Range;
+
 use felix_core::Delivery;
+use felix_kafka::NANOS_PER_MILLI;
 use felix_wire::{Nanos, Offset, Start};
 
 use super::partition::{Partition, awaits_repair};
@@ -33,6 +36,39 @@ pub(crate) async fn find(
     partition: &Partition,
     wanted: Nanos,
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
+    let offsets = begin(context, partition, wanted).await?;
+    scan(context, partition, offsets, wanted).await
+}
+
+/// The first record whose timestamp is the highest in whole milliseconds. `end` is the offset after the last record.
+pub(crate) async fn find_highest(
+    context: &BrokerContext,
+    partition: &Partition,
+    end: Offset,
+) -> Result<Option<(Offset, Nanos)>, RequestError> {
+    let millis = |found: Option<(Offset, Nanos)>| found.map(|(_, timestamp)| timestamp.0 / NANOS_PER_MILLI);
+    let nanos = |millis: u64| Nanos(millis * NANOS_PER_MILLI);
+    let last = Offset(end.0.saturating_sub(1)).max(partition.offsets()?.start);
+    let mut lowest = millis(scan(context, partition, last..end, Nanos(0)).await?).unwrap_or(0);
+    let start = begin(context, partition, nanos(lowest)).await?.start.min(last);
+    // A bisection over the time. The first step fills the index, so later ones read little, and mostly nothing.
+    let mut highest = u64::MAX / NANOS_PER_MILLI;
+    while lowest < highest {
+        let tried = lowest + (highest - lowest).div_ceil(2);
+        match millis(scan(context, partition, start..end, nanos(tried)).await?) {
+            Some(found) => lowest = found,
+            None => highest = tried - 1,
+        }
+    }
+    scan(context, partition, start..end, nanos(lowest)).await
+}
+
+/// The offsets that can have the timestamp `wanted` or a later one. The index is made ready for them.
+async fn begin(
+    context: &BrokerContext,
+    partition: &Partition,
+    wanted: Nanos,
+) -> Result<Range<Offset>, RequestError> {
     let shard = &partition.shard;
     let offsets = partition.offsets()?;
     let mut start = offsets.start;
@@ -44,8 +80,18 @@ pub(crate) async fn find(
         start = start.max(partition.cursor(context, Start::Time(appended)).await?.1);
     }
     shard.with_timestamps(|index| index.begin(offsets.start, start));
+    Ok(start..offsets.end)
+}
+
+async fn scan(
+    context: &BrokerContext,
+    partition: &Partition,
+    offsets: Range<Offset>,
+    wanted: Nanos,
+) -> Result<Option<(Offset, Nanos)>, RequestError> {
+    let shard = &partition.shard;
     let candidate_from = |from| shard.with_timestamps(|index| index.first_candidate(from, wanted));
-    let mut next = candidate_from(start);
+    let mut next = candidate_from(offsets.start);
     while next < offsets.end {
         let (mut cursor, mut position) = partition.cursor(context, Start::Offset(next)).await?;
         while position == next && next < offsets.end {

@@ -61,6 +61,8 @@ requests! {
     SaslHandshake: SaslHandshakeRequest -> SaslHandshakeResponse,
     AlterConfigs: AlterConfigsRequest -> AlterConfigsResponse,
     AlterPartitionReassignments: AlterPartitionReassignmentsRequest -> AlterPartitionReassignmentsResponse,
+    ConsumerGroupDescribe: ConsumerGroupDescribeRequest -> ConsumerGroupDescribeResponse,
+    ConsumerGroupHeartbeat: ConsumerGroupHeartbeatRequest -> ConsumerGroupHeartbeatResponse,
     CreateAcls: CreateAclsRequest -> CreateAclsResponse,
     CreatePartitions: CreatePartitionsRequest -> CreatePartitionsResponse,
     CreateTopics: CreateTopicsRequest -> CreateTopicsResponse,

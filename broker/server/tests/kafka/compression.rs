@@ -19,11 +19,14 @@ use kafka_protocol::{
 use serde_json::json;
 
 use super::{
-    client::{Kafka, batch, broker_of, broker_with, idempotent, topic},
+    client::{Kafka, batch, broker_of, broker_with, idempotent, plaintext, topic},
+    consoles::{configured, create, new_topic},
     deleted_records::{broker_with_topic, manage},
+    member::Member,
+    topics::{SET, alter, change},
 };
 use crate::{
-    authentication::setup::put_stream,
+    authentication::setup::{put_stream, start},
     support::{STREAM, client_of, metric, next_number, publish, within},
 };
 
@@ -260,5 +263,40 @@ async fn a_consumer_reads_what_felix_has_compressed() {
         let series = format!("felix_stream_published_bytes_total{{stream=\"{STREAM}\"}}");
         assert!(metric(&broker.metrics_text(), &series).unwrap() < 200_000);
         assert_eq!(kafka.read_all().await, Vec::from_iter(0..100));
+    }
+}
+
+#[tokio::test]
+async fn a_topic_delivers_its_own_codec_or_plain_batches() {
+    let broker = start(|config| {
+        plaintext(config);
+        config.settings.kafka_manage_topics = Some(true);
+    })
+    .await;
+    let mut admin = Member::new(Kafka::of(&broker).await, "");
+    create(
+        &mut admin,
+        configured(new_topic(STREAM, 1, 1), "compression.type", "gzip"),
+    )
+    .await
+    .unwrap();
+    for codec in [SNAPPY, ZSTD] {
+        produce(&mut admin.kafka, &batch(0..20, 100), codec).await;
+    }
+    for (setting, expected) in [
+        ("gzip", [0, 0]),
+        ("snappy", [SNAPPY, 0]),
+        ("uncompressed", [0, 0]),
+        ("producer", [SNAPPY, ZSTD]),
+    ] {
+        alter(&mut admin, change(STREAM, "compression.type", SET, setting))
+            .await
+            .unwrap();
+        let batches = fetch(&mut admin.kafka, 0, 11).await;
+        assert_eq!(
+            Vec::from_iter(batches.iter().map(|(codec, _)| *codec)),
+            expected,
+            "{setting}"
+        );
     }
 }

@@ -8,6 +8,7 @@ use kafka_protocol::{
         create_acls_request::AclCreation,
         create_topics_request::{CreatableTopic, CreatableTopicConfig},
         delete_acls_request::DeleteAclsFilter,
+        delete_topics_request::DeleteTopicState,
         describe_configs_request::DescribeConfigsResource,
     },
 };
@@ -44,7 +45,13 @@ pub(super) async fn create(admin: &mut Member, topic: CreatableTopic) -> Result<
 }
 
 pub(super) async fn delete(admin: &mut Member, name: &'static str) -> Result<(), ResponseError> {
-    let request = DeleteTopicsRequest::default().with_topic_names(vec![TopicName(name.into())]);
+    let name = TopicName(name.into());
+    let mut request = DeleteTopicsRequest::default();
+    if admin.version >= 6 {
+        request.topics = vec![DeleteTopicState::default().with_name(Some(name))];
+    } else {
+        request.topic_names = vec![name];
+    }
     outcome(admin.call(&request).await.responses[0].error_code, ())
 }
 
@@ -54,7 +61,7 @@ async fn a_console_reads_in_every_version_and_changes_nothing() {
         broker_with(json!({"class": "durable", "retention": {"ageSeconds": 90}})).await;
     kafka.produce(&batch(0..10, 1000)).await.unwrap();
     let mut admin = Member::new(kafka, "");
-    for version in 1..=4 {
+    for version in 1..=7 {
         admin.version = version;
         let resource = |kind: i8, name: &'static str, key: &'static str| {
             DescribeConfigsResource::default()
@@ -97,7 +104,8 @@ async fn a_console_reads_in_every_version_and_changes_nothing() {
         ];
         assert_eq!(codes, [ResponseError::SecurityDisabled.code(); 3]);
         let transactional = admin
-            .call(&FindCoordinatorRequest::default().with_key_type(1))
+            .kafka
+            .call(&FindCoordinatorRequest::default().with_key_type(1), 3)
             .await;
         assert_eq!(
             transactional.error_code,
@@ -174,7 +182,7 @@ async fn a_compacted_topic_is_described_as_it_was_created() {
     let (_broker, kafka) = broker_of(|settings| settings.kafka_manage_topics = Some(true), json!({})).await;
     let mut admin = Member::new(kafka, "");
     for (name, (key, value), deletions, retention) in [
-        ("expiring", ("delete.retention.ms", "1500"), "2000", "3600000"),
+        ("expiring", ("delete.retention.ms", "1500"), "1500", "3600000"),
         ("lasting", ("retention.ms", "-1"), "9223372036854775807", "-1"),
         (
             "copied",

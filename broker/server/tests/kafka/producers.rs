@@ -8,7 +8,11 @@ use std::{
 use kafka_protocol::{ResponseError, messages::InitProducerIdRequest, protocol::StrBytes, records::Record};
 use serde_json::json;
 
-use super::client::{Kafka, batch, broker_with, idempotent, plaintext};
+use super::{
+    client::{Kafka, batch, broker_with, idempotent, plaintext},
+    consoles::{create, delete, new_topic},
+    topics::managed_broker,
+};
 use crate::{
     authentication::setup::{put_stream, start},
     support::{metric, within},
@@ -57,15 +61,7 @@ async fn a_batch_is_stored_once_across_connections_and_restarts() {
 #[tokio::test]
 async fn wrong_sequences_and_epochs_get_the_errors_of_kafka() {
     let (_broker, mut kafka) = broker_with(json!({"class": "durable"})).await;
-    assert_eq!(
-        kafka.produce(&idempotent(0, 2..3)).await,
-        Err(ResponseError::UnknownProducerId)
-    );
-    assert_eq!(
-        kafka.produce(&idempotent(0, 0..2)).await,
-        Ok(0),
-        "its first batch makes it known"
-    );
+    assert_eq!(kafka.produce(&idempotent(0, 0..2)).await, Ok(0));
     assert_eq!(
         kafka.produce(&idempotent(0, 3..4)).await,
         Err(ResponseError::OutOfOrderSequenceNumber)
@@ -75,6 +71,42 @@ async fn wrong_sequences_and_epochs_get_the_errors_of_kafka() {
         kafka.produce(&idempotent(0, 2..3)).await,
         Err(ResponseError::InvalidProducerEpoch)
     );
+}
+
+#[tokio::test]
+async fn a_producer_outlives_its_topic_and_keeps_its_order() {
+    let (broker, mut admin) = managed_broker().await;
+    let mut kafka = Kafka::of(&broker).await;
+    let mut produce = async |sequences| {
+        let mut request = kafka.produce_request(&idempotent(0, sequences));
+        request.topic_data[0].name.0 = "new".into();
+        kafka.send(&request, 8).await;
+        kafka.produced().await
+    };
+    for sequences in [0..2, 2..3] {
+        create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
+        assert_eq!(produce(sequences).await, Ok(0));
+        delete(&mut admin, "new").await.unwrap();
+    }
+    assert_eq!(produce(3..4).await, Err(ResponseError::UnknownTopicOrPartition));
+    create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
+    assert_eq!(produce(4..5).await, Err(ResponseError::NotLeaderOrFollower));
+    assert_eq!([produce(3..4).await, produce(4..5).await], [Ok(0), Ok(1)]);
+}
+
+#[tokio::test]
+async fn a_producer_goes_on_when_it_has_given_up_its_first_batch() {
+    let (_broker, mut kafka) = broker_with(json!({"class": "durable", "ringBytes": 65536})).await;
+    let mut large = idempotent(0, 0..1);
+    large[0].value = Some(vec![0; 70_000].into());
+    for _ in 0..2 {
+        assert_eq!(kafka.produce(&large).await, Err(ResponseError::MessageTooLarge));
+        assert_eq!(
+            kafka.produce(&idempotent(0, 1..2)).await,
+            Err(ResponseError::NotLeaderOrFollower)
+        );
+    }
+    assert_eq!(kafka.produce(&idempotent(0, 1..2)).await, Ok(0));
 }
 
 #[tokio::test]
@@ -121,7 +153,7 @@ async fn a_forgotten_producer_goes_on_with_a_batch_that_cannot_be_a_retry() {
     let new = made_at(SystemTime::now(), 7..9);
     let mut other = Kafka::of(&broker).await;
     let mut refused = other.produce_request(&new);
-    refused.topic_data[0].partition_data[0].index = 1;
+    refused.topic_data[0].partition_data[0].records = Some("damaged".into());
     other.send(&refused, 8).await;
     other.produced().await.unwrap_err();
     assert_eq!(

@@ -4,9 +4,7 @@ use felix_client::{Delivery, Record, Start};
 use felix_wire::Nanos;
 use kafka_protocol::{
     ResponseError,
-    messages::{
-        ApiVersionsRequest, ApiVersionsResponse, MetadataRequest, metadata_request::MetadataRequestTopic,
-    },
+    messages::{ApiVersionsResponse, MetadataRequest, metadata_request::MetadataRequestTopic},
     protocol::StrBytes,
 };
 use serde_json::json;
@@ -22,9 +20,11 @@ async fn the_port_is_closed_unless_it_is_asked_for() {
 #[tokio::test]
 async fn a_new_client_learns_the_versions_the_broker_and_the_streams() {
     let (broker, mut kafka) = broker_with(json!({"shards": 2})).await;
-    let request = ApiVersionsRequest::default().with_client_software_name("a".into());
-    kafka.send(&request, 4).await;
-    let response: ApiVersionsResponse = kafka.receive(0).await;
+    let api_versions_99 = [0, 18, 0, 99, 0, 0, 0, 1, 0, 0, 0];
+
+    let mut newer = Kafka::of(&broker).await;
+    newer.send_bytes(&api_versions_99).await;
+    let response: ApiVersionsResponse = newer.receive(0).await;
     assert!(response.error_code == ResponseError::UnsupportedVersion.code() && !response.api_keys.is_empty());
 
     let metadata = kafka.metadata().await;

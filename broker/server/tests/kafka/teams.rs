@@ -20,7 +20,12 @@ use crate::{
 
 const SET: i8 = 0;
 
-async fn member(broker: &EmbeddedBroker, account: &str, group: &str, topic: &'static str) -> Member {
+pub(super) async fn member(
+    broker: &EmbeddedBroker,
+    account: &str,
+    group: &str,
+    topic: &'static str,
+) -> Member {
     let mut kafka = client_as(broker, account).await;
     kafka.topic = topic;
     let mut member = Member::ready(kafka, group).await;

@@ -454,3 +454,12 @@ fn the_stored_sample_keeps_its_rule_and_its_settings() {
         json!({"cleanup.policy": "compact,delete", "segment.bytes": "52428800"})
     );
 }
+
+#[test]
+fn the_stored_sample_keeps_its_declaration() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/catalogue-declared-topic");
+    let catalogue = FileStore::read(&sample).unwrap().unwrap();
+    let entry = &catalogue.streams()["logs"];
+    assert_eq!(entry.topic_replicas, Some(2));
+    assert_eq!(entry.topic_settings["min.cleanable.dirty.ratio"], "0.10");
+}

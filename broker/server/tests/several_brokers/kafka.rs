@@ -2,13 +2,21 @@
 
 use std::net::SocketAddr;
 
-use kafka_protocol::{ResponseError, records::Record};
+use kafka_protocol::{
+    ResponseError,
+    messages::{
+        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest,
+        alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
+        create_topics_request::CreatableTopic,
+    },
+    records::Record,
+};
 use serde_json::json;
 
 use super::test_cluster::{TestCluster, until};
 use crate::{
     kafka::{
-        client::{Kafka, LATEST, idempotent},
+        client::{Kafka, LATEST, idempotent, topic},
         sizes::with_headers,
     },
     support::STREAM,
@@ -30,15 +38,21 @@ async fn start(cluster: &mut TestCluster, number: u8) {
     cluster.start(number).await;
 }
 
-/// Three brokers with a quorum stream, and the leader of its shard.
-async fn cluster_and_leader() -> (TestCluster, u8) {
+async fn three_brokers() -> TestCluster {
     let mut cluster = TestCluster::new();
+    cluster.flags.insert("kafka-manage-topics", "true".to_owned());
     cluster.flags.insert("kafka-plaintext", "true".to_owned());
     for number in 0..3 {
         start(&mut cluster, number).await;
     }
     assert_eq!(cluster.call(0, hyper::Method::POST, "cluster/found").await.0, 200);
     cluster.until_healthy().await;
+    cluster
+}
+
+/// Three brokers with a quorum stream, and the leader of its shard.
+async fn cluster_and_leader() -> (TestCluster, u8) {
+    let cluster = three_brokers().await;
     cluster.put_stream(0, STREAM, json!({"class": "quorum"})).await;
     let first = cluster.stable_leaders(STREAM).await[0];
     (cluster, first)
@@ -97,8 +111,8 @@ async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
     assert_eq!(address, cluster.address(first, KAFKA_PORT));
     assert_eq!(
         Kafka::connect(address).await.produce(&idempotent(0, 2..3)).await,
-        Err(ResponseError::UnknownProducerId),
-        "as a producer from before the stream was created gets it"
+        Err(ResponseError::NotLeaderOrFollower),
+        "it must not overtake the batch that another broker has refused"
     );
     let offset = Kafka::connect(address)
         .await
@@ -122,4 +136,68 @@ async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
     );
     kafka.produce(&idempotent(0, 2..3)).await.unwrap();
     assert_eq!(kafka.read_all().await, [0, 1, 2]);
+}
+
+async fn reassign(kafka: &mut Kafka, replicas: &[BrokerId]) -> Option<ResponseError> {
+    let partition = ReassignablePartition::default().with_replicas(Some(replicas.to_vec()));
+    let topic = ReassignableTopic::default()
+        .with_name(topic())
+        .with_partitions(vec![partition]);
+    let request = AlterPartitionReassignmentsRequest::default().with_topics(vec![topic]);
+    ResponseError::try_from_code(kafka.call(&request, 0).await.responses[0].partitions[0].error_code)
+}
+
+#[tokio::test]
+async fn a_new_topic_has_the_declared_factor_and_takes_the_producers_of_a_former_one() {
+    let mut cluster = three_brokers().await;
+    let mut kafka = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;
+    let new = CreatableTopic::default()
+        .with_name(topic())
+        .with_num_partitions(1)
+        .with_replication_factor(2);
+    let created = kafka
+        .call(&CreateTopicsRequest::default().with_topics(vec![new]), 4)
+        .await;
+    assert_eq!(created.topics[0].error_code, 0);
+    let first = cluster.stable_leaders(STREAM).await[0];
+    let mut producer = Kafka::connect(cluster.address(first, KAFKA_PORT)).await;
+    let offset = until(
+        async || producer.produce(&idempotent(0, 7..9)).await,
+        Result::is_ok,
+    )
+    .await;
+
+    let mut kafka = Kafka::connect(cluster.address((first + 1) % 3, KAFKA_PORT)).await;
+    let all = Vec::from_iter(kafka.metadata().await.brokers.iter().map(|broker| broker.node_id));
+    let refused = Some(ResponseError::InvalidReplicaAssignment);
+    for (replicas, error, listed) in [
+        (&all[..1], refused, 2),
+        (&[all[0], BrokerId(77)], refused, 2),
+        (&all[..], None, 3),
+        (&all[..2], None, 2),
+    ] {
+        assert_eq!(reassign(&mut kafka, replicas).await, error);
+        assert_eq!(
+            kafka.metadata().await.topics[0].partitions[0].replica_nodes.len(),
+            listed
+        );
+    }
+
+    cluster.kill(first).await;
+    let former = cluster.address(first, KAFKA_PORT);
+    let next = until(
+        async || leader(&mut kafka).await,
+        |next| next.is_some_and(|next| next != former),
+    )
+    .await;
+    let mut producer = Kafka::connect(next.unwrap()).await;
+    let again = until(
+        async || producer.produce(&idempotent(0, 7..9)).await,
+        Result::is_ok,
+    )
+    .await;
+    assert_eq!(again, offset);
+    let partition = &producer.metadata().await.topics[0].partitions[0];
+    assert_eq!(partition.replica_nodes.len(), 2);
+    assert_eq!(partition.isr_nodes[0], partition.leader_id);
 }

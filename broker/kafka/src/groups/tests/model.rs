@@ -139,7 +139,7 @@ impl Model {
 
     /// The partitions of all consumers whose commit would be accepted.
     fn committable(&mut self) -> Vec<u8> {
-        let group = self.world.groups.get(GROUP);
+        let group = self.world.groups.get(GROUP).and_then(Group::classic);
         let is_current = |consumer: &&Consumer| {
             group.is_some_and(|group| {
                 group.generation == consumer.membership.generation
@@ -160,7 +160,7 @@ impl Model {
             ..
         } = self.consumers[number].clone();
         if !partitions.is_empty() && self.world.commit(&membership).is_ok() {
-            let group = self.world.group();
+            let group = self.world.group().classic().unwrap();
             assert_eq!(group.generation, membership.generation);
             assert_eq!(group.members[&membership.member.member_id].assignment, partitions);
         }
@@ -199,9 +199,9 @@ proptest! {
             model.pass(1000);
         }
         prop_assert_eq!(model.committable(), Vec::from_iter(0..PARTITIONS));
-        prop_assert_eq!(model.world.group().members.len(), CLIENTS);
+        prop_assert_eq!(model.world.group().classic().unwrap().members.len(), CLIENTS);
         prop_assert_eq!(&model.open, &[]);
         model.pass(SESSION_MS);
-        prop_assert_eq!(model.world.group().describe().state, "Empty");
+        prop_assert_eq!(model.world.group().state(), "Empty");
     }
 }

@@ -9,8 +9,8 @@ use axum::{
     http::StatusCode,
 };
 use felix_admin::{KAFKA_OWNER, Restore, Upload};
-use felix_catalogue::{Growth, ShardRef, StreamSpec};
-use felix_kafka::topic_settings::protects_records;
+use felix_catalogue::{Growth, ShardRef, StreamSpec, TopicExtras};
+use felix_kafka::topic_settings::{MAX_DECLARED_BYTES, protects_records};
 use felix_log::losses_before;
 use felix_wire::{Incarnation, Offset, StreamName};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -21,7 +21,10 @@ use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
     cluster::{self, upgrade_gate::Feature},
     peers::requests::RestoreOffsets,
-    service::streams::{self, NewStream, PutMode},
+    service::{
+        streams::{self, NewStream, PutMode},
+        topics,
+    },
     shards::upload::{self, UploadError},
 };
 
@@ -30,8 +33,8 @@ pub(super) const MAX_UPLOADS: usize = 3;
 /// How long a refused upload is still read. Closing a socket with unread bytes resets the connection, and the client would lose the
 /// response.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(5);
-/// All settings that a topic can have take less than half of this.
-const MAX_TOPIC_SETTINGS_BYTES: usize = 2048;
+/// JSON may escape more than the limit of a topic's settings counts.
+const MAX_TOPIC_SETTINGS_BYTES: usize = 2 * MAX_DECLARED_BYTES;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -40,6 +43,7 @@ pub(super) struct BeginQuery {
     origin: Option<u64>,
     /// A JSON object. With it, Kafka's clients own the stream.
     topic_settings: Option<String>,
+    topic_replicas: Option<u8>,
 }
 
 /// A [`felix_admin::BeginRestore`], with the growths of a stream that has had any.
@@ -115,7 +119,7 @@ pub(super) async fn begin(
     let new = NewStream {
         name: &name,
         owner: "restore",
-        spec: body.spec,
+        spec: body.spec.clone(),
         mode: PutMode::Restore {
             incarnation: &incarnation,
             default_retention_bytes: body.default_retention_bytes,
@@ -137,9 +141,22 @@ pub(super) async fn begin(
                 "a restored topic gets no owner, because its settings cannot be stored before the upgrade to 0.5.0 is finalized"
             );
         } else {
+            let extras = TopicExtras {
+                settings,
+                replicas: query.topic_replicas,
+                lifts_default_retention: false,
+            };
+            if !topics::fit_release_0_5(&body.spec, &extras) {
+                api.broker
+                    .upgrade_gate
+                    .finalize_upgrade(Feature::DeclaredTopics)
+                    .await
+                    .ok();
+            }
+            let extras = topics::storable(&api.broker, &name, &body.spec, extras);
             let service = &api.broker.catalogue;
             service
-                .change(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &settings))
+                .change(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &extras))
                 .await?;
         }
     }

@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use felix_core::{Limits, ReplicatedState, ShardConfig, StateUpdate};
 use felix_kafka::{
     ApiKey, BatchLimits, Decode, Payload, Reader, RecordBatch, RequestHeader, StoredPayload, append_batch,
-    groups::{Groups, Now, stored},
+    groups::{Groups, Now, Pattern, stored},
     messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
     topic_settings::{StreamFacts, TopicSettings},
     unpack_any,
@@ -28,7 +28,8 @@ pub(super) fn requests(input: &[u8]) {
         return;
     };
     let decode: fn(&mut Reader, i16) = match header.api() {
-        None | Some(ApiKey::ApiVersions) => return,
+        None => return drop(felix_kafka::unserved::refuse(&header, &mut request)),
+        Some(ApiKey::ApiVersions) => return,
         Some(ApiKey::Produce) => decode::<produce::ProduceRequest>,
         Some(ApiKey::Fetch) => decode::<fetch::FetchRequest>,
         Some(ApiKey::ListOffsets) => decode::<list_offsets::ListOffsetsRequest>,
@@ -40,6 +41,10 @@ pub(super) fn requests(input: &[u8]) {
         Some(ApiKey::JoinGroup) => decode::<messages::join_group::JoinGroupRequest>,
         Some(ApiKey::SyncGroup) => decode::<messages::sync_group::SyncGroupRequest>,
         Some(ApiKey::Heartbeat) => decode::<messages::heartbeat::HeartbeatRequest>,
+        Some(ApiKey::ConsumerGroupHeartbeat) => consumer_heartbeat,
+        Some(ApiKey::ConsumerGroupDescribe) => {
+            decode::<messages::consumer_group_describe::ConsumerGroupDescribeRequest>
+        }
         Some(ApiKey::LeaveGroup) => decode::<messages::leave_group::LeaveGroupRequest>,
         Some(ApiKey::OffsetCommit) => decode::<messages::offset_commit::OffsetCommitRequest>,
         Some(ApiKey::OffsetFetch) => decode::<messages::offset_fetch::OffsetFetchRequest>,
@@ -54,11 +59,27 @@ pub(super) fn requests(input: &[u8]) {
         Some(ApiKey::AlterConfigs) => decode::<messages::alter_configs::AlterConfigsRequest>,
         Some(ApiKey::IncrementalAlterConfigs) => change_settings,
         Some(ApiKey::CreatePartitions) => decode::<messages::create_partitions::CreatePartitionsRequest>,
+        Some(ApiKey::AlterPartitionReassignments) => {
+            decode::<messages::reassignments::AlterReassignmentsRequest>
+        }
+        Some(ApiKey::ListPartitionReassignments) => {
+            decode::<messages::reassignments::ListReassignmentsRequest>
+        }
         Some(ApiKey::DescribeLogDirs) => decode::<messages::describe_log_dirs::DescribeLogDirsRequest>,
         Some(ApiKey::DescribeAcls) => decode::<messages::acls::DescribeAclsRequest>,
         Some(ApiKey::CreateAcls | ApiKey::DeleteAcls) => decode::<messages::acls::ChangeAclsRequest>,
     };
     decode(&mut request, header.version);
+}
+
+/// Decodes a ConsumerGroupHeartbeat, and matches its pattern.
+fn consumer_heartbeat(body: &mut Reader, version: i16) {
+    if let Ok(request) =
+        messages::consumer_group_heartbeat::ConsumerGroupHeartbeatRequest::decode(body, version)
+        && let Some(Ok(pattern)) = request.pattern.as_deref().map(Pattern::new)
+    {
+        pattern.matches("shop.orders-1");
+    }
 }
 
 /// Decodes an IncrementalAlterConfigs, and applies the changes of all its resources to one topic.
@@ -72,12 +93,13 @@ fn change_settings(body: &mut Reader, version: i16) {
         has_compression: true,
         replicas_per_ack: 1,
         max_message_bytes: 1 << 20,
+        max_batch_bytes: 4 << 20,
         default_retention_bytes: None,
     };
     let mut topic = TopicSettings::default();
     for resource in request.0.resources {
         topic = topic.changed(&resource.changes, &facts).unwrap_or(topic);
-        topic.describe(&facts);
+        TopicSettings::read(topic.cleanup, None, topic.declared.clone()).describe(&facts);
     }
 }
 
@@ -163,7 +185,9 @@ pub(super) fn stored_groups(input: &[u8]) {
         assert_eq!(stored::Commit::decode(&commit.encode()), Some(commit));
     }
     let mut groups = Groups::<()>::load(entries(), Now::default());
-    groups.iter().for_each(|(_, group)| drop(group.describe()));
+    for group in groups.iter().filter_map(|(_, group)| group.classic()) {
+        group.describe();
+    }
     groups.tick(Now {
         session: std::time::Duration::from_secs(u32::MAX.into()),
         wall_ms: 0,

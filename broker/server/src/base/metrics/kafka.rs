@@ -1,5 +1,6 @@
 //! The counters of the port for Kafka's clients.
 
+use arc_swap::ArcSwap;
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 
 type Counters<const LABELS: usize> = Family<[(&'static str, &'static str); LABELS], Counter>;
@@ -14,6 +15,8 @@ pub(crate) struct KafkaMetrics {
     pub(crate) errors: Counters<2>,
     pub(crate) gaps: Counters<1>,
     pub(crate) decompressed: Counters<1>,
+    /// How full the groups of each team are, and with an empty name all groups. Only their coordinator has any.
+    pub(crate) groups_used: ArcSwap<Vec<(String, f64)>>,
 }
 
 impl Default for KafkaMetrics {
@@ -32,6 +35,7 @@ impl Default for KafkaMetrics {
             errors: Counters::default(),
             gaps,
             decompressed: Counters::default(),
+            groups_used: ArcSwap::default(),
         }
     }
 }

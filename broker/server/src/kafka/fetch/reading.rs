@@ -15,7 +15,7 @@ use super::{Key, order::Outcome};
 use crate::{
     auth::policy::Action,
     base::{pool::Permit, request_error::RequestError},
-    kafka::client::Client,
+    kafka::{client::Client, topics::settings::only_codec},
     service::partition::{Partition, records_from},
     shards::{memory_account::HeldByWrite, unpacker::may_wait},
     subscriptions::cursor::ReadCredit,
@@ -45,6 +45,8 @@ pub(super) struct Reading<'a> {
     client: &'a Client,
     asked: FetchPartition,
     takes_zstd: bool,
+    /// The topic's `compression.type`. A payload with another codec is unpacked.
+    only_codec: Option<u8>,
     partition: Result<&'a Partition, ErrorCode>,
     /// The consumer's offset after the records that it gets.
     next: i64,
@@ -76,6 +78,7 @@ impl<'a> Reading<'a> {
             client,
             asked,
             takes_zstd,
+            only_codec: None,
             partition,
             next: asked.offset,
             offsets: -1..-1,
@@ -155,11 +158,8 @@ impl<'a> Reading<'a> {
         let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
         let mut deliveries = Vec::new();
         let mut least_credit = 1;
-        let unpacks = if self.takes_zstd || !self.client.fetch_hints.has_met_zstd.load(Relaxed) {
-            Unpacks::AllButKafka
-        } else {
-            Unpacks::All
-        };
+        self.only_codec = only_codec(self.client, &partition.stream);
+        let unpacks = self.unpacks();
         while position < offsets.end {
             let left = limit.saturating_sub(self.bytes());
             let takes_any_size = room.is_first && self.records.is_empty();
@@ -225,6 +225,16 @@ impl<'a> Reading<'a> {
         }
         self.end_here();
         Ok(())
+    }
+
+    /// The batches that the log unpacks while it reads.
+    fn unpacks(&self) -> Unpacks {
+        let takes_any_codec = self.takes_zstd && self.only_codec.is_none();
+        if takes_any_codec || !self.client.fetch_hints.has_met_other_codec.load(Relaxed) {
+            Unpacks::AllButKafka
+        } else {
+            Unpacks::All
+        }
     }
 
     /// Where to read; `None` if the consumer has all records below `end`.
@@ -306,8 +316,9 @@ impl<'a> Reading<'a> {
     /// The producer's payload, if the consumer gets the batch as that. The records before `from` may have been deleted.
     fn payload<'b>(&self, batch: &'b Batch, from: Offset) -> Option<StoredPayload<'b>> {
         let payload = StoredPayload::of(batch)?;
-        if payload.is_zstd() && !self.takes_zstd {
-            self.client.fetch_hints.has_met_zstd.store(true, Relaxed);
+        let differs_from_topic = self.only_codec.is_some_and(|codec| codec != payload.codec());
+        if differs_from_topic || (payload.is_zstd() && !self.takes_zstd) {
+            self.client.fetch_hints.has_met_other_codec.store(true, Relaxed);
             return None;
         }
         (from <= batch.base_offset()).then_some(payload)

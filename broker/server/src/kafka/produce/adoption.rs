@@ -1,8 +1,9 @@
-//! Decides when a batch may make its shard adopt a producer that it has forgotten. No batch may overtake a refused one, because that could
-//! then never be stored. The state belongs to the connection, since a publisher may be closed between two batches. Pure.
+//! Decides when a batch may make its shard adopt a producer of which it has no batch. No batch may overtake a refused one, because that
+//! could then never be stored. The state belongs to the connection, since a publisher may be closed between two batches. Pure.
+
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
 use felix_kafka::Producer;
-use felix_wire::{Incarnation, ShardId};
 use tokio::time::Instant;
 
 use super::refusals::IN_FLIGHT;
@@ -10,12 +11,30 @@ use super::refusals::IN_FLIGHT;
 /// Maximum number of partitions in which a connection waits for an adoption. Further ones take their turn at a later try.
 const MAX_WAITING: usize = 32;
 
-type Partition = (Incarnation, ShardId);
+/// A partition as its client names it, so the key outlasts a deletion of the topic.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) struct PartitionKey(u64);
+
+impl PartitionKey {
+    pub(super) fn new(topic: &str, index: i32) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::new().hash_one((topic, index)))
+    }
+}
+
+/// What the connection knows about the batches before one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Order {
+    /// The client has begun its retries with this batch, so it has no earlier one.
+    Retried,
+    /// The connection has refused none of them.
+    First,
+    MayOvertake,
+}
 
 #[derive(Default)]
 pub(super) struct PendingAdoptions {
-    /// When a batch was last refused before its shard had seen it.
-    refused_at: Option<Instant>,
+    /// When a batch was last refused whose producer could not be read.
+    unreadable_at: Option<Instant>,
     /// When `waiting` last had no room for a batch.
     overflowed_at: Option<Instant>,
     waiting: Vec<UnadoptedBatch>,
@@ -23,33 +42,32 @@ pub(super) struct PendingAdoptions {
 
 /// The last batch for a partition that was not adopted.
 struct UnadoptedBatch {
-    partition: Partition,
+    partition: PartitionKey,
     producer: Producer,
     at: Instant,
 }
 
 impl PendingAdoptions {
-    pub(super) const fn record_refusal(&mut self, now: Instant) {
-        self.refused_at = Some(now);
+    pub(super) const fn record_unreadable(&mut self, now: Instant) {
+        self.unreadable_at = Some(now);
     }
 
-    /// Whether no earlier batch can have been refused. A client that sends its batches again begins with the earliest, so only a batch with
-    /// a higher sequence than the last one can overtake.
-    pub(super) fn is_in_order(&mut self, partition: Partition, producer: Producer, now: Instant) -> bool {
+    /// Compares a batch with the last one that was not adopted, and forgets that. A client that sends its batches again begins with the
+    /// earliest, so only a batch with a higher sequence can overtake.
+    pub(super) fn take_order(&mut self, partition: PartitionKey, producer: Producer, now: Instant) -> Order {
+        let last = self.take(partition, producer);
         let is_recent = |at: Option<Instant>| at.is_some_and(|at| now < at + IN_FLIGHT);
-        let index = self.waiting.iter().position(|last| {
-            last.partition == partition
-                && (last.producer.id, last.producer.epoch) == (producer.id, producer.epoch)
-        });
-        let may_overtake = match index {
-            Some(index) => self.waiting.swap_remove(index).producer.sequence < producer.sequence,
-            None => is_recent(self.overflowed_at),
-        };
-        !may_overtake && !is_recent(self.refused_at)
+        match last {
+            _ if is_recent(self.unreadable_at) => Order::MayOvertake,
+            Some(last) if producer.sequence <= last.producer.sequence => Order::Retried,
+            None if !is_recent(self.overflowed_at) => Order::First,
+            Some(_) | None => Order::MayOvertake,
+        }
     }
 
-    /// Has to follow [`Self::is_in_order`] unless the producer is adopted.
-    pub(super) fn record_unadopted(&mut self, partition: Partition, producer: Producer, now: Instant) {
+    /// Has to follow [`Self::take_order`] unless the producer is adopted, and each refusal of a batch that its shard has not seen.
+    pub(super) fn record_unadopted(&mut self, partition: PartitionKey, producer: Producer, now: Instant) {
+        self.take(partition, producer);
         if self.waiting.len() == MAX_WAITING {
             self.waiting.retain(|last| now < last.at + IN_FLIGHT);
         }
@@ -63,6 +81,14 @@ impl PendingAdoptions {
             at: now,
         });
     }
+
+    fn take(&mut self, partition: PartitionKey, producer: Producer) -> Option<UnadoptedBatch> {
+        let index = self.waiting.iter().position(|last| {
+            last.partition == partition
+                && (last.producer.id, last.producer.epoch) == (producer.id, producer.epoch)
+        })?;
+        Some(self.waiting.swap_remove(index))
+    }
 }
 
 #[cfg(test)]
@@ -75,7 +101,7 @@ mod tests {
     fn after_a_refusal_each_of_many_partitions_is_adopted_at_its_earliest_batch() {
         let mut adoptions = PendingAdoptions::default();
         let mut now = Instant::now();
-        adoptions.record_refusal(now);
+        adoptions.record_unreadable(now);
         let mut forgotten = Vec::from_iter(0..256);
         // Each try has two batches for each partition. The time after the refusal ends between those of one try.
         for _ in 0..20 {
@@ -87,8 +113,8 @@ mod tests {
                     sequence,
                 };
                 forgotten.retain(|&shard| {
-                    let partition = (Incarnation(1), ShardId(shard));
-                    if adoptions.is_in_order(partition, producer, now) {
+                    let partition = PartitionKey::new("orders", shard);
+                    if adoptions.take_order(partition, producer, now) != Order::MayOvertake {
                         assert_eq!(sequence, 5, "partition {shard}");
                         return false;
                     }

@@ -6,7 +6,9 @@
 use std::sync::Arc;
 
 use felix_core::Publish;
-use felix_kafka::{ErrorCode, Producer, RecordBatch, Refusal, widen_sequence};
+use felix_kafka::{
+    ErrorCode, Producer, RecordBatch, Refusal, messages::produce::ProducePartition, widen_sequence,
+};
 use felix_wire::{
     AckEntry, Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
 };
@@ -14,7 +16,10 @@ use parking_lot::{Mutex, MutexGuard};
 use ring::digest;
 use tokio::time::{self, Instant};
 
-use super::{adoption::PendingAdoptions, refusals::behind_refused_batch};
+use super::{
+    adoption::{Order, PartitionKey, PendingAdoptions},
+    refusals::behind_refused_batch,
+};
 use crate::{
     base::{pool::Permit, request_error::RequestError},
     kafka::{cache::Cache, client::Client},
@@ -69,13 +74,21 @@ impl Publishers {
     }
 
     /// A batch was refused before its shard had seen it.
-    pub(super) fn record_refusal(&self) {
-        self.adoptions.lock().record_refusal(Instant::now());
+    pub(super) fn record_refusal(&self, topic: &str, batch: &ProducePartition) {
+        let producer = RecordBatch::check(&batch.records).map(|batch| batch.producer());
+        let key = PartitionKey::new(topic, batch.index);
+        let mut adoptions = self.adoptions.lock();
+        match producer {
+            Ok(Some(producer)) => adoptions.record_unadopted(key, producer, Instant::now()),
+            Ok(None) => {}
+            Err(_) => adoptions.record_unreadable(Instant::now()),
+        }
     }
 
-    /// Lets a producer that its shard has forgotten go on with this batch, as Kafka does, because several clients cannot begin again.
-    /// A shard with a log does so only if it cannot have stored the batch already. A memory shard does not promise that.
-    pub(super) fn adopt_if_forgotten(
+    /// Lets a producer go on with this batch if its shard has forgotten it, or its topic was created anew. Kafka does so too, and several
+    /// clients cannot begin again. A shard with a log must be sure that it has not stored the batch already. A memory shard does not
+    /// promise that.
+    pub(super) fn adopt_if_unknown(
         &self,
         publisher: &Publisher,
         batch: &RecordBatch<'_>,
@@ -83,20 +96,32 @@ impl Publishers {
         let Some(producer) = batch.producer() else {
             return Ok(());
         };
-        if publisher.next_sequence().is_some() {
-            return Ok(());
-        }
-        let key = publisher.partition.key();
+        let Partition { stream, id, shard } = &publisher.partition;
+        let expects_first_batch = match publisher.next_sequence() {
+            None => false,
+            Some(Sequence(0)) if shard.is_new_producer(publisher.inner.producer, publisher.inner.epoch) => {
+                true
+            }
+            Some(_) => return Ok(()),
+        };
+        let key = PartitionKey::new(stream.name().as_str(), id.0.cast_signed());
         let read_at = Instant::now();
-        if !self.adoptions.lock().is_in_order(key, producer, read_at) {
+        let order = self.adoptions.lock().take_order(key, producer, read_at);
+        let is_earliest = match order {
+            Order::Retried => true,
+            // The shard may have refused the first batch, or a former leader may have lost it.
+            Order::First => !expects_first_batch,
+            Order::MayOvertake => false,
+        };
+        if !is_earliest && producer.sequence > 0 {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
             return Err(behind_refused_batch());
         }
-        let shard = publisher.shard();
         let now = publisher.inner.context.clock.now();
-        let is_new = shard
-            .forgotten_until()
-            .is_some_and(|until| batch.is_newer_than(until, now));
+        let is_new = expects_first_batch
+            || shard
+                .forgotten_until()
+                .is_none_or(|until| batch.is_newer_than(until, now));
         if is_new || publisher.partition.is_in_memory() {
             shard.adopt_producer(Origin {
                 producer: publisher.inner.producer,
@@ -282,7 +307,7 @@ impl Sent {
         match entry {
             Ok(ack) => Ok(partition.to_kafka(ack.base_offset)),
             Err(refusal) => {
-                // The shard expects sequence 0, as after its stream was created anew. librdkafka gives up at a gap, but not at this error.
+                // The shard expects sequence 0, as in a new epoch. librdkafka gives up at a gap, but not at this error.
                 if refusal.code == felix_wire::ErrorCode::SequenceGap && refusal.detail == 0 {
                     let message = "the shard has no batch of the producer";
                     return Err(Refusal::new(ErrorCode::UnknownProducerId, message));

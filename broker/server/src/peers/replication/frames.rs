@@ -9,8 +9,8 @@ use felix_wire::{Incarnation, ShardId, Term};
 use crate::peers::leaders::Claims;
 
 pub(super) const HEAD_BYTES: usize = 5;
-/// The largest batch fits twice.
-const MAX_BODY_BYTES: usize = 32 << 20;
+/// A Raft snapshot with the largest table of Kafka's groups fits. Releases before 0.6.0 take 32 MiB.
+const MAX_BODY_BYTES: usize = felix_core::MAX_TABLE_BYTES as usize + (16 << 20);
 
 pub(super) const MESSAGE: u8 = 0;
 const HEARTBEAT: u8 = 1;

@@ -109,7 +109,7 @@ impl Serve<Coordinator> for ResetOffsets {
             ..Membership::default()
         };
         let commits = without_metadata(&self.stream, self.offsets.iter().copied());
-        Ok(loaded.commit(&outsider, &commits).await?)
+        Ok(loaded.commit(&outsider, None, &commits).await?)
     }
 }
 

@@ -115,8 +115,7 @@ impl Serve<Coordinator> for ExportEntries {
         let after = decode(&self.after)?;
         let mut bytes = 0;
         Ok(find_shard(&source, ShardId(0))?.with_table(|table| {
-            let later = table.with_prefix(&[]).skip_while(|(key, _)| **key <= *after);
-            let page = later.take_while(|(key, value)| {
+            let page = table.after(&after).take_while(|(key, value)| {
                 let has_room = bytes < PAGE_BYTES;
                 bytes += key.len() + value.len();
                 has_room

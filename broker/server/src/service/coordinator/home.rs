@@ -22,9 +22,8 @@ use crate::{
 pub(super) const QUORUM: &str = "__kafka_groups";
 pub(super) const DURABLE: &str = "__kafka_groups_durable";
 pub(super) const OWNER: &str = "felix-broker";
-/// Retention makes a durable shard repeat the entries that it would remove. The limit is larger than a full table, so that the repeated
-/// entries do not trigger retention again.
-const RETENTION_BYTES: u64 = felix_core::MAX_TABLE_BYTES * 4 / 3;
+/// The retention of a small table; see [`fit_retention`].
+const RETENTION_BYTES: u64 = 16 << 20;
 /// The bytes that may wait for their sync.
 const RING_BYTES: u64 = 1 << 20;
 
@@ -77,4 +76,40 @@ pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> 
         let message = format!("the stream of Kafka's groups cannot be created: {}", failed.error);
         RequestError::new(ErrorCode::NotLeader, message)
     })
+}
+
+/// Keeps the stream's retention above the size of its table in a summary. A durable shard repeats the entries that retention would
+/// remove, and these must not trigger it again. Segments grow with the retention too, and each of them costs a summary.
+pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
+    let catalogue = context.catalogue.current();
+    let Some((name, entry)) = name(&catalogue).and_then(|name| catalogue.streams().get_key_value(name))
+    else {
+        return;
+    };
+    let needed = Some((table_bytes / 3 * 4).next_power_of_two());
+    let mut spec = entry.spec.clone();
+    let Some(retention) = spec
+        .retention
+        .as_mut()
+        .filter(|retention| retention.bytes < needed)
+    else {
+        return;
+    };
+    retention.bytes = needed;
+    let mode = PutMode::CreateOrChange {
+        expected_version: Some(catalogue.version()),
+        expected_revision: None,
+        keeps_codec: true,
+        keeps_max_bytes: true,
+        discards_records: false,
+    };
+    let larger = NewStream {
+        name,
+        owner: OWNER,
+        spec,
+        mode,
+    };
+    if let Err(failed) = streams::put(context, larger).await {
+        tracing::debug!(error = %failed.error, "the retention of Kafka's groups is not raised yet");
+    }
 }

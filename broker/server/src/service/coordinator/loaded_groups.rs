@@ -3,6 +3,9 @@
 //! A change of the table is decided and appended under the lock of the groups. So a commit that was admitted in one generation
 //! never overwrites one of the next.
 
+mod capacity;
+mod storage;
+
 use std::{
     collections::BTreeSet,
     ops::Bound::{Included, Unbounded},
@@ -12,7 +15,7 @@ use std::{
 
 use felix_admin::Restore;
 use felix_catalogue::Catalogue;
-use felix_core::TableChange;
+use felix_core::{Table, TableChange};
 use felix_kafka::{
     ErrorCode, NANOS_PER_MILLI,
     groups::{
@@ -24,7 +27,7 @@ use felix_kafka::{
 use felix_wire::MAX_STREAM_NAME_BYTES;
 use tokio::{sync::oneshot, time::timeout};
 
-use super::{added_partitions, home};
+use super::{CatalogueTopics, home};
 use crate::{
     base::{fatal, metrics::Limit},
     context::BrokerContext,
@@ -49,7 +52,7 @@ pub(crate) struct LoadedGroups {
     shard: Arc<ShardHandle>,
     /// `None` after [`Self::close`].
     groups: Mutex<Option<Groups>>,
-    /// The last version of the catalogue whose [`added_partitions`] have their commits. It is locked after `groups`.
+    /// The last version of the catalogue whose [added partitions](super::added_partitions) have their commits. It is locked after `groups`.
     handled_version: Mutex<Option<u64>>,
 }
 
@@ -62,12 +65,14 @@ impl LoadedGroups {
     ) -> Result<Self, ControlStateError> {
         // The clone is decoded without the shard's lock.
         let table = shard.with_table(Clone::clone)?;
-        let groups = Groups::load(table.with_prefix(&[]), now(context));
+        let mut groups = Groups::load(table.with_prefix(&[]), now(context));
+        for (key, value) in table.with_prefix(&[]) {
+            if let Some(decoded) = Key::decode(key) {
+                groups.count_entries(decoded.group, 0, Table::entry_bytes(key, value));
+            }
+        }
         shard.count_members(0, groups.bytes());
-        tracing::info!(
-            groups = groups.iter().count(),
-            "this broker coordinates Kafka's groups"
-        );
+        tracing::info!(groups = groups.count(), "this broker coordinates Kafka's groups");
         Ok(Self {
             context: Arc::clone(context),
             stream: stream.name().to_string(),
@@ -86,6 +91,7 @@ impl LoadedGroups {
     pub(super) fn close(&self) {
         if let Some(groups) = self.groups.lock().unwrap_or_else(fatal::poisoned).take() {
             self.shard.count_members(groups.bytes(), 0);
+            self.context.metrics.kafka.groups_used.store(Arc::default());
         }
     }
 
@@ -106,6 +112,23 @@ impl LoadedGroups {
         Ok(outcome)
     }
 
+    /// Like [`Self::with_groups`], for a change that may create or enlarge one group. It gets the bytes by which that may grow. A group
+    /// without a team counts for `team` from now on.
+    pub(crate) fn with_room<T>(
+        &self,
+        group_id: &str,
+        team: Option<&str>,
+        change: impl FnOnce(&mut Groups, Now, u64) -> T,
+    ) -> Result<T, ErrorCode> {
+        self.with_groups(|groups, now| {
+            // The members get half of the room, because their entries in the table need the other half.
+            let room = self.room(groups, group_id, team) / 2;
+            let outcome = change(groups, now, room);
+            groups.charge(group_id, team);
+            outcome
+        })
+    }
+
     pub(crate) fn group_ids(&self) -> Result<Vec<String>, ErrorCode> {
         self.with_groups(|groups, _| groups.iter().map(|(id, _)| id.to_owned()).collect())
     }
@@ -115,11 +138,12 @@ impl LoadedGroups {
     /// partitions.
     pub(crate) async fn wait(
         &self,
+        group_id: &str,
+        team: Option<&str>,
         ask: impl FnOnce(&mut Groups, Waiter, Now, u64),
     ) -> Result<Answer, ErrorCode> {
         let (waiter, answer) = oneshot::channel();
-        // The groups get half of the room, because their entries in the table need the other half.
-        self.with_groups(|groups, now| ask(groups, waiter, now, self.shard.control_state_room() / 2))?;
+        self.with_room(group_id, team, |groups, now, room| ask(groups, waiter, now, room))?;
         let answer = answer.await.map_err(|_| ErrorCode::NotCoordinator)?;
         if let Answer::Refused(error) = &answer {
             self.record_limit(error);
@@ -129,15 +153,27 @@ impl LoadedGroups {
 
     /// Waits until the groups are stored as they are now.
     pub(crate) async fn sync(&self) -> Result<(), ErrorCode> {
-        self.change(|_, _| Ok(Vec::new())).await
+        self.sync_after(|_, _| Ok(true)).await
     }
 
     /// Stores offsets of streams that exist, and waits for their sync.
-    pub(crate) async fn commit(&self, membership: &Membership, offsets: &[Offset]) -> Result<(), ErrorCode> {
-        self.change(|groups, now| {
-            groups.admit_commit(membership, now, self.shard.control_state_room())?;
+    pub(crate) async fn commit(
+        &self,
+        membership: &Membership,
+        team: Option<&str>,
+        offsets: &[Offset],
+    ) -> Result<(), ErrorCode> {
+        let group_id = &membership.group_id;
+        self.change(group_id, |groups, now| {
+            let room = self.room(groups, group_id, team);
+            groups.admit_commit(membership, now, room)?;
+            groups.charge(group_id, team);
             let catalogue = self.context.catalogue.current();
-            commits(&catalogue, &membership.group_id, offsets, now.wall_ms)
+            if let Some(group) = groups.get(group_id).and_then(groups::Group::consumer) {
+                let partitions = offsets.iter().map(|(topic, index, _)| (topic.as_str(), *index));
+                group.check_committed(membership, partitions, &CatalogueTopics(&catalogue))?;
+            }
+            Ok((commits(&catalogue, group_id, offsets, now.wall_ms)?, room))
         })
         .await
     }
@@ -149,12 +185,14 @@ impl LoadedGroups {
         group_id: &str,
         offsets: &[Offset],
     ) -> Result<(), ErrorCode> {
-        self.change(|groups, now| {
+        self.change(group_id, |groups, now| {
             let catalogue = self.context.catalogue.current();
             let known = catalogue.restore(&restore.name, &restore.incarnation);
             known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
-            groups.admit_restore(group_id, &restore.name, now, self.shard.control_state_room())?;
-            commits(&catalogue, group_id, offsets, now.wall_ms)
+            // A restore ignores the teams' shares, as it does their budgets.
+            let room = self.free_bytes(groups);
+            groups.admit_restore(group_id, &restore.name, now, room)?;
+            Ok((commits(&catalogue, group_id, offsets, now.wall_ms)?, room))
         })
         .await?;
         // The next coordinator must not know the former members either.
@@ -225,9 +263,12 @@ impl LoadedGroups {
                 return Ok(true);
             };
             let mut keys = self.keys(&own, |_, _| true)?;
-            let is_gone = !group.has_members() && keys.iter().all(|(key, _)| *key == own || is_deleted(key));
+            let is_gone = !group.has_members()
+                && keys
+                    .iter()
+                    .all(|(key, _)| !Key::is_offset(key) || is_deleted(key));
             keys.retain(|(key, _)| is_gone || is_deleted(key));
-            let is_appended = self.append(&keys, 0)?;
+            let is_appended = self.append(groups, group_id, &keys, 0)?;
             if is_appended && is_gone {
                 groups.remove(group_id);
             }
@@ -252,12 +293,12 @@ impl LoadedGroups {
     pub(super) async fn sweep(&self) -> Result<(), ErrorCode> {
         for group_id in self.group_ids()? {
             let own = [Key::of_group(&group_id)];
-            self.change(|_, _| {
+            self.change(&group_id, |_, _| {
                 let catalogue = self.context.catalogue.current();
                 let is_dead = |key: &[u8], value: &[u8]| {
-                    *key != own[0] && live_offset(&catalogue, key, value).is_none()
+                    Key::is_offset(key) && live_offset(&catalogue, key, value).is_none()
                 };
-                self.keys(&own[0], is_dead).map_err(error_code)
+                Ok((self.keys(&own[0], is_dead).map_err(error_code)?, 0))
             })
             .await?;
             let has_offsets = !self.offsets(&own[0])?.is_empty();
@@ -278,14 +319,18 @@ impl LoadedGroups {
         Ok(())
     }
 
-    /// Appends what `decide` returns, and waits for the sync. `decide` is called again if the log has had no space.
+    /// Appends the changes of a group that `decide` returns with their room in bytes, and waits for the sync.
+    /// `decide` is called again if the log has had no space.
     async fn change(
         &self,
-        mut decide: impl FnMut(&mut Groups, Now) -> Result<Vec<TableChange>, ErrorCode>,
+        group_id: &str,
+        mut decide: impl FnMut(&mut Groups, Now) -> Result<(Vec<TableChange>, u64), ErrorCode>,
     ) -> Result<(), ErrorCode> {
+        // Boxed, so that the task of each connection stays small.
+        Box::pin(self.allow_large_table()).await;
         let mut refusal = Ok(());
         let synced = self.sync_after(|groups, now| match decide(groups, now) {
-            Ok(changes) => self.append(&changes, self.shard.control_state_room()),
+            Ok((changes, room)) => self.append(groups, group_id, &changes, room),
             Err(error) => {
                 refusal = Err(error);
                 Ok(true)
@@ -308,84 +353,8 @@ impl LoadedGroups {
         within_timeout(self.shard.sync_table(locked)).await
     }
 
-    fn store(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
-        if !self.commit_added_partitions(groups)? {
-            return Ok(false);
-        }
-        groups.store(|group_id, value| {
-            let key = Key::of_group(group_id);
-            match self.append(&[(key.clone(), value.to_vec())], self.shard.control_state_room()) {
-                // The group goes on without its entry, and rebalances under the next coordinator.
-                Err(ControlStateError::NoMemory) => self.append(&[(key, Vec::new())], 0),
-                outcome => outcome,
-            }
-        })
-    }
-
-    /// Returns false if the log has no space yet for all of these commits.
-    fn commit_added_partitions(&self, groups: &Groups) -> Result<bool, ControlStateError> {
-        let mut handled_version = self.handled_version.lock().unwrap_or_else(fatal::poisoned);
-        let catalogue = self.context.catalogue.current();
-        if added_partitions::any(&catalogue, *handled_version) {
-            for (group_id, group) in groups.iter() {
-                let prefix = Key::of_group(group_id);
-                let topics = self.shard.with_table(|table| {
-                    added_partitions::without_commit(
-                        &catalogue,
-                        *handled_version,
-                        group,
-                        table.with_prefix(&prefix),
-                    )
-                })?;
-                for (topic, partitions) in topics {
-                    let offsets =
-                        without_metadata(&topic, partitions.into_iter().map(|partition| (partition, 0)));
-                    // With the time of its last use, an idle group expires as before.
-                    let changes =
-                        commits(&catalogue, group_id, &offsets, group.used_at_ms()).unwrap_or_default();
-                    match self.append(&changes, self.shard.control_state_room()) {
-                        Ok(true) => {}
-                        // To wait for memory would stop all groups, and the deletions that free it.
-                        Err(ControlStateError::NoMemory) => {
-                            self.context.limits.record_refusal(Limit::KafkaGroups);
-                            tracing::warn!(
-                                group = group_id,
-                                topic,
-                                "no memory for a group's offsets in added partitions; auto.offset.reset decides where it begins there"
-                            );
-                        }
-                        outcome => return outcome,
-                    }
-                }
-            }
-        }
-        *handled_version = Some(catalogue.version());
-        Ok(true)
-    }
-
-    fn append(&self, changes: &[TableChange], room: u64) -> Result<bool, ControlStateError> {
-        Ok(changes.is_empty()
-            || self
-                .shard
-                .try_change_table(changes, room, self.context.clock.now())?)
-    }
-
-    /// The deletions of the entries with this prefix that `choose` selects by key and value.
-    fn keys(
-        &self,
-        prefix: &[u8],
-        choose: impl Fn(&[u8], &[u8]) -> bool,
-    ) -> Result<Vec<TableChange>, ControlStateError> {
-        self.shard.with_table(|table| {
-            let chosen = table
-                .with_prefix(prefix)
-                .filter(|(key, value)| choose(key, value));
-            chosen.map(|(key, _)| (key.to_vec(), Vec::new())).collect()
-        })
-    }
-
     /// Counts and logs a refusal at a limit, because Kafka's responses have no place for a reason.
-    fn record_limit(&self, error: &ErrorCode) {
+    pub(crate) fn record_limit(&self, error: &ErrorCode) {
         if matches!(
             error,
             ErrorCode::GroupMaxSizeReached | ErrorCode::InvalidCommitOffsetSize

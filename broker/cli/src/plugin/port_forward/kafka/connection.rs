@@ -19,6 +19,8 @@ use crate::plugin::port_forward::{RENEWAL_INTERVAL, tunnel::LOOPBACK};
 
 /// So much of a request or response is held in memory. The rest is passed on as it arrives.
 const HEAD_BYTES: u32 = 32 << 10;
+/// A response to FindCoordinator has an address for each of its groups, so all of it is held.
+const COORDINATORS_BYTES: u32 = 16 << 20;
 /// The largest request that a broker takes.
 const MAX_REQUEST_BYTES: u32 = 100 << 20;
 /// Maximum number of requests that wait for their responses. A broker works on at most 32.
@@ -216,7 +218,7 @@ impl Upstream<'_> {
                     "a client does not speak Kafka's protocol, or sends a request of more than 100 MiB";
                 return Err(Ended::Refused(message.to_owned()));
             }
-            let (head, rest) = read_head(client, length).await?;
+            let (head, rest) = read_head(client, length, HEAD_BYTES).await?;
             let pending = inspect(head.clone())?;
             let mut broker = self.broker.lock().await;
             if let Some(pending) = pending {
@@ -244,7 +246,12 @@ fn inspect(head: Bytes) -> Result<Option<Pending>, Ended> {
     if api == Some(ApiKey::SaslHandshake) {
         // Kafka responds like this on a port without SASL.
         let error = ErrorCode::IllegalSaslState;
-        let response = encode_response(header.correlation_id, version, &SaslHandshakeResponse { error });
+        let response = encode_response(
+            api_key,
+            header.correlation_id,
+            version,
+            &SaslHandshakeResponse { error },
+        );
         return Err(Ended::Unwanted("SASL", response.concat()));
     }
     // The response to an unknown request may have addresses. Clients begin with their newest version of ApiVersions.
@@ -268,9 +275,19 @@ async fn pass_responses(
     };
     let mut length = broker.read_u32().await.map_err(|_| Ended::Unreachable)?;
     loop {
-        let (head, rest) = read_head(broker, length).await?;
-        match expected.try_recv().map_err(|_| Ended::Closed)? {
+        let pending = expected.try_recv().map_err(|_| Ended::Closed)?;
+        let limit = if matches!(pending, Pending::Client(Some(ApiKey::FindCoordinator), _)) {
+            COORDINATORS_BYTES
+        } else {
+            HEAD_BYTES
+        };
+        let (head, rest) = read_head(broker, length, limit).await?;
+        match pending {
             Pending::Client(None, _) => pass_on(&head, rest, broker, client).await?,
+            Pending::Client(Some(ApiKey::ApiVersions), version) => {
+                let head = proxy::limit_versions(version, head)?;
+                pass_on(&head, rest, broker, client).await?;
+            }
             Pending::Client(Some(api), version) => {
                 let head = proxy::replace_addresses(api, version, head, local)?;
                 pass_on(&head, rest, broker, client).await?;
@@ -288,8 +305,8 @@ async fn pass_responses(
 }
 
 /// Returns the head of a message of this length, and the number of bytes after it.
-async fn read_head(from: &mut (impl AsyncRead + Unpin), length: u32) -> io::Result<(Bytes, u32)> {
-    let bytes = length.min(HEAD_BYTES);
+async fn read_head(from: &mut (impl AsyncRead + Unpin), length: u32, limit: u32) -> io::Result<(Bytes, u32)> {
+    let bytes = length.min(limit);
     let mut head = vec![0; bytes as usize];
     from.read_exact(&mut head).await?;
     Ok((head.into(), length - bytes))

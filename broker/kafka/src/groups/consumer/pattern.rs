@@ -1,0 +1,95 @@
+//! A member's regular expression, in the syntax of RE2. It has to match the whole name of a topic.
+
+use std::error::Error;
+
+use regex_automata::{meta::Regex, util::syntax};
+
+use crate::{ErrorCode, Refusal};
+
+const MAX_PATTERN_BYTES: usize = 4096;
+/// Maximum size of the automaton. The time of a match is at most proportional to it.
+const MAX_COMPILED_BYTES: usize = 256 << 10;
+
+/// A compiled pattern.
+#[derive(Debug)]
+pub struct Pattern(Regex);
+
+impl Pattern {
+    /// Refuses a pattern that is invalid or too large.
+    pub fn new(pattern: &str) -> Result<Self, Refusal> {
+        let invalid = |reason: String| {
+            let message = format!("the subscribed pattern is refused: {reason}");
+            Refusal::new(ErrorCode::InvalidRegularExpression, message)
+        };
+        if pattern.len() > MAX_PATTERN_BYTES {
+            return Err(invalid(format!("it must have at most {MAX_PATTERN_BYTES} bytes")));
+        }
+        let pattern = without_quotations(pattern);
+        // In RE2, classes such as `\w` have only ASCII, as the names of topics do.
+        let ascii = syntax::Config::new().unicode(false).utf8(false);
+        // Within the anchors, a pattern such as `a)|(b` would be valid.
+        syntax::parse_with(&pattern, &ascii).map_err(|error| invalid(error.to_string()))?;
+        let limits = Regex::config()
+            .nfa_size_limit(Some(MAX_COMPILED_BYTES))
+            .hybrid_cache_capacity(MAX_COMPILED_BYTES);
+        let compiled = Regex::builder()
+            .syntax(ascii)
+            .configure(limits)
+            .build(&format!("^(?:{pattern})$"));
+        compiled
+            .map(Self)
+            .map_err(|error| invalid(error.source().unwrap_or(&error).to_string()))
+    }
+
+    /// Whether it matches the whole name.
+    pub fn matches(&self, topic: &str) -> bool {
+        self.0.is_match(topic)
+    }
+}
+
+/// Escapes the text between `\Q` and `\E`. Java's `Pattern.quote` writes these, and the library does not know them.
+fn without_quotations(mut rest: &str) -> String {
+    let mut pattern = String::new();
+    while let Some((before, after)) = rest.split_once(r"\Q") {
+        let (quoted, later) = after.split_once(r"\E").unwrap_or((after, ""));
+        pattern.push_str(before);
+        pattern.extend(quoted.bytes().map(|byte| format!(r"\x{byte:02x}")));
+        rest = later;
+    }
+    pattern + rest
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pattern_matches_whole_names() {
+        for (pattern, matching, other) in [
+            ("orders|pay", "pay", "payments"),
+            (
+                r"(^shop\.\w+-\d{1,3})|(^x)",
+                "shop.orders-12",
+                "my.shop.orders-12",
+            ),
+            (r"(?i)\Qshop.\E.*", "Shop.orders", "shops"),
+            ("[^.]{1,249}", "orders", "shop.orders"),
+        ] {
+            let compiled = Pattern::new(pattern).unwrap();
+            assert!(
+                compiled.matches(matching) && !compiled.matches(other),
+                "{pattern}"
+            );
+        }
+    }
+
+    #[test]
+    fn an_invalid_or_huge_pattern_is_refused() {
+        for pattern in ["[", "a)|(b", "(?!a).*", "(a{1000}){1000}", &"a".repeat(5000)] {
+            assert_eq!(
+                Pattern::new(pattern).unwrap_err().code,
+                ErrorCode::InvalidRegularExpression
+            );
+        }
+    }
+}
