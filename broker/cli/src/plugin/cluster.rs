@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::kubectl::Kubectl;
+use super::{kubectl::Kubectl, object::is_pod_ready};
 use crate::{
     exit::Failure,
     json::{items, text},
@@ -89,6 +89,39 @@ impl Cluster {
         })
     }
 
+    /// What messages call it.
+    pub(super) fn title(&self) -> String {
+        format!("the FelixCluster {}/{}", self.namespace, self.name)
+    }
+
+    /// The FelixCluster as it is now.
+    pub(super) async fn read(&self, kubectl: &Kubectl) -> Result<Value, Failure> {
+        let object = kubectl.get(&[CLUSTERS, &self.name]).await?;
+        if text(&object["metadata"]["uid"]) != self.uid {
+            return Err(Failure::permanent(format!(
+                "{} was deleted and created again meanwhile",
+                self.title()
+            )));
+        }
+        Ok(object)
+    }
+
+    pub(super) async fn annotate(&self, kubectl: &Kubectl, key: &str, value: &str) -> Result<(), Failure> {
+        let change = format!("{key}={value}");
+        kubectl
+            .run(&["annotate", "--overwrite", CLUSTERS, &self.name, &change], "")
+            .await
+            .map(drop)
+    }
+
+    pub(super) async fn broker_pods(&self, kubectl: &Kubectl) -> Result<Vec<Value>, Failure> {
+        let selector = format!(
+            "app.kubernetes.io/name=felix,app.kubernetes.io/component=broker,felix.dev/cluster={}",
+            self.name
+        );
+        kubectl.list(&["pods", "--selector", &selector]).await
+    }
+
     /// The name of its Service for clients. It is in the brokers' certificate, and is the audience of tokens.
     pub(super) fn host(&self) -> String {
         format!("{}.{}.svc", self.name, self.namespace)
@@ -107,15 +140,17 @@ impl Cluster {
 
     pub(super) async fn broker(&self, kubectl: &Kubectl) -> Result<Broker, Failure> {
         let name = &self.name;
-        let found = kubectl
-            .get(&[
-                &format!("statefulset/{name}-broker"),
-                &format!("configmap/{name}-ca"),
-            ])
-            .await;
+        let (set, ca) = (
+            format!("statefulset/{name}-broker"),
+            format!("configmap/{name}-ca"),
+        );
+        let objects = [set.as_str(), ca.as_str()];
+        let (found, pods) = tokio::join!(kubectl.get(&objects), self.broker_pods(kubectl));
+        // A user of another namespace may lack the right to list these pods.
+        let pods = pods.unwrap_or_default();
         let found = found.map_err(|failure| self.explain_missing(failure))?;
         Ok(Broker {
-            pod: found["items"][0]["spec"]["template"]["spec"].clone(),
+            pod: working_spec(&found["items"][0]["spec"]["template"]["spec"], &pods),
             ca_pem: text(&found["items"][1]["data"]["ca.crt"]).to_owned(),
             admin_ca_pem: found["items"][1]["data"]["admin-ca.crt"]
                 .as_str()
@@ -133,6 +168,33 @@ impl Cluster {
             failure
         }
     }
+}
+
+/// After a mistake in the FelixCluster, the template's pods cannot start, while the older brokers still serve. So the fields that
+/// decide about a start come from a ready pod, preferably from one with the template's image.
+fn working_spec(template: &Value, pods: &[Value]) -> Value {
+    let mut spec = template.clone();
+    let ready = pods
+        .iter()
+        .filter(|pod| is_pod_ready(pod))
+        .map(|pod| &pod["spec"]);
+    let wanted = &template["containers"][0];
+    let brokers = ready.filter_map(|pod| {
+        let container = items(&pod["containers"])
+            .iter()
+            .find(|container| container["name"] == wanted["name"])?;
+        Some((pod, container))
+    });
+    if let Some((pod, container)) = brokers.min_by_key(|(_, container)| container["image"] != wanted["image"])
+    {
+        for field in ["imagePullSecrets", "nodeSelector", "affinity"] {
+            spec[field] = pod[field].clone();
+        }
+        for field in ["image", "imagePullPolicy"] {
+            spec["containers"][0][field] = container[field].clone();
+        }
+    }
+    spec
 }
 
 /// `felix` takes several addresses since 0.4.0. During a rollback, its image has the held release before any broker reports that.
@@ -188,6 +250,21 @@ async fn none_here(kubectl: &Kubectl) -> Failure {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn commands_take_a_new_image_only_once_a_broker_is_ready_with_it() {
+        let spec = |image| serde_json::json!({ "containers": [{ "name": "broker", "image": image }], "nodeSelector": image });
+        let pod = |image, ready| serde_json::json!({ "spec": spec(image), "status": { "conditions": [{ "type": "Ready", "status": ready }] } });
+        for (old, new, expected) in [
+            ("True", "False", "old"),
+            ("True", "True", "new"),
+            ("False", "False", "new"),
+        ] {
+            let chosen = working_spec(&spec("new"), &[pod("old", old), pod("new", new)]);
+            assert_eq!(chosen["containers"][0]["image"], expected);
+            assert_eq!(chosen["nodeSelector"], expected);
+        }
+    }
 
     #[test]
     fn a_suspended_or_recovering_cluster_writes_no_backup() {

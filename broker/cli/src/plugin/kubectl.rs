@@ -6,7 +6,10 @@ use clap::Args;
 use serde_json::Value;
 use tokio::{io::AsyncWriteExt, process::Command};
 
-use crate::exit::{Exit, Failure};
+use crate::{
+    exit::{Exit, Failure},
+    json::items,
+};
 
 /// kubectl has one exit code for all failures. These texts mean that the API server is unreachable or busy.
 const TRANSIENT: [&str; 7] = [
@@ -81,6 +84,15 @@ impl Kubectl {
 
     pub(super) async fn get(&self, what: &[&str]) -> Result<Value, Failure> {
         parse(&self.run(&[&["get", "--output=json"], what].concat(), "").await?)
+    }
+
+    pub(super) async fn list(&self, what: &[&str]) -> Result<Vec<Value>, Failure> {
+        Ok(items(&self.get(what).await?["items"]).to_vec())
+    }
+
+    /// Returns what kubectl has printed, as text.
+    pub(super) async fn print(&self, arguments: &[&str]) -> Result<String, Failure> {
+        Ok(String::from_utf8_lossy(&self.run(arguments, "").await?).into_owned())
     }
 
     /// Returns the object as it is stored.

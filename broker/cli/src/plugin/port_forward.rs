@@ -3,7 +3,7 @@
 
 mod credentials;
 mod kafka;
-mod tunnel;
+pub(super) mod tunnel;
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 

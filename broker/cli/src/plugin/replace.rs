@@ -63,8 +63,7 @@ impl Replace {
                     "replace the volumes of {}, which empties their memory shards",
                     self.pods.join(", ")
                 );
-                let target = format!("the FelixCluster {}/{}", cluster.namespace, cluster.name);
-                confirm::ask_for(&action, &target, stop).await?;
+                confirm::ask_for(&action, &cluster.title(), stop).await?;
             }
             stop.guard(annotate(kubectl, &self.pods, &format!("{MARK}=true")))
                 .await?;

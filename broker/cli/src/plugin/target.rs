@@ -6,13 +6,10 @@ use super::{
     cluster::Cluster,
     job::{self, Identity},
     kubectl::Kubectl,
+    object::{is_pod_ready, is_terminating},
     pod,
 };
-use crate::{
-    command::Options,
-    exit::Failure,
-    json::{items, text},
-};
+use crate::{command::Options, exit::Failure, json::text};
 
 pub(super) struct Target {
     /// Runs `kubectl` in the pod's namespace.
@@ -36,12 +33,7 @@ impl Target {
         let admin_apis = match identity {
             Identity::Client(_) => None,
             Identity::Admin | Identity::AdminAndClient(_) => {
-                let selector = format!(
-                    "app.kubernetes.io/name=felix,app.kubernetes.io/component=broker,felix.dev/cluster={}",
-                    cluster.name
-                );
-                let brokers = kubectl.get(&["pods", "--selector", &selector]).await?;
-                Some(admin_apis(cluster, items(&brokers["items"])))
+                Some(admin_apis(cluster, &cluster.broker_pods(&kubectl).await?))
             }
         };
         Ok(Self {
@@ -59,7 +51,7 @@ fn admin_apis(cluster: &Cluster, pods: &[Value]) -> String {
     if !pods.iter().all(|pod| is_terminating(pod)) {
         pods.retain(|pod| !is_terminating(pod));
     }
-    pods.sort_by_key(|pod| !is_ready(pod));
+    pods.sort_by_key(|pod| !is_pod_ready(pod));
     if !cluster.takes_several_admin_apis {
         pods.truncate(1);
     }
@@ -68,15 +60,6 @@ fn admin_apis(cluster: &Cluster, pods: &[Value]) -> String {
     }
     let names = pods.iter().map(|pod| text(&pod["metadata"]["name"]));
     Vec::from_iter(names.map(|name| cluster.admin_api(name))).join(",")
-}
-
-fn is_terminating(pod: &Value) -> bool {
-    !pod["metadata"]["deletionTimestamp"].is_null()
-}
-
-fn is_ready(pod: &Value) -> bool {
-    let mut conditions = items(&pod["status"]["conditions"]).iter();
-    conditions.any(|condition| condition["type"] == "Ready" && condition["status"] == "True")
 }
 
 #[cfg(test)]

@@ -16,7 +16,7 @@ use crate::{
 };
 
 /// Other machines must not reach the cluster through this one.
-pub(super) const LOOPBACK: &str = "127.0.0.1";
+pub(in crate::plugin) const LOOPBACK: &str = "127.0.0.1";
 
 /// With these complaints kubectl has lost its pod, but not every version ends. Others concern a single connection.
 const BROKEN: [&str; 2] = ["an error occurred forwarding", "error creating"];
@@ -133,7 +133,7 @@ impl Tunnel {
 }
 
 /// The port of a line such as `Forwarding from 127.0.0.1:40000 -> 5000`.
-fn listening_port(line: &str) -> Option<u16> {
+pub(in crate::plugin) fn listening_port(line: &str) -> Option<u16> {
     let (address, _) = line.strip_prefix("Forwarding from ")?.split_once(' ')?;
     address.rsplit_once(':')?.1.parse().ok()
 }
