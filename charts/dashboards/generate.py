@@ -8,6 +8,7 @@ import benchmark
 import broker_details
 import overview
 import stream
+import teams
 
 FOLDER = Path(__file__).parents[1] / "felix" / "dashboards"
 
@@ -19,6 +20,7 @@ def files() -> dict[str, str]:
         "broker.json": overview.build(),
         "broker-details.json": broker_details.build(),
         "stream.json": stream.build(),
+        "teams.json": teams.build(),
     }
     encoder = JSONEncoder(sort_keys=True, indent=2)
     return {name: encoder.encode(layout.dashboard.build()) + "\n" for name, layout in layouts.items()}

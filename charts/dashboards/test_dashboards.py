@@ -110,6 +110,8 @@ def fitting_units(query: str) -> set[str]:
         return {units.Short}
     if " / " in query:  # A part of a whole, or an amount for each event.
         return {units.PercentUnit, units.Short, units.BytesIEC, units.Seconds}
+    if metric.endswith("_ratio"):
+        return {units.PercentUnit}
     if "_seconds" in metric:
         return {units.PercentUnit if metric.endswith("_total") else units.Seconds}
     if "_bytes" in metric:

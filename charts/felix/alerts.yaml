@@ -81,7 +81,7 @@ groups:
           description: The condition Ready of each FelixStream says why, and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
-        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|StorageBound|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
         for: 15m
         labels:
           severity: warning
@@ -138,6 +138,15 @@ groups:
           runbook_url: docs/src/alerts.md#felixstreamfillsvolume
           summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is short of space, and its largest stream {{ $labels.stream }} takes {{ $value | humanizePercentage }} of it
           description: Lower the retention of that stream, or raise storage.size of the FelixCluster. If the share is small, look for other streams and files.
+      - alert: FelixShardNearlyFull
+        expr: max by (namespace, felix_cluster, team, stream) (label_replace(felix_log_max_bytes_used_ratio, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixshardnearlyfull
+          summary: A shard of stream {{ $labels.stream }} of {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value | humanizePercentage }} of its maxBytes
+          description: It refuses records at 100 %. Raise maxBytes of the stream, shorten its retention, or delete records or keys.
       - alert: FelixShardsStopped
         expr: felix_log_shards{state=~"failed|unreadable"} > 0
         labels:
@@ -180,6 +189,15 @@ groups:
           runbook_url: docs/src/alerts.md#felixkafkaconsumersskip
           summary: Kafka consumers of {{ $labels.pod }} in {{ $labels.namespace }} have passed a gap ({{ $labels.reason }})
           description: They may have missed records, and Kafka's protocol cannot tell them so. The broker's log names the client, the stream and the offsets.
+      - alert: FelixKafkaGroupsNearlyFull
+        expr: max by (namespace, pod, team) (felix_kafka_groups_used_ratio) > 0.8
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixkafkagroupsnearlyfull
+          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has little room left for Kafka's groups
+          description: New groups, members and offsets will be refused. If the alert has the label team, only that team is affected.
       - alert: FelixBackupStale
         expr: max by (namespace, felix_cluster) (felix_resource_condition{condition="BackedUp",reason=~"Stale|NoCronJob"})
         for: 5m
@@ -197,7 +215,7 @@ groups:
         annotations:
           runbook_url: docs/src/alerts.md#felixbackupwarns
           summary: The backups of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} succeed with a warning
-          description: Another cluster may write to the same prefix. The condition BackedUp has the warning.
+          description: The prefix may have the backups of another cluster. The condition BackedUp has the warning.
       - alert: FelixStreamsLost
         expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
         labels:

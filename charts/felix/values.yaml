@@ -41,6 +41,11 @@ images:
 # a ClusterRole instead, with access to the Secrets of every namespace. Two operators must not watch the same namespace.
 watchNamespaces: []
 
+teams:
+  # Names of the FelixClusters that other namespaces may use (spec.teams), such as [demo]. The chart then creates a ClusterRole
+  # for FelixStreams, Namespaces, Events and the ConfigMaps named CLUSTER-ca. It gives no access to Secrets or pods.
+  clusters: []
+
 # Install and upgrade the CRDs with the release. They carry helm.sh/resource-policy: keep, so an uninstall leaves them
 # and every FelixCluster in place. A release of another name adopts them with helm install --take-ownership (Helm 3.17
 # or later). If another release still owns them, set this to false.

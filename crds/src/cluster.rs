@@ -53,6 +53,7 @@ use crate::{
     bounds,
     quantity::{amount, at_most, is_amount},
     shared::ResourceSpec,
+    team::TeamSpec,
 };
 
 /// Maximum length of a FelixCluster's name in bytes. The names that are derived from it must fit into 63 bytes. That of
@@ -160,7 +161,7 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     validation = Rule::new(keeps_its_size())
     .message(
         "spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may \
-         be lowered: condition StorageBound is then False, or has the reason CannotGrow or Growing)"
+         be lowered: condition StorageBound then has a reason such as Pending, CannotGrow or Growing)"
     ),
 )]
 #[serde(rename_all = "camelCase")]
@@ -176,6 +177,9 @@ pub const MAX_CLUSTER_NAME: usize = 40;
 ))]
 #[x_kube(validation = Rule::new(kafka::needs_open_cluster("manageTopics")).message(
     "kafka.manageTopics: remove it and give clients the right manage in authentication.access, or set authentication.type to None"
+))]
+#[x_kube(validation = Rule::new("!has(self.teams) || size(self.teams) == 0 || self.authentication.type == 'Token'").message(
+    "teams: set authentication.type to Token; otherwise each team could use the streams of all others"
 ))]
 pub struct FelixClusterSpec {
     /// Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
@@ -220,6 +224,11 @@ pub struct FelixClusterSpec {
     /// Limits for streams and clients. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub limits: Option<LimitsSpec>,
+    /// Lets other namespaces have FelixStreams and topics in this cluster. The first entry that matches a namespace gives it its
+    /// budget. It needs authentication.type Token, and this cluster's name in teams.clusters of the chart. A change restarts nothing.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 64))]
+    pub teams: Vec<TeamSpec>,
     /// The Service that clients connect to.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub client_service: Option<ClientServiceSpec>,
@@ -234,7 +243,8 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub backup: Option<BackupSpec>,
     /// A new cluster first restores all streams of these backups, which it only reads. Clients, FelixStreams and spec.backup wait for
-    /// that. It happens once, and the field has no effect on a cluster that exists already.
+    /// that. It happens once, and the field has no effect on a cluster that exists already. If there is no backup yet,
+    /// `kubectl felix start-empty` lets the cluster start.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub recovery: Option<RecoverySpec>,
     /// Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
@@ -288,7 +298,7 @@ const STAYS_SEVERAL: &str = "self.spec.replicas != 1 || oldSelf.spec.replicas ==
 fn keeps_its_size() -> String {
     format!(
         "({}) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, \
-         c.type == 'StorageBound' && (c.status == 'False' || c.reason in ['CannotGrow', 'Growing'])))",
+         c.type == 'StorageBound' && (c.status == 'False' ? !(c.reason in ['Differs', 'Leaving']) : c.reason in ['CannotGrow', 'Growing'])))",
         at_most("oldSelf.spec.storage.size", "self.spec.storage.size")
     )
 }

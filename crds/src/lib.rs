@@ -21,6 +21,7 @@ mod retention;
 mod schema;
 mod shared;
 mod stream;
+mod team;
 
 pub use access::{AccessRule, Right};
 pub use benchmark::{
@@ -52,5 +53,8 @@ pub use schema::{check, check_update, definitions, generated_files};
 pub use shared::{ClusterReference, DeletionPolicy, ResourceAmounts, ResourceSpec};
 pub use stream::{
     Compression, FelixStream, FelixStreamSpec, FelixStreamStatus, OverloadPolicy, Partitioner, SlowPolicy,
-    SlowSubscriberSpec, StreamClass,
+    SlowSubscriberSpec, StreamClass, StreamClusterReference,
+};
+pub use team::{
+    BudgetAmounts, BudgetSpec, ConnectionStatus, MAX_OTHER_STREAMS, MAX_TEAMS, TeamSpec, TeamStatus,
 };

@@ -305,7 +305,7 @@ fn parse_thousandths(number: &str) -> Option<i128> {
 }
 
 /// The spelling that the API server itself would choose: the largest unit that divides the value, binary first.
-fn canonical_bytes(bytes: i64) -> String {
+pub(crate) fn canonical_bytes(bytes: i64) -> String {
     const BINARY: [(&str, u32); 5] = [("Pi", 50), ("Ti", 40), ("Gi", 30), ("Mi", 20), ("Ki", 10)];
     const DECIMAL: [(&str, i64); 5] = [
         ("P", 1_000_000_000_000_000),

@@ -11,7 +11,8 @@ use crate::{
     condition::Condition,
     quantity::{at_most, byte_count, byte_count_schema, optional_byte_count},
     retention::{RetentionSpec, deletion_age, parse_age},
-    shared::{ClusterReference, DeletionPolicy},
+    shared::DeletionPolicy,
+    team::{BudgetAmounts, ConnectionStatus, TeamStatus},
 };
 
 /// CEL rule: a stream never gets fewer shards. It compares with the status, so that a number which the brokers have refused can be
@@ -31,7 +32,7 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
     status = "FelixStreamStatus",
     shortname = "fxs",
     category = "felix",
-    doc = "A stream in a FelixCluster of the same namespace: a named, sharded log of records.",
+    doc = "A stream in a FelixCluster: a named, sharded log of records.",
     validation = Rule::new(KEEPS_ITS_SHARDS).message(
         "spec.shards: keep at least the number in status.shards; for fewer shards, create another FelixStream"
     ),
@@ -109,13 +110,22 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
 ).message(
     "compression: leave it out with compacted: true; the records of a compacted stream stay plain"
 ))]
+#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.maxBytes)").message(
+    "maxBytes: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
+))]
+#[x_kube(validation = Rule::new(
+    "!has(self.maxBytes) || !has(self.retention) || !has(self.retention.bytes) || (has(self.compacted) && self.compacted)"
+).message(
+    "maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both"
+))]
 pub struct FelixStreamSpec {
-    /// The FelixCluster that holds the stream, in the same namespace. It cannot change.
+    /// The FelixCluster that holds the stream. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "clusterRef cannot change: create another FelixStream instead"
     ))]
-    pub cluster_ref: ClusterReference,
-    /// Name of the stream for clients: up to 253 letters, digits, `_`, `.` and `-`. By default metadata.name. It cannot change.
+    pub cluster_ref: StreamClusterReference,
+    /// Name of the stream for clients: up to 253 letters, digits, `_`, `.` and `-`. By default metadata.name. The name of a
+    /// team's stream begins with its namespace and a dot, and is NAMESPACE.NAME by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^[A-Za-z0-9._-]+$')").message(
@@ -159,6 +169,15 @@ pub struct FelixStreamSpec {
     /// more is kept. It can change at any time.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub retention: Option<RetentionSpec>,
+    /// Size of its log at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing. A
+    /// team's stream that is compacted or has no retention.bytes gets the team's default. It can change at any time.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "optional_byte_count"
+    )]
+    #[schemars(schema_with = "crate::retention::bytes")]
+    pub max_bytes: Option<i64>,
     /// Size of each shard's ring, which holds its newest records in memory. 64 MiB by default, less while the broker is short of
     /// memory. Durable and quorum streams read older records from the disk.
     #[serde(default = "sixty_four_mebibytes", deserialize_with = "byte_count")]
@@ -210,6 +229,18 @@ impl FelixStreamSpec {
 }
 
 impl FelixStream {
+    /// The namespace of its FelixCluster.
+    pub fn cluster_namespace(&self) -> &str {
+        let named = self.spec.cluster_ref.namespace.as_deref();
+        named.or(self.metadata.namespace.as_deref()).unwrap_or_default()
+    }
+
+    /// Its own namespace, if its FelixCluster is in another one.
+    pub fn team(&self) -> Option<&str> {
+        let own = self.metadata.namespace.as_deref()?;
+        (own != self.cluster_namespace()).then_some(own)
+    }
+
     /// `spec.access`, or the default rule if it is absent.
     pub fn rules(&self) -> Vec<AccessRule> {
         let namespace = self.metadata.namespace.as_deref().unwrap_or_default();
@@ -223,6 +254,22 @@ impl FelixStream {
             }]
         })
     }
+}
+
+/// The FelixCluster of a stream.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StreamClusterReference {
+    /// Name of the FelixCluster.
+    #[schemars(length(min = 1, max = 40))]
+    pub name: String,
+    /// Namespace of the FelixCluster. By default that of the FelixStream. A cluster in another namespace must select this one in its
+    /// spec.teams.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 63))]
+    #[x_kube(validation = Rule::new("self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')").message(
+        "clusterRef.namespace: write the name of a namespace, with lower-case letters, digits and '-'"
+    ))]
+    pub namespace: Option<String>,
 }
 
 /// What an ack means.
@@ -241,6 +288,7 @@ pub enum StreamClass {
 /// Who chooses the shard of a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(description = "")]
 pub enum Partitioner {
     /// Felix's clients, by one hash.
     Felix,
@@ -251,6 +299,7 @@ pub enum Partitioner {
 /// The codec with which publishers compress their batches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(description = "")]
 pub enum Compression {
     /// Batches stay plain.
     None,
@@ -350,6 +399,19 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub default_retention_bytes: Option<i64>,
+    /// The team's defaultMaxBytes that the stream has got, while it applies in place of spec.maxBytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub default_max_bytes: Option<i64>,
+    /// What this stream reserves of its team's budget.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub charge: Option<BudgetAmounts>,
+    /// The budget of the stream's team, and what all its streams use.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub team: Option<TeamStatus>,
+    /// How the pods of the stream's team reach the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub connection: Option<ConnectionStatus>,
 }
 
 /// CEL rule: the window fits into the ring. Only memory streams are checked, because the API server also fills in a default

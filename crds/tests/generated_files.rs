@@ -52,3 +52,29 @@ fn a_chart_template_is_the_definition_behind_a_switch_and_kept() {
         );
     }
 }
+
+/// kube replaces the description of an optional field with that of its enum, unless the enum has `#[schemars(description = "")]`.
+#[test]
+fn each_optional_field_keeps_its_description() {
+    let definitions = serde_json::to_string(&felix_crds::definitions()).unwrap();
+    let mut paths = vec![Path::new(env!("CARGO_MANIFEST_DIR")).join("src")];
+    while let Some(path) = paths.pop() {
+        if path.is_dir() {
+            paths.extend(path.read_dir().unwrap().map(|entry| entry.unwrap().path()));
+            continue;
+        }
+        let source = std::fs::read_to_string(&path).unwrap();
+        let mut comment = "";
+        for line in source.lines().map(str::trim) {
+            if let Some(text) = line.strip_prefix("/// ") {
+                comment = text;
+            } else if line.starts_with("pub ") && line.contains(": Option<") && line.ends_with(',') {
+                let quoted = serde_json::to_string(comment).unwrap();
+                assert!(
+                    definitions.contains(&quoted[1..quoted.len() - 1]),
+                    "{line} has lost {quoted}"
+                );
+            }
+        }
+    }
+}

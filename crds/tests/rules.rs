@@ -443,6 +443,8 @@ fn a_volume_does_not_shrink_once_it_is_bound() {
         ("True", "Bound", false),
         ("True", "Growing", true),
         ("True", "CannotGrow", true),
+        ("False", "CannotGrow", true),
+        ("False", "Differs", false),
         ("Unknown", "ForeignClaim", false),
         ("False", "Pending", true),
     ] {
@@ -986,4 +988,23 @@ fn a_backup_and_a_recovery_check_their_store_alike() {
             &format!("recovery.{name}: "),
         );
     }
+}
+
+#[test]
+fn teams_need_tokens_and_name_a_real_namespace() {
+    let teams = json!([{ "namespaceSelector": {}, "budget": { "disk": "1Gi", "memory": 0, "shards": 4 } }]);
+    let shared = |kind| {
+        cluster(&with(
+            with(small(), "/teams", teams.clone()),
+            "/authentication/type",
+            json!(kind),
+        ))
+    };
+    check(&shared("Token")).unwrap();
+    refused(&shared("Audit"), "teams: set authentication.type to Token");
+
+    let of = |namespace| stream(&json!({ "clusterRef": { "name": "demo", "namespace": namespace } }));
+    check(&of("felix")).unwrap();
+    refused(&of("felix/demo"), "clusterRef.namespace");
+    change_refused(&of("felix"), &of("other"), "clusterRef cannot change");
 }

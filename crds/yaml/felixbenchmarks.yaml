@@ -349,18 +349,14 @@ spec:
                     description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
                     properties:
                       nodes:
-                        description: |-
-                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
-                          Unset, nodes is Preferred and zones has no rule.
+                        description: Whether each broker gets a node of its own. Required leaves a pod pending until it has one. Preferred by default.
                         enum:
                         - Required
                         - Preferred
                         - None
                         type: string
                       zones:
-                        description: |-
-                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
-                          Unset, nodes is Preferred and zones has no rule.
+                        description: Whether the brokers are spread evenly over zones. Required needs three zones or more. By default the scheduler decides.
                         enum:
                         - Required
                         - Preferred
@@ -373,7 +369,7 @@ spec:
                       description: A toleration, as in a pod.
                       properties:
                         effect:
-                          description: Effect of the tolerated taint. By default every effect is tolerated.
+                          description: Effect of the taint. By default every effect is tolerated.
                           enum:
                           - NoSchedule
                           - PreferNoSchedule

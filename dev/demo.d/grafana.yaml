@@ -80,5 +80,6 @@ spec:
               - configMap: {name: felix-dashboard-broker}
               - configMap: {name: felix-dashboard-broker-details}
               - configMap: {name: felix-dashboard-stream}
+              - configMap: {name: felix-dashboard-teams}
         - name: data
           emptyDir: {}

@@ -50,6 +50,10 @@ pub struct RunArgs {
     /// Namespaces to watch, separated by commas, or `all`. Unset: the operator's own.
     #[arg(long, env = "FELIX_OPERATOR_WATCH_NAMESPACES", value_delimiter = ',')]
     pub watch_namespaces: Vec<String>,
+    /// Names of the FelixClusters that may have `spec.teams`, separated by commas. The operator then watches the FelixStreams of all
+    /// namespaces.
+    #[arg(long, env = "FELIX_OPERATOR_TEAM_CLUSTERS", value_delimiter = ',', value_parser = clap::builder::NonEmptyStringValueParser::new())]
+    pub team_clusters: Vec<String>,
     /// The operator's own namespace. Unset: that of its pod, or of the kubeconfig.
     #[arg(long, env = "FELIX_OPERATOR_NAMESPACE")]
     pub operator_namespace: Option<String>,

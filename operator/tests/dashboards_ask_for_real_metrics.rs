@@ -20,7 +20,7 @@ fn dashboards() -> Vec<(String, Value)> {
         )
     };
     let found: Vec<_> = paths.map(read).collect();
-    assert!(found.len() >= 4, "four dashboards are expected");
+    assert!(found.len() >= 5, "five dashboards are expected");
     found
 }
 

@@ -89,6 +89,10 @@ spec:
             {{- end }}
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: {{ ternary "all" (include "felix.watchedNamespaces" . | replace "\n" ",") (eq (include "felix.watchesAll" .) "true") | quote }}
+            {{- with (.Values.teams).clusters }}
+            - name: FELIX_OPERATOR_TEAM_CLUSTERS
+              value: {{ join "," . | quote }}
+            {{- end }}
             - name: FELIX_OPERATOR_BROKER_IMAGE
               value: {{ include "felix.image" (list . "broker") | quote }}
             - name: FELIX_OPERATOR_BENCH_IMAGE

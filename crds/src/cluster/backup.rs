@@ -111,7 +111,8 @@ pub struct RecoverySpec {
         "recovery.writer: write an ID as condition Recovered or `kubectl felix backup list` shows it"
     ))]
     pub writer: Option<String>,
-    /// The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too.
+    /// The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too. Without it, they
+    /// are restored empty.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "retention::recovered_age")]
     pub retention_age: Option<String>,
@@ -129,6 +130,7 @@ impl RecoverySpec {
 
 /// How far `spec.recovery` is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "")]
 pub enum RecoveryPhase {
     /// Clients, FelixStreams and backups wait for it.
     Pending,

@@ -11,8 +11,8 @@ use crate::bounds;
 /// Who may connect to the brokers, beside Felix's own pods.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct NetworkPolicySpec {
-    /// Who may connect to ports 5000 and 9092, written like `from` in a NetworkPolicy. By default the pods of this namespace. An empty list
-    /// admits nobody.
+    /// Who may connect to ports 5000 and 9092, written like `from` in a NetworkPolicy. By default the pods of this namespace and of
+    /// spec.teams. An empty list admits nobody.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 32))]
     pub clients: Option<Vec<NetworkPeerSpec>>,
@@ -52,6 +52,24 @@ pub struct LabelSelectorSpec {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub match_expressions: Vec<LabelRequirementSpec>,
+}
+
+impl LabelSelectorSpec {
+    /// Whether it selects an object with these labels.
+    pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {
+        let has = |(key, value): (&String, &String)| labels.get(key) == Some(value);
+        let holds = |requirement: &LabelRequirementSpec| {
+            let value = labels.get(&requirement.key);
+            let is_listed = value.is_some_and(|value| requirement.values.contains(value));
+            match requirement.operator {
+                LabelOperator::In => is_listed,
+                LabelOperator::NotIn => !is_listed,
+                LabelOperator::Exists => value.is_some(),
+                LabelOperator::DoesNotExist => value.is_none(),
+            }
+        };
+        self.match_labels.iter().all(has) && self.match_expressions.iter().all(holds)
+    }
 }
 
 /// A requirement on a label.

@@ -37,7 +37,7 @@ pub struct SchedulingSpec {
 #[derive(KubeSchema, Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct SpreadSpec {
-    /// Whether each broker gets a node of its own. Preferred by default.
+    /// Whether each broker gets a node of its own. Required leaves a pod pending until it has one. Preferred by default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub nodes: Option<SpreadPolicy>,
     /// Whether the brokers are spread evenly over zones. Required needs three zones or more. By default the scheduler decides.
@@ -45,9 +45,9 @@ pub struct SpreadSpec {
     pub zones: Option<SpreadPolicy>,
 }
 
-/// How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
-/// Unset, nodes is Preferred and zones has no rule.
+/// How strictly brokers are kept apart.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "")]
 pub enum SpreadPolicy {
     /// A pod stays pending until it can be placed so.
     Required,
@@ -106,6 +106,7 @@ pub enum TolerationOperator {
 
 /// Effect of the tolerated taint. By default every effect is tolerated.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "")]
 pub enum TaintEffect {
     /// Pods are not scheduled on the node.
     NoSchedule,

@@ -4,7 +4,11 @@ use kube::KubeSchema;
 use serde::{Deserialize, Serialize};
 
 use super::{AuthenticationStatus, BackupStatus, MAX_CA_NAMESPACES, RecoveryPhase};
-use crate::{bounds, condition::Condition};
+use crate::{
+    bounds,
+    condition::Condition,
+    team::{MAX_TEAMS, TeamStatus},
+};
 
 /// Observed state of a cluster.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
@@ -112,6 +116,10 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 2 * MAX_CA_NAMESPACES), inner(length(min = 1, max = 63)))]
     pub ca_namespaces: Vec<String>,
+    /// The teams that the brokers know. Condition TeamsApplied says whether they match spec.teams.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = MAX_TEAMS))]
+    pub teams: Vec<TeamStatus>,
     /// State of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 99))]

@@ -251,7 +251,12 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
             format!("there is no FelixStream {name} in this namespace: create it"),
         ));
     };
-    if stream.spec.cluster_ref != benchmark.spec.cluster_ref {
+    if stream.team().is_some() {
+        return Err(invalid(format!(
+            "spec.streamRef: FelixStream {name} is in a FelixCluster of another namespace: name a stream of the cluster that is measured"
+        )));
+    }
+    if stream.spec.cluster_ref.name != benchmark.spec.cluster_ref.name {
         return Err(invalid(format!(
             "spec.streamRef: FelixStream {name} is in FelixCluster {}, not in {}: name a stream of the cluster that is measured",
             stream.spec.cluster_ref.name, benchmark.spec.cluster_ref.name

@@ -10,7 +10,7 @@ use std::{
 };
 
 use felix_admin::Stream;
-use felix_crds::AuthenticationSpec;
+use felix_crds::{AuthenticationSpec, FelixCluster};
 use parking_lot::Mutex as ShortMutex;
 use tokio::{sync::Mutex, time::Instant};
 
@@ -88,6 +88,8 @@ struct CacheEntry {
 
 /// The result of a lookup of an existing cluster.
 pub(crate) struct Lookup {
+    /// The FelixCluster as it was read.
+    pub(crate) cluster: Arc<FelixCluster>,
     /// When the lookup began.
     pub(crate) looked_up_at: Instant,
     /// See [`SharedBroker`].

@@ -24,7 +24,10 @@ use super::{
     validate::identify_to_delete,
 };
 use crate::{
-    k8s::{apply::delete_if_same_uid, names::CLUSTER_ID_LABEL, stores::Guarded},
+    k8s::{
+        apply::delete_if_same_uid,
+        names::{CLUSTER_ID_LABEL, ClusterNames},
+    },
     runtime::{context::Context, finalizer},
 };
 
@@ -58,12 +61,13 @@ async fn streams_to_delete(
     context: &Context,
     cluster: &FelixCluster,
 ) -> Result<Vec<FelixStream>, kube::Error> {
-    let api: Api<Guarded<FelixStream>> = context.api(&cluster.namespace().unwrap_or_default());
+    let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let api = context.streams_for_cluster(&names);
     let mut streams = api.list(&ListParams::default()).await?.items;
     streams.retain(finalizer::is_present);
     let readable = streams.into_iter().filter_map(|stream| stream.0.ok());
     Ok(readable
-        .filter(|stream| stream.spec.cluster_ref.name == cluster.name_any())
+        .filter(|stream| ClusterNames::of_stream(stream) == names)
         .collect())
 }
 

@@ -13,6 +13,7 @@ mod reconcile;
 mod restarts;
 mod state;
 mod status;
+mod teams;
 #[cfg(test)]
 mod test_support;
 mod validate;
@@ -25,13 +26,13 @@ use felix_crds::{FelixCluster, FelixStream, StreamClass};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     batch::v1::Job,
-    core::v1::{ConfigMap, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
+    core::v1::{ConfigMap, Namespace, PersistentVolumeClaim, Pod, Secret, Service, ServiceAccount},
     networking::v1::NetworkPolicy,
     policy::v1::PodDisruptionBudget,
     rbac::v1::{Role, RoleBinding},
 };
 use kube::{
-    Resource, ResourceExt,
+    Api, Resource, ResourceExt,
     core::PartialObjectMeta,
     runtime::{
         Controller,
@@ -52,6 +53,7 @@ pub(crate) use self::{
     backup::recovery::holds_streams as recovery_holds_streams,
     network::udp_buffers::sync as sync_udp_buffers,
     status::{CERTIFICATE_EXPIRED, is_planned},
+    teams::{TEAMS_APPLIED, consent as team_consent},
 };
 use crate::{
     k8s::{
@@ -82,6 +84,9 @@ impl Reconciler for Clusters {
 /// Checks that every kind that a cluster consists of can be listed in the target.
 pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
     controllers::check_access::<FelixCluster>(context.api_in(target)).await?;
+    if !context.team_clusters.is_empty() {
+        controllers::check_access::<Namespace>(Api::all(context.client.clone())).await?;
+    }
     controllers::check_access::<StatefulSet>(context.api_in(target)).await?;
     controllers::check_access::<Job>(context.api_in(target)).await?;
     controllers::check_access::<Pod>(context.api_in(target)).await?;
@@ -116,10 +121,18 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
 fn controller(context: &Arc<Context>, target: &WatchTarget) -> Controller<Guarded<FelixCluster>> {
     let roots = Controller::new(context.api_in(target), watcher::Config::default());
     let clusters = roots.store();
-    let streams = context.api_in::<Guarded<FelixStream>>(target);
-    let roots = roots.watches(streams, watcher::Config::default(), move |stream| {
-        with_first_log(&clusters, &stream.0.ok()?)
+    let streams = context.streams_for_target(target);
+    let mut roots = roots.watches(streams, watcher::Config::default(), move |stream| {
+        let stream = stream.0.ok()?;
+        with_first_log(&clusters, &stream).or_else(|| charging(&clusters, &stream))
     });
+    if !context.team_clusters.is_empty() {
+        let clusters = roots.store();
+        let namespaces = Api::<PartialObjectMeta<Namespace>>::all(context.client.clone());
+        roots = roots.watches(namespaces, watcher::Config::default(), move |_| {
+            with_teams(&clusters)
+        });
+    }
     // Secrets of other types are only polled, so that the operator is not woken for every Secret of a namespace.
     let tls_secrets = watcher::Config::default().fields("type=kubernetes.io/tls");
     let clusters = roots.store();
@@ -153,7 +166,7 @@ fn with_first_log(
     stream: &FelixStream,
 ) -> Option<ObjectRef<Guarded<FelixCluster>>> {
     let has_log = stream.spec.class != StreamClass::Memory && stream.status.as_ref()?.incarnation.is_some();
-    let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(&stream.namespace()?);
+    let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(stream.cluster_namespace());
     let cluster = clusters.get(&name)?;
     let knows = cluster
         .0
@@ -169,6 +182,29 @@ fn with_first_log(
                 .any(|c| c.kind == status::SHARDS_REPLICATED),
         });
     (has_log && !knows).then_some(name)
+}
+
+/// The cluster that charges a stream to a team. Its status shows the sum.
+fn charging(
+    clusters: &Store<Guarded<FelixCluster>>,
+    stream: &FelixStream,
+) -> Option<ObjectRef<Guarded<FelixCluster>>> {
+    let is_charged = stream.status.as_ref()?.charge.is_some();
+    let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(stream.cluster_namespace());
+    (is_charged && clusters.get(&name).is_some()).then_some(name)
+}
+
+/// The clusters that select namespaces.
+fn with_teams(clusters: &Store<Guarded<FelixCluster>>) -> Vec<ObjectRef<Guarded<FelixCluster>>> {
+    let all = clusters.state().into_iter();
+    all.filter(|cluster| {
+        cluster
+            .0
+            .as_ref()
+            .is_ok_and(|cluster| !cluster.spec.teams.is_empty())
+    })
+    .map(|cluster| ObjectRef::from_obj(&*cluster))
+    .collect()
 }
 
 /// The clusters whose `tls.secretName` names this Secret.

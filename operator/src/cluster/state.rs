@@ -1,6 +1,7 @@
 //! The state of a running cluster within one reconcile. It is the input of the plan and of the status.
 
 use felix_crds::{FelixCluster, Finding};
+use kube::ResourceExt;
 
 use super::{
     admin::{
@@ -15,8 +16,12 @@ use super::{
     network::external::ExternalStatus,
     observed::Workload,
     restarts::restart::RestartStep,
+    teams::TeamsState,
     validated::{Evictions, ValidatedCluster},
-    volumes::{growth::Refusal, lost_volumes::VolumeFacts},
+    volumes::{
+        growth::{Refusal, capacity},
+        lost_volumes::VolumeFacts,
+    },
 };
 use crate::runtime::failure::Obstacle;
 
@@ -56,6 +61,8 @@ pub(crate) struct Outcomes {
     pub(crate) authentication: Option<Applied>,
     /// Why the brokers have not taken `spec.limits`.
     pub(crate) limits_refusal: Option<String>,
+    /// The teams at the brokers.
+    pub(crate) teams: TeamsState,
     /// What the disruption budget should allow.
     pub(crate) evictions: Evictions,
     /// The condition BudgetApplied, while an admission policy prevents that budget.
@@ -71,6 +78,17 @@ pub(crate) struct Outcomes {
 }
 
 impl ClusterState {
+    /// The capacity of the brokers' smallest volume, in bytes.
+    pub(crate) fn smallest_volume(&self, cluster: &ValidatedCluster) -> u64 {
+        // Claims of former brokers stay after scaling down.
+        let claims = self.workload.claims.iter();
+        let smallest = claims
+            .filter(|claim| cluster.pods().any(|pod| claim.name_any().ends_with(&pod)))
+            .filter_map(capacity)
+            .min();
+        smallest.unwrap_or(cluster.storage.size_bytes).unsigned_abs()
+    }
+
     /// Tells for which brokers the user has agreed to lose durable shards.
     pub(crate) fn loss_consent<'a>(
         &'a self,

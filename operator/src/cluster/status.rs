@@ -15,6 +15,7 @@ mod retention;
 mod shards;
 mod spread;
 mod storage;
+mod summary;
 mod transport;
 mod workload;
 
@@ -37,11 +38,11 @@ use super::{
         template,
     },
     state::ClusterState,
+    teams,
     validated::ValidatedCluster,
     volumes::{lost_volumes, replacement},
 };
 use crate::{
-    brokers::log_conditions::with_warning,
     k8s::names::{ADMIN_PORT, RESTARTED_AT, selector_text},
     runtime::{failure::Obstacle, status::parse_time},
 };
@@ -92,6 +93,7 @@ pub(crate) fn status(
         recovery: recovery::phase(cluster, state),
         authentication: authentication::column(observed, cluster, state),
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
+        teams: teams::status(&observed.cluster, state),
         brokers: state.reports.brokers.clone(),
         ..with_findings(&observed.cluster, &findings(observed, cluster, state, now), now)
     }
@@ -104,7 +106,7 @@ fn findings(
     state: &ClusterState,
     now: &str,
 ) -> Vec<Finding> {
-    let storage = storage_bound(cluster, state);
+    let storage = storage_bound(cluster, state, now);
     let change = template::choose(state.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
     let logs = logs::findings(observed, &state.reports);
@@ -121,14 +123,11 @@ fn findings(
     let ready = kafka::readiness(ready, kafka.as_ref());
     let external_kafka = external_kafka::finding(cluster, state);
     let ready = kafka::readiness(ready, external_kafka.as_ref());
+    let progressing = progress(observed, state, &health, change);
+    let progressing = shards::progress(progressing, observed, cluster, state);
     let mut findings = vec![
-        with_warning(authentication::readiness(ready, applied.as_ref(), state), &logs),
-        shards::progress(
-            progress(observed, state, &health, change),
-            observed,
-            cluster,
-            state,
-        ),
+        authentication::readiness(ready, applied.as_ref(), state),
+        storage::progress(progressing, &storage),
         health.available(),
         storage,
         udp_buffers(cluster, &state.reports),
@@ -150,6 +149,7 @@ fn findings(
     findings.extend(kafka);
     findings.extend(external_kafka);
     findings.extend(backup::findings(&observed.cluster, cluster, &state.backups, now));
+    findings.extend(state.outcomes.teams.finding.clone());
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports
@@ -166,6 +166,9 @@ fn findings(
     findings.extend(state.outcomes.external.finding.clone());
     findings.extend(state.outcomes.budget.clone());
     recovery::add(&mut findings, cluster, state);
+    let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
+        && state.workload.pods.iter().all(restart::is_ready);
+    summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
     findings
 }
 
@@ -301,7 +304,7 @@ fn blocker(
     // Without its pod a claim may stay unbound forever, so the refusal of the pod is the cause to report.
     let pod_refused =
         state.workload.pods.len() < cluster.pods().count() && state.explanations.pod_refused.is_some();
-    (storage.status != ConditionStatus::True && !pod_refused)
+    (storage::stops_a_broker(storage) && !pod_refused)
         .then(|| Finding::no(READY, storage.reason, &storage.message))
 }
 

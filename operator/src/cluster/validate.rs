@@ -89,6 +89,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         evictions: build::evictions_of(observed.budget.as_ref()),
         min_replicas,
         image: image(cluster, &defaults.broker_image),
+        serving_images: template::serving_images(&observed.workload.pods),
         pull_secrets: spec
             .image_pull_secrets
             .iter()
@@ -118,6 +119,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         security_context: security_context::of_broker(spec),
         service_account: spec.service_account.clone().unwrap_or_default(),
         network_policy: spec.network_policy.clone(),
+        teams: spec.teams.clone(),
         scheduling: spec.scheduling.clone().unwrap_or_default(),
         stop: stop_times(&spec.config),
         config: spec.config.clone(),
@@ -287,6 +289,7 @@ fn recovery(observed: &Observed) -> Result<Option<Recovery>, InvalidCluster> {
     Ok(Some(Recovery {
         resources: job_resources(&spec.store, "spec.recovery.resources")?,
         phase: recovery::phase(observed),
+        may_start_empty: recovery::may_start_empty(&observed.cluster),
         spec,
     }))
 }

@@ -4,7 +4,7 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationSpec, BackupSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, KafkaSpec,
-    NetworkPolicySpec, PullPolicy, RecoveryPhase, RecoverySpec, SchedulingSpec, ServiceAccountSpec,
+    NetworkPolicySpec, PullPolicy, RecoveryPhase, RecoverySpec, SchedulingSpec, ServiceAccountSpec, TeamSpec,
     UdpBufferSpec,
 };
 use k8s_openapi::{api::core::v1::PodSecurityContext, apimachinery::pkg::apis::meta::v1::OwnerReference};
@@ -36,6 +36,8 @@ pub(crate) struct ValidatedCluster {
     /// The number of pods needed to run all members, once a cluster of several brokers is known to be bootstrapped.
     pub(crate) min_replicas: Option<i32>,
     pub(crate) image: Image,
+    /// The images of the brokers that were ready before this reconcile.
+    pub(crate) serving_images: Vec<String>,
     pub(crate) pull_secrets: Vec<String>,
     pub(crate) resources: Resources,
     pub(crate) storage: StorageRequest,
@@ -62,6 +64,8 @@ pub(crate) struct ValidatedCluster {
     pub(crate) security_context: PodSecurityContext,
     pub(crate) service_account: ServiceAccountSpec,
     pub(crate) network_policy: Option<NetworkPolicySpec>,
+    /// Which namespaces are teams.
+    pub(crate) teams: Vec<TeamSpec>,
     pub(crate) scheduling: SchedulingSpec,
     pub(crate) config: BrokerConfigSpec,
     /// What the brokers listen on.
@@ -116,6 +120,8 @@ pub(crate) struct Recovery {
     pub(crate) resources: Resources,
     /// How far it was before this reconcile.
     pub(crate) phase: RecoveryPhase,
+    /// Whether the user has confirmed for this very FelixCluster that it may start without a backup.
+    pub(crate) may_start_empty: bool,
 }
 
 /// The image of the brokers.

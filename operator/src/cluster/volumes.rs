@@ -2,6 +2,7 @@
 //! volume snapshot.
 
 pub(super) mod claim_annotations;
+pub(super) mod expansion;
 pub(super) mod growth;
 pub(super) mod lost_volumes;
 pub(super) mod offset_jumps;

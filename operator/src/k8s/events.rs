@@ -24,6 +24,9 @@ use tokio::time::Instant;
 
 use crate::k8s::{api_error::is_not_found, names::FIELD_MANAGER};
 
+/// Stands in the message of a condition before the name of another one, whose problem it only repeats.
+pub(crate) const SEE_CONDITION: &str = ", but see condition ";
+
 /// Maximum length of an event's note in bytes. The API server refuses more than 1 kB.
 const MAX_NOTE_BYTES: usize = 1000;
 /// Maximum length of an object's name in bytes.

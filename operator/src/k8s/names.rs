@@ -53,6 +53,8 @@ pub(crate) const DISCARD_RECORDS: &str = "felix.dev/discard-records-for-shards";
 /// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was bootstrapped, and needs this number of
 /// brokers.
 pub(crate) const MIN_REPLICAS: &str = "felix.dev/min-replicas";
+/// On a FelixCluster: its own uid confirms that it may start empty if `spec.recovery` finds no backup.
+pub(crate) const START_EMPTY: &str = "felix.dev/start-empty";
 /// On the CA's Secret: how far `spec.recovery` is.
 pub(crate) const RECOVERY: &str = "felix.dev/recovery";
 /// On the CA's Secret: the uid of the first broker's claim, if a user has created that claim.
@@ -98,6 +100,11 @@ pub(crate) struct ClusterNames {
 }
 
 impl ClusterNames {
+    /// The names of the cluster that a FelixStream refers to.
+    pub(crate) fn of_stream(stream: &FelixStream) -> Self {
+        Self::new(stream.cluster_namespace(), stream.spec.cluster_ref.name.as_str())
+    }
+
     /// The names for the FelixCluster `cluster` in `namespace`.
     pub(crate) fn new(namespace: impl Into<String>, cluster: impl Into<String>) -> Self {
         Self {
@@ -259,11 +266,16 @@ impl ClusterNames {
 
 /// The name that clients use for the stream of a FelixStream.
 pub(crate) fn stream_name(stream: &FelixStream) -> String {
-    stream
-        .spec
-        .stream_name
-        .clone()
-        .unwrap_or_else(|| stream.name_any())
+    match (&stream.spec.stream_name, stream.team()) {
+        (Some(name), _) => name.clone(),
+        (None, Some(team)) => team_prefix(team) + &stream.name_any(),
+        (None, None) => stream.name_any(),
+    }
+}
+
+/// The beginning of the names of a team's streams. Namespaces have no dots, so no prefix begins with another.
+pub(crate) fn team_prefix(team: &str) -> String {
+    format!("{team}.")
 }
 
 /// The owner that a broker records for the stream of a FelixStream. It has no uid, so that a recreated FelixStream adopts its

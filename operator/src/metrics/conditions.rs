@@ -29,16 +29,22 @@ impl Conditions {
             }
         }
         let clusters = series_of(&self.clusters, &stopped, |cluster| {
-            Some((cluster.name_any(), &cluster.status.as_ref()?.conditions))
+            Some((
+                cluster.namespace(),
+                cluster.name_any(),
+                &cluster.status.as_ref()?.conditions,
+            ))
         });
         let streams = series_of(&self.streams, &stopped, |stream| {
             Some((
+                Some(stream.cluster_namespace().to_owned()),
                 stream.spec.cluster_ref.name.clone(),
                 &stream.status.as_ref()?.conditions,
             ))
         });
         let benchmarks = series_of(&self.benchmarks, &stopped, |run| {
             Some((
+                run.namespace(),
                 run.spec.cluster_ref.name.clone(),
                 &run.status.as_ref()?.conditions,
             ))
@@ -47,8 +53,8 @@ impl Conditions {
     }
 }
 
-/// The name of an object's FelixCluster, and the object's conditions.
-type Parts<'a> = (String, &'a Vec<Condition>);
+/// The namespace and name of an object's FelixCluster, and the object's conditions.
+type Parts<'a> = (Option<String>, String, &'a Vec<Condition>);
 
 fn series_of<K: Resource<DynamicType = ()> + Clone>(
     stores: &Stores<K>,
@@ -58,10 +64,10 @@ fn series_of<K: Resource<DynamicType = ()> + Clone>(
     let objects = stores.objects();
     let mut series = Vec::new();
     for object in objects.iter().filter_map(|object| object.0.as_ref().ok()) {
-        let Some((cluster, conditions)) = parts(object) else {
+        let Some((namespace, cluster, conditions)) = parts(object) else {
             continue;
         };
-        if stopped.contains(&(object.namespace(), cluster.clone())) {
+        if stopped.contains(&(namespace, cluster.clone())) {
             continue;
         }
         series.extend(conditions.iter().map(|condition| {

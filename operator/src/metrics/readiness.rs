@@ -115,14 +115,16 @@ fn summary(
     }
     for stream in streams.iter().filter_map(|stream| stream.0.as_ref().ok()) {
         let key = (
-            stream.namespace().unwrap_or_default(),
+            stream.cluster_namespace().to_owned(),
             stream.spec.cluster_ref.name.clone(),
         );
-        if stopped.contains(&key) {
+        let status = stream.status.as_ref();
+        // A namespace that is no team must not raise the cluster's alerts.
+        let is_stranger = stream.team().is_some() && status.is_none_or(|status| status.team.is_none());
+        if stopped.contains(&key) || is_stranger {
             continue;
         }
         let cluster = values.entry(key).or_default();
-        let status = stream.status.as_ref();
         cluster.lost_streams += i64::from(status.is_some_and(|status| status.lost_incarnation.is_some()));
         if status.is_some_and(|status| is_ready(&status.conditions)) {
             cluster.ready_streams += 1;

@@ -2,12 +2,18 @@
 
 use std::{net::IpAddr, time::Duration};
 
+use felix_crds::FelixStream;
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
 
 use crate::{
     brokers::{BrokerBackoff, BrokerCache, PasswordHashes},
     config::{RunArgs, Scope},
-    k8s::{events::Events, names::ADMIN_PORT, signing_keys::SigningKeys},
+    k8s::{
+        events::Events,
+        names::{ADMIN_PORT, ClusterNames},
+        signing_keys::SigningKeys,
+        stores::Guarded,
+    },
     metrics::Metrics,
 };
 
@@ -20,12 +26,24 @@ pub(crate) enum WatchTarget {
     Namespace(String),
 }
 
+impl WatchTarget {
+    /// Whether the target includes this namespace.
+    pub(crate) fn covers(&self, namespace: &str) -> bool {
+        match self {
+            Self::Everywhere => true,
+            Self::Namespace(name) => name == namespace,
+        }
+    }
+}
+
 /// Shared by all controllers.
 pub(crate) struct Context {
     /// The client for the API server.
     pub(crate) client: Client,
     /// Which namespaces are watched.
     pub(crate) scope: Scope,
+    /// The names of the FelixClusters that may have teams.
+    pub(crate) team_clusters: Vec<String>,
     /// The operator's own namespace.
     pub(crate) operator_namespace: String,
     /// The namespace of the ConfigMap with the largest UDP buffers, if a node tuner reads it.
@@ -70,6 +88,7 @@ impl Context {
             udp_buffers_namespace: args.udp_buffers_namespace.clone(),
             udp_buffers_max_bytes: args.udp_buffers_max_bytes,
             operator_namespace,
+            team_clusters: args.team_clusters.clone(),
             broker_image: args.broker_image.clone(),
             bench_image: args.bench_image.clone(),
             cluster_domain: args.cluster_domain.clone().or_else(domain_of_this_pod),
@@ -91,6 +110,34 @@ impl Context {
         match &self.scope {
             Scope::All => vec![WatchTarget::Everywhere],
             Scope::Namespaces(names) => names.iter().cloned().map(WatchTarget::Namespace).collect(),
+        }
+    }
+
+    /// Whether this operator serves the FelixClusters of a namespace.
+    pub(crate) fn watches(&self, namespace: &str) -> bool {
+        self.targets().iter().any(|target| target.covers(namespace))
+    }
+
+    /// Whether the operator has the rights that the teams of a FelixCluster with this name need.
+    pub(crate) fn allows_teams(&self, cluster: &str) -> bool {
+        self.team_clusters.iter().any(|name| name == cluster)
+    }
+
+    /// The FelixStreams that may refer to a cluster of the target.
+    pub(crate) fn streams_for_target(&self, target: &WatchTarget) -> Api<Guarded<FelixStream>> {
+        if self.team_clusters.is_empty() {
+            self.api_in(target)
+        } else {
+            self.api_in(&WatchTarget::Everywhere)
+        }
+    }
+
+    /// The FelixStreams that may refer to this cluster.
+    pub(crate) fn streams_for_cluster(&self, names: &ClusterNames) -> Api<Guarded<FelixStream>> {
+        if self.allows_teams(names.cluster()) {
+            self.api_in(&WatchTarget::Everywhere)
+        } else {
+            self.api(names.namespace())
         }
     }
 

@@ -47,6 +47,11 @@ pub(crate) trait Reconciler: Send + Sync + 'static {
     /// Its name, for metrics and messages.
     const KIND: &'static str;
 
+    /// Whether this controller reports on the unreadable objects of a namespace. Its watch may also see those of other controllers.
+    fn covers(&self, _namespace: &str) -> bool {
+        true
+    }
+
     /// Brings one object to its desired state. Implementations use [`crate::runtime::failure::reporting`].
     fn reconcile(
         &self,
@@ -111,6 +116,9 @@ async fn reconcile<R: Reconciler>(
     let started = tokio::time::Instant::now();
     let result = match &object.0 {
         Ok(readable) => shared.reconciler.reconcile(Arc::new(readable.clone())).await,
+        Err(_) if !shared.reconciler.covers(&object.namespace().unwrap_or_default()) => {
+            Ok(Action::await_change())
+        }
         Err(invalid) => {
             // If this write is refused too, only the log reports the error.
             if let Err(error) = status::write_unreadable(&shared.context, &object, &invalid.error).await {

@@ -15,7 +15,7 @@ use crate::{
         names::FINALIZER,
         stores::Guarded,
     },
-    runtime::context::Context,
+    runtime::context::{Context, WatchTarget},
 };
 
 /// Whether an object has the finalizer.
@@ -93,7 +93,27 @@ pub(crate) async fn remove_if_own_namespace_terminates(context: &Context) -> Res
 async fn remove_in_namespace(context: &Context, namespace: &str) -> Result<(), kube::Error> {
     let streams = remove_from_all::<FelixStream>(context, namespace).await;
     let clusters = remove_from_all::<FelixCluster>(context, namespace).await;
-    streams.and(clusters)
+    let of_teams = remove_from_teams(context, namespace).await;
+    streams.and(clusters).and(of_teams)
+}
+
+/// Frees the teams' FelixStreams whose cluster or operator ends with this namespace. Their own namespaces could not be deleted
+/// otherwise.
+async fn remove_from_teams(context: &Context, namespace: &str) -> Result<(), kube::Error> {
+    if context.team_clusters.is_empty() {
+        return Ok(());
+    }
+    let api: Api<Guarded<FelixStream>> = context.api_in(&WatchTarget::Everywhere);
+    let all = api.list(&ListParams::default()).await?;
+    let mut result = Ok(());
+    for mut stream in all.into_iter().filter_map(|stream| stream.0.ok()) {
+        let of_cluster = stream.cluster_namespace();
+        let loses_operator = namespace == context.operator_namespace && context.watches(of_cluster);
+        if stream.team().is_some() && (of_cluster == namespace || loses_operator) {
+            result = result.and(set(context, &mut stream, false).await);
+        }
+    }
+    result
 }
 
 /// Removes the finalizer from all objects of a kind, and continues after a failure.

@@ -8,6 +8,7 @@ use kube::{ResourceExt, runtime::controller::Action};
 use tokio::time::Instant;
 
 use super::{
+    admission::{self, Admission},
     deletion::{self, Claim, Progress},
     growth::{self, Shortfall},
     logs,
@@ -27,6 +28,7 @@ use crate::{
         context::Context,
         controllers::Reconciler,
         failure::{Failures, reporting},
+        finalizer,
         retry::ReconcileError,
         status::{now, write},
     },
@@ -47,8 +49,10 @@ impl Reconciler for StreamReconciler {
 
     async fn reconcile(&self, stream: Arc<FelixStream>) -> Result<Action, ReconcileError> {
         let stream = &*stream;
-        let report =
-            |obstacle| async move { self.write_status(stream, &Outcome::Failed(obstacle, None)).await };
+        let report = |obstacle| async move {
+            self.write_status(stream, &Outcome::Failed(obstacle, None), None)
+                .await
+        };
         reporting(&self.context, stream, self.steps(stream.clone()), report).await
     }
 }
@@ -58,9 +62,18 @@ impl StreamReconciler {
         if stream.metadata.deletion_timestamp.is_some() {
             return self.finish(&stream).await;
         }
-        let mut outcome = match plan::validate(&stream) {
-            Ok(validated) => self.sync(&mut stream, &validated).await?,
-            Err(message) => Outcome::Invalid(message),
+        let admission = admission::check(&self.context, &stream).await?;
+        let mut outcome = match (&admission, plan::validate(&stream)) {
+            (Admission::Denied(outcome), _) => {
+                // Its deletion would delete nothing, and the operator may lose its rights here next.
+                finalizer::set(&self.context, &mut stream, false).await?;
+                outcome.clone()
+            }
+            (_, Err(message)) => Outcome::Invalid(message),
+            (Admission::Pending(why), Ok(_)) => not_ready(&stream, why),
+            (Admission::Local | Admission::Team(..), Ok(validated)) => {
+                self.sync(&mut stream, &validated).await?
+            }
         };
         let requeue = outcome.requeue(self.context.resync);
         let mut failures = Failures::default();
@@ -70,7 +83,7 @@ impl StreamReconciler {
         if let Some(obstacle) = failures.obstacle(None) {
             outcome = Outcome::Failed(obstacle, Some(Box::new(outcome)));
         }
-        self.write_status(&stream, &outcome).await?;
+        self.write_status(&stream, &outcome, Some(&admission)).await?;
         failures.into_result(requeue)
     }
 
@@ -205,6 +218,7 @@ impl StreamReconciler {
                     (Err(error), _) => Err(error.into()),
                 }
             }
+            Plan::OtherTeam => Ok(Outcome::OtherTeam(wanted.name.clone())),
             Plan::Taken {
                 owner,
                 catalogue_version,
@@ -250,16 +264,26 @@ impl StreamReconciler {
                      broker responds, or when its FelixCluster is deleted",
                     stream.spec.cluster_ref.name
                 );
-                self.write_status(stream, &Outcome::Terminating(message)).await?;
+                self.write_status(stream, &Outcome::Terminating(message), None)
+                    .await?;
                 Ok(Action::requeue(NOT_YET))
             }
         }
     }
 
-    /// Writes the status if it has changed, and an event for each condition with a new reason.
-    async fn write_status(&self, stream: &FelixStream, outcome: &Outcome) -> Result<(), ReconcileError> {
+    /// Writes the status if it has changed, and an event for each condition with a new reason. Without `admission`, what the status
+    /// says about the team stays.
+    pub(super) async fn write_status(
+        &self,
+        stream: &FelixStream,
+        outcome: &Outcome,
+        admission: Option<&Admission>,
+    ) -> Result<(), ReconcileError> {
         let before = stream.status.clone().unwrap_or_default();
-        let after = status::next_status(stream, outcome, &now());
+        let mut after = status::next_status(stream, outcome, &now());
+        if let Some(admission) = admission {
+            admission.describe(&mut after);
+        }
         let api = self
             .context
             .api::<FelixStream>(&stream.namespace().unwrap_or_default());
@@ -327,11 +351,14 @@ async fn gets_wrong_default(wanted: &ValidatedStream, broker: &SharedBroker) -> 
     Ok(held.default_retention_bytes != broker.default_retention_bytes)
 }
 
-/// Whether the broker may take the same request without one of its fields. The two codes refuse a first rate limit while another
-/// broker is older or away.
+/// Whether the broker may take the same request without one of its fields. The first two codes refuse a first rate limit while
+/// another broker is older or away.
 fn refuses_a_field(error: &BrokerApiError) -> bool {
     matches!(error, BrokerApiError::Rejected { status: 422, .. })
-        || matches!(error.code(), Some("UpgradeInProgress" | "NotLeader"))
+        || matches!(
+            error.code(),
+            Some("UpgradeInProgress" | "NotLeader" | "OverBudget" | "NoRoom")
+        )
 }
 
 /// The outcome if too few brokers have joined to place a new stream. It does not matter whether a member is down at present.
@@ -436,6 +463,8 @@ fn ready(
         losses: held.losses,
         is_restored: held.restored_at.is_some(),
         default_retention_bytes: held.default_retention_bytes,
+        default_max_bytes: held.default_max_bytes,
+        charge: held.charge,
         storage: Box::new(held.storage.unwrap_or_default()),
         waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,

@@ -4,13 +4,17 @@
 //! Only with Delete does the object have the operator's finalizer. With Retain the operator need not be running: it releases the
 //! stream when it sees the deletion, or later, when another object wants the name.
 
+use std::time::Duration;
+
 use felix_admin::StreamResponse;
 use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
+use jiff::Timestamp;
 use kube::ResourceExt;
 use tokio::time::Instant;
 
 use super::{
-    lookup::{find, names_of},
+    admission::{self, Admission},
+    lookup::find,
     plan::{self, DeletionAction, ValidatedStream},
 };
 use crate::{
@@ -19,8 +23,12 @@ use crate::{
         api::{BrokerApi, BrokerApiError},
     },
     cluster::refresh_kept_streams,
+    k8s::names::ClusterNames,
     runtime::{context::Context, finalizer, retry::ReconcileError},
 };
+
+/// Time for which a team's FelixStream holds up the deletion of its namespace while no broker responds.
+const NAMESPACE_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// The progress of a deletion.
 pub(crate) enum Progress {
@@ -44,8 +52,13 @@ pub(crate) struct Claim<'a> {
 pub(crate) async fn sync_finalizer(context: &Context, stream: &mut FelixStream) -> Result<(), kube::Error> {
     let wanted = stream.spec.deletion_policy == DeletionPolicy::Delete;
     if wanted && !finalizer::is_present(stream) {
+        if stream.team().is_some()
+            && finalizer::is_namespace_terminating(context, stream.cluster_namespace()).await?
+        {
+            return Ok(());
+        }
         // The cluster gets a finalizer too, because only a running broker can delete the stream.
-        let clusters = context.api::<FelixCluster>(&stream.namespace().unwrap_or_default());
+        let clusters = context.api::<FelixCluster>(stream.cluster_namespace());
         let cluster = clusters.get_opt(&stream.spec.cluster_ref.name).await?;
         if let Some(mut cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) {
             finalizer::set(context, &mut cluster, true).await?;
@@ -56,21 +69,46 @@ pub(crate) async fn sync_finalizer(context: &Context, stream: &mut FelixStream) 
 
 /// Refreshes `status.keptStreams` of the cluster. If that fails, the cluster's next reconcile catches up.
 pub(crate) async fn list_kept_streams(context: &Context, stream: &FelixStream, broker: &BrokerApi) {
-    let cluster = names_of(stream);
+    let cluster = ClusterNames::of_stream(stream);
     if let Err(error) = refresh_kept_streams(context, &cluster, broker).await {
         tracing::info!(cluster = cluster.cluster(), %error, "the streams of deleted objects were not listed");
     }
 }
 
-/// Applies the deletion policy, then removes the finalizer. If the namespace is being deleted, the stream is deleted with it. If
-/// the cluster is gone, no broker can delete the stream: it stays in the catalogue, and comes back if the volume is reused.
+/// Applies the deletion policy, then removes the finalizer. If the cluster's namespace is being deleted, the stream is deleted
+/// with it. If the cluster is gone, no broker can delete the stream: it stays in the catalogue, and comes back if the volume is reused.
 pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
     if !finalizer::is_present(stream) {
         return Ok(Progress::Done);
     }
-    let namespace = stream.namespace().unwrap_or_default();
-    if finalizer::remove_if_namespace_terminates(context, &namespace).await? {
+    if finalizer::remove_if_namespace_terminates(context, stream.cluster_namespace()).await? {
         return Ok(Progress::Done);
+    }
+    let progress = apply_policy(context, stream).await;
+    if !matches!(progress, Ok(Progress::Done)) && holds_up_namespace(context, stream).await? {
+        tracing::warn!(
+            stream = stream.name_any(),
+            team = stream.team(),
+            "keeping a stream that cannot be deleted, so that its namespace can end"
+        );
+        return remove_finalizer(context, stream).await;
+    }
+    progress
+}
+
+/// Whether the deletion of a team's namespace has waited long enough for this FelixStream.
+async fn holds_up_namespace(context: &Context, stream: &FelixStream) -> Result<bool, kube::Error> {
+    match (stream.team(), &stream.metadata.deletion_timestamp) {
+        (Some(team), Some(deleted)) if Timestamp::now() > deleted.0 + NAMESPACE_TIMEOUT => {
+            finalizer::is_namespace_terminating(context, team).await
+        }
+        _ => Ok(false),
+    }
+}
+
+async fn apply_policy(context: &Context, stream: &FelixStream) -> Result<Progress, ReconcileError> {
+    if let Admission::Denied(_) = admission::check(context, stream).await? {
+        return remove_finalizer(context, stream).await;
     }
     let broker = match find(context, stream, CachePolicy::After(Instant::now())).await? {
         Broker::ClusterGone => return remove_finalizer(context, stream).await,
@@ -91,6 +129,9 @@ pub(crate) async fn release_what_it_owned(
     context: &Context,
     gone: &FelixStream,
 ) -> Result<(), ReconcileError> {
+    if gone.team().is_some() && !context.allows_teams(&gone.spec.cluster_ref.name) {
+        return Ok(());
+    }
     let Broker::At(broker) = find(context, gone, CachePolicy::After(Instant::now())).await? else {
         return Ok(());
     };
@@ -117,7 +158,7 @@ pub(crate) async fn release_what_it_owned(
 }
 
 /// Releases a stream whose recorded owner no longer exists, or has been recreated for another stream or cluster. `stream` is any
-/// FelixStream of the same cluster. A cluster only serves its own namespace, so an owner in another namespace dates from before
+/// FelixStream of the same cluster and team. All of those are in one namespace, so an owner in another namespace dates from before
 /// the volume was moved here.
 pub(crate) async fn release_if_orphaned(
     context: &Context,
@@ -135,7 +176,8 @@ pub(crate) async fn release_if_orphaned(
         None
     };
     let holds = |owner: FelixStream| {
-        owner.spec.cluster_ref == stream.spec.cluster_ref && plan::identify(&owner).name == claim.stream
+        ClusterNames::of_stream(&owner) == ClusterNames::of_stream(stream)
+            && plan::identify(&owner).name == claim.stream
     };
     if !owner.is_some_and(holds) {
         let Claim { stream, owner, .. } = claim;

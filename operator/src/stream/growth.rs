@@ -22,6 +22,8 @@ pub(crate) enum Shortfall {
     /// A memory stream would lose its records.
     NeedsConsent,
     BrokerTooOld,
+    OverBudget(String),
+    NoRoom(String),
     Refused(String),
 }
 
@@ -34,6 +36,8 @@ impl Shortfall {
             "Immutable" if lacks_consent => Self::NeedsConsent,
             "Immutable" => Self::BrokerTooOld,
             "GrowthRefused" | "UpgradeInProgress" | "Invalid" => Self::Refused(message),
+            "OverBudget" => Self::OverBudget(message),
+            "NoRoom" => Self::NoRoom(message),
             _ => return None,
         })
     }
@@ -48,6 +52,8 @@ impl Shortfall {
             }
             Self::Waiting(why) => ("GrowthWaiting", why.clone()),
             Self::Refused(why) => ("GrowthRefused", why.clone()),
+            Self::OverBudget(why) => ("OverBudget", why.clone()),
+            Self::NoRoom(why) => ("NoRoom", why.clone()),
             Self::BrokerTooOld => (
                 "BrokerTooOld",
                 "more shards need brokers of 0.6.0; upgrade them with spec.image of the FelixCluster"

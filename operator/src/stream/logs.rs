@@ -4,8 +4,10 @@ use felix_admin::Storage;
 use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
 use kube::ResourceExt;
 
-use super::lookup::names_of;
-use crate::{brokers::log_conditions::Troubles, k8s::names::ACCEPT_LOSS};
+use crate::{
+    brokers::log_conditions::{STORAGE_WRITABLE, Troubles},
+    k8s::names::{ACCEPT_LOSS, ClusterNames},
+};
 
 /// Separates an incarnation from the count of its losses, if only some of its shards were lost.
 pub(super) const IN_PART: char = '@';
@@ -18,8 +20,18 @@ pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> V
         unreadable: shards(&storage.unreadable_shards),
         damaged: shards(&storage.damaged_shards),
     };
-    let findings = troubles.findings(&names_of(stream)).into_iter();
-    findings
+    let [mut writable, intact] = troubles.findings(&ClusterNames::of_stream(stream));
+    if writable.status == ConditionStatus::True
+        && let Some(full) = shards(&storage.full_shards)
+    {
+        let message = format!(
+            "publishers wait until there is room; reading still works. Raise spec.maxBytes, or free space by a shorter spec.retention \
+             or by deleting records or keys. The limit maxBytes is reached in {full}"
+        );
+        writable = Finding::no(STORAGE_WRITABLE, "ShardFull", message);
+    }
+    [writable, intact]
+        .into_iter()
         .filter(|finding| finding.status == ConditionStatus::False)
         .collect()
 }
@@ -85,7 +97,8 @@ pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
         format!(
             "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \
              replaced, or somebody deleted the stream in the admin API. If the disk of a single broker is only not mounted, mount it \
-             and delete the pod, which brings the records back"
+             and delete the pod, which brings the records back. Otherwise a backup may have them: see `kubectl felix backup list`, and the \
+             runbook of FelixStreamsLost"
         )
     };
     let message = format!(

@@ -5,7 +5,6 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_crds::{AuthenticationKind, AuthenticationStatus, DeletionPolicy, FelixCluster, FelixStream};
-use kube::ResourceExt;
 use tokio::time::Instant;
 
 use crate::{
@@ -30,7 +29,25 @@ pub(crate) async fn find(
     stream: &FelixStream,
     freshness: CachePolicy,
 ) -> Result<Broker, ReconcileError> {
-    let names = names_of(stream);
+    let found = find_with_cluster(context, stream, freshness).await?;
+    Ok(found.map_or(Broker::ClusterGone, |(_, broker)| broker))
+}
+
+/// The FelixCluster of a stream, also while no broker is reachable.
+pub(super) async fn cluster(
+    context: &Context,
+    stream: &FelixStream,
+) -> Result<Option<Arc<FelixCluster>>, ReconcileError> {
+    let found = find_with_cluster(context, stream, CachePolicy::Shared).await?;
+    Ok(found.map(|(cluster, _)| cluster))
+}
+
+async fn find_with_cluster(
+    context: &Context,
+    stream: &FelixStream,
+    freshness: CachePolicy,
+) -> Result<Option<(Arc<FelixCluster>, Broker)>, ReconcileError> {
+    let names = ClusterNames::of_stream(stream);
     let entry = context.brokers.entry(&names);
     let mut lookup = entry.lock().await;
     if let Some(lookup) = lookup.as_ref() {
@@ -38,10 +55,10 @@ pub(crate) async fn find(
         if let Some(error) =
             broker.and_then(|api| context.backoff.last_error_for_streams(&api.endpoint().pod))
         {
-            return Ok(Broker::NotYet(error));
+            return Ok(Some((lookup.cluster.clone(), Broker::NotYet(error))));
         }
         if lookup.is_fresh(freshness, context.resync) {
-            return Ok(lookup.broker(context.resync));
+            return Ok(Some((lookup.cluster.clone(), lookup.broker(context.resync))));
         }
     }
     let looked_up_at = Instant::now();
@@ -50,7 +67,7 @@ pub(crate) async fn find(
     else {
         *lookup = None;
         context.brokers.forget(&names);
-        return Ok(Broker::ClusterGone);
+        return Ok(None);
     };
     let lookup = lookup.insert(Lookup {
         looked_up_at,
@@ -65,27 +82,20 @@ pub(crate) async fn find(
                 .status
                 .as_ref()
                 .is_none_or(|status| is_planned(&status.conditions)),
-        authentication: Arc::new(cluster.spec.authentication),
+        authentication: Arc::new(cluster.spec.authentication.clone()),
+        cluster: Arc::new(cluster),
         broker,
         list: Arc::default(),
     });
-    Ok(lookup.broker(context.resync))
+    Ok(Some((lookup.cluster.clone(), lookup.broker(context.resync))))
 }
 
 /// Whether the brokers of a stream's cluster start or restart as planned. Their absence then needs no warning.
 pub(crate) async fn is_cluster_starting(context: &Context, stream: &FelixStream) -> bool {
-    let entry = context.brokers.entry(&names_of(stream));
+    let entry = context.brokers.entry(&ClusterNames::of_stream(stream));
     let lookup = entry.lock().await;
     // The cache entry is dropped when a pod changes. If that change was a failure, the cluster has its own warning.
     lookup.as_ref().is_none_or(|lookup| lookup.is_planned)
-}
-
-/// The names of the cluster that a stream refers to.
-pub(super) fn names_of(stream: &FelixStream) -> ClusterNames {
-    ClusterNames::new(
-        stream.namespace().unwrap_or_default(),
-        stream.spec.cluster_ref.name.as_str(),
-    )
 }
 
 /// Reads a cluster and connects to one of its brokers, or says why none is reachable. `None`: the cluster does not exist, or is

@@ -1,5 +1,6 @@
 //! The controller of FelixStreams. It creates, updates and deletes streams through the admin API of their cluster's brokers.
 
+mod admission;
 mod controller;
 mod deletion;
 mod growth;
@@ -7,6 +8,7 @@ mod logs;
 mod lookup;
 mod plan;
 mod refusal;
+mod responsibility;
 mod rules;
 mod status;
 #[cfg(test)]

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use crate::{
     brokers::convert,
-    k8s::names::{owner_of, stream_name},
+    k8s::names::{owner_of, stream_name, team_prefix},
 };
 
 /// A FelixStream in the form of the admin API.
@@ -42,6 +42,8 @@ pub(crate) enum Plan {
     Put(PutStream<Value>),
     /// The stream already matches.
     Keep(StreamResponse),
+    /// Only one of the stream and the FelixStream belongs to a team, so it can never be adopted.
+    OtherTeam,
     /// The broker has recorded another owner.
     Taken {
         /// The stream's present owner.
@@ -79,6 +81,14 @@ pub(crate) fn validate(stream: &FelixStream) -> Result<ValidatedStream, String> 
             "streamName {name:?}: use 1 to 253 ASCII letters, digits, '.', '_' and '-'"
         ));
     }
+    if let Some(prefix) = stream.team().map(team_prefix)
+        && !name.starts_with(&prefix)
+    {
+        return Err(format!(
+            "streamName {name:?}: the streams of this namespace begin with {prefix:?}. Delete this FelixStream, and create it again \
+             with such a streamName or without one"
+        ));
+    }
     Ok(validated)
 }
 
@@ -88,7 +98,10 @@ pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
         owner: owner_of(&stream.namespace().unwrap_or_default(), &stream.name_any()),
         name: stream_name(stream),
         class: stream.spec.class,
-        settings: convert::stream_spec(&stream.spec),
+        settings: StreamSpec {
+            team: stream.team().map(str::to_owned),
+            ..convert::stream_spec(&stream.spec)
+        },
         deletion_policy: stream.spec.deletion_policy,
     }
 }
@@ -96,6 +109,9 @@ pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
 /// Decides about a stream that should exist. `found` is what the broker holds under its name.
 pub(crate) fn plan(stream: &ValidatedStream, found: Option<&StreamResponse>) -> Plan {
     if let Some(found) = found {
+        if found.stream.spec.team != stream.settings.team {
+            return Plan::OtherTeam;
+        }
         match &found.stream.owner {
             Some(owner) if *owner != stream.owner => {
                 let catalogue_version = found.catalogue_version;
@@ -145,7 +161,7 @@ pub(crate) fn plan_deletion(stream: &ValidatedStream, found: Option<&StreamRespo
     let Some(found) = found else {
         return DeletionAction::Nothing;
     };
-    if found.stream.owner.as_deref() != Some(stream.owner.as_str()) {
+    if found.stream.owner.as_ref() != Some(&stream.owner) || found.stream.spec.team != stream.settings.team {
         return DeletionAction::Nothing;
     }
     let catalogue_version = found.catalogue_version;

@@ -3,10 +3,12 @@
 use felix_admin::{ErrorBody, StreamSpec};
 use felix_crds::FelixStream;
 use felix_fields::Field;
-use kube::ResourceExt;
 use serde_json::json;
 
-use super::{plan::ValidatedStream, status::Outcome};
+use super::{
+    plan::ValidatedStream,
+    status::{Outcome, RENAME},
+};
 use crate::{
     brokers::api::BrokerApiError, cluster::how_to_delete_streams, k8s::names::stream_name,
     runtime::retry::ReconcileError,
@@ -35,6 +37,9 @@ pub(super) fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result
     }
     match (refusal.code.as_str(), &refusal.owner) {
         ("VersionConflict", _) => Err(error.into()),
+        ("UnknownTeam", _) => Ok(Outcome::ClusterNotReady(refusal.message.clone())),
+        ("OverBudget", _) => Ok(Outcome::OverBudget(refusal.message.clone())),
+        ("NoRoom", _) => Ok(Outcome::NoRoom(refusal.message.clone())),
         ("OwnedByAnother", Some(owner)) => Ok(Outcome::NameTaken {
             name: wanted.name.clone(),
             owner: owner.clone(),
@@ -54,11 +59,17 @@ pub(super) fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &St
         .map_or(path, |field| field.resource_path)
         .trim_start_matches("spec.");
     let value = known.map(|field| field.read(&json!(held))).unwrap_or_default();
-    let delete = how_to_delete_streams(
-        &stream.namespace().unwrap_or_default(),
-        &stream.spec.cluster_ref.name,
-        &stream_name(stream),
-    );
+    let delete = if stream.team().is_some() {
+        format!(
+            "first replace this FelixStream by one with {field}: {value} and deletionPolicy: Delete, and delete that once it is ready"
+        )
+    } else {
+        how_to_delete_streams(
+            stream.cluster_namespace(),
+            &stream.spec.cluster_ref.name,
+            &stream_name(stream),
+        )
+    };
     let change = if path == "spec.shards" {
         "be lowered"
     } else {
@@ -66,7 +77,7 @@ pub(super) fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &St
     };
     format!(
         "the broker keeps the stream of a deleted FelixStream of this name, with {field}: {value}, which cannot {change}. To keep \
-         that stream, choose another streamName here. To delete it with its records, so that this one can be created: {delete}"
+         that stream, {RENAME}. To delete it with its records, so that this one can be created: {delete}"
     )
 }
 

@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use felix_admin::{KAFKA_OWNER, Storage};
+use felix_admin::{KAFKA_OWNER, Resources, Storage};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
 
 use super::{growth::Shortfall, logs};
-use crate::{brokers::log_conditions::with_warning, k8s::names::DELETE_STREAMS, runtime::failure::Obstacle};
+use crate::{
+    brokers::{convert, log_conditions::with_warning},
+    k8s::names::DELETE_STREAMS,
+    runtime::failure::Obstacle,
+};
 
 /// Requeue time of a ready stream, to detect drift at the broker.
 const DRIFT_CHECK: Duration = Duration::from_secs(60);
@@ -14,6 +18,9 @@ const DRIFT_CHECK: Duration = Duration::from_secs(60);
 pub(super) const NOT_YET: Duration = Duration::from_secs(5);
 /// Requeue time while some shards wait for their broker, or a growth waits.
 const SHARDS_WAIT: Duration = Duration::from_secs(15);
+
+/// The advice for a name that is taken. A streamName cannot change.
+pub(super) const RENAME: &str = "delete this FelixStream and create it with another streamName";
 
 /// The outcome of a reconcile.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +42,10 @@ pub(crate) enum Outcome {
         is_restored: bool,
         /// The cluster's default, if that applies in place of `spec.retention.bytes`.
         default_retention_bytes: Option<u64>,
+        /// The team's default, if that applies in place of `spec.maxBytes`.
+        default_max_bytes: Option<u64>,
+        /// What it reserves of its team's budget.
+        charge: Option<Resources>,
         /// Why the broker cannot keep as many records as the spec allows, if so.
         too_much: Option<String>,
         /// What is wrong with its logs.
@@ -59,6 +70,16 @@ pub(crate) enum Outcome {
         /// The owner that the broker recorded.
         owner: String,
     },
+    /// Only one of the FelixStream and the stream of this name belongs to a team.
+    OtherTeam(String),
+    /// The cluster takes no streams of this namespace.
+    NotAllowed(String),
+    /// No operator has taken the FelixStream.
+    NoOperator,
+    /// The team's budget is too small for the spec.
+    OverBudget(String),
+    /// The brokers' volumes are too small for the spec.
+    NoRoom(String),
     /// The broker does not know this class.
     BrokerTooOld,
     /// A quorum stream is requested from a single broker.
@@ -84,10 +105,15 @@ impl Outcome {
                 shortfall: Some(Shortfall::Waiting(_)),
                 ..
             } => resync.min(SHARDS_WAIT),
-            Self::Ready { .. } => resync.min(DRIFT_CHECK),
+            Self::Ready { .. }
+            | Self::OtherTeam(_)
+            | Self::NotAllowed(_)
+            | Self::OverBudget(_)
+            | Self::NoRoom(_) => resync.min(DRIFT_CHECK),
             Self::ClusterNotReady(_) | Self::NameTaken { .. } | Self::Failed(..) => NOT_YET,
             Self::Invalid(_)
             | Self::ClusterMissing(_)
+            | Self::NoOperator
             | Self::BrokerTooOld
             | Self::TooFewBrokers
             | Self::Refused(_)
@@ -118,24 +144,37 @@ impl Outcome {
                 "Ready",
                 "ClusterMissing",
                 format!(
-                    "there is no FelixCluster {cluster} in this namespace: create it, or correct spec.clusterRef"
+                    "there is no FelixCluster {cluster} in namespace {}: create it. If spec.clusterRef is wrong, delete this FelixStream \
+                     and create it again",
+                    stream.cluster_namespace()
                 ),
             ),
             Self::ClusterNotReady(message) => Finding::no("Ready", "ClusterNotReady", message.as_str()),
-            Self::NameTaken { name, owner } if owner == KAFKA_OWNER => Finding::no(
+            Self::NameTaken { name, owner } => {
+                Finding::no("Ready", "NameTaken", name_taken(stream, name, owner))
+            }
+            Self::OtherTeam(name) => {
+                let holder = stream.team().map_or("a team", |_| "the cluster's owner");
+                Finding::no(
+                    "Ready",
+                    "NameTaken",
+                    format!("stream {name} belongs to {holder}: {RENAME}"),
+                )
+            }
+            Self::NotAllowed(message) => Finding::no("Ready", "NotAllowed", message.as_str()),
+            Self::NoOperator => Finding::no(
                 "Ready",
-                "NameTaken",
+                "NoOperator",
                 format!(
-                    "a Kafka client has created the topic {name}, perhaps automatically by using it: choose another streamName, let this FelixStream adopt it by DELETE /streams/{name}/owner?owner={KAFKA_OWNER} in the admin API, or stop its clients and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
+                    "no operator serves this namespace with FelixCluster {} of namespace {}. If the cluster is elsewhere, delete this \
+                     FelixStream and create it again with the right spec.clusterRef.namespace. Otherwise check that the operator runs, \
+                     and the chart's watchNamespaces and teams.clusters",
+                    stream.spec.cluster_ref.name,
+                    stream.cluster_namespace()
                 ),
             ),
-            Self::NameTaken { name, owner } => Finding::no(
-                "Ready",
-                "NameTaken",
-                format!(
-                    "stream {name} already belongs to {owner}: choose another streamName, or delete that owner"
-                ),
-            ),
+            Self::OverBudget(message) => Finding::no("Ready", "OverBudget", message.as_str()),
+            Self::NoRoom(message) => Finding::no("Ready", "NoRoom", message.as_str()),
             Self::BrokerTooOld => Finding::no(
                 "Ready",
                 "BrokerTooOld",
@@ -155,6 +194,23 @@ impl Outcome {
     }
 }
 
+fn name_taken(stream: &FelixStream, name: &str, owner: &str) -> String {
+    if owner != KAFKA_OWNER {
+        return format!("stream {name} already belongs to {owner}: {RENAME}, or delete that owner");
+    }
+    let other_ways = if stream.team().is_some() {
+        "or stop the topic's clients and delete it with its records through Kafka's admin client".to_owned()
+    } else {
+        format!(
+            "let it adopt the topic by DELETE /streams/{name}/owner?owner={KAFKA_OWNER} in the admin API, or stop the topic's clients \
+             and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
+        )
+    };
+    format!(
+        "a Kafka client has created the topic {name}, perhaps automatically by using it: {RENAME}, {other_ways}"
+    )
+}
+
 /// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.
 pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) -> FelixStreamStatus {
     let mut status = stream.status.clone().unwrap_or_default();
@@ -172,6 +228,8 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         shards,
         losses,
         default_retention_bytes,
+        default_max_bytes,
+        charge,
         too_much,
         storage,
         unchecked,
@@ -182,6 +240,8 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         status.shards = (*shards).try_into().ok();
         status.incarnation = Some(incarnation.clone());
         status.default_retention_bytes = default_retention_bytes.and_then(|bytes| bytes.try_into().ok());
+        status.default_max_bytes = default_max_bytes.and_then(|bytes| bytes.try_into().ok());
+        status.charge = charge.map(convert::amounts);
         lost_shards = losses.map(|count| format!("{incarnation}{}{count}", logs::IN_PART));
         troubles = logs::troubles(stream, storage);
         let fits_memory = too_much
@@ -262,6 +322,8 @@ mod tests {
             losses: None,
             is_restored: false,
             default_retention_bytes: None,
+            default_max_bytes: None,
+            charge: None,
             storage: Box::default(),
         }
     }

@@ -10,6 +10,7 @@ mod limits;
 mod partitioner;
 mod recovery;
 mod several_brokers;
+mod teams;
 
 use std::{
     collections::BTreeMap,

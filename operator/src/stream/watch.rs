@@ -5,7 +5,7 @@ use std::sync::Arc;
 use felix_crds::{FelixCluster, FelixStream};
 use futures::{StreamExt as _, future::ready};
 use kube::{
-    Api, ResourceExt,
+    ResourceExt,
     runtime::{
         Controller, WatchStreamExt as _,
         reflector::{ObjectRef, Store},
@@ -14,7 +14,7 @@ use kube::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{controller::StreamReconciler, deletion};
+use super::{controller::StreamReconciler, deletion, responsibility::StreamsOfTarget};
 use crate::{
     k8s::{names::ClusterNames, stores::Guarded},
     runtime::{
@@ -29,14 +29,24 @@ const MAX_RELEASES: usize = 4;
 
 /// Checks that FelixStreams can be listed in the target.
 pub(crate) async fn check_access(context: &Context, target: &WatchTarget) -> Result<(), kube::Error> {
-    controllers::check_access::<FelixStream>(context.api_in(target)).await
+    controllers::check_access(context.streams_for_target(target)).await
 }
 
-/// Reconciles the FelixStreams of a target until `stop`.
+/// Reconciles the FelixStreams of a target's clusters until `stop`.
 pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
-    let controller = Controller::new(context.api_in(target), watcher::Config::default());
+    let controller = Controller::new(context.streams_for_target(target), watcher::Config::default());
     let store = controller.store();
-    context.metrics.ready.streams.add(store.clone());
+    let own = target.clone();
+    context
+        .metrics
+        .ready
+        .streams
+        .add_part(store.clone(), move |stream| {
+            stream
+                .0
+                .as_ref()
+                .is_ok_and(|stream| own.covers(stream.cluster_namespace()))
+        });
     let clusters = context.api_in::<Guarded<FelixCluster>>(target);
     let brokers = context.clone();
     let controller = controller.watches(clusters, watcher::Config::default(), move |cluster| {
@@ -46,20 +56,22 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
             .forget(&ClusterNames::new(namespace, cluster.name_any()));
         of_cluster(&store, &cluster)
     });
-    let reconciler = StreamReconciler {
-        context: context.clone(),
+    let reconciler = StreamsOfTarget {
+        target: target.clone(),
+        reconciler: StreamReconciler {
+            context: context.clone(),
+        },
     };
-    let streams = context.api_in::<Guarded<FelixStream>>(target);
     tokio::join!(
         controllers::run(controller, reconciler, context.clone(), stop.clone()),
-        release_deleted(context, streams, stop),
+        release_deleted(context, target, stop),
     );
 }
 
 /// Releases the stream of each FelixStream whose deletion it sees. One that it misses is released when another FelixStream wants
 /// the name.
-async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream>>, stop: CancellationToken) {
-    let deleted = watcher(streams, watcher::Config::default())
+async fn release_deleted(context: Arc<Context>, target: &WatchTarget, stop: CancellationToken) {
+    let deleted = watcher(context.streams_for_target(target), watcher::Config::default())
         .default_backoff()
         .filter_map(|event| {
             ready(match event {
@@ -67,6 +79,7 @@ async fn release_deleted(context: Arc<Context>, streams: Api<Guarded<FelixStream
                 Ok(_) | Err(_) => None,
             })
         })
+        .filter(|stream| ready(target.covers(stream.cluster_namespace())))
         .take_until(stop.cancelled_owned());
     deleted
         .for_each_concurrent(MAX_RELEASES, |stream| {
@@ -90,9 +103,8 @@ fn of_cluster(
     store: &Store<Guarded<FelixStream>>,
     cluster: &Guarded<FelixCluster>,
 ) -> Vec<ObjectRef<Guarded<FelixStream>>> {
-    let names_it = |stream: &FelixStream| {
-        stream.namespace() == cluster.namespace() && stream.spec.cluster_ref.name == cluster.name_any()
-    };
+    let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
+    let names_it = |stream: &FelixStream| ClusterNames::of_stream(stream) == names;
     let objects = store.state().into_iter();
     objects
         .filter(|object| object.0.as_ref().is_ok_and(names_it))

@@ -20,6 +20,16 @@ use tower::service_fn;
 
 use self::watch::{Event, Watchers};
 
+/// The FelixStreams of all namespaces.
+const ALL_STREAMS: &str = "/apis/felix.dev/v1alpha1/felixstreams";
+/// The collections that belong to no namespace.
+const CLUSTER_WIDE: [&str; 4] = [
+    "/api/v1/namespaces",
+    "/api/v1/nodes",
+    "/api/v1/persistentvolumes",
+    ALL_STREAMS,
+];
+
 /// When the operator crashes, relative to a write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Moment {
@@ -298,12 +308,12 @@ impl State {
         if let Some(object) = self.objects.get(path) {
             return (200, object.clone());
         }
-        // Collections are /api/v1/namespaces/NS/PLURAL, /apis/GROUP/VERSION/namespaces/NS/PLURAL, the Nodes and the volumes.
+        // Collections are /api/v1/namespaces/NS/PLURAL, /apis/GROUP/VERSION/namespaces/NS/PLURAL, and a few others.
         let after_namespace = path
             .split("/namespaces/")
             .nth(1)
             .map_or(0, |rest| rest.split('/').count());
-        if after_namespace != 2 && !["/api/v1/nodes", "/api/v1/persistentvolumes"].contains(&path) {
+        if after_namespace != 2 && !CLUSTER_WIDE.contains(&path) {
             return refusal(404, "NotFound");
         }
         let wanted = Selection::new(uri);
@@ -452,6 +462,9 @@ impl Selection {
     }
 
     fn covers(&self, path: &str, object: &Value) -> bool {
+        if self.collection.starts_with(ALL_STREAMS) {
+            return path.contains("/felixstreams/");
+        }
         path.strip_prefix(&self.collection)
             .is_some_and(|name| !name.contains('/') && self.name.as_ref().is_none_or(|wanted| wanted == name))
             && self

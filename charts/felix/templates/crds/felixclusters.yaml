@@ -754,8 +754,8 @@ spec:
                 properties:
                   clients:
                     description: |-
-                      Who may connect to ports 5000 and 9092, written like `from` in a NetworkPolicy. By default the pods of this namespace. An empty list
-                      admits nobody.
+                      Who may connect to ports 5000 and 9092, written like `from` in a NetworkPolicy. By default the pods of this namespace and of
+                      spec.teams. An empty list admits nobody.
                     items:
                       description: Pods or addresses, as in a NetworkPolicy.
                       properties:
@@ -1119,7 +1119,8 @@ spec:
               recovery:
                 description: |-
                   A new cluster first restores all streams of these backups, which it only reads. Clients, FelixStreams and spec.backup wait for
-                  that. It happens once, and the field has no effect on a cluster that exists already.
+                  that. It happens once, and the field has no effect on a cluster that exists already. If there is no backup yet,
+                  `kubectl felix start-empty` lets the cluster start.
                 properties:
                   caConfigMap:
                     description: A ConfigMap of this namespace whose key `ca.crt` holds the CA of the store's certificate. It is trusted beside the public CAs.
@@ -1209,7 +1210,9 @@ spec:
                     - message: 'resources: lower requests.cpu to at most limits.cpu'
                       rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
                   retentionAge:
-                    description: The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too.
+                    description: |-
+                      The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too. Without it, they
+                      are restored empty.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
@@ -1473,18 +1476,14 @@ spec:
                     description: How several brokers are spread over nodes and zones. Condition Spread tells the result. Not for benchmarks.
                     properties:
                       nodes:
-                        description: |-
-                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
-                          Unset, nodes is Preferred and zones has no rule.
+                        description: Whether each broker gets a node of its own. Required leaves a pod pending until it has one. Preferred by default.
                         enum:
                         - Required
                         - Preferred
                         - None
                         type: string
                       zones:
-                        description: |-
-                          How strictly brokers are kept apart. Required leaves a pod pending until it has such a place, and needs three zones for zones.
-                          Unset, nodes is Preferred and zones has no rule.
+                        description: Whether the brokers are spread evenly over zones. Required needs three zones or more. By default the scheduler decides.
                         enum:
                         - Required
                         - Preferred
@@ -1497,7 +1496,7 @@ spec:
                       description: A toleration, as in a pod.
                       properties:
                         effect:
-                          description: Effect of the tolerated taint. By default every effect is tolerated.
+                          description: Effect of the taint. By default every effect is tolerated.
                           enum:
                           - NoSchedule
                           - PreferNoSchedule
@@ -1612,6 +1611,107 @@ spec:
                 required:
                 - size
                 type: object
+              teams:
+                description: |-
+                  Lets other namespaces have FelixStreams and topics in this cluster. The first entry that matches a namespace gives it its
+                  budget. It needs authentication.type Token, and this cluster's name in teams.clusters of the chart. A change restarts nothing.
+                items:
+                  description: Makes each of some namespaces a team.
+                  properties:
+                    budget:
+                      description: What the streams and topics of each of these namespaces may reserve. Lowering it deletes nothing.
+                      properties:
+                        disk:
+                          description: Bytes on the brokers' volumes, for example 50Gi. Every replica counts with the most that it can take.
+                          maxLength: 24
+                          maximum: 1125899906842624.0
+                          minimum: 0.0
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                            rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('0')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                        memory:
+                          description: Bytes in the rings of memory streams and in deduplication windows, for example 128Mi.
+                          maxLength: 24
+                          maximum: 1125899906842624.0
+                          minimum: 0.0
+                          x-kubernetes-int-or-string: true
+                          x-kubernetes-validations:
+                          - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                            rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('0')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                        shards:
+                          description: Number of shards (partitions).
+                          format: int32
+                          maximum: 1000000.0
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - disk
+                      - memory
+                      - shards
+                      type: object
+                    defaultMaxBytes:
+                      description: The maxBytes of a team's new streams and topics that have no other limit of their size. 1Gi by default.
+                      maxLength: 24
+                      maximum: 1125899906842624.0
+                      minimum: 1048576.0
+                      x-kubernetes-int-or-string: true
+                      x-kubernetes-validations:
+                      - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                        rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                    namespaceSelector:
+                      description: |-
+                        Selects namespaces by their labels. Whoever may label a namespace can make it match, except by the label
+                        kubernetes.io/metadata.name.
+                      properties:
+                        matchExpressions:
+                          description: Requirements that must all hold.
+                          items:
+                            description: A requirement on a label.
+                            properties:
+                              key:
+                                description: Key of the label.
+                                maxLength: 317
+                                minLength: 1
+                                type: string
+                              operator:
+                                description: How the label is compared with the values.
+                                enum:
+                                - In
+                                - NotIn
+                                - Exists
+                                - DoesNotExist
+                                type: string
+                              values:
+                                description: Values of the label, for In and NotIn.
+                                items:
+                                  maxLength: 63
+                                  type: string
+                                maxItems: 64
+                                type: array
+                            required:
+                            - key
+                            - operator
+                            type: object
+                            x-kubernetes-validations:
+                            - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                              rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                          maxItems: 8
+                          type: array
+                        matchLabels:
+                          additionalProperties:
+                            maxLength: 63
+                            type: string
+                          description: Labels that must all be there.
+                          maxProperties: 32
+                          type: object
+                      type: object
+                  required:
+                  - budget
+                  - namespaceSelector
+                  type: object
+                maxItems: 64
+                type: array
               tls:
                 default:
                   managed: {}
@@ -1702,6 +1802,8 @@ spec:
               rule: '!has(self.kafka) || !self.kafka.plaintext || self.authentication.type == ''None'''
             - message: 'kafka.manageTopics: remove it and give clients the right manage in authentication.access, or set authentication.type to None'
               rule: '!has(self.kafka) || !self.kafka.manageTopics || self.authentication.type == ''None'''
+            - message: 'teams: set authentication.type to Token; otherwise each team could use the streams of all others'
+              rule: '!has(self.teams) || size(self.teams) == 0 || self.authentication.type == ''Token'''
           status:
             description: Observed state of a cluster.
             properties:
@@ -2041,7 +2143,7 @@ spec:
                 minimum: 0.0
                 type: integer
               recovery:
-                description: How far `spec.recovery` is.
+                description: 'How far spec.recovery is: Pending, Complete, or Skipped if the cluster existed before.'
                 enum:
                 - Pending
                 - Complete
@@ -2058,6 +2160,75 @@ spec:
                 description: Label selector of the broker pods, for the scale subresource.
                 maxLength: 1024
                 type: string
+              teams:
+                description: The teams that the brokers know. Condition TeamsApplied says whether they match spec.teams.
+                items:
+                  description: What a team uses of its budget.
+                  properties:
+                    budget:
+                      description: The budget that the brokers apply.
+                      properties:
+                        disk:
+                          description: Bytes on the volumes, as a quantity.
+                          maxLength: 32
+                          type: string
+                        memory:
+                          description: Bytes of memory, as a quantity.
+                          maxLength: 32
+                          type: string
+                        shards:
+                          description: Number of shards.
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - disk
+                      - memory
+                      - shards
+                      type: object
+                    name:
+                      description: The team's namespace.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    otherStreams:
+                      description: 'The first 10 streams that are charged although they have no FelixStream: kept streams, and topics of Kafka''s clients.'
+                      items:
+                        maxLength: 253
+                        minLength: 1
+                        type: string
+                      maxItems: 10
+                      type: array
+                    used:
+                      description: The sum of the charges of the team's streams and topics.
+                      properties:
+                        disk:
+                          description: Bytes on the volumes, as a quantity.
+                          maxLength: 32
+                          type: string
+                        memory:
+                          description: Bytes of memory, as a quantity.
+                          maxLength: 32
+                          type: string
+                        shards:
+                          description: Number of shards.
+                          format: int32
+                          maximum: 2147483647.0
+                          minimum: 0.0
+                          type: integer
+                      required:
+                      - disk
+                      - memory
+                      - shards
+                      type: object
+                  required:
+                  - budget
+                  - name
+                  - used
+                  type: object
+                maxItems: 256
+                type: array
             type: object
         required:
         - spec
@@ -2070,8 +2241,8 @@ spec:
           rule: '!self.metadata.name.endsWith(''-brokers'')'
         - message: 'spec.replicas: keep at least 3, or set 0 to stop the cluster; several brokers cannot become one again'
           rule: self.spec.replicas != 1 || oldSelf.spec.replicas == 1 || !has(oldSelf.status) || !has(oldSelf.status.minReplicas)
-        - message: 'spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may be lowered: condition StorageBound is then False, or has the reason CannotGrow or Growing)'
-          rule: '(!(oldSelf.spec.storage.size != string(oldSelf.spec.storage.size) || isQuantity(oldSelf.spec.storage.size)) || !(self.spec.storage.size != string(self.spec.storage.size) || isQuantity(self.spec.storage.size)) || (oldSelf.spec.storage.size == string(oldSelf.spec.storage.size) ? quantity(oldSelf.spec.storage.size) : quantity(''0'').add(oldSelf.spec.storage.size)).compareTo((self.spec.storage.size == string(self.spec.storage.size) ? quantity(self.spec.storage.size) : quantity(''0'').add(self.spec.storage.size))) <= 0) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == ''StorageBound'' && (c.status == ''False'' || c.reason in [''CannotGrow'', ''Growing''])))'
+        - message: 'spec.storage.size: a volume cannot shrink; keep the size or make it larger (a size that no volume has yet may be lowered: condition StorageBound then has a reason such as Pending, CannotGrow or Growing)'
+          rule: '(!(oldSelf.spec.storage.size != string(oldSelf.spec.storage.size) || isQuantity(oldSelf.spec.storage.size)) || !(self.spec.storage.size != string(self.spec.storage.size) || isQuantity(self.spec.storage.size)) || (oldSelf.spec.storage.size == string(oldSelf.spec.storage.size) ? quantity(oldSelf.spec.storage.size) : quantity(''0'').add(oldSelf.spec.storage.size)).compareTo((self.spec.storage.size == string(self.spec.storage.size) ? quantity(self.spec.storage.size) : quantity(''0'').add(self.spec.storage.size))) <= 0) || (has(oldSelf.status) && has(oldSelf.status.conditions) && oldSelf.status.conditions.exists(c, c.type == ''StorageBound'' && (c.status == ''False'' ? !(c.reason in [''Differs'', ''Leaving'']) : c.reason in [''CannotGrow'', ''Growing''])))'
     served: true
     storage: true
     subresources:

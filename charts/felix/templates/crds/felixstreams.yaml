@@ -49,7 +49,7 @@ spec:
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: 'A stream in a FelixCluster of the same namespace: a named, sharded log of records.'
+        description: 'A stream in a FelixCluster: a named, sharded log of records.'
         properties:
           spec:
             description: Desired state of a stream.
@@ -131,13 +131,23 @@ spec:
                 - message: 'class cannot change: create another FelixStream instead'
                   rule: self == oldSelf
               clusterRef:
-                description: The FelixCluster that holds the stream, in the same namespace. It cannot change.
+                description: The FelixCluster that holds the stream. It cannot change.
                 properties:
                   name:
                     description: Name of the FelixCluster.
                     maxLength: 40
                     minLength: 1
                     type: string
+                  namespace:
+                    description: |-
+                      Namespace of the FelixCluster. By default that of the FelixStream. A cluster in another namespace must select this one in its
+                      spec.teams.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'clusterRef.namespace: write the name of a namespace, with lower-case letters, digits and ''-'''
+                      rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$')
                 required:
                 - name
                 type: object
@@ -150,7 +160,9 @@ spec:
                   change.
                 type: boolean
               compression:
-                description: The codec with which publishers compress their batches.
+                description: |-
+                  The codec with which publishers compress their batches. zstd saves more bytes, and lz4 takes less processor time. none by
+                  default. Records with an id stay plain, and compacted streams cannot have it. It can change at any time.
                 enum:
                 - none
                 - zstd
@@ -180,6 +192,17 @@ spec:
                   rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                 - message: 'deletionRetention: use at least 1s and at most 36500d (100 years), or leave it out to keep deletions for ever'
                   rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 1 && s <= 3153600000)'
+              maxBytes:
+                description: |-
+                  Size of its log at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing. A
+                  team's stream that is compacted or has no retention.bytes gets the team's default. It can change at any time.
+                maxLength: 24
+                maximum: 1125899906842624.0
+                minimum: 1048576.0
+                x-kubernetes-int-or-string: true
+                x-kubernetes-validations:
+                - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                  rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
               overload:
                 default: pace
                 description: |-
@@ -190,7 +213,7 @@ spec:
                 - shed
                 type: string
               partitioner:
-                description: Who chooses the shard of a key.
+                description: With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
                 enum:
                 - felix
                 - kafka
@@ -290,7 +313,9 @@ spec:
                 - message: 'slowSubscriber: set allowBlock: true with policy block; every subscriber may then hold up the publishers'
                   rule: self.policy != 'block' || self.allowBlock
               streamName:
-                description: 'Name of the stream for clients: up to 253 letters, digits, `_`, `.` and `-`. By default metadata.name. It cannot change.'
+                description: |-
+                  Name of the stream for clients: up to 253 letters, digits, `_`, `.` and `-`. By default metadata.name. The name of a
+                  team's stream begins with its namespace and a dot, and is NAMESPACE.NAME by default. It cannot change.
                 maxLength: 253
                 minLength: 1
                 type: string
@@ -323,9 +348,35 @@ spec:
               rule: (has(self.compacted) && self.compacted) == (has(oldSelf.compacted) && oldSelf.compacted)
             - message: 'compression: leave it out with compacted: true; the records of a compacted stream stay plain'
               rule: '!has(self.compression) || self.compression == ''none'' || !has(self.compacted) || !self.compacted'
+            - message: 'maxBytes: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
+              rule: self.class != 'memory' || !has(self.maxBytes)
+            - message: 'maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both'
+              rule: '!has(self.maxBytes) || !has(self.retention) || !has(self.retention.bytes) || (has(self.compacted) && self.compacted)'
           status:
             description: Observed state of a stream.
             properties:
+              charge:
+                description: What this stream reserves of its team's budget.
+                properties:
+                  disk:
+                    description: Bytes on the volumes, as a quantity.
+                    maxLength: 32
+                    type: string
+                  memory:
+                    description: Bytes of memory, as a quantity.
+                    maxLength: 32
+                    type: string
+                  shards:
+                    description: Number of shards.
+                    format: int32
+                    maximum: 2147483647.0
+                    minimum: 0.0
+                    type: integer
+                required:
+                - disk
+                - memory
+                - shards
+                type: object
               conditions:
                 description: |-
                   Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
@@ -378,6 +429,36 @@ spec:
                 x-kubernetes-list-map-keys:
                 - type
                 x-kubernetes-list-type: map
+              connection:
+                description: How the pods of the stream's team reach the brokers.
+                properties:
+                  address:
+                    description: Host and port for Felix's clients.
+                    maxLength: 512
+                    type: string
+                  audience:
+                    description: The audience that the token of a ServiceAccount needs.
+                    maxLength: 512
+                    type: string
+                  caConfigMap:
+                    description: The ConfigMap in this namespace whose ca.crt clients must trust.
+                    maxLength: 253
+                    type: string
+                  kafkaAddress:
+                    description: The bootstrap address for Kafka's clients, if the cluster serves them.
+                    maxLength: 512
+                    type: string
+                required:
+                - address
+                - audience
+                - caConfigMap
+                type: object
+              defaultMaxBytes:
+                description: The team's defaultMaxBytes that the stream has got, while it applies in place of spec.maxBytes.
+                format: int64
+                maximum: 9007199254740991.0
+                minimum: 0.0
+                type: integer
               defaultRetentionBytes:
                 description: |-
                   The FelixCluster's limits.defaultRetentionBytes when the stream was created, while it applies in place of
@@ -414,6 +495,71 @@ spec:
                 description: Name of the stream for clients.
                 maxLength: 255
                 type: string
+              team:
+                description: The budget of the stream's team, and what all its streams use.
+                properties:
+                  budget:
+                    description: The budget that the brokers apply.
+                    properties:
+                      disk:
+                        description: Bytes on the volumes, as a quantity.
+                        maxLength: 32
+                        type: string
+                      memory:
+                        description: Bytes of memory, as a quantity.
+                        maxLength: 32
+                        type: string
+                      shards:
+                        description: Number of shards.
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - disk
+                    - memory
+                    - shards
+                    type: object
+                  name:
+                    description: The team's namespace.
+                    maxLength: 63
+                    minLength: 1
+                    type: string
+                  otherStreams:
+                    description: 'The first 10 streams that are charged although they have no FelixStream: kept streams, and topics of Kafka''s clients.'
+                    items:
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                    maxItems: 10
+                    type: array
+                  used:
+                    description: The sum of the charges of the team's streams and topics.
+                    properties:
+                      disk:
+                        description: Bytes on the volumes, as a quantity.
+                        maxLength: 32
+                        type: string
+                      memory:
+                        description: Bytes of memory, as a quantity.
+                        maxLength: 32
+                        type: string
+                      shards:
+                        description: Number of shards.
+                        format: int32
+                        maximum: 2147483647.0
+                        minimum: 0.0
+                        type: integer
+                    required:
+                    - disk
+                    - memory
+                    - shards
+                    type: object
+                required:
+                - budget
+                - name
+                - used
+                type: object
             type: object
         required:
         - spec

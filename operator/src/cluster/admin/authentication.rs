@@ -7,7 +7,6 @@ mod users;
 use std::collections::BTreeMap;
 
 use felix_admin::{Authentication, Mode, PutAuthentication, Rule};
-use felix_crds::FelixStream;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, ResourceExt, api::ListParams};
 use rustls::{
@@ -24,10 +23,7 @@ use crate::{
         convert,
     },
     cluster::validated::ValidatedCluster,
-    k8s::{
-        names::{ClusterNames, owner_of, stream_name},
-        stores::Guarded,
-    },
+    k8s::names::{ClusterNames, owner_of, stream_name},
     runtime::{context::Context, retry::ReconcileError},
 };
 
@@ -242,13 +238,13 @@ async fn rules_of_streams(
 ) -> Result<BTreeMap<String, Vec<Rule>>, ReconcileError> {
     let streams = broker.streams().await?.streams.into_iter();
     let owners: BTreeMap<_, _> = streams.map(|stream| (stream.name, stream.owner)).collect();
-    let api: Api<Guarded<FelixStream>> = context.api(names.namespace());
+    let api = context.streams_for_cluster(names);
     let objects = api.list(&ListParams::default()).await?.items;
     let rules = objects.into_iter().filter_map(|object| {
         let stream = object.0.ok()?;
         let name = stream_name(&stream);
-        let owner = owner_of(names.namespace(), &stream.name_any());
-        let owns = stream.spec.cluster_ref.name == names.cluster() && *owners.get(&name)? == Some(owner);
+        let owner = owner_of(&stream.namespace()?, &stream.name_any());
+        let owns = ClusterNames::of_stream(&stream) == *names && *owners.get(&name)? == Some(owner);
         owns.then(|| (name, convert::rules(stream.rules())))
     });
     Ok(rules.collect())

@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 
 use felix_admin::{KAFKA_OWNER, StreamList};
-use felix_crds::{FelixCluster, FelixClusterStatus, FelixStream};
+use felix_crds::{FelixCluster, FelixClusterStatus};
 use kube::{Api, ResourceExt, api::ListParams};
 use serde_json::json;
 
@@ -17,7 +17,6 @@ use crate::{
         api_error::is_not_found,
         apply::merge_patch,
         names::{ClusterNames, DELETE_STREAMS, FIELD_MANAGER, owner_of, stream_name},
-        stores::Guarded,
     },
     runtime::{context::Context, retry::ReconcileError},
 };
@@ -29,33 +28,31 @@ const MAX_NAME_BYTES_IN_EVENT: usize = 250;
 
 /// The FelixStreams of a cluster.
 struct Objects {
-    /// The names that their streams have at the broker.
-    names: BTreeSet<String>,
+    /// The team and the name that each of their streams has at the broker.
+    names: BTreeSet<(Option<String>, String)>,
     /// Their owner strings, as the broker records them.
     owners: BTreeSet<String>,
 }
 
 impl Objects {
     async fn of(context: &Context, names: &ClusterNames) -> Result<Self, kube::Error> {
-        let api: Api<Guarded<FelixStream>> = context.api(names.namespace());
+        let api = context.streams_for_cluster(names);
         let all = api.list(&ListParams::default()).await?;
         let mut found = Self {
             names: BTreeSet::new(),
             owners: BTreeSet::new(),
         };
         for object in &all.items {
-            // An unreadable FelixStream may belong to any cluster, so it counts, under its own name.
-            let ours = match &object.0 {
-                Ok(stream) => stream.spec.cluster_ref.name == names.cluster(),
-                Err(_) => true,
+            let namespace = object.namespace().unwrap_or_default();
+            let name = match &object.0 {
+                Ok(stream) if ClusterNames::of_stream(stream) == *names => stream_name(stream),
+                Ok(_) => continue,
+                // An unreadable FelixStream may belong to any cluster, so it counts, under its own name.
+                Err(_) => object.name_any(),
             };
-            if ours {
-                let name = object.0.as_ref().map_or_else(|_| object.name_any(), stream_name);
-                found.names.insert(name);
-                found
-                    .owners
-                    .insert(owner_of(names.namespace(), &object.name_any()));
-            }
+            found.owners.insert(owner_of(&namespace, &object.name_any()));
+            let team = (namespace != names.namespace()).then_some(namespace);
+            found.names.insert((team, name));
         }
         Ok(found)
     }
@@ -69,7 +66,10 @@ fn without_object(held: &StreamList, objects: &Objects) -> Vec<String> {
             .owner
             .as_ref()
             .is_none_or(|owner| owner.starts_with("FelixStream/"));
-        of_an_object && !objects.names.contains(&stream.name)
+        of_an_object
+            && !objects
+                .names
+                .contains(&(stream.spec.team.clone(), stream.name.clone()))
     });
     let mut names: Vec<String> = left.map(|stream| stream.name.clone()).collect();
     names.sort();
@@ -265,7 +265,7 @@ mod tests {
         ] }))
         .unwrap();
         let objects = Objects {
-            names: BTreeSet::from(["used".to_owned(), "about-to-be-adopted".to_owned()]),
+            names: BTreeSet::from(["used", "about-to-be-adopted"].map(|name| (None, name.to_owned()))),
             owners: BTreeSet::new(),
         };
         assert_eq!(without_object(&held, &objects), ["gone", "released"]);

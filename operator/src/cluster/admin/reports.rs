@@ -25,6 +25,8 @@ pub(crate) struct Reports {
     pub(crate) brokers: Vec<BrokerStatus>,
     /// The state of the logs, from each broker that has responded and has any.
     pub(crate) storage: Vec<Storage<u64>>,
+    /// By the pod of each broker whose volume is full, its largest stream. Brokers before 0.6.0 name none.
+    pub(crate) full_volumes: BTreeMap<String, Option<String>>,
     /// By the pod of each broker that has responded, the peers to which it sends records over UDP.
     pub(crate) peers_over_udp: BTreeMap<String, Vec<String>>,
     /// Why a broker did not respond.
@@ -119,6 +121,9 @@ pub(crate) async fn observe(
                         limits: info.limits,
                         finalized_release: info.finalized_release,
                     });
+                }
+                if info.storage.as_ref().is_some_and(|storage| storage.full) {
+                    reports.full_volumes.insert(name.clone(), info.largest_stream);
                 }
                 reports.storage.extend(info.storage);
                 reports.peers_over_udp.insert(name.clone(), info.peers_over_udp);

@@ -9,7 +9,7 @@ use k8s_openapi::api::{batch::v1::Job, core::v1::PersistentVolumeClaim};
 use kube::ResourceExt;
 
 use super::{
-    run::{Run, RunState, is_owned_by},
+    run::{FailureKind, Run, RunState, is_owned_by},
     stuck,
 };
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         validated::{Recovery, ValidatedCluster},
         volumes::storage::is_terminating,
     },
-    k8s::names::{CLAIM_UID, CLUSTER_ID_LABEL, RECOVERY, TEMPLATE_HASH},
+    k8s::names::{CLAIM_UID, CLUSTER_ID_LABEL, RECOVERY, START_EMPTY, TEMPLATE_HASH},
 };
 
 /// The pause before a Job is repeated that may succeed later.
@@ -125,8 +125,33 @@ pub(crate) fn run<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Op
     })
 }
 
+/// Whether the user has confirmed an empty start. The annotation names the uid, so a copy of it in Git cannot match a later cluster.
+pub(crate) fn may_start_empty(cluster: &FelixCluster) -> bool {
+    let confirmed = cluster.annotations().get(START_EMPTY);
+    confirmed.is_some() && confirmed == cluster.metadata.uid.as_ref()
+}
+
+/// Whether the Job has ended in a way that opens the cluster.
+pub(crate) fn is_complete(run: &Run, cluster: &ValidatedCluster, recovery: &Recovery) -> bool {
+    match run.state {
+        RunState::Succeeded { .. } => is_as_wanted(run, recovery),
+        // With other credentials or variables, the same URL may name another store.
+        RunState::Failed {
+            kind: FailureKind::NoBackup,
+            ..
+        } => recovery.may_start_empty && !is_outdated(run, cluster, recovery),
+        RunState::Failed { .. } | RunState::Starting | RunState::Blocked(_) | RunState::Running => false,
+    }
+}
+
+/// Whether a new Job would differ from this one in any way.
+pub(crate) fn is_outdated(run: &Run, cluster: &ValidatedCluster, recovery: &Recovery) -> bool {
+    let wanted = build::backup::recovery(cluster, recovery);
+    run.job.annotations().get(TEMPLATE_HASH) != wanted.annotations().get(TEMPLATE_HASH)
+}
+
 /// Whether the Job restores what the spec asks for now. Other changes, such as more brokers, are no reason to interrupt it.
-pub(crate) fn is_as_wanted(run: &Run, recovery: &Recovery) -> bool {
+fn is_as_wanted(run: &Run, recovery: &Recovery) -> bool {
     run.arguments() == build::backup::recovery_arguments(&recovery.spec)
 }
 
@@ -158,12 +183,11 @@ pub(crate) fn next<'a>(
         let may_start = waits_only_for_it(object) || state.reports.unfinished_restore().is_some();
         return (may_start && too_old(recovery, state).is_none()).then_some(RecoveryStep::Start);
     };
-    let wanted = build::backup::recovery(cluster, recovery);
-    let is_outdated = run.job.annotations().get(TEMPLATE_HASH) != wanted.annotations().get(TEMPLATE_HASH);
+    let is_outdated = is_outdated(run, cluster, recovery);
     let is_replaced = match &run.state {
         RunState::Starting | RunState::Blocked(_) => is_outdated || stuck::never_starts(run, now),
-        RunState::Failed { time, is_final, .. } => {
-            is_outdated || (!is_final && now.duration_since(*time) >= RETRY_PAUSE)
+        RunState::Failed { time, kind, .. } => {
+            is_outdated || (*kind == FailureKind::Transient && now.duration_since(*time) >= RETRY_PAUSE)
         }
         RunState::Running | RunState::Succeeded { .. } => !is_as_wanted(run, recovery),
     };

@@ -18,6 +18,10 @@ const USUAL_START: SignedDuration = SignedDuration::from_mins(2);
 const MAX_OUTPUT_BYTES: usize = 1300;
 /// The exit codes with which `felix` says that it would fail again.
 const FINAL_CODES: [i32; 2] = [1, 2];
+/// The exit code with which `felix restore` says that it has read the store, and found nothing to restore.
+const NO_BACKUP_CODE: i32 = 5;
+/// Before 0.6.0, `felix` says that with the code 1 and these last words.
+const NO_BACKUP_WORDS: &str = "has no backup of a stream; check its bucket and prefix";
 
 /// One Job of `felix`.
 #[derive(Clone, Debug)]
@@ -41,9 +45,30 @@ pub(crate) enum RunState {
     Failed {
         time: Timestamp,
         why: String,
-        /// Whether the same command would fail again.
-        is_final: bool,
+        kind: FailureKind,
     },
+}
+
+/// What the exit code of a failed Job says.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum FailureKind {
+    /// The same command may succeed later.
+    Transient,
+    /// It would fail again.
+    Final,
+    /// The store was read, and has nothing to restore.
+    NoBackup,
+}
+
+impl FailureKind {
+    fn of(end: &ContainerStateTerminated) -> Self {
+        match end.exit_code {
+            NO_BACKUP_CODE => Self::NoBackup,
+            1 if output(end).is_some_and(|text| text.ends_with(NO_BACKUP_WORDS)) => Self::NoBackup,
+            code if FINAL_CODES.contains(&code) => Self::Final,
+            _ => Self::Transient,
+        }
+    }
 }
 
 impl Run {
@@ -67,7 +92,7 @@ impl Run {
             RunState::Failed {
                 time: since(failure).unwrap_or(created),
                 why: format!("Job {}: {}", job.name_any(), why_failed(failure, pod, end)),
-                is_final: end.is_some_and(|end| FINAL_CODES.contains(&end.exit_code)),
+                kind: end.map_or(FailureKind::Transient, FailureKind::of),
             }
         } else if end.is_some() || status.is_some_and(is_running) {
             RunState::Running
@@ -279,12 +304,11 @@ mod tests {
             ("BackoffLimitExceeded", None, "its pod was deleted", false),
             ("DeadlineExceeded", None, "deadline", false),
         ] {
-            let RunState::Failed { why, is_final, .. } = state(1, Some(("FailureTarget", reason)), pod)
-            else {
+            let RunState::Failed { why, kind, .. } = state(1, Some(("FailureTarget", reason)), pod) else {
                 panic!("{words}");
             };
             assert!(why.contains(words) && why.len() < 1400, "{why}");
-            assert_eq!(is_final, expected, "{why}");
+            assert_eq!(kind == FailureKind::Final, expected, "{why}");
         }
     }
 }

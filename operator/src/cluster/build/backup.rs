@@ -104,7 +104,8 @@ pub(crate) fn verifications(cluster: &ValidatedCluster, backup: &Backup) -> Cron
         resources: &backup.resources,
         account: cluster.names.backup(),
         arguments: vec!["backup".to_owned(), "verify".to_owned(), spec.store.url.clone()],
-        variables: &[],
+        // It warns of what would stop a recovery.
+        variables: &[("FELIX_RESTORE_EXCLUSIVE", "true")],
         deadline_seconds: Some(VERIFY_DEADLINE_SECONDS),
     };
     cron_job(
@@ -257,7 +258,7 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
     };
     Container {
         name: CLI_CONTAINER.to_owned(),
-        image: broker.image,
+        image: Some(image(cluster).clone()),
         image_pull_policy: broker.image_pull_policy,
         command: Some(vec!["/usr/local/bin/felix".to_owned()]),
         args: Some(task.arguments.clone()),
@@ -281,6 +282,15 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
             ..VolumeMount::default()
         }]),
         ..Container::default()
+    }
+}
+
+/// A new image is used once a broker serves with it. So a wrong one does not stop the backups of the brokers that still serve.
+fn image(cluster: &ValidatedCluster) -> &String {
+    let wanted = &cluster.image.reference;
+    match cluster.serving_images.first() {
+        Some(former) if !cluster.serving_images.contains(wanted) => former,
+        Some(_) | None => wanted,
     }
 }
 

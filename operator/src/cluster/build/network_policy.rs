@@ -62,7 +62,7 @@ pub(crate) fn network_policy(
     clients.extend(
         spec.clients
             .as_ref()
-            .map_or_else(|| vec![pods(BTreeMap::new())], listed),
+            .map_or_else(|| default_clients(cluster), listed),
     );
     let mut client_ports = vec![CLIENTS_UDP, CLIENTS_TCP];
     client_ports.extend(cluster.kafka.map(|_| ("TCP", KAFKA_PORT)));
@@ -89,6 +89,16 @@ pub(crate) fn network_policy(
             egress: None,
         }),
     }
+}
+
+/// The pods of the cluster's namespace and of its teams.
+fn default_clients(cluster: &ValidatedCluster) -> Vec<NetworkPolicyPeer> {
+    let mut clients = vec![pods(BTreeMap::new())];
+    clients.extend(cluster.teams.iter().map(|team| NetworkPolicyPeer {
+        namespace_selector: Some(selector(&team.namespace_selector)),
+        ..NetworkPolicyPeer::default()
+    }));
+    clients
 }
 
 /// Without source ranges this admits pods, too. A policy cannot tell them from outside clients in a way that all network plug-ins

@@ -1,7 +1,7 @@
-//! Keeps copies of the clients' CA bundle in the namespaces of `tls.caNamespaces`, and computes the condition CaCopied.
+//! Keeps copies of the clients' CA bundle in the namespaces of `tls.caNamespaces` and of the teams, and computes the condition CaCopied.
 //!
 //! The operator may not list or watch there, so it polls, and remembers in the status where it has made a copy. A copy that fails
-//! does not make the cluster unready.
+//! does not make the cluster unready. A team's copy is never removed, because its pods could not start without it.
 
 use std::collections::BTreeSet;
 
@@ -27,13 +27,15 @@ const CA_COPIED: &str = "CaCopied";
 pub(crate) struct Copies {
     /// The namespaces that may have a copy.
     namespaces: Vec<String>,
+    /// Whether the pass has included a team.
+    has_teams: bool,
     /// The copies that are missing or out of date.
     pub(crate) obstacles: Vec<Obstacle>,
 }
 
 /// Whether there are copies to keep or to remove.
 pub(crate) fn has_work(observed: &Observed) -> bool {
-    !wanted(observed).is_empty() || !recorded(observed).is_empty()
+    !wanted(observed).is_empty() || !recorded(observed).is_empty() || !observed.cluster.spec.teams.is_empty()
 }
 
 /// Writes the wanted copies and removes the others. It fails only in a race with another writer.
@@ -41,11 +43,15 @@ pub(crate) async fn sync(
     context: &Context,
     observed: &Observed,
     cluster: &ValidatedCluster,
+    teams: &[String],
     bundle: &str,
 ) -> Result<Copies, ReconcileError> {
     let wanted = wanted(observed);
     let recorded = recorded(observed);
-    let mut copies = Copies::default();
+    let mut copies = Copies {
+        has_teams: !teams.is_empty(),
+        ..Copies::default()
+    };
     for namespace in &wanted {
         let written = write(context, cluster, namespace, bundle).await;
         if written.is_ok() || recorded.contains(namespace) {
@@ -57,7 +63,18 @@ pub(crate) async fn sync(
             Err(error) => copies.obstacles.push(explain(&cluster.names, namespace, error)),
         }
     }
-    for namespace in recorded.iter().filter(|name| !wanted.contains(*name)) {
+    for namespace in teams.iter().filter(|name| !wanted.contains(*name)) {
+        // Not even a race ends the reconcile, because a team could cause one each time.
+        if let Err(error) = write(context, cluster, namespace, bundle).await {
+            copies
+                .obstacles
+                .push(explain_for_team(&cluster.names, namespace, error));
+        }
+    }
+    for namespace in recorded
+        .iter()
+        .filter(|name| !wanted.contains(*name) && !teams.contains(name))
+    {
         if !remove(context, observed, namespace).await {
             copies.namespaces.push(namespace.clone());
         }
@@ -80,7 +97,8 @@ pub(crate) fn namespaces(observed: &Observed, copies: Option<&Copies>) -> Vec<St
 
 /// The condition CaCopied.
 pub(crate) fn finding(observed: &Observed, copies: Option<&Copies>) -> Option<Finding> {
-    if wanted(observed).is_empty() {
+    let has_teams = copies.is_some_and(|copies| copies.has_teams);
+    if wanted(observed).is_empty() && !has_teams {
         return None;
     }
     let bundle = observed.names.ca();
@@ -91,12 +109,13 @@ pub(crate) fn finding(observed: &Observed, copies: Option<&Copies>) -> Option<Fi
         return Some(Finding::unknown(CA_COPIED, "NotChecked", message));
     };
     let messages = Vec::from_iter(copies.obstacles.iter().map(|obstacle| obstacle.message.as_str()));
+    let of_teams = if has_teams { " and spec.teams" } else { "" };
     Some(match copies.obstacles.first() {
         Some(first) => Finding::no(CA_COPIED, first.reason, messages.join(". ")),
         None => Finding::yes(
             CA_COPIED,
             "Copied",
-            format!("each namespace of spec.tls.caNamespaces has ConfigMap {bundle}"),
+            format!("each namespace of spec.tls.caNamespaces{of_teams} has ConfigMap {bundle}"),
         ),
     })
 }
@@ -159,6 +178,17 @@ async fn remove(context: &Context, observed: &Observed, namespace: &str) -> bool
         .warning(&observed.cluster, "CaCopyLeft", note)
         .await;
     is_forbidden(&error)
+}
+
+/// The operator has the right in every team's namespace, so a refusal comes from a quota or a policy there.
+fn explain_for_team(names: &ClusterNames, namespace: &str, error: ApplyError) -> Obstacle {
+    if !matches!(error, ApplyError::Api { .. }) {
+        return explain(names, namespace, error);
+    }
+    Obstacle {
+        reason: "ApiRefused",
+        message: format!("namespace {namespace}: {error}"),
+    }
 }
 
 fn explain(names: &ClusterNames, namespace: &str, error: ApplyError) -> Obstacle {

@@ -19,6 +19,7 @@ use crate::{
         observed::Observed,
         restarts::{budget, restart::RestartStep},
         state::ClusterState,
+        teams,
         volumes::{claim_annotations, growth, lost_volumes, replacement},
     },
     k8s::apply::delete_if_same_uid,
@@ -57,6 +58,9 @@ pub(super) async fn execute(
             }
         }
         Step::PutLimits(wanted) => limits::put(*wanted, state).await,
+        Step::SyncTeams => {
+            state.outcomes.teams = teams::sync(context, &observed.cluster, cluster, state).await
+        }
         Step::ApplyBudget { wanted, fallback } => {
             state.outcomes.evictions = wanted.clone();
             state.outcomes.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;
@@ -94,7 +98,9 @@ pub(super) async fn execute(
             state.outcomes.external = external::sync(context, observed, cluster, broker, *dry_run).await?;
         }
         Step::SyncCaCopies { bundle } => {
-            state.outcomes.ca_copies = Some(ca_copies::sync(context, observed, cluster, bundle).await?);
+            let teams = &state.outcomes.teams.namespaces;
+            state.outcomes.ca_copies =
+                Some(ca_copies::sync(context, observed, cluster, teams, bundle).await?);
         }
         Step::StartRecovery => backup::start_recovery(context, cluster).await?,
         Step::DeleteJob(job) => backup::delete_job(context, cluster, job).await?,

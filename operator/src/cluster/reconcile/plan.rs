@@ -32,6 +32,7 @@ use crate::cluster::{
     },
     state::ClusterState,
     status::{READY, STOPPED},
+    teams,
     validated::{Evictions, ValidatedCluster},
     volumes::{
         claim_annotations, growth,
@@ -83,6 +84,8 @@ pub(super) enum Step {
     SyncAuthentication { dry_run: bool },
     /// Give the brokers these limits.
     PutLimits(Limits),
+    /// Give the brokers the teams that the spec selects, and read what they use.
+    SyncTeams,
     /// Apply the disruption budget, or `fallback` if an admission policy prevents `wanted`.
     ApplyBudget { wanted: Evictions, fallback: Evictions },
     /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
@@ -100,7 +103,7 @@ pub(super) enum Step {
     ReplaceMarkedVolume(replacement::Deletion),
     /// Apply the external Service and check its address. A dry run only checks.
     SyncExternalService { dry_run: bool },
-    /// Keep this CA bundle in the namespaces of `tls.caNamespaces`, and remove it from others.
+    /// Keep this CA bundle in the namespaces of `tls.caNamespaces` and of the teams, and remove it from others.
     SyncCaCopies { bundle: String },
     /// Create the Job of `spec.recovery`.
     StartRecovery,
@@ -184,6 +187,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         steps.push(Step::SyncAuthentication { dry_run: paused });
     }
     steps.extend(limits::due(&inputs.observed.cluster.spec, state).map(Step::PutLimits));
+    if teams::has_work(&inputs.observed.cluster, state) {
+        steps.push(Step::SyncTeams);
+    }
     if cluster.external.is_some() {
         steps.push(Step::SyncExternalService { dry_run: paused });
     }
@@ -205,7 +211,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
                 Phase::Idle if !risks_volume => disruption::evictions(cluster, &state.views, &restart),
                 Phase::Idle | Phase::Draining { .. } | Phase::Left { .. } => Evictions::Forbidden,
             },
-            fallback: disruption::without_zero(cluster, &state.workload, &state.views),
+            fallback: disruption::without_zero(cluster, state),
         });
         // The claims of another cluster must not be changed.
         let obstacle = inputs.applied.obstacle.as_ref();
@@ -278,7 +284,7 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
         return RestartStep::Wait(format!("pod {pod} gets a new claim"));
     }
     let cluster = inputs.cluster;
-    let step = disruption::restart(cluster, &state.workload, &state.views);
+    let step = disruption::restart(cluster, state);
     let RestartStep::Restart(pod) = &step else {
         return step;
     };
@@ -381,6 +387,11 @@ impl Step {
                 applied => (applied.mode != Mode::None).then_some(SLOW),
             },
             Self::PutLimits(_) => state.outcomes.limits_refusal.is_some().then_some(PENDING),
+            Self::SyncTeams => {
+                let is_applied = state.outcomes.teams.finding.as_ref()?.status == ConditionStatus::True;
+                // Kafka's clients change a team's charge without any event in Kubernetes.
+                Some(if is_applied { SLOW } else { PENDING })
+            }
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
             Self::GrowVolumes { .. } | Self::AnnotateClaims | Self::StartRecovery | Self::DeleteJob(_) => {

@@ -22,6 +22,7 @@ mod refusals;
 mod replacement;
 mod restarts;
 mod strict;
+mod teams;
 mod transport;
 mod unmounted_disks;
 mod users;

@@ -9,12 +9,14 @@ use super::restart::{self, RestartStep, is_ready, is_terminating};
 use crate::cluster::{
     admin::membership::Views,
     build::has_peers,
-    observed::Workload,
+    state::ClusterState,
     validated::{Evictions, ValidatedCluster},
+    volumes::expansion::grows_at_restart,
 };
 
 /// The next step of the rolling restart that the cluster can tolerate.
-pub(crate) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+pub(crate) fn restart(cluster: &ValidatedCluster, state: &ClusterState) -> RestartStep {
+    let ClusterState { workload, views, .. } = state;
     if views.min_replicas(cluster).is_none() {
         // New brokers cannot become ready before the single one has restarted. It keeps serving until they are known to run.
         let has_started = |pod: &Pod| is_ready(pod) || views.waits(&pod.name_any());
@@ -32,15 +34,15 @@ pub(crate) fn restart(cluster: &ValidatedCluster, workload: &Workload, views: &V
     }
     match restart::next(workload, cluster.replicas, is_ready) {
         RestartStep::Restart(pod) if is_ready(&pod) && has_peers(pod.spec.as_ref()) => {
-            with_consent(cluster, workload, views)
+            with_consent(cluster, state)
         }
         step @ (RestartStep::Restart(_) | RestartStep::Wait(_) | RestartStep::Settled) => step,
     }
 }
 
-fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> RestartStep {
+fn with_consent(cluster: &ValidatedCluster, state: &ClusterState) -> RestartStep {
     let once = |what: &str| RestartStep::Wait(format!("the next pod is restarted once {what}"));
-    let Some(pod) = next_to_restart(workload, views) else {
+    let Some(pod) = next_to_restart(cluster, state) else {
         return once("all brokers reach each other and have caught up");
     };
     // The budget was read before the pods. If it protected the others then, no eviction can have slipped in between.
@@ -52,15 +54,33 @@ fn with_consent(cluster: &ValidatedCluster, workload: &Workload, views: &Views) 
 }
 
 /// Any outdated broker will do. While one lags, it is the only one that may stop, and the restart may repair it.
-fn next_to_restart<'a>(workload: &'a Workload, views: &Views) -> Option<&'a Pod> {
-    restart::outdated(workload).find(|pod| views.may_stop(&pod.name_any()))
+fn next_to_restart<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Pod> {
+    let outdated = || restart::outdated(&state.workload);
+    let consenting = outdated().find(|pod| state.views.may_stop(&pod.name_any()));
+    consenting.or_else(|| outdated().find(|pod| needs_restart_for_space(cluster, state, &pod.name_any())))
+}
+
+/// Replicas on full volumes never catch up, so two such brokers would wait for each other forever. A full broker stores no
+/// records anyway, and so it may stop without consent if that makes its volume grow.
+fn needs_restart_for_space(cluster: &ValidatedCluster, state: &ClusterState, pod: &str) -> bool {
+    let names = &cluster.names;
+    let claim = names
+        .ordinal(pod)
+        .and_then(|ordinal| state.workload.claim(&names.claim(ordinal)));
+    state.reports.full_volumes.contains_key(pod)
+        && claim.is_some_and(grows_at_restart)
+        && state
+            .views
+            .of_majority()
+            .is_some_and(|(_, view)| view.can_spare_one())
 }
 
 /// The fallback for `Forbidden` under an admission policy against `maxUnavailable: 0`. Such a policy wants one broker to be
 /// evictable, so a restart reserves that one eviction for its pod, until the pod has caught up.
-pub(crate) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, views: &Views) -> Evictions {
+pub(crate) fn without_zero(cluster: &ValidatedCluster, state: &ClusterState) -> Evictions {
     let serves = |name: &str| {
-        workload
+        state
+            .workload
             .pods
             .iter()
             .any(|pod| pod.name_any() == name && is_ready(pod))
@@ -71,7 +91,7 @@ pub(crate) fn without_zero(cluster: &ValidatedCluster, workload: &Workload, view
         Evictions::Only(pod) => Some(pod.clone()),
         Evictions::OneAtATime | Evictions::Forbidden => None,
     };
-    let next = next_to_restart(workload, views).map(ResourceExt::name_any);
+    let next = next_to_restart(cluster, state).map(ResourceExt::name_any);
     let pod = next.into_iter().chain(before).find(others_serve);
     pod.map_or(Evictions::OneAtATime, Evictions::Only)
 }

@@ -11,6 +11,7 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
+use super::restart::is_ready;
 use crate::{
     cluster::{
         build::{Change, Template, has_extra_certificate, has_peers, pod_template},
@@ -184,6 +185,18 @@ pub(crate) fn image(template: &PodTemplateSpec) -> Option<&String> {
         .find(|container| container.name == BROKER_CONTAINER)?
         .image
         .as_ref()
+}
+
+/// The image of each broker that is ready.
+pub(crate) fn serving_images(pods: &[Pod]) -> Vec<String> {
+    let ready = pods.iter().filter(|pod| is_ready(pod));
+    let containers = ready
+        .filter_map(|pod| pod.spec.as_ref())
+        .flat_map(|spec| &spec.containers);
+    containers
+        .filter(|container| container.name == BROKER_CONTAINER)
+        .filter_map(|broker| broker.image.clone())
+        .collect()
 }
 
 /// The value of the annotation that last requested a restart.

@@ -24,6 +24,7 @@ use crate::{
 const BACKED_UP: &str = "BackedUp";
 const BACKUP_VERIFIED: &str = "BackupVerified";
 const FAILED: &str = "Failed";
+const WARNING: &str = "Warning";
 
 /// The fields of the status.
 pub(super) struct Record {
@@ -187,9 +188,9 @@ fn backed_up(cluster: &ValidatedCluster, spec: &BackupSpec, record: &Record, now
         let message = format!("the last good backup is within {limit}; status.lastBackupTime has its time");
         Finding::yes(BACKED_UP, "Recent", message)
     } else {
-        Finding::yes(
+        Finding::no(
             BACKED_UP,
-            "Warning",
+            WARNING,
             format!("the last run has succeeded, but it warns: {message}"),
         )
     }
@@ -226,11 +227,16 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
             .then(|| Finding::unknown(BACKUP_VERIFIED, "NotVerifiedYet", message));
     };
     Some(if last.succeeded {
-        let mut message = format!("all backups were read and found intact at {}", last.time);
-        if let Some(warning) = &last.message {
-            message = format!("{message}, with a warning: {warning}");
+        let intact = format!("all backups were read and found intact at {}", last.time);
+        match &last.message {
+            Some(warning) => {
+                let message = format!(
+                    "{intact}, but with a warning; remove its cause, and then run `kubectl felix backup verify`: {warning}"
+                );
+                Finding::no(BACKUP_VERIFIED, WARNING, message)
+            }
+            None => Finding::yes(BACKUP_VERIFIED, "Intact", intact),
         }
-        Finding::yes(BACKUP_VERIFIED, "Intact", message)
     } else {
         let message = format!(
             "the verification of {} has failed; remove the cause, and then run `kubectl felix backup verify`. {}",

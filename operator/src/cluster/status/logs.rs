@@ -42,5 +42,13 @@ pub(super) fn findings(observed: &Observed, reports: &Reports) -> Vec<Finding> {
         unreadable: shards(|storage| storage.unreadable_shards),
         damaged: shards(|storage| storage.damaged_shards),
     };
-    troubles.findings(&observed.names).into()
+    let [mut writable, intact] = troubles.findings(&observed.names);
+    // A FelixStream's condition lacks these names, because they may be those of another team.
+    for (pod, largest) in &reports.full_volumes {
+        writable.message += &match largest {
+            Some(stream) => format!(". Pod {pod} is full, and its largest stream is {stream}"),
+            None => format!(". Pod {pod} is full"),
+        };
+    }
+    vec![writable, intact]
 }

@@ -3,24 +3,27 @@
 use felix_crds::{ConditionStatus, Finding, RecoveryPhase};
 
 use super::{PROGRESSING, READY, RECOVERING, health::AVAILABLE};
-use crate::cluster::{
-    backup::{
-        recovery::{self, RETRY_PAUSE},
-        run::RunState,
+use crate::{
+    cluster::{
+        backup::{
+            recovery::{self, RETRY_PAUSE},
+            run::{FailureKind, RunState},
+        },
+        state::ClusterState,
+        validated::{Recovery, ValidatedCluster},
     },
-    state::ClusterState,
-    validated::{Recovery, ValidatedCluster},
+    k8s::names::START_EMPTY,
 };
 
 const RECOVERED: &str = "Recovered";
+const NO_BACKUP: &str = "NoBackup";
 
 /// The phase to store. The next reconcile then opens the Services and resumes the backups.
 pub(super) fn phase(cluster: &ValidatedCluster, state: &ClusterState) -> Option<RecoveryPhase> {
     let wanted = cluster.recovery.as_ref()?;
-    let has_succeeded = recovery::run(cluster, state).is_some_and(|run| {
-        matches!(run.state, RunState::Succeeded { .. }) && recovery::is_as_wanted(run, wanted)
-    });
-    Some(if has_succeeded {
+    let is_complete =
+        recovery::run(cluster, state).is_some_and(|run| recovery::is_complete(run, cluster, wanted));
+    Some(if is_complete {
         RecoveryPhase::Complete
     } else {
         wanted.phase
@@ -44,9 +47,14 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
             "clients, FelixStreams and backups wait for spec.recovery: {}",
             recovered.message
         );
+        let reason = match recovered.reason {
+            NO_BACKUP => NO_BACKUP,
+            "Failed" | "Retrying" => "RecoveryFailed",
+            _ => RECOVERING,
+        };
         for finding in findings.iter_mut() {
             if finding.kind == READY && finding.status == ConditionStatus::True {
-                *finding = Finding::no(READY, RECOVERING, &message);
+                *finding = Finding::no(READY, reason, &message);
             } else if finding.kind == AVAILABLE && finding.reason == "Healthy" {
                 *finding = Finding::no(
                     AVAILABLE,
@@ -82,20 +90,47 @@ fn complete(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState)
             chosen.join(" and ")
         ));
     }
-    if let Some(run) = recovery::run(cluster, state) {
-        sentences.push(format!(
-            "The log of Job {} says what it has restored",
-            cluster.names.recovery()
-        ));
-        if let RunState::Succeeded {
-            warning: Some(warning),
-            ..
-        } = &run.state
-        {
-            sentences.push(format!("It has left out or changed something: {warning}"));
+    sentences.extend(note_on_urls(cluster, wanted));
+    match recovery::run(cluster, state).map(|run| &run.state) {
+        Some(RunState::Succeeded { warning, .. }) => {
+            let job = cluster.names.recovery();
+            sentences.push(format!("The log of Job {job} says what it has restored"));
+            if let Some(warning) = warning {
+                sentences.push(format!("It has left out or changed something: {warning}"));
+            }
         }
+        Some(RunState::Failed {
+            kind: FailureKind::NoBackup,
+            ..
+        }) => {
+            sentences.push("There was no backup, and the cluster has started empty as confirmed".to_owned());
+        }
+        Some(_) | None => {}
     }
     Finding::yes(RECOVERED, "Complete", sentences.join(". "))
+}
+
+/// A typo in one of the two URLs would otherwise show only after a disaster.
+fn note_on_urls(cluster: &ValidatedCluster, wanted: &Recovery) -> Option<String> {
+    let written = &cluster.backup.as_ref()?.spec.store.url;
+    (written.trim_end_matches('/') != wanted.spec.store.url.trim_end_matches('/')).then(|| {
+        format!("The backups of this cluster go to {written}, which spec.recovery.url does not name")
+    })
+}
+
+fn no_backup(cluster: &ValidatedCluster, wanted: &Recovery) -> Finding {
+    let names = &cluster.names;
+    let mut sentences = vec![format!("{} has no stream to restore", wanted.spec.store.url)];
+    sentences.extend(note_on_urls(cluster, wanted));
+    sentences.push(format!(
+        "After a disaster, correct spec.recovery, or correct its Secret and delete Job {}",
+        names.recovery()
+    ));
+    sentences.push(format!(
+        "If this cluster is new, confirm that with `kubectl felix start-empty --cluster {} --namespace {}`, or with the annotation {START_EMPTY}={}",
+        names.cluster(), names.namespace(), cluster.owner.uid
+    ));
+    Finding::no(RECOVERED, NO_BACKUP, sentences.join(". "))
 }
 
 fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {
@@ -129,14 +164,28 @@ fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) 
             Finding::no(RECOVERED, "Restoring", message)
         }
         RunState::Blocked(why) => Finding::no(RECOVERED, "Failed", why),
+        // Nobody may confirm an empty start by what was found in another store.
+        RunState::Failed { .. } if recovery::is_outdated(run, cluster, wanted) => Finding::no(
+            RECOVERED,
+            "Restoring",
+            format!("Job {job} is replaced, because the spec has changed"),
+        ),
         RunState::Failed {
-            why, is_final: false, ..
+            kind: FailureKind::NoBackup,
+            ..
+        } => no_backup(cluster, wanted),
+        RunState::Failed {
+            why,
+            kind: FailureKind::Transient,
+            ..
         } => {
             let message = format!("the restore is repeated after {} s. {why}", RETRY_PAUSE.as_secs());
             Finding::no(RECOVERED, "Retrying", message)
         }
         RunState::Failed {
-            why, is_final: true, ..
+            why,
+            kind: FailureKind::Final,
+            ..
         } => {
             let message = format!(
                 "the restore has failed. It is repeated when you change spec.recovery, whose fields stand for the flags of `felix restore`, or \

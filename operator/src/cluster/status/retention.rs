@@ -1,10 +1,9 @@
 //! Computes the condition RetentionFits: whether the logs of all streams together may outgrow a broker's volume. Pure.
 
-use felix_admin::{Stream, StreamClass, state_allowance};
+use felix_admin::{Stream, StreamClass, VolumeRoom, state_allowance};
 use felix_crds::{FelixCluster, Finding};
-use kube::ResourceExt;
 
-use crate::cluster::{state::ClusterState, validated::ValidatedCluster, volumes::growth::capacity};
+use crate::cluster::{state::ClusterState, validated::ValidatedCluster};
 
 const RETENTION_FITS: &str = "RetentionFits";
 const MIB: u64 = 1 << 20;
@@ -24,37 +23,49 @@ pub(super) fn finding(
             .any(|condition| condition.kind == RETENTION_FITS)
             .then_some(unknown);
     };
-    // Claims of former brokers stay after scaling down.
-    let claims = state.workload.claims.iter();
-    let smallest = claims
-        .filter(|claim| cluster.pods().any(|pod| claim.name_any().ends_with(&pod)))
-        .filter_map(capacity)
-        .min();
-    let volume = smallest.unwrap_or(cluster.storage.size_bytes).unsigned_abs();
+    let volume = state.smallest_volume(cluster);
+    let rooms = state.outcomes.teams.held.iter().flat_map(|teams| &teams.volumes);
+    let fullest = rooms.max_by_key(|room| i128::from(room.charged_bytes) - i128::from(room.usable_bytes));
+    if let Some(room) = fullest {
+        return judge(&list.streams, room);
+    }
     fits(&list.streams, cluster.final_replicas.unsigned_abs(), volume)
 }
 
+/// Estimates the fullest volume. Only brokers with teams report what is placed on each.
 fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
-    let with_logs = || {
-        streams
-            .iter()
-            .filter(|stream| stream.spec.class != StreamClass::Memory)
+    let room = VolumeRoom {
+        broker: String::new(),
+        charged_bytes: bytes_on_a_broker(with_logs(streams), brokers.max(1).into(), volume),
+        // The two files of the journal and the margin take up to a thirty-second of the volume each.
+        usable_bytes: volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB),
     };
-    if with_logs().count() == 0 {
+    judge(streams, &room)
+}
+
+fn with_logs(streams: &[Stream]) -> impl Iterator<Item = &Stream> {
+    streams
+        .iter()
+        .filter(|stream| stream.spec.class != StreamClass::Memory)
+}
+
+fn judge(streams: &[Stream], fullest: &VolumeRoom) -> Option<Finding> {
+    if with_logs(streams).count() == 0 {
         return None;
     }
-    let needed = bytes_on_a_broker(with_logs(), brokers.max(1).into(), volume);
-    // The two files of the journal and the margin take up to a thirty-second of the volume each.
-    let usable = volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB);
-    let compacted = with_logs().find_map(|stream| stream.spec.compaction);
+    let needed = fullest.charged_bytes;
+    let usable = fullest.usable_bytes;
+    let compacted = with_logs(streams)
+        .filter(|stream| stream.max_bytes().is_none())
+        .find_map(|stream| stream.spec.compaction);
     let sizes = format!(
         "may take {} MiB of the {} MiB that a broker's volume has for logs{}",
         needed.div_ceil(MIB),
         usable / MIB,
         compacted.map_or("", |_| ", not counting the latest values of compacted streams")
     );
-    let unlimited: Vec<_> = with_logs()
-        .filter(|stream| stream.retention_bytes().is_none())
+    let unlimited: Vec<_> = with_logs(streams)
+        .filter(|stream| limit_of(stream).is_none())
         .map(|stream| stream.name.as_str())
         .collect();
     let named = (!unlimited.is_empty()).then(|| {
@@ -81,7 +92,7 @@ fn bytes_on_a_broker<'a>(streams: impl Iterator<Item = &'a Stream>, brokers: u64
     let mut largest = 0;
     let mut rounded_up = 0_u64;
     for stream in streams {
-        let Some(limit) = stream.retention_bytes() else {
+        let Some(limit) = limit_of(stream) else {
             continue;
         };
         // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
@@ -99,6 +110,11 @@ fn bytes_on_a_broker<'a>(streams: impl Iterator<Item = &'a Stream>, brokers: u64
     }
     // Rounding up each stream is exact for a few streams, but would put all streams of one shard on the same broker.
     rounded_up.min((total / brokers).saturating_add(largest))
+}
+
+/// The size that bounds each of a stream's logs.
+fn limit_of(stream: &Stream) -> Option<u64> {
+    stream.max_bytes().or_else(|| stream.retention_bytes())
 }
 
 fn names(all: &[&str]) -> String {

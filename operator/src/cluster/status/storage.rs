@@ -1,27 +1,52 @@
 //! Computes the condition StorageBound from the cluster's claims. Pure.
 
 use felix_crds::{ConditionStatus, Finding};
+use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
 
-use super::ClusterState;
-use crate::cluster::{
-    restarts::restart::unschedulable,
-    validated::ValidatedCluster,
-    volumes::{
-        growth::{CANNOT_GROW, Size, size},
-        storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
+use super::{ClusterState, PROGRESSING};
+use crate::{
+    cluster::{
+        restarts::restart::unschedulable,
+        validated::ValidatedCluster,
+        volumes::{
+            expansion::Expansion,
+            growth::{CANNOT_GROW, Size, size},
+            storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
+        },
     },
+    k8s::names::REPLACE,
 };
 
+const GROWING: &str = "Growing";
+const RESTART_NEEDED: &str = "RestartNeeded";
+const DIFFERS: &str = "Differs";
+const LEAVING: &str = "Leaving";
+
+/// Whether this condition says that a broker lacks its volume. With the other reasons, the brokers serve on the volumes that they have.
+pub(super) fn stops_a_broker(bound: &Finding) -> bool {
+    bound.status != ConditionStatus::True
+        && ![CANNOT_GROW, RESTART_NEEDED, DIFFERS, LEAVING].contains(&bound.reason)
+}
+
+/// The condition Progressing, if only the volumes are still growing.
+pub(super) fn progress(others: Finding, bound: &Finding) -> Finding {
+    if bound.reason == GROWING && ["Settled", "PendingRestart"].contains(&others.reason) {
+        Finding::yes(PROGRESSING, GROWING, &bound.message)
+    } else {
+        others
+    }
+}
+
 /// Whether every broker has its volume, with the requested class and size.
-pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
+pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState, now: &str) -> Finding {
+    let now = now.parse().unwrap_or_default();
     let claims = &state.workload.claims;
     if let Some(obstacle) = state.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
-    let mut refusal = None;
-    let mut remark = None;
+    let mut found = Vec::new();
     // A cluster that was created with 0 replicas has no claim either, and its size may still be lowered.
     for ordinal in 0..cluster.replicas.max(1) {
         let name = cluster.names.claim(ordinal);
@@ -36,24 +61,25 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState) ->
         if !is_bound(claim) {
             return unbound(&name, state);
         }
-        match trouble(claim, cluster, state) {
-            Some(finding) if finding.status == ConditionStatus::False => return finding,
-            // A finding that is True must not hide that a later claim is unbound, and no other remark may hide a refusal.
-            Some(finding) if finding.reason == CANNOT_GROW => refusal = refusal.or(Some(finding)),
-            finding => remark = remark.or(finding),
-        }
+        found.extend(deletion(claim));
+        found.extend(too_small(claim, cluster, state, now));
+        found.extend(other_class(claim, &cluster.storage).map(|difference| {
+            let message = format!("claim {name}: {difference}. {}", advice_on_new_volumes(cluster));
+            Finding::no(STORAGE_BOUND, DIFFERS, message)
+        }));
     }
-    refusal
-        .or(remark)
-        .unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
+    let worst = found.into_iter().min_by_key(|finding| {
+        (
+            !stops_a_broker(finding),
+            finding.status == ConditionStatus::True,
+            finding.reason != LEAVING,
+        )
+    });
+    worst.unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
 }
 
-/// What is wrong with a bound claim, if anything.
-fn trouble(
-    claim: &PersistentVolumeClaim,
-    cluster: &ValidatedCluster,
-    state: &ClusterState,
-) -> Option<Finding> {
+/// Reports a bound claim whose volume is gone, or about to go.
+fn deletion(claim: &PersistentVolumeClaim) -> Option<Finding> {
     let name = claim.name_any();
     if is_lost(claim) {
         let message = format!(
@@ -62,48 +88,85 @@ fn trouble(
         );
         return Some(Finding::no(STORAGE_BOUND, "Lost", message));
     }
-    if is_terminating(claim) {
+    if !is_terminating(claim) {
+        return None;
+    }
+    let fact =
+        format!("claim {name} is being deleted: it will be removed with its data when its pod is deleted");
+    let is_replaced = claim
+        .annotations()
+        .get(REPLACE)
+        .is_some_and(|mark| mark == "true");
+    Some(if is_replaced {
+        Finding::yes(STORAGE_BOUND, LEAVING, fact)
+    } else {
         let message = format!(
-            "claim {name} is being deleted: it will be removed with its data when its pod is deleted"
+            "{fact}. To keep the data, set persistentVolumeReclaimPolicy: Retain in its PersistentVolume"
         );
-        return Some(Finding::yes(STORAGE_BOUND, "Leaving", message));
-    }
-    if let Some(difference) = other_class(claim, &cluster.storage) {
-        return Some(Finding::yes(
-            STORAGE_BOUND,
-            "Differs",
-            format!("claim {name}: {difference}"),
-        ));
-    }
+        Finding::no(STORAGE_BOUND, LEAVING, message)
+    })
+}
+
+fn too_small(
+    claim: &PersistentVolumeClaim,
+    cluster: &ValidatedCluster,
+    state: &ClusterState,
+    now: Timestamp,
+) -> Option<Finding> {
+    let name = claim.name_any();
     let wanted = cluster.storage.size_bytes;
-    match size(claim, wanted) {
-        Size::Enough => None,
-        Size::UnderWay { has } => {
-            let message = format!(
-                "claim {name} grows from {has} to {wanted} bytes. If its storage refuses, put spec.storage.size back to {has}.{}",
-                event_quote(state)
-            );
-            Some(Finding::yes(STORAGE_BOUND, "Growing", message))
-        }
+    let keeps = |has| format!("claim {name} keeps {has} bytes, but spec.storage.size asks for {wanted}");
+    let cannot_grow = |has, why: &str| {
+        let message = format!(
+            "{}: {why}. {}. To keep the old ones, put spec.storage.size back",
+            keeps(has),
+            advice_on_new_volumes(cluster)
+        );
+        Finding::no(STORAGE_BOUND, CANNOT_GROW, message)
+    };
+    Some(match size(claim, wanted) {
+        Size::Enough => return None,
+        Size::UnderWay { has } => match Expansion::of(claim, now) {
+            Expansion::Running => {
+                let message = format!(
+                    "claim {name} grows from {has} to {wanted} bytes.{}",
+                    event_quote(state)
+                );
+                Finding::yes(STORAGE_BOUND, GROWING, message)
+            }
+            Expansion::NeedsRestart => {
+                let message = format!(
+                    "{}: its file system grows only when its pod starts. Restart the brokers, which empties their memory streams: \
+                     kubectl felix restart --cluster {} --namespace {}",
+                    keeps(has),
+                    cluster.names.cluster(),
+                    cluster.names.namespace()
+                );
+                Finding::no(STORAGE_BOUND, RESTART_NEEDED, message)
+            }
+            Expansion::Failed(why) => cannot_grow(has, &why),
+        },
         Size::Short { has } => {
-            let keeps = format!("claim {name} keeps {has} bytes, but spec.storage.size asks for {wanted}");
-            let refusal = state
-                .outcomes
-                .growth_refusals
-                .iter()
-                .find(|refusal| refusal.claim == name);
-            Some(match refusal {
-                Some(refusal) => {
-                    Finding::yes(STORAGE_BOUND, CANNOT_GROW, format!("{keeps}: {}", refusal.why))
-                }
+            let mut refusals = state.outcomes.growth_refusals.iter();
+            match refusals.find(|refusal| refusal.claim == name) {
+                Some(refusal) => cannot_grow(has, &refusal.why),
                 None => Finding::yes(
                     STORAGE_BOUND,
-                    "Differs",
-                    format!("{keeps}; the operator has not requested the new size yet"),
+                    DIFFERS,
+                    format!("{}; the operator has not requested the new size yet", keeps(has)),
                 ),
-            })
+            }
         }
-    }
+    })
+}
+
+fn advice_on_new_volumes(cluster: &ValidatedCluster) -> String {
+    let how = if cluster.has_peers() {
+        "run `kubectl felix replace` for each broker while spec.replicas is 4 or more"
+    } else {
+        "recover the cluster from a backup"
+    };
+    format!("To get new volumes, {how}; see \"Larger disks\" on the page \"Storage\" of the manual")
 }
 
 fn event_quote(state: &ClusterState) -> String {

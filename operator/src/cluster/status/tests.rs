@@ -126,13 +126,13 @@ fn a_serving_cluster() {
 }
 
 #[test]
-fn clamped_buffers_are_reported_with_the_remedy_and_do_not_matter_for_ready() {
+fn clamped_buffers_are_reported_with_the_remedy_and_the_cluster_stays_ready() {
     let mut state = serving();
     state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
     let reported = "asked for 8388608 bytes to receive and was granted 212992. It asked for 8388608 bytes to send and was \
                 granted 4194304. Raise net.core.rmem_max to 8388608";
     expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
-    expect(&state, "Ready", True, "Serving", "");
+    expect(&state, "Ready", True, "Clamped", "UdpBuffersGranted");
     state.reports.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
     let reported = "the node tuner stops at 33554432: raise the chart's nodeTuner.maxBytes";
     expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
@@ -212,9 +212,10 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
         claim: "data-demo-broker-0".to_owned(),
         why: "the class says no".to_owned(),
     }];
-    expect(&state, "StorageBound", True, "CannotGrow", sizes);
-    expect(&state, "StorageBound", True, "CannotGrow", "the class says no");
-    expect(&state, "Ready", True, "Serving", "");
+    expect(&state, "StorageBound", False, "CannotGrow", sizes);
+    expect(&state, "StorageBound", False, "CannotGrow", "the class says no");
+    expect(&state, "Ready", True, "CannotGrow", "StorageBound");
+    expect(&state, "Progressing", False, "Settled", "StorageBound");
     state.outcomes.growth_refusals.clear();
     state.explanations.claim_event = Some("waiting for a driver".to_owned());
     let spec = state.workload.claims[0].spec.as_mut().unwrap();
@@ -227,6 +228,7 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
         "from 536870912 to 1073741824 bytes",
     );
     expect(&state, "StorageBound", True, "Growing", "waiting for a driver");
+    expect(&state, "Progressing", True, "Growing", "");
     expect(&state, "Ready", True, "Serving", "");
 }
 
@@ -240,8 +242,25 @@ fn a_volume_that_is_lost_or_about_to_go_is_reported() {
     let mut state = serving();
     state.workload.claims[0].metadata.deletion_timestamp =
         Some(serde_json::from_value(json!("2026-01-01T00:00:00Z")).unwrap());
-    expect(&state, "StorageBound", True, "Leaving", "when its pod is deleted");
-    expect(&state, "Ready", True, "Serving", "");
+    expect(
+        &state,
+        "StorageBound",
+        False,
+        "Leaving",
+        "when its pod is deleted",
+    );
+    expect(&state, "Ready", True, "ClaimDeleted", "");
+}
+
+#[test]
+fn a_class_that_the_volumes_lack_is_reported_and_they_serve() {
+    let status = status_with(
+        &json!({ "storage": { "size": "1Gi", "className": "faster" } }),
+        &serving(),
+    );
+    assert_eq!(condition(&status, "StorageBound").status, False);
+    let ready = condition(&status, "Ready");
+    assert_eq!((ready.status, ready.reason.as_str()), (True, "ClassDiffers"));
 }
 
 #[test]

@@ -5,7 +5,10 @@
 //! a volume can grow. If the operator is not allowed to read that, the API server's response does.
 
 use felix_crds::{ByteQuantity, FelixCluster};
-use k8s_openapi::api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass};
+use k8s_openapi::{
+    api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass},
+    apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry,
+};
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
@@ -73,9 +76,9 @@ fn reverted_size(claim: &PersistentVolumeClaim, wanted: i64) -> Option<i64> {
     (requested(claim)? > least).then_some(least)
 }
 
-/// Whether the operator was the last to change a claim's request. Otherwise the expansion is somebody else's.
-fn is_requested_by_operator(claim: &PersistentVolumeClaim) -> bool {
-    claim.managed_fields().iter().any(|entry| {
+/// The record of the last change of a claim's request, if the operator has made it. Otherwise the expansion is somebody else's.
+pub(super) fn request_of_operator(claim: &PersistentVolumeClaim) -> Option<&ManagedFieldsEntry> {
+    claim.managed_fields().iter().find(|entry| {
         entry.manager.as_deref() == Some(FIELD_MANAGER)
             && json!(entry.fields_v1)
                 .pointer("/f:spec/f:resources/f:requests/f:storage")
@@ -110,7 +113,7 @@ pub(crate) async fn grow(
     let names: Vec<String> = (0..cluster.replicas).map(|n| cluster.names.claim(n)).collect();
     let mut refusals = Vec::new();
     for claim in &mut workload.claims {
-        if is_requested_by_operator(claim)
+        if request_of_operator(claim).is_some()
             && let Some(least) = reverted_size(claim, cluster.storage.size_bytes)
         {
             let size = ByteQuantity::new(least.to_string()).canonical();

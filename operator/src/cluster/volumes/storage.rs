@@ -13,6 +13,7 @@ use k8s_openapi::api::{
 };
 use kube::ResourceExt;
 
+use super::growth::CANNOT_GROW;
 use crate::{
     cluster::{
         build::{CLASS_MARK, ClaimTemplate, requested_text},
@@ -54,9 +55,15 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
     let needs_claim = !(0..cluster.replicas)
         .map(|ordinal| cluster.names.claim(ordinal))
         .all(stays);
-    // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that; a small one can grow.
+    let mut conditions = observed
+        .cluster
+        .status
+        .iter()
+        .flat_map(|status| &status.conditions);
+    let cannot_grow = conditions.any(|c| c.kind == STORAGE_BOUND && c.reason == CANNOT_GROW);
+    // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that, or a small one that cannot grow.
     let is_due = if live.class == wanted.class {
-        live != wanted && needs_claim && is_reproducible(observed, cluster)
+        live != wanted && needs_claim && (cannot_grow || is_reproducible(observed, cluster))
     } else {
         needs_claim || is_reproducible(observed, cluster)
     };

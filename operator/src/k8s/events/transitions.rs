@@ -3,6 +3,8 @@
 use felix_crds::{Condition, ConditionStatus};
 use kube::runtime::events::EventType;
 
+use super::SEE_CONDITION;
+
 /// Reasons that every start goes through. They are a warning only if the condition was True before.
 const TRANSIENT: [&str; 8] = [
     "Founding",
@@ -56,6 +58,8 @@ pub(super) fn events<'a>(
         }
         let warns = match (new.kind.as_str(), new.reason.as_str()) {
             ("Progressing", _) | ("Spread", "Moving") => false,
+            // The other condition has warned already.
+            ("Ready", _) if new.message.contains(SEE_CONDITION) => false,
             // Streams without a limit are the default, and may well be intended.
             ("RetentionFits", "Unlimited") => false,
             // Clusters keep their image when the operator is upgraded.
@@ -65,7 +69,7 @@ pub(super) fn events<'a>(
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own
             // condition.
             ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,
-            ("Available", "Degraded") | ("StorageBound", "CannotGrow") | ("BackedUp", "Warning") => true,
+            ("Available", "Degraded") => true,
             _ => is_trouble(old, new, planned),
         };
         let type_ = if warns {

@@ -90,11 +90,12 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
     })
 }
 
-/// The scenario `benchmarks` checks the panels of sweeps. `dev/check/dashboards-drawn` checks those of backups, Kafka's clients, ids
-/// and failing conditions.
+/// The scenario `benchmarks` checks the panels of sweeps, and `teams` those of teams. `dev/check/dashboards-drawn` checks those of
+/// backups, Kafka's clients, ids and failing conditions.
 fn has_data_here(query: &str) -> bool {
     let elsewhere = [
         "$sweep",
+        "$team",
         "BackedUp",
         "felix_backup_",
         "felix_kafka_requests_total",

@@ -202,7 +202,7 @@ async fn the_last_good_keys_outlast_an_emptied_broker_and_a_restart_of_the_opera
         .await;
     assert_eq!(served.document()["kubernetes"], good["kubernetes"]);
     assert_eq!(served.document()["access"], rules("ops/*"));
-    assert_eq!(served.reported(), "Token Serving");
+    assert_eq!(served.reported(), "Token KeysUnreadable");
     assert_eq!(
         served.lab.condition("AuthenticationApplied").reason,
         "KeysUnreadable"

@@ -2,7 +2,7 @@
 
 use k8s_openapi::jiff::{SignedDuration, Timestamp};
 
-use super::*;
+use super::{maintenance::model::Model, membership::start, *};
 
 const KIND: &str = "BackedUp";
 pub(super) const CRON_JOB: &str = "/apis/batch/v1/namespaces/ns/cronjobs/demo-backup";
@@ -175,7 +175,7 @@ async fn the_condition_follows_the_runs_and_outlasts_their_jobs() {
         (65, 1, "the bucket is gone", "False Stale"),
         (9, 0, "", "True Recent"),
         (8, 3, "the store does not answer", "False Failed"),
-        (7, 0, "another cluster writes to this prefix", "True Warning"),
+        (7, 0, "another cluster writes to this prefix", "False Warning"),
         (6, 0, "", "True Recent"),
     ] {
         lab.run_job(CRON_JOB, minutes, code, output).await;
@@ -318,7 +318,8 @@ async fn a_verification_has_a_condition_of_its_own() {
     assert_eq!(lab.state("BackupVerified"), "Unknown NotVerifiedYet");
     for (minutes, code, output, state) in [
         (2, 1, "1 object damaged", "False Failed"),
-        (1, 0, "needs --writer", "True Intact"),
+        (1, 0, "needs --writer", "False Warning"),
+        (0, 0, "", "True Intact"),
     ] {
         lab.run_job(VERIFICATION, minutes, code, output).await;
         lab.assert_says("BackupVerified", state, output);
@@ -326,4 +327,22 @@ async fn a_verification_has_a_condition_of_its_own() {
     }
     lab.change_backup(json!({ "verifySchedule": "never" })).await;
     assert_eq!(lab.api.get(VERIFICATION), None);
+}
+
+#[tokio::test]
+async fn backups_get_a_new_image_only_once_a_broker_serves_with_it() {
+    let model = Model::of(3).await;
+    let lab = &model.lab;
+    let mut spec = with_backup(json!({}));
+    spec["replicas"] = json!(3);
+    spec["image"] = json!({ "repository": "registry.example.com/felix-broker", "tag": "new" });
+    lab.edit(CLUSTER, "/spec", spec);
+    lab.edit(CLUSTER, "/metadata/generation", json!(2));
+    lab.settle().await;
+    for is_ready in [false, true] {
+        start(lab, 0, is_ready);
+        lab.settle().await;
+        let job = lab.api.get(CRON_JOB).unwrap()["spec"]["jobTemplate"].to_string();
+        assert_eq!(job.contains("felix-broker:new"), is_ready);
+    }
 }

@@ -71,7 +71,6 @@ async fn a_config_map_of_somebody_else_is_neither_changed_nor_deleted() {
 async fn a_missing_right_is_named_and_stops_nothing_else() {
     let lab = lab(&spec());
     lab.serve().await;
-    let ready = lab.state("Ready");
     lab.api
         .refuse(&format!("GET {}", bundle_in("bank")), 403, "forbidden");
     name(&lab, &["bank", "shop"]).await;
@@ -82,7 +81,7 @@ async fn a_missing_right_is_named_and_stops_nothing_else() {
             .contains("rbac.caNamespaces.bank={demo}")
     );
     assert!(has_copy(&lab, "shop"));
-    assert_eq!(lab.state("Ready"), ready);
+    assert_eq!(lab.state("Ready"), "True Forbidden");
 
     lab.api
         .refuse(&format!("GET {}", bundle_in("shop")), 403, "forbidden");

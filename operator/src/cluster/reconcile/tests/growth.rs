@@ -1,6 +1,6 @@
 //! Volume expansion, with the possible responses of the StorageClass and the API server.
 
-use super::*;
+use super::{backup::minutes_ago, *};
 
 const CLASS: &str = "/apis/storage.k8s.io/v1/storageclasses/fast";
 
@@ -153,4 +153,36 @@ async fn a_crash_at_any_write_of_a_growth_changes_nothing_in_the_end() {
         lab.edit(CLUSTER, "/spec/storage/size", json!("2Gi"));
     };
     Lab::survives_every_crash(prepare, &spec()).await;
+}
+
+#[tokio::test]
+async fn an_expansion_that_does_not_end_by_itself_says_what_it_needs() {
+    let lab = short_of_space(class(true)).await;
+    lab.settle().await;
+    changed_by(&lab, "felix-operator");
+    for (kind, minutes, state, words) in [
+        ("Resizing", 10, "True Growing", "grows from"),
+        ("Resizing", 60, "False CannotGrow", "within 30m"),
+        (
+            "ControllerResizeError",
+            0,
+            "False CannotGrow",
+            "the pool is exhausted",
+        ),
+        ("FileSystemResizePending", 0, "True Growing", "grows from"),
+        (
+            "FileSystemResizePending",
+            60,
+            "False RestartNeeded",
+            "kubectl felix restart",
+        ),
+    ] {
+        let since = minutes_ago(minutes);
+        let mut claim = lab.api.get(CLAIM).unwrap();
+        claim["metadata"]["managedFields"][0]["time"] = json!(since);
+        claim["status"]["conditions"] = json!([{ "type": kind, "status": "True", "lastTransitionTime": since, "message": "the pool is exhausted" }]);
+        lab.api.put(CLAIM, claim);
+        lab.settle().await;
+        lab.assert_says("StorageBound", state, words);
+    }
 }

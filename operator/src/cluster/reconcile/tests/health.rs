@@ -152,3 +152,41 @@ async fn a_first_start_warns_of_nothing() {
     lab.settle().await;
     assert_eq!(lab.take_events("Warning"), Vec::<String>::new());
 }
+
+#[tokio::test]
+async fn full_volumes_show_through_a_restart_which_goes_on_only_if_it_enlarges_them() {
+    let model = Model::of(3).await;
+    let lab = &model.lab;
+    for member in &mut model.brokers().members[1..] {
+        member.is_full = true;
+        member.behind = u32::MAX;
+    }
+    lab.settle().await;
+    assert_eq!(lab.state("Ready"), "True DiskFull");
+    lab.assert_says(
+        "StorageWritable",
+        "False DiskFull",
+        "demo-broker-1 is full, and its largest stream is flood",
+    );
+    ask_for_restart(&model);
+    for created in [crate::runtime::status::now().as_str(), "2020-01-01T00:00:00Z"] {
+        for ordinal in 0..3 {
+            set_metadata(lab, ordinal, "creationTimestamp", created);
+        }
+        lab.settle().await;
+        lab.assert_says("Ready", "False DiskFull", "the next pod is restarted once");
+    }
+
+    for ordinal in 0..3 {
+        let path = CLAIM.replace("-0", &format!("-{ordinal}"));
+        let mut claim = lab.api.get(&path).unwrap();
+        claim["status"]["conditions"] = json!([{ "type": "FileSystemResizePending", "status": "True" }]);
+        lab.api.put(&path, claim);
+    }
+    let running = || [0, 1, 2].map(|ordinal| lab.api.get(&pod(ordinal)).is_some());
+    for (is_up, expected) in [(false, [true, true, true]), (true, [true, false, true])] {
+        set_up(&model, 0, is_up);
+        lab.settle().await;
+        assert_eq!(running(), expected);
+    }
+}

@@ -131,7 +131,7 @@ async fn older_brokers_and_held_formats_are_named_with_their_remedy() {
     model.finish().await;
     assert_eq!(
         [KIND, "Ready"].map(|kind| lab.state(kind)),
-        ["False FormatsHeld", "True Serving"]
+        ["False FormatsHeld", "True FormatsHeld"]
     );
 }
 
@@ -179,7 +179,7 @@ async fn names_that_an_own_certificate_lacks_are_reported_and_it_is_used_all_the
         lab.settle().await;
         assert_eq!(
             [KIND, "CertificateAccepted", "Ready"].map(|kind| lab.state(kind)),
-            ["False MissingNames", "True Accepted", "True Serving"]
+            ["False MissingNames", "True Accepted", "True MissingNames"]
         );
         let message = lab.condition(KIND).message;
         assert!(message.contains(words), "{message}");

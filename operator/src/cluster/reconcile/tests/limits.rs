@@ -129,7 +129,7 @@ async fn brokers_that_cannot_take_limits_stay_ready_and_the_condition_has_the_re
             .ends_with("remove holdFormatsAt")
     );
     for cluster in [old, held] {
-        assert_eq!(cluster.lab.condition("Ready").reason, "Serving");
+        assert_eq!(cluster.lab.condition("Ready").status, ConditionStatus::True);
     }
 }
 

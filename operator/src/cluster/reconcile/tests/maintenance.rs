@@ -71,7 +71,7 @@ async fn a_broker_that_lags_forbids_evictions_and_is_restarted_first() {
     let model = Model::of(3).await;
     model.brokers().members[2].behind = u32::MAX;
     model.lab.settle().await;
-    assert_eq!(model.reported(), "Serving CatchingUp TooFewCopies");
+    assert_eq!(model.reported(), "TooFewCopies CatchingUp TooFewCopies");
     assert!(!model.allows_evictions());
     assert_eq!(
         model.lab.reconcile().await.unwrap(),

@@ -52,7 +52,6 @@ async fn a_bad_secret_gives_a_condition_and_the_last_good_copy_stays() {
     let lab = serving(&issuer).await;
     let copy = lab.api.get(SERVER);
     let template = pod_template(&lab);
-    let ready = lab.state("Ready");
     let mut wrong_key = issuer.secret(NAME, 60);
     wrong_key["data"]["tls.key"] = data(&lab, MINE, "tls.key");
     for (secret, reason) in [
@@ -71,7 +70,7 @@ async fn a_bad_secret_gives_a_condition_and_the_last_good_copy_stays() {
         assert!(lab.condition(ACCEPTED).message.contains("which is valid until 2"));
         assert_eq!(
             (&lab.api.get(SERVER), &lab.state("Ready")),
-            (&copy, &ready),
+            (&copy, &format!("True {reason}")),
             "{reason}"
         );
         assert!(clients_trust(&lab, &issuer));

@@ -308,7 +308,7 @@ async fn a_failure_is_reported_and_repeated_if_that_can_help() {
     lab.set_job(JOB, &exit(1, "choose with --writer"), Some(("Failed", 60)));
     lab.settle().await;
     lab.assert_says(KIND, "False Failed", "choose with --writer");
-    lab.assert_says("Ready", "False Recovering", "choose with --writer");
+    lab.assert_says("Ready", "False RecoveryFailed", "choose with --writer");
     assert!(uid() == second && !lab.is_open());
     let chosen = json!({ "url": "s3://a/b", "until": "2026-05-04T12:00:00Z", "writer": "0f", "retentionAge": "1h", "skipDamaged": true });
     lab.edit(CLUSTER, "/spec/recovery", chosen);
@@ -357,4 +357,55 @@ async fn no_crash_opens_a_new_cluster_before_its_recovery() {
     let mut spec = recovering();
     spec["backup"] = Value::Null;
     Lab::survives_every_crash(async |_: &Lab| {}, &spec).await;
+}
+
+fn confirm_empty_start(lab: &Lab) {
+    let uid = lab.api.get(CLUSTER).unwrap()["metadata"]["uid"].take();
+    lab.edit(
+        CLUSTER,
+        "/metadata/annotations",
+        json!({ "felix.dev/start-empty": uid }),
+    );
+}
+
+#[tokio::test]
+async fn an_empty_start_needs_a_confirmation_which_the_next_cluster_does_not_inherit() {
+    let of_0_5_0 = "felix: s3://bucket/felix has no backup of a stream; check its bucket and prefix\n";
+    for end in [exit(5, ""), exit(1, of_0_5_0)] {
+        let lab = restoring().await;
+        for _ in 0..2 {
+            lab.set_job(JOB, &end, Some(("Failed", 60)));
+            lab.settle().await;
+            lab.assert_says(KIND, "False NoBackup", "s3://bucket/felix has no stream");
+            lab.assert_says("Ready", "False NoBackup", "start-empty");
+            assert!(!lab.is_open());
+            confirm_empty_start(&lab);
+            lab.settle().await;
+            lab.assert_says(KIND, "True Complete", "started empty");
+            assert!(lab.is_open());
+
+            for path in [POD, CLAIM, CA] {
+                lab.api.remove(path);
+            }
+            lab.recreate().await;
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_confirmation_opens_nothing_unless_the_present_store_was_found_empty() {
+    for (code, field, value, state) in [
+        (3, "secretName", "s3", "False Retrying"),
+        (1, "secretName", "s3", "False Failed"),
+        (5, "secretName", "other", "False Restoring"),
+        (5, "url", "s3://bucket/other", "False Restoring"),
+    ] {
+        let lab = restoring().await;
+        lab.set_job(JOB, &exit(code, ""), Some(("Failed", -1)));
+        lab.edit(CLUSTER, &format!("/spec/recovery/{field}"), json!(value));
+        confirm_empty_start(&lab);
+        lab.settle().await;
+        assert_eq!(lab.state(KIND), state);
+        assert!(!lab.is_open());
+    }
 }

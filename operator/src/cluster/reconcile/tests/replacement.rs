@@ -186,7 +186,7 @@ fn has_left(model: &Model) -> bool {
 async fn finish(model: &Model) -> Vec<String> {
     for _ in 0..MAX_STEPS {
         if step(model).await {
-            assert_eq!(model.reported(), "Serving Settled Replicated");
+            assert!(model.is_settled(), "{}", model.reported());
             assert!(model.allows_evictions());
             return std::mem::take(&mut model.brokers().history);
         }

@@ -56,7 +56,7 @@ async fn a_blocked_port_is_named_with_its_remedy_and_stops_nothing() {
         [KIND, "Ready", "Available", "Progressing"].map(|kind| lab.state(kind)),
         [
             "False PortUnreachable",
-            "True Serving",
+            "True PortUnreachable",
             "True Healthy",
             "False Settled"
         ]

@@ -23,6 +23,7 @@ pub(crate) struct Member {
     /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
     pub(crate) durable_shards: usize,
+    pub(crate) is_full: bool,
     /// `None`: the current one.
     pub(crate) version: Option<&'static str>,
     pub(crate) peers_over_udp: Vec<&'static str>,
@@ -98,6 +99,10 @@ impl Brokers {
         let mut info = broker_info(&self.authentication()["type"]);
         info["version"] = json!(member.version.unwrap_or(env!("CARGO_PKG_VERSION")));
         info["peersOverUdp"] = json!(member.peers_over_udp);
+        if member.is_full {
+            info["storage"] = json!({ "full": true });
+            info["largestStream"] = json!("flood");
+        }
         info
     }
 
@@ -296,7 +301,13 @@ impl Model {
             member.behind = member.behind.saturating_sub(1);
             member.empty = member.draining;
         }
-        !has_died && self.lab.api.all() == before && self.reported() == "Serving Settled Replicated"
+        !has_died && self.lab.api.all() == before && self.is_settled()
+    }
+
+    /// Whether all brokers serve with all replicas, and the operator has nothing to do.
+    pub(crate) fn is_settled(&self) -> bool {
+        self.lab.condition("Ready").status == ConditionStatus::True
+            && self.reported().ends_with(" Settled Replicated")
     }
 
     /// Steps until there is nothing to do. Returns what happened to the brokers.

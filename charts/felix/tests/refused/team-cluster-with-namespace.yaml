@@ -1,0 +1,2 @@
+# expect: clusters
+teams: {clusters: [felix/demo]}

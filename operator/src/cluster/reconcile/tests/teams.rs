@@ -1,0 +1,134 @@
+//! `spec.teams` in whole reconciles.
+
+use std::sync::Mutex;
+
+use super::*;
+use crate::testing::fake_broker::broker_info;
+
+/// A cluster that selects `shop` twice, `bank` once and `stranger` not at all. Its broker has an overcommitted volume.
+async fn shared(knows_teams: bool) -> Lab {
+    let teams = Mutex::new(json!({ "teams": {} }));
+    let broker = FakeBroker::start(move |asked| match asked.path {
+        "/api/v1/broker" => (200, broker_info(&json!("token"))),
+        "/api/v1/teams" if knows_teams => {
+            let mut teams = teams.lock().unwrap();
+            if asked.method == "PUT" {
+                *teams = asked.body["spec"].clone();
+            }
+            let charged = json!({ "shop": { "diskBytes": 3 << 20, "memoryBytes": 0, "shards": 1 } });
+            let volumes = json!([{ "broker": "", "usableBytes": 1 << 20, "chargedBytes": 3 << 20 }]);
+            (
+                200,
+                json!({ "catalogueVersion": 1, "spec": *teams, "charged": charged, "volumes": volumes }),
+            )
+        }
+        "/api/v1/streams" => {
+            let spec = json!({ "class": "durable", "team": "shop", "maxBytes": 1 << 20 });
+            (
+                200,
+                json!({ "streams": [{ "name": "shop.topic", "owner": "kafka", "spec": spec }] }),
+            )
+        }
+        _ => (404, json!({ "code": "NotFound", "message": "no such route" })),
+    })
+    .await;
+    let entry = |selector: Value, disk: &str| json!({ "namespaceSelector": selector, "budget": { "disk": disk, "memory": 0, "shards": 4 } });
+    let mut spec = spec();
+    spec["authentication"] = json!({ "type": "Token" });
+    spec["networkPolicy"] = json!({});
+    spec["teams"] = json!([
+        entry(json!({ "matchLabels": { "team": "large" } }), "9Gi"),
+        entry(
+            json!({ "matchExpressions": [{ "key": "team", "operator": "NotIn", "values": ["no"] }] }),
+            "1Gi"
+        ),
+    ]);
+    let mut lab = lab(&spec);
+    lab.context.admin_port = broker.address.port();
+    lab.context.team_clusters = vec!["demo".to_owned()];
+    for (namespace, team) in [("shop", "large"), ("bank", "small"), ("stranger", "no")] {
+        label(&lab, namespace, team);
+    }
+    lab.serve().await;
+    lab.take_ca_of(&broker).await;
+    lab.edit(POD, "/status/podIP", json!("127.0.0.1"));
+    lab.settle().await;
+    lab
+}
+
+fn label(lab: &Lab, namespace: &str, team: &str) {
+    let object = json!({ "metadata": { "name": namespace, "labels": { "team": team } } });
+    lab.api.put(&format!("/api/v1/namespaces/{namespace}"), object);
+}
+
+fn teams(lab: &Lab) -> Vec<String> {
+    let teams = lab.cluster().unwrap().status.unwrap().teams.into_iter();
+    teams
+        .map(|team| format!("{} {}/{}", team.name, team.used.disk, team.budget.disk))
+        .collect()
+}
+
+fn has_ca(lab: &Lab, namespace: &str) -> bool {
+    lab.api
+        .get(&format!("/api/v1/namespaces/{namespace}/configmaps/demo-ca"))
+        .is_some()
+}
+
+#[tokio::test]
+async fn teams_follow_labels_and_spec_and_get_the_ca_and_the_network() {
+    let lab = shared(true).await;
+    assert_eq!(lab.state("TeamsApplied"), "True Applied");
+    assert_eq!(teams(&lab), ["bank 0/1Gi", "shop 3Mi/9Gi"]);
+    assert_eq!(
+        lab.cluster().unwrap().status.unwrap().teams[1].other_streams,
+        ["shop.topic"]
+    );
+    assert_eq!(lab.state("RetentionFits"), "False VolumeTooSmall");
+    assert!(has_ca(&lab, "shop") && !has_ca(&lab, "stranger"));
+    let policy = lab
+        .api
+        .get("/apis/networking.k8s.io/v1/namespaces/ns/networkpolicies/demo-broker");
+    assert!(
+        policy
+            .unwrap()
+            .to_string()
+            .contains(r#"{"namespaceSelector":{"matchLabels":{"team":"large"}}}"#)
+    );
+
+    label(&lab, "shop", "no");
+    lab.settle().await;
+    assert_eq!(teams(&lab), ["bank 0/1Gi"]);
+    assert!(has_ca(&lab, "shop"));
+    lab.edit(CLUSTER, "/spec/teams", json!([]));
+    lab.settle().await;
+    assert!(teams(&lab).is_empty());
+}
+
+#[tokio::test]
+async fn no_team_is_removed_while_the_namespaces_are_unknown() {
+    let mut lab = shared(true).await;
+    let before = teams(&lab);
+    lab.api.refuse("GET /api/v1/namespaces", 500, "not now");
+    lab.settle().await;
+    assert_eq!(lab.state("TeamsApplied"), "False ApiRefused");
+    lab.context.team_clusters.clear();
+    lab.settle().await;
+    assert_eq!(lab.state("TeamsApplied"), "False TeamsNotEnabled");
+    assert_eq!(teams(&lab), before);
+}
+
+#[tokio::test]
+async fn too_many_namespaces_displace_no_team() {
+    let lab = shared(true).await;
+    for number in 0..felix_crds::MAX_TEAMS {
+        label(&lab, &format!("a{number}"), "small");
+    }
+    lab.settle().await;
+    assert_eq!(lab.state("TeamsApplied"), "False TooManyTeams");
+    assert_eq!(teams(&lab).last().unwrap(), "shop 3Mi/9Gi");
+}
+
+#[tokio::test]
+async fn an_old_broker_is_named() {
+    assert_eq!(shared(false).await.state("TeamsApplied"), "False BrokerTooOld");
+}
