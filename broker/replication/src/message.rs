@@ -12,7 +12,7 @@ use raft::eraftpb::{self, MessageType};
 
 use crate::{ReplicaId, status::Health};
 
-/// No message is longer.
+/// No message with batches is longer.
 pub const MAX_MESSAGE_BYTES: usize = MAX_BATCH_BYTES + 4096;
 
 /// A kind is encoded as its index in this list. Peers may not send the library's other kinds.

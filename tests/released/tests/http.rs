@@ -15,6 +15,7 @@ const SHOWN_WHEN_USED: &[&str] = &[
     "felix_kafka_decompressed_batches_total",
     "felix_kafka_errors_total",
     "felix_kafka_gaps_total",
+    "felix_kafka_groups_used_ratio",
     "felix_kafka_requests_total",
     "felix_peer_tcp_fallbacks_total",
     "felix_peer_transport",
