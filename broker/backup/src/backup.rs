@@ -2,6 +2,7 @@
 
 mod compacted;
 pub(crate) mod consumers;
+mod foreign_lines;
 mod jobs;
 mod previous;
 mod prune;
@@ -159,6 +160,9 @@ async fn attempt(
         }
     }
     manifest.writer = Some(writer);
+    if let Some(warning) = foreign_lines::check(store, &mut manifest, due.healing).await {
+        done.warn(warning);
+    }
     job_lists::write(store, &mut manifest, last, &previous.intact_lists).await?;
     let name = store.put_manifest(&manifest).await?;
     for (name, gap) in outcome.gaps {

@@ -2,6 +2,7 @@
 
 mod compression;
 mod existing;
+mod expiry;
 mod growth;
 pub(crate) mod jobs;
 mod kafka;
@@ -9,7 +10,7 @@ mod retention;
 mod shard;
 mod source;
 
-use std::{collections::BTreeMap, pin::pin, time::Duration};
+use std::{collections::BTreeMap, pin::pin};
 
 use felix_admin::{BeginRestore, ClusterStatus, Growth, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
@@ -28,6 +29,7 @@ use crate::{
     },
 };
 pub use existing::{earlier_notes, is_restored, lacking, later_changes};
+use expiry::Expired;
 use shard::{ShardUpload, Uploaded};
 
 /// How many shards are uploaded at once.
@@ -54,6 +56,8 @@ pub struct RestoreOptions {
     pub skip_damaged: bool,
     /// Whether Kafka's groups get their offsets under another name too.
     pub kafka_offsets: bool,
+    /// Whether a backup that is older than the retention gives an empty stream. Otherwise the restore fails.
+    pub accepts_expired: bool,
 }
 
 /// What [`restore`] has done.
@@ -79,30 +83,30 @@ struct Target<'a> {
     name: &'a str,
     origin: u64,
     topic_settings: Option<&'a BTreeMap<String, String>>,
+    topic_replicas: Option<u8>,
     growths: &'a [Growth],
 }
 
 impl Target<'_> {
     async fn begin(&self, request: &BeginRestore<Value>) -> Result<Restore, Error> {
         let admin = &self.cluster.admin;
-        if !self.growths.is_empty() {
-            let begin = async || {
-                admin
-                    .begin_grown_restore(self.name, self.origin, self.topic_settings, request, self.growths)
-                    .await
-            };
-            return self.cluster.retry(begin).await.map_err(growth::explain);
+        let begin = async || {
+            admin
+                .begin_restore_with(
+                    self.name,
+                    self.origin,
+                    self.topic_settings,
+                    self.topic_replicas,
+                    request,
+                    self.growths,
+                )
+                .await
+        };
+        let begun = self.cluster.retry(begin).await;
+        if self.growths.is_empty() {
+            return begun;
         }
-        self.cluster
-            .retry(async || match self.topic_settings {
-                Some(settings) => {
-                    admin
-                        .begin_restore_of_topic(self.name, self.origin, settings, request)
-                        .await
-                }
-                None => admin.begin_restore_from(self.name, self.origin, request).await,
-            })
-            .await
+        begun.map_err(growth::explain)
     }
 }
 
@@ -120,7 +124,7 @@ pub async fn restore(
 ) -> Result<Option<Restored>, Error> {
     let mut interrupted = pin!(interrupted);
     let point = tokio::select! {
-        point = read_point(store, history, backups, options) => point?,
+        point = read_point(cluster, store, history, backups, options) => point?,
         () = &mut interrupted => return Ok(None),
     };
     let raised = tokio::select! {
@@ -141,10 +145,7 @@ pub async fn restore(
         until: cut,
         ..options.clone()
     };
-    // Retention goes by the clock of the brokers.
-    let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
-    let age = now.duration_since(time).try_into().unwrap_or_default();
-    let mut spec = spec(&entry, options, age)?;
+    let mut spec = spec(&entry, options)?;
     if let Some(bytes) = raised {
         spec["retention"]["bytes"] = bytes.into();
     }
@@ -167,6 +168,7 @@ pub async fn restore(
         name,
         origin,
         topic_settings,
+        topic_replicas: entry.topic_replicas,
         growths: &entry.growths,
     };
     let mut attempts = 0;
@@ -213,12 +215,21 @@ pub async fn restore(
 
 /// What the stream is restored to, with the positions that its consumers get.
 async fn read_point(
+    cluster: &Cluster,
     store: &Store,
     history: &History,
     backups: &Backups,
     options: &RestoreOptions,
 ) -> Result<Point, Error> {
     let mut point = jobs::read_point(store, history, backups, options.skip_damaged).await?;
+    // Retention goes by the clock of the brokers.
+    let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
+    let retention = parse_spec(&spec(&point.entry, options)?)?.retention_age();
+    match Expired::check(&point, retention, now) {
+        Some(expired) if options.accepts_expired => expired.remove_records(&mut point),
+        Some(expired) => return Err(expired.refusal()),
+        None => {}
+    }
     point
         .notes
         .extend(kafka::leave_out_of_copy(&mut point.entry, options));
@@ -303,32 +314,25 @@ fn topic_note(settings: &BTreeMap<String, String>, stream: &felix_admin::Stream)
     }
     (!remedies.is_empty()).then(|| {
         format!(
-            "it lacks the owner or the settings that it had as a topic, which need all brokers at 0.5.0 without held formats; once they are, {}",
+            "it lacks the owner or the settings that it had as a topic, which need all brokers at 0.6.0 without held formats; once they are, {}",
             remedies.join(", and ")
         )
     })
 }
 
-/// The spec of the restored stream, whose newest records have this `age`.
-fn spec(entry: &Entry, options: &RestoreOptions, age: Duration) -> Result<Value, Error> {
+/// The spec of the restored stream.
+fn spec(entry: &Entry, options: &RestoreOptions) -> Result<Value, Error> {
     let mut spec = entry.spec.clone();
     let backed_up = spec_of(entry)?;
-    let mut retention = backed_up.retention_age();
+    let retention = backed_up.retention_age();
     if let Some(seconds) = options.retention_age
         && (seconds > retention || (seconds < retention && options.may_shorten_retention))
     {
         spec["retention"]["ageSeconds"] = seconds.into();
-        retention = seconds;
         if entry.topic_settings.is_some() && entry.is_compacted() {
             spec["compaction"]["deletionRetentionSeconds"] =
                 json!(backed_up.deletion_retention_after(seconds));
         }
-    }
-    if age.as_secs() >= retention && entry.bytes() > 0 && !entry.is_compacted() {
-        let days = age.as_secs().div_ceil(86_400) + retention.div_ceil(86_400).max(1);
-        return Err(Error::Permanent(format!(
-            "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {days}d, and raise it in any FelixStream too"
-        )));
     }
     if let Some(class) = &options.class {
         spec["class"] = json!(class);
@@ -388,7 +392,7 @@ mod tests {
                 may_shorten_retention,
                 ..RestoreOptions::default()
             };
-            let spec = spec(&entry, &options, Duration::ZERO).unwrap();
+            let spec = spec(&entry, &options).unwrap();
             let notes = changes(&entry, &spec, false, None).unwrap();
             assert_eq!(spec["retention"]["ageSeconds"], expected);
             assert_eq!(notes.len(), usize::from(expected != 100));

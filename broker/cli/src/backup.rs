@@ -51,8 +51,8 @@ pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options
             save_warnings(warnings_file, &warnings).await
         }
         (None, Some(Action::List { url })) => list(&open(url, options)?, options).await,
-        (None, Some(Action::Verify { url })) => {
-            let warnings = verify(&open(url, options)?, options).await?;
+        (None, Some(Action::Verify { url, exclusive })) => {
+            let warnings = verify(&open(url, options)?, exclusive, options).await?;
             save_warnings(warnings_file, &warnings).await
         }
         (
@@ -132,7 +132,7 @@ async fn save_warnings(file: Option<&Path>, warnings: &[String]) -> Result<(), F
 }
 
 async fn list(store: &Store, options: Options) -> Result<(), Failure> {
-    let history = history(store, None).await?;
+    let history = history(store, None, Exit::Final).await?;
     let mut rows = Vec::new();
     for backups in history.all() {
         let spec = backups.spec()?;
@@ -166,8 +166,8 @@ async fn list(store: &Store, options: Options) -> Result<(), Failure> {
 }
 
 /// Returns the warnings.
-async fn verify(store: &Store, options: Options) -> Result<Vec<String>, Failure> {
-    let history = history(store, None).await?;
+async fn verify(store: &Store, is_recovery: bool, options: Options) -> Result<Vec<String>, Failure> {
+    let history = history(store, None, Exit::Final).await?;
     let mut failures = damaged_manifests(&history);
     for backups in history.all() {
         let what = describe(backups);
@@ -188,7 +188,11 @@ async fn verify(store: &Store, options: Options) -> Result<Vec<String>, Failure>
         }));
     }
     let mut warnings = Vec::new();
-    if let Err(Refusal::Several(candidates)) = history.choose(BackupSelector::default(), &BTreeMap::new()) {
+    let selector = BackupSelector {
+        is_recovery,
+        ..BackupSelector::default()
+    };
+    if let Err(Refusal::Several(candidates)) = history.choose(selector, &BTreeMap::new()) {
         warnings.push(format!(
             "unless `backup forget` removes what is not needed, a restore will say: {}",
             several(&candidates)
@@ -200,7 +204,7 @@ async fn verify(store: &Store, options: Options) -> Result<Vec<String>, Failure>
 }
 
 async fn forget(store: &Store, (name, incarnation): (&str, &str), options: Options) -> Result<(), Failure> {
-    let history = history(store, None).await?;
+    let history = history(store, None, Exit::Final).await?;
     let backups = history.find(name, incarnation).ok_or_else(|| {
         Failure::permanent(format!(
             "there is no backup of a stream {name} with this incarnation; `backup list` shows what can be restored"
@@ -280,13 +284,17 @@ fn cluster(connection: &Connection, options: Options) -> Result<Cluster, Failure
     })
 }
 
-async fn history(store: &Store, until: Option<Timestamp>) -> Result<History, Failure> {
+/// Reads all manifests. `if_empty` is the exit code for a store without a backup.
+async fn history(store: &Store, until: Option<Timestamp>, if_empty: Exit) -> Result<History, Failure> {
     let history = with_progress(store, "manifests", felix_backup::history(store, until)).await?;
     if history.all().is_empty() && history.damaged.is_empty() {
-        return Err(Failure::permanent(format!(
-            "{} has no backup of a stream; check its bucket and prefix",
-            store.location()
-        )));
+        return Err(Failure::new(
+            if_empty,
+            format!(
+                "{} has no backup of a stream; check its bucket and prefix",
+                store.location()
+            ),
+        ));
     }
     Ok(history)
 }

@@ -11,6 +11,7 @@ pub(crate) const HELP: &str = "Exit codes:
     2  The arguments are wrong
     3  It has failed, but may succeed later
     4  It is unknown whether records were stored, or whether a request was processed
+    5  restore --exclusive has read the store, and found no stream to restore
   130  It was interrupted";
 
 /// An exit code. [`HELP`] has the meanings.
@@ -21,6 +22,7 @@ pub(crate) enum Exit {
     Usage = 2,
     Retry = 3,
     Unknown = 4,
+    NoBackup = 5,
     Interrupted = 130,
 }
 
@@ -33,6 +35,7 @@ impl Exit {
             Self::Usage,
             Self::Retry,
             Self::Unknown,
+            Self::NoBackup,
             Self::Interrupted,
         ];
         all.into_iter().find(|exit| *exit as i32 == code)

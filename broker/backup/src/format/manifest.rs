@@ -56,6 +56,9 @@ pub(crate) struct Writer {
     pub(crate) others: BTreeMap<String, Timestamp>,
     /// The time of the last run that has found a new manifest of another writer.
     pub(crate) shared: Option<Timestamp>,
+    /// Whether other writers may have lines of backups that this one does not continue. The next run then checks that again.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) has_foreign_lines: bool,
 }
 
 /// One backup of one stream.
@@ -74,6 +77,8 @@ pub(crate) struct Entry {
     /// Set, though it may be empty, if Kafka's clients own the stream.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) topic_settings: Option<BTreeMap<String, String>>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) topic_replicas: Option<u8>,
     /// As the admin API shows them. The last one lacks cuts if the stream was growing during the run. See [`GROWTHS_IN_SPEC`].
     #[serde(skip)]
     pub(crate) growths: Vec<Growth>,

@@ -372,7 +372,7 @@ impl World {
         let shared = done
             .warnings
             .iter()
-            .filter(|warning| warning.contains("another cluster"));
+            .filter(|warning| warning.contains("another cluster writes"));
         self.counts.warnings_of_other_writers += shared.count();
         done
     }

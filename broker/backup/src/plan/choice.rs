@@ -19,6 +19,8 @@ pub struct BackupSelector<'a> {
     pub writer: Option<&'a str>,
     /// Only this incarnation of `stream`.
     pub incarnation: Option<&'a str>,
+    /// Whether a whole cluster waits for the restore. A stream that was deleted and created again then needs no choice.
+    pub is_recovery: bool,
 }
 
 /// What a restore has to do.
@@ -68,6 +70,7 @@ impl History {
                 Some(writer) => {
                     Vec::from_iter(streams.iter().copied().rfind(|stream| stream.writer == writer))
                 }
+                None if selector.is_recovery => self.candidates_of_recovery(&streams),
                 None => self.candidates(&streams, false),
             };
             let existing = present.get(name);
@@ -123,6 +126,19 @@ impl History {
             return Err(self.missing("a stream that was not deleted"));
         }
         Ok(choice)
+    }
+
+    /// The backups of other writers with records that a recovery would take, or would ask about.
+    pub(crate) fn foreign_lines(&self, own_writer: &str) -> Vec<&Backups> {
+        let mut foreign = Vec::new();
+        for streams in self.by_name().values() {
+            let candidates = self.candidates_of_recovery(streams);
+            if candidates.iter().any(|candidate| !candidate.is_deleted) {
+                foreign.extend(candidates);
+            }
+        }
+        foreign.retain(|backups| backups.writer != own_writer && self.has_had_records(backups));
+        foreign
     }
 
     fn choose_one(
@@ -200,6 +216,21 @@ impl History {
         if !candidates.iter().any(|stream| is_named || !stream.is_deleted) {
             let newest = empty.into_iter();
             candidates.extend(newest.max_by_key(|stream| (!stream.is_deleted, stream.order)));
+        }
+        candidates
+    }
+
+    /// The candidates without those that their own cluster has deleted and created again. A recovery brings back what the cluster had
+    /// last, and any team could otherwise keep it closed for all.
+    fn candidates_of_recovery<'a>(&self, streams: &[&'a Backups]) -> Vec<&'a Backups> {
+        let has_successor = |earlier: &Backups| {
+            streams
+                .iter()
+                .any(|later| later.writer == earlier.writer && later.order > earlier.order)
+        };
+        let mut candidates = self.candidates(streams, false);
+        if candidates.iter().any(|candidate| !candidate.is_deleted) {
+            candidates.retain(|candidate| !(candidate.is_deleted && has_successor(candidate)));
         }
         candidates
     }

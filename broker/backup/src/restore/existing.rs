@@ -6,7 +6,10 @@ use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{changes, checks_no_tokens, jobs, retention, shard::is_after, source::ShardSource, topic_note};
+use super::{
+    changes, checks_no_tokens, expiry::Expired, jobs, retention, shard::is_after, source::ShardSource,
+    topic_note,
+};
 use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
@@ -128,6 +131,11 @@ pub async fn earlier_notes(
         Err(Error::Damaged(_)) => without_jobs,
         read => read?,
     };
+    if let Ok(created_at) = stream.created_at.parse()
+        && let Some(expired) = Expired::check(&point, stream.spec.retention_age(), created_at)
+    {
+        expired.remove_records(&mut point);
+    }
     let is_open = checks_no_tokens(cluster).await?;
     let raised = retention::raised_bytes(store, &point).await?;
     let spec = json!(stream.spec);

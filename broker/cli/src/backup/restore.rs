@@ -16,7 +16,7 @@ use super::{cluster, conclude, counted, describe, history, open, save_warnings, 
 use crate::{
     command::{Options, backup::Restore},
     connection::Connection,
-    exit::Failure,
+    exit::{Exit, Failure},
     output,
     stop::Stop,
 };
@@ -53,7 +53,12 @@ pub(crate) async fn run(
 ) -> Result<(), Failure> {
     let store = open(url, options)?;
     let cluster = cluster(connection, options)?;
-    let history = stop.guard(history(&store, flags.until)).await?;
+    let if_empty = if is_recovery(&flags) {
+        Exit::NoBackup
+    } else {
+        Exit::Final
+    };
+    let history = stop.guard(history(&store, flags.until, if_empty)).await?;
     let mut findings = Findings::default();
     if let Some(what) = history.damaged.first() {
         if !flags.skip_damaged {
@@ -68,6 +73,7 @@ pub(crate) async fn run(
         .guard(choose(&cluster, &store, &history, &flags, &mut findings))
         .await?;
     let changes = RestoreOptions {
+        accepts_expired: is_recovery(&flags),
         name: flags.name,
         until: flags.until,
         class: flags.class,
@@ -94,6 +100,11 @@ pub(crate) async fn run(
     save_warnings(warnings_file, &findings.notes).await
 }
 
+/// Whether a new cluster waits for this restore before it serves.
+const fn is_recovery(flags: &Restore) -> bool {
+    flags.exclusive && flags.stream.is_none()
+}
+
 /// The streams to restore. An existing stream that has all records of its backup is no failure, so the command can be repeated.
 async fn choose<'a>(
     cluster: &Cluster,
@@ -106,6 +117,7 @@ async fn choose<'a>(
         stream: flags.stream.as_deref(),
         writer: flags.writer.as_deref(),
         incarnation: flags.incarnation.as_deref(),
+        is_recovery: is_recovery(flags),
     };
     let StreamList {
         streams, restoring, ..
@@ -114,10 +126,14 @@ async fn choose<'a>(
         .iter()
         .map(|stream| (stream.name.clone(), stream.incarnation.clone()))
         .collect();
+    let sees_all = flags.until.is_none() && flags.writer.is_none() && history.damaged.is_empty();
     let choice = history
         .choose(selector, &incarnations)
         .map_err(|refusal| match refusal {
             Refusal::Several(candidates) => Failure::permanent(several(&candidates)),
+            Refusal::Missing(message) if is_recovery(flags) && sees_all => {
+                Failure::new(Exit::NoBackup, message)
+            }
             Refusal::Missing(message) => Failure::permanent(message),
         })?;
     for note in choice.notes {

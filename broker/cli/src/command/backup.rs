@@ -42,6 +42,9 @@ pub(crate) enum Action {
     Verify {
         /// Where the backups are
         url: Location,
+        /// Warn only of the choices that `restore --exclusive` would ask for
+        #[arg(long, env = "FELIX_RESTORE_EXCLUSIVE", value_parser = BoolishValueParser::new())]
+        exclusive: bool,
     },
     /// Delete all backups of one stream
     Forget {
@@ -88,7 +91,7 @@ pub(crate) struct Restore {
     /// Succeed although an existing stream may lack records of its backup, as when it was restored from an earlier one
     #[arg(long, env = "FELIX_ALLOW_INCOMPLETE", value_parser = BoolishValueParser::new())]
     pub(crate) allow_incomplete: bool,
-    /// Fail if the cluster has a stream that was restored from another store, or from another writer than --writer
+    /// Recover a whole cluster: fail if it has a stream from another store or writer, restore expired backups as empty streams, and exit with 5 if there is no backup
     #[arg(long, env = "FELIX_RESTORE_EXCLUSIVE", value_parser = BoolishValueParser::new())]
     pub(crate) exclusive: bool,
 }

@@ -142,6 +142,12 @@ fn job(template: &Template, work: &Work, options: Options) -> Value {
     );
     let mut pod = template.pod.clone();
     pod["spec"]["containers"][0]["args"] = json!(arguments);
+    // The operator reports this verification, so it has to warn as the scheduled one does. An older `felix` would refuse the flag.
+    if matches!(work, Work::Verify(_))
+        && let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut()
+    {
+        variables.push(json!({ "name": "FELIX_RESTORE_EXCLUSIVE", "value": "true" }));
+    }
     json!({
         "apiVersion": "batch/v1",
         "kind": "Job",

@@ -115,7 +115,7 @@ impl Summary {
 fn worse(first: Failure, second: Failure) -> Failure {
     let rank = |failure: &Failure| match failure.exit {
         Exit::Unknown => 3,
-        Exit::Final | Exit::Usage => 2,
+        Exit::Final | Exit::Usage | Exit::NoBackup => 2,
         Exit::Retry => 1,
         Exit::Done | Exit::Interrupted => 0,
     };

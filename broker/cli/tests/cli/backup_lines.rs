@@ -4,12 +4,12 @@ use std::path::Path;
 
 use crate::{backup::Backups, support::Broker};
 
-async fn values(broker: &Broker, stream: &str) -> String {
+pub(crate) async fn values(broker: &Broker, stream: &str) -> String {
     let read = broker.felix(&format!("tail {stream} --exit")).ends(0).await;
     read.text.replace('\n', " ")
 }
 
-async fn without_streams() -> Broker {
+pub(crate) async fn without_streams() -> Broker {
     let broker = Broker::start().await;
     broker.felix("streams delete payments --yes").ends(0).await;
     broker

@@ -15,6 +15,9 @@ pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> impl IntoResp
         asked_bytes: buffer.asked,
         granted_bytes: buffer.granted,
     };
+    let streams = broker.catalogue.streams();
+    let storage = log_health::of_broker(streams);
+    let is_full = storage.as_ref().is_some_and(|storage| storage.full);
     let info = Json(BrokerInfo {
         cluster_id: broker.identity.cluster_id.clone(),
         broker_id: broker.identity.broker_id.clone(),
@@ -31,7 +34,8 @@ pub(super) async fn show(State(Api { broker, .. }): State<Api>) -> impl IntoResp
             receive: buffer(buffers.receive),
             send: buffer(buffers.send),
         },
-        storage: log_health::of_broker(broker.catalogue.streams()),
+        storage,
+        largest_stream: is_full.then(|| log_health::largest_stream(streams)).flatten(),
         finalized_release: Some(catalogue.finalized_release().to_string()),
         peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
         peers_over_udp: broker
