@@ -28,7 +28,8 @@ def replace_cluster(brokers: Brokers) -> None:
 
 @pytest.mark.long
 @pytest.mark.parametrize(
-    ("client", "lost"), [("aiokafka", "topic"), ("kafka-python", "topic"), ("java-4", "topic"), ("aiokafka", "cluster")]
+    ("client", "lost"),
+    [("aiokafka", "topic"), ("kafka-python", "topic"), ("java-4", "topic"), ("franz-go", "topic"), ("aiokafka", "cluster")],
 )
 def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, lost: str, tmp_path: Path) -> None:
     (tmp_path / "store").mkdir()
