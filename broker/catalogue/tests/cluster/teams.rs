@@ -167,6 +167,10 @@ fn more_brokers_and_larger_volumes_give_room_and_only_a_drain_overcommits() {
     assert!(!is_overcommitted(world));
     world.0.record_volume(2, 1200 * MIB);
     put(world, "a.0", sized("durable", 65)).unwrap();
+    for broker in [3, 4] {
+        world.start(broker);
+        world.0.record_volume(broker, 256 * MIB);
+    }
     world.0.set_draining(2, true).unwrap();
     world.run_until_stable();
     assert!(is_overcommitted(world));

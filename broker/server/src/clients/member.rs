@@ -17,7 +17,7 @@ use crate::{
     clients::{
         connections::Role,
         frames::ClientStream,
-        open::{Caller, Opened, open_shard},
+        open::{Caller, Opened, open_name, open_shard},
         subscribe::{Ending, end, no_permit},
     },
     context::BrokerContext,
@@ -62,7 +62,7 @@ async fn join_and_serve(
         Role::Subscribe,
     )
     .await?;
-    grant.bind_to_group(stream.name(), &request.group)?;
+    open_name(&grant, &stream, &shard, &request.group)?;
     grant.show(Detail::Member(request.group.clone()));
     let membership = tokio::select! {
         biased;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName};
+use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName, SubscriptionName};
 
 use crate::{
     auth::{
@@ -16,6 +16,7 @@ use crate::{
     shards::{
         lookup::find_shard,
         shard::ShardHandle,
+        size_limit::is_above_charge,
         streams::{KnownShards, Stream},
     },
 };
@@ -90,4 +91,25 @@ pub(crate) async fn open_shard(
         role_guard: caller.connection.begin(role),
         grant,
     })
+}
+
+/// Checks that a client may join a group or claim a named subscription. Both add a control batch to the shard's log.
+pub(crate) fn open_name(
+    grant: &Grant,
+    stream: &Stream,
+    shard: &ShardHandle,
+    name: &SubscriptionName,
+) -> Result<(), RequestError> {
+    grant.bind_to_group(stream.name(), name)?;
+    if shard
+        .disk_log()
+        .is_some_and(|log| is_above_charge(&stream.spec(), log.size()))
+    {
+        let message = format!(
+            "a log of stream {} is larger than its team is charged; raise its maxBytes or retention.bytes, or shorten its retention",
+            stream.name()
+        );
+        return Err(RequestError::new(ErrorCode::StorageFull, message));
+    }
+    Ok(())
 }

@@ -39,7 +39,7 @@ use crate::{
     clients::{
         connections::{ConnectionState, Role, RoleGuard},
         frames::{ClientStream, FrameError, FrameReader},
-        open::{Caller, Opened, open_shard},
+        open::{Caller, Opened, open_name, open_shard},
         refusal::{encode, refuse, write_frame},
     },
     cluster::upgrade_gate::Feature,
@@ -164,7 +164,7 @@ async fn open_and_serve(
     ))
     .await?;
     if let Some(named) = &named {
-        grant.bind_to_group(stream.name(), &named.name)?;
+        open_name(&grant, &stream, &shard, &named.name)?;
     }
     let (mut subscription, response) = Box::pin(open(
         context,

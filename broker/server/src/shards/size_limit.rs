@@ -59,6 +59,14 @@ pub(crate) fn pace_to_retention(
     }
 }
 
+/// Whether control batches have taken the log of a team's stream above its charge. Those are never refused, because retention and
+/// deletions need them. The oldest segment does not count, since it may date from a higher limit.
+pub(crate) fn is_above_charge(spec: &StreamSpec, size: LogSize) -> bool {
+    // A failover leaves the parts of an unfinished snapshot behind, just when all members join again.
+    let unfinished = spec.compaction.and(spec.max_bytes).unwrap_or(0);
+    spec.team.is_some() && size.later_bytes > spec.replica_charge().saturating_add(unfinished)
+}
+
 /// A new snapshot does not count while it is written, or publishers would be refused in each round.
 const fn used_bytes(size: LogSize) -> u64 {
     size.bytes - size.new_snapshot_bytes
@@ -120,6 +128,20 @@ mod tests {
             later_bytes: mib * MIB,
             ..LogSize::default()
         }
+    }
+
+    #[test]
+    fn only_the_log_of_a_team_can_be_above_its_charge() {
+        let mut spec = StreamSpec {
+            max_bytes: Some(64 * MIB),
+            ..StreamSpec::default()
+        };
+        assert!(!is_above_charge(&spec, size(97)));
+        spec.team = Some("shop".to_owned());
+        assert_eq!(
+            [96, 97].map(|log| is_above_charge(&spec, size(log))),
+            [false, true]
+        );
     }
 
     #[test]

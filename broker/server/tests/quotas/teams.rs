@@ -118,6 +118,16 @@ async fn no_reader_takes_the_groups_or_named_subscriptions_of_another_team() {
             );
         }
     }
+    let reports = client_as(&broker, "reports/app").await;
+    let error = within(reports.subscribe("shop.orders").group("workers").open())
+        .await
+        .unwrap_err();
+    assert!(
+        error
+            .to_string()
+            .contains("use a name that begins with `reports.`"),
+        "{error}"
+    );
     let client = client_as(&broker, "shop/app").await;
     let _early = within(client.subscribe("shop.orders").name("late.x").open())
         .await
