@@ -27,7 +27,8 @@ TOPICS: dict[str, tuple[int, dict[str, str]]] = {
     "_schemas": (1, {"cleanup.policy": "compact"}),
     "Audit_Log.v2": (1, {"retention.ms": "-1", "retention.bytes": "-1"}),
 }
-COMPACTED = ("customers", "_schemas")
+# MirrorMaker leaves these settings out by default.
+EXCLUDED = ("min.insync.replicas", "message.timestamp.type")
 RECORDS_PER_TOPIC = 600
 # The guide is written for a Kafka of three brokers or more.
 OWN_TOPICS = ("checkpoints.topic", "heartbeats.topic", "offset-syncs.topic", "config.storage", "offset.storage", "status.storage")
@@ -104,11 +105,17 @@ def stop_without_errors(mirror: Program) -> None:
     mirror.stop()
 
 
+def assert_settings_are_copied(target: Topics) -> None:
+    for topic, (_, config) in TOPICS.items():
+        copied = {name: value for name, value in config.items() if name not in EXCLUDED}
+        assert copied.items() <= target.config(topic).items(), topic
+
+
 def move_to_felix(mirror: Program, kafka: Topics, felix: Topics) -> tuple[int, int]:
     """Returns how many records were copied, and how many the group that lags reads again."""
     copied = wait_for_copy(mirror, kafka, felix, list(TOPICS))
-    assert felix.config("customers")["cleanup.policy"] == "compact"
-    assert felix.config("metrics")["retention.ms"] == TOPICS["metrics"][1]["retention.ms"]
+    assert_settings_are_copied(felix)
+    assert {felix.config(topic)["felix.class"] for topic in TOPICS} == {"quorum"}
 
     # Switch the consumers. One group has read everything, and the other lags.
     assert kafka.consume("billing", "orders")
@@ -146,14 +153,12 @@ def test_mirror_maker_moves_topics_and_groups_there_and_back(tmp_path: Path) -> 
             back = wait_for_copy(mirror, felix, kafka, list(TOPICS))
             wait_for_no_lag(mirror, kafka, "billing")
             stop_without_errors(mirror)
-        assert [kafka.config(topic)["cleanup.policy"] for topic in COMPACTED] == ["compact"] * len(COMPACTED)
-        for topic in ("metrics", "sessions", "Audit_Log.v2"):
-            assert kafka.config(topic)["retention.ms"] == TOPICS[topic][1]["retention.ms"], topic
+        assert_settings_are_copied(kafka)
         returned = orders("returned")
         kafka.write("orders", returned)
         assert kafka.consume("billing", "orders") == returned
     print(
-        f"\nMirrorMaker: {len(TOPICS)} topics, {there} equal records to Felix and {back} back, compacted topics still compacted; "
+        f"\nMirrorMaker: {len(TOPICS)} topics, {there} equal records to Felix and {back} back, with their settings; "
         f"a group without lag repeats 0 records either way, one that lags skips 0 and repeats {repeated}"
     )
 

@@ -76,6 +76,13 @@ class Brokers:
         command: Command = ["env", *(f"--unset={name}" for name in os.environ if name.startswith("FELIX_")), self._program]
         self.processes[number] = self._running[number].enter_context(started([*command, *flags, *self._flags], log, log))
 
+    def upgrade(self, program: Path) -> None:
+        """Restarts one broker at a time with this program."""
+        self._program = program
+        for number in self.numbers:
+            self.start(number)
+            self.wait_until_serving()
+
     def kill(self, number: int) -> None:
         self._running[number].close()
 

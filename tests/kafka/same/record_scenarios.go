@@ -183,7 +183,10 @@ var recordScenarios = []scenario{
 	}},
 	{"unknown-producer", func(s *scene) {
 		s.write("a")
-		s.see("begins at 5", s.idempotentProducer()(0, 5, "b").error)
+		send := s.idempotentProducer()
+		// A quorum shard takes only the retry, so that it overtakes no earlier batch.
+		send(0, 5, "b")
+		s.see("begins at 5, and retries", send(0, 5, "b"))
 	}},
 	{"epochs", func(s *scene) {
 		send := s.idempotentProducer()

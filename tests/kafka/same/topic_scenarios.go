@@ -25,6 +25,7 @@ var topicScenarios = []scenario{
 			"retention.ms=-1 segment.bytes=52428800",
 			"retention.ms=1000",
 			"compression.type=zstd",
+			"cleanup.policy=delete retention.bytes=-1 min.insync.replicas=1 max.message.bytes=9000000",
 			"message.timestamp.type=LogAppendTime",
 			"retention.ms=soon",
 		} {
@@ -75,6 +76,24 @@ var topicScenarios = []scenario{
 		s.see("more", grow(s.name, 3))
 		s.see("an unknown topic", grow(s.unknownTopic().topic, 3))
 	}},
+	{"reassignments", func(s *scene) {
+		reassign := func(p partition, replicas []int32) code {
+			request := kmsg.NewPtrAlterPartitionAssignmentsRequest()
+			partitions := []kmsg.AlterPartitionAssignmentsRequestTopicPartition{{Partition: p.index, Replicas: replicas}}
+			request.Topics = []kmsg.AlterPartitionAssignmentsRequestTopic{{Topic: p.topic, Partitions: partitions}}
+			return code(ask[*kmsg.AlterPartitionAssignmentsResponse](s.seed, request).Topics[0].Partitions[0].ErrorCode)
+		}
+		replicas := s.metadata(s.seed, s.name).Topics[0].Partitions[0].Replicas
+		s.see("the same replicas", reassign(s.first(), replicas))
+		s.see("cancel", reassign(s.first(), nil))
+		s.see("no replicas", reassign(s.first(), []int32{}))
+		s.see("a broker twice", reassign(s.first(), []int32{replicas[0], replicas[0]}))
+		s.see("an unknown broker", reassign(s.first(), []int32{77}))
+		s.see("an unknown partition", reassign(s.unknownPartition(), replicas))
+		s.see("an unknown topic", reassign(s.unknownTopic(), replicas))
+		listed := ask[*kmsg.ListPartitionReassignmentsResponse](s.seed, kmsg.NewPtrListPartitionReassignmentsRequest())
+		s.see("list", code(listed.ErrorCode), len(listed.Topics))
+	}},
 	{"deleting-records", func(s *scene) {
 		s.write("a", "b", "c")
 		s.write("d")
@@ -122,13 +141,13 @@ func (s *scene) alter(request *kmsg.IncrementalAlterConfigsRequest) code {
 	return code(ask[*kmsg.IncrementalAlterConfigsResponse](s.seed, request).Resources[0].ErrorCode)
 }
 
-// settings returns those that MirrorMaker would copy.
+// settings returns the topic's own.
 func (s *scene) settings(topic string) string {
 	resources := []kmsg.DescribeConfigsRequestResource{{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: topic}}
 	response := ask[*kmsg.DescribeConfigsResponse](s.seed, &kmsg.DescribeConfigsRequest{Resources: resources})
 	var own []string
 	for _, config := range response.Resources[0].Configs {
-		if config.Source == kmsg.ConfigSourceDynamicTopicConfig && !config.ReadOnly {
+		if config.Source == kmsg.ConfigSourceDynamicTopicConfig {
 			own = append(own, config.Name+"="+*config.Value)
 		}
 	}

@@ -140,6 +140,28 @@ async fn a_topic_of_kafkas_clients_is_theirs_again_and_its_copy_is_not() {
 }
 
 #[tokio::test]
+async fn a_topic_comes_back_as_it_was_declared() {
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-declared-topic");
+    let sample = sample.canonicalize().unwrap();
+    let first = Broker::start().await;
+    run(
+        &first,
+        &format!("restore file://{} --class durable", sample.display()),
+    )
+    .await;
+    let backups = Backups::new();
+    backups.run(&first, "backup URL", 0).await;
+    let second = Broker::start().await;
+    backups.run(&second, "restore URL logs", 0).await;
+    let topic = &run(&second, "streams logs --json").await.json()[0];
+    assert_eq!(topic["topicReplicas"], 2);
+    assert_eq!(
+        topic["topicSettings"],
+        json!({"cleanup.policy": "delete", "compression.type": "gzip", "min.cleanable.dirty.ratio": "0.10", "retention.ms": "-1"})
+    );
+}
+
+#[tokio::test]
 async fn each_restore_says_that_held_formats_have_cost_a_topic_its_owner() {
     let mut config = EmbeddedConfig::default();
     config.settings.hold_formats_at = Some("0.4.0".parse().unwrap());

@@ -17,6 +17,7 @@ use crate::{
     service::{
         log_health,
         streams::{self, NewStream, PutMode, Unowned, revision},
+        topics,
     },
 };
 
@@ -197,7 +198,7 @@ fn describe(
             .team
             .is_some()
             .then(|| describe_resources(entry.spec.charge())),
-        topic_settings: crate::service::topics::updated(entry),
+        topic_settings: topics::updated(entry),
         topic_replicas: entry.topic_replicas,
         storage: entry
             .spec
