@@ -89,6 +89,8 @@ struct Shared {
     is_maintenance_queued: bool,
     /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
     unsaved_for: Option<u32>,
+    /// The size of the last summary for the state file.
+    summary_bytes: usize,
     /// What the next maintenance writes to the state file.
     to_save: Option<StateFile>,
     /// The state file covers the batches below this offset.
@@ -208,6 +210,7 @@ impl ShardLog {
             write_slot_requested_at: None,
             is_maintenance_queued: false,
             unsaved_for: None,
+            summary_bytes: 0,
             to_save: None,
             saved_to: Offset::ZERO,
         };

@@ -9,8 +9,12 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+use tokio::{sync::Mutex, task::spawn_blocking};
 
 use crate::admin::metrics::MetricsSource;
+
+/// Scrapes take turns, which bounds their threads and memory.
+static RENDERING: Mutex<()> = Mutex::const_new(());
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
@@ -40,5 +44,14 @@ async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
 
 async fn metrics(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
     let bounds = source.kafka.bounds_of_peers(None).await;
-    ([(header::CONTENT_TYPE, OPENMETRICS)], source.render(bounds))
+    let turn = RENDERING.lock().await;
+    // It reads all offsets of Kafka's groups, which must not hold up probes and the other tasks of this thread.
+    let rendered = spawn_blocking(move || {
+        let _turn = turn;
+        source.render(bounds)
+    });
+    match rendered.await {
+        Ok(text) => Ok(([(header::CONTENT_TYPE, OPENMETRICS)], text)),
+        Err(_) => Err(StatusCode::SERVICE_UNAVAILABLE),
+    }
 }

@@ -15,7 +15,7 @@ use std::{sync::Arc, time::Duration};
 use arc_swap::ArcSwapOption;
 use felix_kafka::ErrorCode;
 use felix_wire::ShardId;
-use tokio::time::sleep;
+use tokio::{task::spawn_blocking, time::sleep};
 
 use crate::{
     context::BrokerContext,
@@ -54,7 +54,7 @@ impl Coordinator {
             .is_ok()
         {
             if let Some((stream, shard)) = self.led_here() {
-                self.serve(&stream, shard).await;
+                self.serve(stream, shard).await;
             }
             sleep(TICK).await;
         }
@@ -77,14 +77,17 @@ impl Coordinator {
     }
 
     /// Coordinates the groups for as long as this broker leads their shard. It returns early if the groups cannot be loaded yet.
-    async fn serve(&self, stream: &Stream, shard: Arc<ShardHandle>) {
-        if let Err(error) = growth::import(self, stream, &shard).await {
+    async fn serve(&self, stream: Arc<Stream>, shard: Arc<ShardHandle>) {
+        if let Err(error) = growth::import(self, &stream, &shard).await {
             return tracing::debug!(
                 error.message,
                 "Kafka's groups are not copied to their quorum stream yet"
             );
         }
-        let Ok(loaded) = LoadedGroups::load(&self.context, stream, shard) else {
+        // A large table would hold up the other tasks of this thread for so long that the shard gets another leader.
+        let context = Arc::clone(&self.context);
+        let Ok(Ok(loaded)) = spawn_blocking(move || LoadedGroups::load(&context, &stream, shard)).await
+        else {
             return;
         };
         let loaded = Arc::new(loaded);

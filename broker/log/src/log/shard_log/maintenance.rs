@@ -17,9 +17,13 @@ use crate::{
     },
 };
 
+/// An idle log waits one more tick for each of these in its summary, before it writes its state file. Otherwise each rare commit of a
+/// Kafka group would rewrite the offsets of all groups.
+const SUMMARY_BYTES_PER_TICK: usize = 1 << 20;
+
 impl ShardLog {
     /// Requests the work that has become due with time. Returns for how many whole ticks the log has been idle with an outdated
-    /// state file.
+    /// state file, beyond the delay for a large one.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
         if self.shared().state == ShardState::Open {
             self.tick_snapshot();
@@ -41,6 +45,7 @@ impl ShardLog {
             .unsaved_for
             .as_mut()
             .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
+        let delay = u32::try_from(shared.summary_bytes / SUMMARY_BYTES_PER_TICK).unwrap_or(u32::MAX);
         let closes = shared.segments.is_close_due(&shared.retention, now);
         shared.inbox.tasks.close_segment |= closes;
         shared.inbox.tasks.trim |= shared.spares.is_trim_due(now);
@@ -54,7 +59,7 @@ impl ShardLog {
         if is_unfinished || is_due {
             self.request_maintenance();
         }
-        quiet_for
+        quiet_for.saturating_sub(delay)
     }
 
     /// Requests that the state file of an idle log is written.

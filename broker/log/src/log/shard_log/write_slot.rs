@@ -315,6 +315,7 @@ impl WriteSlot<'_> {
             }
             let summary = listener.summary();
             let mut shared = self.log.shared();
+            shared.summary_bytes = summary.len();
             shared.to_save = Some(shared.segments.state(summary));
             shared.unsaved_for = None;
         });

@@ -105,7 +105,11 @@ impl Coordinator {
                 }
                 parts
             })?;
-            let offsets = loaded.offsets(&Key::of_group(&group_id))?;
+            let prefix = stream.map_or_else(
+                || Key::of_group(&group_id),
+                |topic| Key::of_topic(&group_id, topic),
+            );
+            let offsets = loaded.offsets(&prefix)?;
             for (topic, partition, committed) in offsets.into_iter().filter(|(topic, ..)| is_shown(topic)) {
                 let shard = partition.cast_unsigned() as usize;
                 let known = bounds.get(&(&*topic, shard)).copied();
