@@ -50,7 +50,7 @@ pub struct DescribedConsumer {
     pub topic_names: Vec<String>,
     /// Its regular expression; empty for none.
     pub pattern: String,
-    /// The partitions that it may read.
+    /// The partitions that it may read, or has yet to give up.
     pub assignment: Vec<(TopicId, Topic<i32>)>,
     /// The partitions that it will have when the rebalance is over.
     pub target: Vec<(TopicId, Topic<i32>)>,

@@ -51,10 +51,7 @@ impl ConsumerGroup {
                 client_host: profile.client_host.clone(),
                 topic_names: profile.topic_names.iter().cloned().collect(),
                 pattern: profile.pattern.clone(),
-                assignment: by_topic(member.assigned.keys())
-                    .into_iter()
-                    .filter_map(named)
-                    .collect(),
+                assignment: by_topic(member.held()).into_iter().filter_map(named).collect(),
                 target: by_topic(&member.target).into_iter().filter_map(named).collect(),
             }
         });

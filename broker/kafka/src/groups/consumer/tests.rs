@@ -345,7 +345,7 @@ fn the_first_format_opens() {
         ),
         (Some("pod-0"), "ord.*", 1)
     );
-    assert_eq!(first.assignment[0].1.partitions, [2, 3]);
+    assert_eq!(first.assignment[0].1.partitions, [2, 3, 0, 1]);
     assert_eq!(second.topic_names, ["orders"]);
     assert_eq!(world.group().held.len(), 4);
     for (id, member) in &world.group().members {
