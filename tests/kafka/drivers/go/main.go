@@ -31,6 +31,10 @@ type client interface {
 }
 
 func main() {
+	if os.Args[1] == "member" {
+		runMember(os.Args[2:])
+		return
+	}
 	name, mode := os.Args[1], os.Args[2]
 	to := target{strings.Split(os.Args[3], ","), nil, os.Args[5], os.Args[6], mode == "keyed", os.Getenv("KAFKA_COMPRESSION")}
 	if ca := os.Args[4]; ca != "" {
