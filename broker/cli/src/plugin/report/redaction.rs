@@ -10,7 +10,15 @@ const REDACTED: &str = "REDACTED";
 /// Shorter values, such as `true`, would match unrelated text.
 const MIN_SEARCHED_BYTES: usize = 8;
 /// The variables that the operator and the chart set. They name the files of credentials, and never hold one.
-const OWN_VARIABLES: [&str; 2] = ["FELIX_", "OPTIONAL_FELIX_"];
+const OWN_VARIABLES: [&str; 7] = [
+    "FELIX_",
+    "OPTIONAL_FELIX_",
+    "BUSY_POLL_FELIX_",
+    "EXTRA_FELIX_",
+    "HOLD_FELIX_",
+    "KAFKA_FELIX_",
+    "SSL_CERT_",
+];
 const HARMLESS_ANNOTATIONS: [&str; 3] = ["felix.dev/", "pv.kubernetes.io/", "volume.kubernetes.io/"];
 /// An object store's error may quote the request. A credential follows each of these texts, in any case of letters.
 const MARKERS: [&str; 9] = [

@@ -186,7 +186,9 @@ impl Diagnosis {
         for condition in conditions {
             let [kind, status, reason] = ["type", "status", "reason"].map(|field| text(&condition[field]));
             let is_problem = match (kind, status, reason) {
-                ("Ready", "True", _) | ("Progressing", _, "Settled") | ("Recovered", _, "Skipped") => {
+                ("Ready", "True", _)
+                | ("Progressing", _, "Settled")
+                | (_, "Unknown", "Skipped" | "NotVerifiedYet") => {
                     continue;
                 }
                 ("Ready", _, _) if text(&condition["message"]).contains(BORROWED_REASON) => continue,
@@ -206,6 +208,9 @@ impl Diagnosis {
             };
             self.add(Entry::of(condition), is_problem);
         }
+        // If Ready is still listed, it has a cause of its own, such as a pod that cannot start.
+        self.problems
+            .sort_by_key(|entry| entry.condition.as_ref().map(|kind| kind != "Ready"));
         if !unknown.is_empty() {
             self.notes.push(Entry::new("Unknown", unknown.join(", ")));
         }
@@ -289,6 +294,11 @@ mod tests {
         let expected = "Problems:\n- DiskFull (StorageWritable): free space\n\n\
                         Notes:\n- Unlimited (RetentionFits): no limit\n- Restarting (Progressing): 0 of 3 restarted\n";
         assert_eq!(screen(&conditions), expected);
+        let without_pod = [
+            ["StorageBound", "False", "Pending", "no volume"],
+            ["Ready", "False", "NoPod", "a quota"],
+        ];
+        assert!(screen(&without_pod).starts_with("Problems:\n- NoPod"));
     }
 
     #[test]
