@@ -1,4 +1,4 @@
-"""Checks of the brokers' processes, memory and disk against the sizing in docs/src/sizing.md."""
+"""Checks of the brokers' processes, memory and disk against the sizing in docs/src/sizing.md and storage.md."""
 
 import re
 import time

@@ -118,6 +118,56 @@ fn the_manual_shows_the_first_program() {
     );
 }
 
+#[test]
+fn the_manual_shows_the_manifest_for_production() {
+    let page = fs::read_to_string(root().join("docs/src/operations.md")).unwrap();
+    let example = fs::read_to_string(root().join("examples/production.yaml")).unwrap();
+    let (_heading, manifest) = example.split_once('\n').unwrap();
+    assert!(
+        page.contains(manifest),
+        "copy examples/production.yaml to docs/src/operations.md"
+    );
+}
+
+#[test]
+fn the_places_that_released_programs_name_exist() {
+    for (page, words) in [
+        ("cluster.md", "## Several brokers\n"),
+        ("operations.md", "## Lost volumes\n"),
+        ("recover.md", "# Recovery\n"),
+        ("recover.md", "[Lost volumes]"),
+        ("recover.md", "[Two of three volumes]"),
+        ("recovery.md", "## Lost volumes\n"),
+        ("recovery.md", "## Two of three volumes\n"),
+    ] {
+        let text = fs::read_to_string(root().join("docs/src").join(page)).unwrap();
+        assert!(text.contains(words), "{page} lacks {words:?}");
+    }
+}
+
+#[test]
+fn the_list_of_conditions_has_all_that_the_definitions_name() {
+    let resources = fs::read_to_string(root().join("docs/src/resources.md")).unwrap();
+    let list = fs::read_to_string(root().join("docs/src/conditions.md")).unwrap();
+    let rows = resources
+        .lines()
+        .filter(|line| line.starts_with("| `conditions`"));
+    let words = rows.flat_map(|row| row.split([' ', ',', '.', ';']));
+    let is_condition = |word: &&str| {
+        word.starts_with(char::is_uppercase)
+            && word[1..].contains(char::is_uppercase)
+            && !word.starts_with("Felix")
+    };
+    let named = Vec::from_iter(words.filter(is_condition));
+    assert!(named.len() > 20, "only {named:?} were found");
+    for name in named {
+        assert!(
+            list.contains(&format!("`{name}`")),
+            "add {name} to docs/src/conditions.md"
+        );
+    }
+}
+
 /// The YAML blocks of a page, and the examples that it applies, in their order.
 fn manifests(page: &str) -> Result<Vec<String>> {
     let mut found = Vec::new();

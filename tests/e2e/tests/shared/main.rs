@@ -23,6 +23,7 @@ mod more_shards;
 mod on_call;
 mod outside;
 mod own_certificate;
+mod production;
 mod refusals;
 mod replaced;
 mod rollout;

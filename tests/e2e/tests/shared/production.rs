@@ -48,6 +48,8 @@ async fn kubectl(space: &Space, line: &str) -> Result<String> {
 }
 
 async fn install(space: &Space, store: &ObjectStore) -> Result<()> {
+    // The quota of a scenario is too small for brokers of this size.
+    kubectl(space, "delete resourcequota quota").await?;
     space.install_operator(&[]).await?;
     let chart = chart_dir().display().to_string();
     let values = format!("--values={chart}/../../examples/production-values.yaml");
