@@ -56,6 +56,7 @@ jobs:
       - uses: actions/checkout@v6
         with:
           persist-credentials: false
+      - run: rustup component add llvm-tools
       - run: dev/release build out/release
       - uses: actions/upload-artifact@v6
         with:
