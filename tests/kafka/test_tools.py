@@ -89,6 +89,9 @@ def test_console_clients_offsets_and_groups(brokers: Brokers, topic: str, tools:
     assert len(ends) == SHARDS
     assert commits() == {partition: (end, "0") for partition, end in ends.items()}
     assert topic in groups("--list").split()
+    assert re.search(rf"{topic}\s+Classic\s+Empty", groups("--list --state Empty --type"))
+    newest = offsets("max-timestamp")
+    assert all(int(newest[partition]) < int(end) for partition, end in ends.items())
 
     groups(f"--reset-offsets --group {topic} --topic {topic} --to-earliest --execute")
     assert {partition: offset for partition, (offset, _) in commits().items()} == offsets("earliest")

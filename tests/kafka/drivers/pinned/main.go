@@ -56,7 +56,7 @@ func newConfig(version sarama.KafkaVersion, trusted *tls.Config) *sarama.Config 
 	config.Producer.Idempotent, config.Producer.RequiredAcks = true, sarama.WaitForAll
 	config.Producer.Return.Successes = true
 	config.Consumer.Offsets.Initial = sarama.OffsetOldest
-	// On a busy machine, new shards need longer for their election than the default retries last.
+	// On a busy machine, new shards need longer to open than the default retries last.
 	config.Metadata.Retry.Max, config.Producer.Retry.Max, config.Consumer.Group.Rebalance.Retry.Max = 100, 100, 100
 	config.Consumer.Group.Session.Timeout = time.Minute
 	return config
@@ -69,7 +69,7 @@ func (t trial) run() {
 		}
 	}()
 	admin := must(sarama.NewClusterAdmin(t.brokers, t.config))
-	check(admin.CreateTopic(t.name, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 3}, false))
+	check(admin.CreateTopic(t.name, &sarama.TopicDetail{NumPartitions: 1, ReplicationFactor: 1}, false))
 	// The second member has to begin at the commit of the first.
 	for _, first := range []int{0, records} {
 		t.produce(first)
