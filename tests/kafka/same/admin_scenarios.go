@@ -41,6 +41,7 @@ var adminScenarios = []scenario{
 		m.commit(1)
 		remove := func() code {
 			request := &kmsg.DeleteTopicsRequest{TopicNames: []string{s.name}, TimeoutMillis: 30_000}
+			request.Topics = []kmsg.DeleteTopicsRequestTopic{{Topic: &s.name}}
 			return code(ask[*kmsg.DeleteTopicsResponse](s.seed, request).Topics[0].ErrorCode)
 		}
 		s.see("delete", remove())
@@ -73,11 +74,10 @@ var adminScenarios = []scenario{
 	}},
 	{"transactions", func(s *scene) {
 		s.see("coordinator", settled(func() int16 {
-			request := &kmsg.FindCoordinatorRequest{CoordinatorKey: s.name, CoordinatorType: 1}
-			return ask[*kmsg.FindCoordinatorResponse](s.seed, request).ErrorCode
+			return s.coordinator(1).ErrorCode
 		}))
 		s.see("producer id", settled(func() int16 {
-			request := &kmsg.InitProducerIDRequest{TransactionalID: &s.name, TransactionTimeoutMillis: 60_000}
+			request := &kmsg.InitProducerIDRequest{TransactionalID: &s.name, TransactionTimeoutMillis: 60_000, ProducerID: -1, ProducerEpoch: -1}
 			return ask[*kmsg.InitProducerIDResponse](s.seed, request).ErrorCode
 		}))
 	}},

@@ -98,6 +98,27 @@ func newestVersions(address string) versions {
 	return newest
 }
 
+// withoutTaggedFields lowers each version to the last one that is not flexible, which older clients send.
+func withoutTaggedFields(newest versions) versions {
+	older := versions{}
+	for key, version := range newest {
+		request := kmsg.RequestForKey(key)
+		request.SetVersion(version)
+		for request.IsFlexible() && request.GetVersion() > 0 {
+			request.SetVersion(request.GetVersion() - 1)
+		}
+		older[key] = request.GetVersion()
+	}
+	return older
+}
+
+func text(nullable *string) string {
+	if nullable == nil {
+		return "null"
+	}
+	return *nullable
+}
+
 // code is an error code that prints as its name.
 type code int16
 

@@ -31,25 +31,30 @@ var differences = []difference{
 	{"timestamps: tomorrow", "INVALID_TIMESTAMP", none, onTimestamps},
 
 	{"old-repeated-sequence: before them", "OUT_OF_ORDER_SEQUENCE_NUMBER", "offset 1", "beyond the last five batches"},
-	{"unknown-producer: begins at 5", none, "UNKNOWN_PRODUCER_ID", onSequences},
 	{"epochs: a new one that does not begin at 0", "OUT_OF_ORDER_SEQUENCE_NUMBER", "UNKNOWN_PRODUCER_ID", onSequences},
 
 	{"rebalance-in-progress: preparing", preparing + "[same '' 0 same '0' 0]", preparing + "[same '' 0 same '' 0]", onRebalances},
 	{"rebalance-in-progress: completing", completing + "[same '' 0 same '0' 0]", completing + "[same '' 0 same '' 0]", onRebalances},
-	{"advertised-apis: ConsumerGroupHeartbeat", "true", "false", "Leave `group.protocol` at `classic`"},
+	{"both-protocols: join", "MEMBER_ID_REQUIRED", "COORDINATOR_LOAD_IN_PROGRESS", "A group has members of one protocol at a time"},
+	{"consumer-of-unknown-group: heartbeat", "GROUP_ID_NOT_FOUND", "UNKNOWN_MEMBER_ID", "A member whose group is gone gets `UNKNOWN_MEMBER_ID`"},
 
 	{"invalid-topic: produce", unknownTopic, invalidTopic, onNames},
 	{"invalid-topic: fetch", unknownTopic, invalidTopic, onNames},
 	{"invalid-topic: list offsets", unknownTopic, invalidTopic, onNames},
 
-	{"settings-of-tools: retention.ms=1000", "[retention.ms=1000]", "[retention.ms=60000]", "to at least one minute"},
-	{"settings-of-tools: compression.type=zstd", "[compression.type=zstd]", "[]", "reports `producer` or `uncompressed`, as a setting of the broker"},
 	{"settings-of-tools: " + appendTime, "[" + appendTime + "]", "INVALID_CONFIG", "`" + appendTime + "`"},
 	{"changing-settings: compact afterwards", none, "INVALID_CONFIG", "Whether a stream is compacted cannot change"},
+
+	{"unserved-requests: quotas", none, "UNSUPPORTED_VERSION", "Such a request gets `UNSUPPORTED_VERSION`"},
 
 	{"transactions: coordinator", none, noTransaction, onTransactions},
 	{"transactions: producer id", none, noTransaction, onTransactions},
 	{"advertised-apis: AddPartitionsToTxn", "true", "false", onTransactions},
 	{"advertised-apis: EndTxn", "true", "false", onTransactions},
-	{"advertised-apis: ShareFetch", "true", "false", "| share groups, `group.protocol=consumer` | not supported"},
+	{"advertised-apis: ShareFetch", "true", "false", "| share groups, `group.protocol=streams` | not supported"},
+}
+
+// These steps differ only in the newest versions.
+var newestDifferences = []difference{
+	{"unknown-group: its commit", "GROUP_ID_NOT_FOUND", "ILLEGAL_GENERATION", "Its commit gets `ILLEGAL_GENERATION`"},
 }

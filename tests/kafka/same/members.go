@@ -19,14 +19,25 @@ type member struct {
 	generation int32
 	kind       string
 	protocols  []string
+	protocol   string // the one that the group has chosen
 	sessionMs  int32
+}
+
+// coordinator asks for that of the scene's group, or with kind 1 for that of its transactions.
+func (s *scene) coordinator(kind int8) kmsg.FindCoordinatorResponseCoordinator {
+	request := &kmsg.FindCoordinatorRequest{CoordinatorKey: s.name, CoordinatorKeys: []string{s.name}, CoordinatorType: kind}
+	found := ask[*kmsg.FindCoordinatorResponse](s.seed, request)
+	if found.Version >= 4 {
+		return found.Coordinators[0]
+	}
+	return kmsg.FindCoordinatorResponseCoordinator{ErrorCode: found.ErrorCode, Host: found.Host, Port: found.Port}
 }
 
 // newMember has not joined yet. The coordinator has loaded its group.
 func (s *scene) newMember() *member {
-	var found *kmsg.FindCoordinatorResponse
+	var found kmsg.FindCoordinatorResponseCoordinator
 	waitFor("a coordinator", func() bool {
-		found = ask[*kmsg.FindCoordinatorResponse](s.seed, &kmsg.FindCoordinatorRequest{CoordinatorKey: s.name})
+		found = s.coordinator(0)
 		return found.ErrorCode == 0
 	})
 	m := &member{connection: s.connect(found.Host, found.Port), group: s.name, generation: -1}
@@ -69,14 +80,16 @@ func (m *member) join() func() string {
 		if joined.ErrorCode != 0 {
 			return code(joined.ErrorCode).String()
 		}
-		m.id, m.generation = joined.MemberID, joined.Generation
-		return fmt.Sprintf("generation %d, %s, leads %t, sees %d", m.generation, *joined.Protocol, joined.LeaderID == m.id, len(joined.Members))
+		m.id, m.generation, m.protocol = joined.MemberID, joined.Generation, *joined.Protocol
+		return fmt.Sprintf("generation %d, %s %s, leads %t, sees %d, skips %t",
+			m.generation, text(joined.ProtocolType), *joined.Protocol, joined.LeaderID == m.id, len(joined.Members), joined.SkipAssignment)
 	}
 }
 
 // sync assigns each of these members its place among them.
 func (m *member) sync(members ...*member) func() string {
 	request := &kmsg.SyncGroupRequest{Group: m.group, Generation: m.generation, MemberID: m.id, InstanceID: m.instance}
+	request.ProtocolType, request.Protocol = &m.kind, &m.protocol
 	for i, each := range members {
 		assignment := kmsg.SyncGroupRequestGroupAssignment{MemberID: each.id, MemberAssignment: fmt.Append(nil, i)}
 		request.GroupAssignment = append(request.GroupAssignment, assignment)
@@ -113,8 +126,25 @@ func (m *member) commitTo(p partition, offset int64, metadata *string) code {
 
 func (m *member) commit(offset int64) code { return m.commitTo(partition{m.group, 0}, offset, nil) }
 
+// offsets returns the response in the shape of the versions that have one group.
 func (m *member) offsets(topics []kmsg.OffsetFetchRequestTopic) *kmsg.OffsetFetchResponse {
-	return ask[*kmsg.OffsetFetchResponse](m.connection, &kmsg.OffsetFetchRequest{Group: m.group, Topics: topics})
+	asked := kmsg.OffsetFetchRequestGroup{Group: m.group, MemberEpoch: -1}
+	for _, topic := range topics {
+		asked.Topics = append(asked.Topics, kmsg.OffsetFetchRequestGroupTopic{Topic: topic.Topic, Partitions: topic.Partitions})
+	}
+	request := &kmsg.OffsetFetchRequest{Group: m.group, Topics: topics, Groups: []kmsg.OffsetFetchRequestGroup{asked}}
+	response := ask[*kmsg.OffsetFetchResponse](m.connection, request)
+	for _, group := range response.Groups {
+		response.ErrorCode = group.ErrorCode
+		for _, topic := range group.Topics {
+			converted := kmsg.OffsetFetchResponseTopic{Topic: topic.Topic}
+			for _, p := range topic.Partitions {
+				converted.Partitions = append(converted.Partitions, kmsg.OffsetFetchResponseTopicPartition(p))
+			}
+			response.Topics = append(response.Topics, converted)
+		}
+	}
+	return response
 }
 
 // committed asks for all offsets of the group if it gets no partition.
@@ -154,11 +184,13 @@ func (m *member) waitForState(state string) {
 	waitFor(state, func() bool { return m.described().State == state })
 }
 
-// listed returns the protocol type under which the group is listed.
-func (m *member) listed() (kinds []string) {
-	for _, group := range ask[*kmsg.ListGroupsResponse](m.connection, kmsg.NewPtrListGroupsRequest()).Groups {
+// listed returns the protocol type, the state and the type with which the group is listed.
+func (m *member) listed() []string { return m.listedBy(kmsg.ListGroupsRequest{}) }
+
+func (m *member) listedBy(filters kmsg.ListGroupsRequest) (kinds []string) {
+	for _, group := range ask[*kmsg.ListGroupsResponse](m.connection, &filters).Groups {
 		if group.Group == m.group {
-			kinds = append(kinds, "'"+group.ProtocolType+"'")
+			kinds = append(kinds, "'"+group.ProtocolType+"'", group.GroupState, group.GroupType)
 		}
 	}
 	return kinds
