@@ -35,7 +35,7 @@ use crate::{
 };
 
 /// Maximum number of immediate retries after a version conflict with changes of other streams.
-const MAX_CONFLICTS: usize = 16;
+pub(super) const MAX_CONFLICTS: usize = 16;
 
 /// Reconciles FelixStreams.
 pub(crate) struct StreamReconciler {

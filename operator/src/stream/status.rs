@@ -166,7 +166,7 @@ impl Outcome {
                 "Ready",
                 "NoOperator",
                 format!(
-                    "no operator serves this namespace with FelixCluster {} of namespace {}. If the cluster is elsewhere, delete this \
+                    "no operator has taken this FelixStream, which names FelixCluster {} in namespace {}. If that is wrong, delete this \
                      FelixStream and create it again with the right spec.clusterRef.namespace. Otherwise check that the operator runs, \
                      and the chart's watchNamespaces and teams.clusters",
                     stream.spec.cluster_ref.name,

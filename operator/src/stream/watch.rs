@@ -14,7 +14,11 @@ use kube::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{controller::StreamReconciler, deletion, responsibility::StreamsOfTarget};
+use super::{
+    controller::{MAX_CONFLICTS, StreamReconciler},
+    deletion,
+    responsibility::StreamsOfTarget,
+};
 use crate::{
     k8s::{names::ClusterNames, stores::Guarded},
     runtime::{
@@ -95,7 +99,18 @@ async fn release_deleted(context: Arc<Context>, target: &WatchTarget, stop: Canc
 
 /// Releases one stream. It has a timeout, because other releases wait for it.
 pub(crate) async fn release(context: &Context, gone: &FelixStream) -> Result<(), ReconcileError> {
-    with_timeout(RECONCILE_TIMEOUT, deletion::release_what_it_owned(context, gone)).await
+    with_timeout(RECONCILE_TIMEOUT, release_with_retries(context, gone)).await
+}
+
+/// One command may delete many FelixStreams, whose releases then conflict with each other.
+async fn release_with_retries(context: &Context, gone: &FelixStream) -> Result<(), ReconcileError> {
+    for _ in 0..MAX_CONFLICTS {
+        match deletion::release_what_it_owned(context, gone).await {
+            Err(ReconcileError::Broker(error)) if error.code() == Some("VersionConflict") => {}
+            result => return result,
+        }
+    }
+    deletion::release_what_it_owned(context, gone).await
 }
 
 /// The streams that name this cluster.

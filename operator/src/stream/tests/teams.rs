@@ -225,3 +225,20 @@ async fn an_operator_that_ends_with_its_namespace_leaves_no_finalizer_in_a_teams
     reconcile(&lab).await;
     assert!(!finalizer::is_present(&orders(&lab)));
 }
+
+#[tokio::test]
+async fn a_release_that_conflicts_with_another_is_repeated() {
+    let conflict = Mutex::new(Some((
+        409,
+        json!({ "code": "VersionConflict", "message": "read it again" }),
+    )));
+    let lab = lab_with(1, move |asked| {
+        conflict.lock().unwrap().take_if(|_| asked.method == "DELETE")
+    })
+    .await;
+    lab.reconcile_all().await;
+    let gone = lab.stream(&name(0));
+    lab.api.remove(&path(&name(0)));
+    release(&lab.context, &gone).await.unwrap();
+    assert!(lab.held.0.lock().unwrap()[&name(0)]["owner"].is_null());
+}
