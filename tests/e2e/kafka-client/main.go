@@ -26,12 +26,14 @@ var (
 	topic     = flag.String("topic", "", "the topic")
 	user      = flag.String("user", "", "produce as this user, whose password is in the variable PASSWORD")
 	group     = flag.String("group", "", "consume in this group")
-	tokenFile = flag.String("token-file", "", "the file with the consumer's token")
+	tokenFile = flag.String("token-file", "", "the file with the token")
 )
 
 func main() {
 	flag.Parse()
-	if *group == "" {
+	if flag.NArg() > 0 {
+		tryAll(flag.Args())
+	} else if *group == "" {
 		produce()
 	} else {
 		consume()
