@@ -210,7 +210,11 @@ fn why_not_started(pod: Option<&Pod>, is_late: bool) -> Option<String> {
 
 /// The end of the log after a failure, or the warnings after a success.
 fn output(end: &ContainerStateTerminated) -> Option<String> {
-    let text = tail(end.message.as_deref()?);
+    let mut lines = Vec::from_iter(end.message.as_deref()?.lines());
+    // Lines of progress would bury the cause.
+    lines.retain(|line| !line.ends_with(" s so far"));
+    let log = lines.join("\n");
+    let text = tail(&log);
     (!text.is_empty()).then(|| text.to_owned())
 }
 
@@ -285,7 +289,7 @@ mod tests {
             ("BackoffLimitExceeded", ended(1, "Error", &long), "üthe end", true),
             (
                 "BackoffLimitExceeded",
-                ended(3, "Error", ""),
+                ended(3, "Error", "felix: manifests: 0.00 kB in 5 s so far\n"),
                 "exit code 3",
                 false,
             ),
