@@ -10,7 +10,7 @@ use crate::{
     container::{Container, node_number, on_node},
 };
 
-/// The node with the volume of a cluster's only broker.
+/// The node with the volume of a broker.
 pub struct BrokerNode<'a> {
     space: &'a Space,
     pod: String,
@@ -21,12 +21,20 @@ pub struct BrokerNode<'a> {
 }
 
 impl<'a> BrokerNode<'a> {
-    /// Finds it while the broker runs.
+    /// Finds that of a cluster's first broker, while the broker runs.
     ///
     /// # Errors
     /// If node or volume are not those of `dev/kube`.
     pub async fn of(space: &'a Space, cluster: &str) -> Result<Self> {
-        let pod = space.broker_pod(cluster).await?;
+        Self::of_pod(space, &format!("{cluster}-broker-0")).await
+    }
+
+    /// The same for the broker in this pod.
+    ///
+    /// # Errors
+    /// If node or volume are not those of `dev/kube`.
+    pub async fn of_pod(space: &'a Space, name: &str) -> Result<Self> {
+        let pod = space.api::<Pod>().get(name).await?;
         let name = pod.name_any();
         let number = node_number(&pod)?;
         let claim = space

@@ -3,6 +3,7 @@
 
 mod backup;
 mod example;
+mod larger_disks;
 mod nodes;
 mod planned;
 mod scaling;

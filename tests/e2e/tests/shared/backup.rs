@@ -1,6 +1,8 @@
 //! The steps of `docs/src/backup-kubernetes.md` with a real S3 server: a drill beside the running cluster, backups that stop and go on, and
 //! one `kubectl apply` after the namespace was deleted with its volumes.
 
+mod one_manifest;
+
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -165,7 +167,7 @@ async fn practise(space: &Space, store: &ObjectStore) -> Result<()> {
         json!({ "backup": { "suspend": true }, "recovery": recovery }),
     )
     .await?;
-    await_saying(space, "Recovered", ("False", "Failed"), "s3://backups/wrong").await?;
+    await_saying(space, "Recovered", ("False", "NoBackup"), "s3://backups/wrong").await?;
     for (name, _) in STREAMS {
         space
             .await_condition(
@@ -273,7 +275,7 @@ async fn both_warn_of_a_shared_prefix(one: &Space, drill: &Space) -> Result<()> 
     )
     .await?;
     for space in [one, drill] {
-        await_saying(space, "BackedUp", ("True", "Warning"), "another cluster").await?;
+        await_saying(space, "BackedUp", ("False", "Warning"), "another cluster").await?;
     }
     Ok(())
 }

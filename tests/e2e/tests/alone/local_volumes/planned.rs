@@ -13,7 +13,7 @@ use serde_json::json;
 use super::{CLUSTER, add_stream, change, claims, clean_up, ids_in, nodes::kubectl, until_healthy};
 use crate::failover::{kube, until_nodes_take_pods};
 
-const STREAMS: [(&str, &str); 2] = [("payments", "quorum"), ("bills", "durable")];
+pub(super) const STREAMS: [(&str, &str); 2] = [("payments", "quorum"), ("bills", "durable")];
 
 #[test]
 #[ignore = "long"]
@@ -90,7 +90,7 @@ async fn replace_each_node(space: &Space) -> Result<()> {
 }
 
 /// The load fails at any gap, so a durable shard that begins anew fails the test.
-async fn start_load(space: &Space) -> Result<Load> {
+pub(super) async fn start_load(space: &Space) -> Result<Load> {
     let connect = async || {
         let client = space.client_of("demo").await?.delivery_timeout(SLOW);
         anyhow::Ok(space.with_token(client, "demo").await?.connect().await?)
@@ -107,7 +107,7 @@ async fn start_load(space: &Space) -> Result<Load> {
     .await
 }
 
-async fn replace(space: &Space, arguments: &[&str]) -> Result<String> {
+pub(super) async fn replace(space: &Space, arguments: &[&str]) -> Result<String> {
     let command = [
         "felix",
         "replace",
@@ -127,7 +127,7 @@ async fn brokers_on(space: &Space, node: &str) -> Result<Vec<String>> {
     Ok(pods.iter().map(ResourceExt::name_any).collect())
 }
 
-async fn scale(space: &Space, brokers: usize) -> Result<()> {
+pub(super) async fn scale(space: &Space, brokers: usize) -> Result<()> {
     change(space, json!({ "replicas": brokers })).await?;
     await_object(
         &space.felix(Kind::Cluster),
