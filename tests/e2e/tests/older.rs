@@ -1,10 +1,93 @@
-//! A client from before tokens works through the upgrade of operator and broker, with None and with Audit. `dev/check/upgrade-felix`
-//! runs this: it loads the images with the tag `older`, and names their chart in FELIX_OLDER_CHART.
+//! Upgrades of operator and broker. `dev/check/upgrade-felix` runs one of these tests: it loads the images with the tag `older`, and
+//! names their chart in FELIX_OLDER_CHART.
+
+use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{ClientPod, Kind, Space, USUAL, chart_dir, cluster, helm, scenario, stream};
+use felix_e2e::{
+    ClientPod, Kind, Space, USUAL, chart_dir, cluster, helm, plugin::expect, scenario, scenario_within,
+    stream,
+};
 use serde_json::{Value, json};
 
+#[test]
+fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
+    let chart = std::env::var("FELIX_OLDER_CHART").context("run dev/check/upgrade-felix")?;
+    let specs = [
+        ("unlimited", json!({ "class": "durable" })),
+        (
+            "oversized",
+            json!({ "class": "durable", "retention": { "bytes": "500Gi" } }),
+        ),
+        (
+            "shop.orders",
+            json!({ "class": "durable", "shards": 2, "compression": "zstd" }),
+        ),
+    ];
+    let names = specs.each_ref().map(|(name, _)| *name);
+    let streams = specs.map(|(name, spec)| stream(name, "demo", &spec));
+    scenario_within("last-release", Duration::from_mins(15), async |space| {
+        install(space, &chart, "older").await?;
+        space
+            .ready_cluster(&cluster("demo", &json!({})), &streams)
+            .await?;
+        for name in names {
+            expect(space, &format!("publish {name} kept"), 0, "1 record").await?;
+        }
+        let before = stored_streams(space).await?;
+        ensure!(before.len() == names.len(), "{before:?}");
+        let container = space.broker_container("demo").await?;
+
+        let version = env!("CARGO_PKG_VERSION");
+        install(space, &chart_dir().to_string_lossy(), version).await?;
+        // This change shows when the new operator has reconciled a stream.
+        for name in names {
+            space
+                .change(Kind::Stream, name, json!({ "deletionPolicy": "Delete" }))
+                .await?;
+        }
+        ensure!(
+            stored_streams(space).await? == before,
+            "the new operator has changed a stream"
+        );
+        ensure!(
+            space.broker_container("demo").await? == container,
+            "the new operator restarted the broker"
+        );
+
+        for tag in [version, "older"] {
+            space.change(Kind::Cluster, "demo", spec(tag, "None")).await?;
+            for name in names {
+                space.await_ready(Kind::Stream, name).await?;
+                expect(space, &format!("tail {name} --exit"), 0, "kept").await?;
+            }
+            ensure!(
+                stored_streams(space).await? == before,
+                "the broker {tag} has changed a stream"
+            );
+        }
+        eprintln!(
+            "last-release: the upgrade and the rollback have changed none of {} streams",
+            names.len()
+        );
+        Ok(())
+    })
+}
+
+/// The identity and the settings of each stream, as the broker has them.
+async fn stored_streams(space: &Space) -> Result<Vec<Value>> {
+    let output = expect(space, "streams --json", 0, "").await?;
+    let mut streams = Vec::new();
+    for line in str::from_utf8(&output.stdout)?.lines() {
+        let stream: Value = serde_json::from_str(line)?;
+        let fields = ["name", "incarnation", "owner", "spec"].map(|field| &stream[field]);
+        ensure!(fields.iter().all(|value| !value.is_null()), "{stream}");
+        streams.push(json!(fields));
+    }
+    Ok(streams)
+}
+
+/// The client is from before tokens.
 #[test]
 fn an_older_client_works_through_the_upgrade() -> Result<()> {
     let chart = std::env::var("FELIX_OLDER_CHART").context("run dev/check/upgrade-felix")?;
