@@ -68,6 +68,8 @@ pub struct StreamFacts {
     pub max_batch_bytes: usize,
     /// The cluster's default for the size of a shard, while it applies to the stream.
     pub default_retention_bytes: Option<u64>,
+    /// The size at which a shard refuses records.
+    pub max_bytes: Option<u64>,
 }
 
 /// The settings of a topic, and what its stream keeps for them.

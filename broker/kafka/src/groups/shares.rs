@@ -50,6 +50,11 @@ impl<W> Groups<W> {
         &self.shares.teams
     }
 
+    /// The team that a group counts for.
+    pub fn team_of(&self, group_id: &str) -> Option<&str> {
+        self.shares.team_of(group_id)
+    }
+
     /// How many of the free bytes a group may take, if a client of this team asks for it. The group need not exist yet.
     pub fn room_for(&self, group_id: &str, team: Option<&str>, free_bytes: u64) -> u64 {
         let Some(team) = self.shares.team_of(group_id).or(team) else {

@@ -108,9 +108,8 @@ impl Cleanup {
         if min_lag > 0 {
             // A limit on the size would cut the history before that time.
             cleanup.bytes = None;
-        }
-        if min_lag > cleanup.effective_age() {
-            cleanup.age_seconds = Some(min_lag);
+            // `maxBytes` would do the same to a history without an age of its own.
+            cleanup.age_seconds = Some(min_lag.max(cleanup.effective_age()));
         }
         check_max_lag(values, COMPACTION_DELAY_SECONDS.max(min_lag))?;
         if let Some(max_lag) = seconds(values, MAX_LAG_MS)

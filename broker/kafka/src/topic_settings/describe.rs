@@ -6,7 +6,7 @@
 use super::{
     StreamFacts, TopicSettings,
     cleanup::retention_ms,
-    table::{COMPRESSION, MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting},
+    table::{COMPRESSION, MAX_BYTES, MESSAGE_BYTES, RETENTION_BYTES, RETENTION_MS, SETTINGS, Setting},
 };
 use crate::messages::describe_configs::{Config, Source};
 
@@ -46,6 +46,7 @@ impl TopicSettings {
             "flush.ms" if is_synced => "0".to_owned(),
             "max.decompressed.message.bytes" => facts.max_batch_bytes.to_string(),
             "min.insync.replicas" => facts.replicas_per_ack.to_string(),
+            MAX_BYTES => self.max_bytes().or(facts.max_bytes)?.to_string(),
             "felix.class" => facts.class.to_owned(),
             "felix.partitioner" => facts.partitioner.to_owned(),
             _ => setting.default?.to_owned(),

@@ -9,8 +9,8 @@ use super::{
     Cleanup, Declared, MAX_AGE_SECONDS, TopicSettings,
     cleanup::{retention_ms, values},
     table::{
-        COMPACT, COMPACT_AND_DELETE, COMPRESSION, DELETE, DELETION_MS, MAX_LAG_MS, MESSAGE_BYTES, MIN_LAG_MS,
-        POLICY, RETENTION_BYTES, RETENTION_MS, Setting, Treatment, parsed,
+        COMPACT, COMPACT_AND_DELETE, COMPRESSION, DELETE, DELETION_MS, MAX_BYTES, MAX_LAG_MS, MESSAGE_BYTES,
+        MIN_LAG_MS, POLICY, RETENTION_BYTES, RETENTION_MS, Setting, Treatment, parsed,
     },
 };
 
@@ -19,9 +19,13 @@ const CODECS: [&str; 5] = ["uncompressed", "gzip", "snappy", "lz4", "zstd"];
 
 impl TopicSettings {
     /// The settings of a stream whose spec has this `cleanup` and `compression`.
-    pub fn read(cleanup: Cleanup, compression: Option<Compression>, mut stored: Declared) -> Self {
+    pub fn read(mut cleanup: Cleanup, compression: Option<Compression>, mut stored: Declared) -> Self {
         // A restore may bring anything.
         stored.retain(|name, value| Setting::find(name).is_some_and(|setting| setting.parse(value).is_ok()));
+        if cleanup.is_compacted && has_min_lag(&stored) {
+            // Release 0.5.0 has stored no age for a lag within the default history.
+            cleanup.age_seconds = Some(cleanup.effective_age());
+        }
         let mut topic = Self {
             cleanup,
             declared: stored,
@@ -42,6 +46,18 @@ impl TopicSettings {
             topic.set(COMPRESSION, Some(codec));
         }
         topic
+    }
+
+    /// The `maxBytes` that the topic declares.
+    pub fn max_bytes(&self) -> Option<u64> {
+        parsed(&self.declared, MAX_BYTES)?.parse().ok()
+    }
+
+    /// Gives a declared `maxBytes` the value of the spec.
+    pub fn follow_max_bytes(&mut self, actual: Option<u64>) {
+        if self.max_bytes().is_some_and(|declared| Some(declared) != actual) {
+            self.set(MAX_BYTES, actual);
+        }
     }
 
     /// The settings that say more than the spec does, each in its one spelling. Release 0.5.0 can store only these.
@@ -116,7 +132,11 @@ const fn history(cleanup: Cleanup) -> Cleanup {
 /// that change would then cut records which Kafka keeps.
 pub fn protects_records(declared: &Declared) -> bool {
     parsed(declared, POLICY).is_some_and(|policy| policy != COMPACT && policy != DELETE)
-        || parsed(declared, MIN_LAG_MS).is_some_and(|lag| lag != "0")
+        || has_min_lag(declared)
+}
+
+fn has_min_lag(declared: &Declared) -> bool {
+    parsed(declared, MIN_LAG_MS).is_some_and(|lag| lag != "0")
 }
 
 /// The topic's `max.message.bytes`.

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use super::{Declared, MAX_DECLARED_BYTES, StreamFacts, invalid, printable};
+use super::{Declared, MAX_DECLARED_BYTES, MIN_RETENTION_BYTES, StreamFacts, invalid, printable};
 use crate::Refusal;
 use Form::{Any, Number, Policy, Ratio, Word};
 use Treatment::{Class, Honoured, Ignored, Only, Replicas, Tuning};
@@ -14,6 +14,7 @@ pub(super) const DELETION_MS: &str = "delete.retention.ms";
 pub(super) const MIN_LAG_MS: &str = "min.compaction.lag.ms";
 pub(super) const MAX_LAG_MS: &str = "max.compaction.lag.ms";
 pub(super) const MESSAGE_BYTES: &str = "max.message.bytes";
+pub(super) const MAX_BYTES: &str = "felix.max.bytes";
 pub(super) const COMPRESSION: &str = "compression.type";
 
 pub(super) const COMPACT: &str = "compact";
@@ -180,6 +181,7 @@ pub(super) const SETTINGS: &[Setting] = &[
     row("confluent.key.schema.validation", SWITCH, NO_SCHEMAS),
     row("confluent.value.schema.validation", SWITCH, NO_SCHEMAS),
     row("confluent.", Any, Ignored),
+    row(MAX_BYTES, Number(MIN_RETENTION_BYTES as i64), Honoured),
     // DescribeConfigs reports these two, so they may come back.
     row("felix.class", Word(CLASSES), Class),
     row("felix.partitioner", Word(&["felix", "kafka"]), Ignored),

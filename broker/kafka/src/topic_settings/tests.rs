@@ -14,6 +14,7 @@ const QUORUM: StreamFacts = StreamFacts {
     max_message_bytes: 1_048_588,
     max_batch_bytes: 4 << 20,
     default_retention_bytes: None,
+    max_bytes: None,
 };
 
 /// Reads `name=value` pairs with spaces between them.
@@ -62,7 +63,7 @@ fn the_settings_decide_what_the_stream_keeps() {
         ("cleanup.policy=compact retention.ms=-1", (true, None, None)),
         (
             "cleanup.policy=compact min.compaction.lag.ms=1",
-            (true, None, None),
+            (true, Some(3600), None),
         ),
         (
             "cleanup.policy=compact min.compaction.lag.ms=90000000 retention.ms=60000 retention.bytes=2000000",
@@ -162,7 +163,7 @@ fn a_topic_without_settings_has_only_defaults() {
         let is_private = setting.name.starts_with("confluent.") || setting.name.starts_with("internal.");
         assert_eq!(
             is_listed,
-            !is_private && setting.name != "remote.",
+            !is_private && !["remote.", MAX_BYTES].contains(&setting.name),
             "{}",
             setting.name
         );
@@ -391,6 +392,28 @@ fn limits_apply_again_when_the_policy_that_overruled_them_ends() {
             topic.cleanup,
             "{settings} by way of {between}"
         );
+    }
+}
+
+#[test]
+fn a_short_lag_that_was_stored_without_an_age_stays() {
+    let settings = "cleanup.policy=compact min.compaction.lag.ms=5000";
+    let mut topic = create(settings).unwrap();
+    topic.cleanup.age_seconds = None;
+    assert_eq!(copied(&topic), settings);
+}
+
+#[test]
+fn max_bytes_follow_the_spec_and_are_not_copied_to_kafka() {
+    let mut topic = create("felix.max.bytes=2000000").unwrap();
+    assert_eq!(copied(&topic), "");
+    for (in_spec, declared) in [
+        (Some(3 << 20), Some(3 << 20)),
+        (None, None),
+        (Some(3 << 20), None),
+    ] {
+        topic.follow_max_bytes(in_spec);
+        assert_eq!(topic.max_bytes(), declared);
     }
 }
 

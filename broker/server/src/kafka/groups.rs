@@ -31,11 +31,13 @@ use crate::{
 fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, ErrorCode> {
     groups::check_group_id(group_id)?;
     rights::check_name(client, group_id)?;
-    client.context.coordinator.loaded().inspect_err(|error| {
+    let loaded = client.context.coordinator.loaded().inspect_err(|error| {
         if *error == ErrorCode::NotCoordinator {
             wrong_broker::note(client);
         }
-    })
+    })?;
+    rights::check_team(client, &loaded, group_id)?;
+    Ok(loaded)
 }
 
 /// Counts the error of an outcome.

@@ -106,7 +106,11 @@ fn refusal(error: CatalogueError) -> Refusal {
         CatalogueError::Change(_) => ErrorCode::PolicyViolation,
         CatalogueError::Store(_) | CatalogueError::Logs(_) => ErrorCode::RequestTimedOut,
     };
-    Refusal::new(code, error.to_string())
+    let mut message = error.to_string();
+    if message.contains("maxBytes") {
+        message.push_str("; a topic's setting for maxBytes is felix.max.bytes");
+    }
+    Refusal::new(code, message)
 }
 
 fn put_refusal(failed: PutError) -> Refusal {

@@ -3,7 +3,7 @@
 
 mod growth;
 mod id_memory;
-mod max_bytes;
+pub(crate) mod max_bytes;
 
 use std::{
     hash::{DefaultHasher, Hasher},
@@ -121,7 +121,7 @@ pub(crate) async fn put(
         context.catalogue.current()
     };
     if mode.may_change() {
-        max_bytes::check(context, &seen, &new)
+        max_bytes::check(context, &seen, new.name, &new.spec)
             .await
             .map_err(ChangeError::Invalid)?;
     }

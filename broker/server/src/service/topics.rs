@@ -85,5 +85,7 @@ fn settings_of(spec: &StreamSpec, stored: Declared) -> TopicSettings {
             .compaction
             .and_then(|compaction| compaction.deletion_retention),
     };
-    TopicSettings::read(cleanup, codec(spec.compression), stored)
+    let mut settings = TopicSettings::read(cleanup, codec(spec.compression), stored);
+    settings.follow_max_bytes(spec.max_bytes);
+    settings
 }

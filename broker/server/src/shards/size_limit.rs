@@ -2,7 +2,7 @@
 //! for this reason and a full shard causes no election. Pure.
 
 use felix_admin::state_allowance;
-use felix_catalogue::StreamSpec;
+use felix_catalogue::{RetentionSpec, StreamSpec};
 use felix_log::LogSize;
 
 /// What happens to a publisher's batch.
@@ -37,6 +37,16 @@ impl SizeLimit {
         }
         spec.team.is_some().then_some(Self::Retention(bytes))
     }
+}
+
+/// The bytes that retention keeps. A compacted stream that declares no retention has a full history of at most a quarter of its
+/// `maxBytes`. Otherwise the updates of a single key could fill the shard until they expire.
+pub(crate) fn retention_bytes(spec: &StreamSpec) -> Option<u64> {
+    let declared = spec.retention.unwrap_or_default();
+    if spec.compaction.is_some() && declared == RetentionSpec::default() {
+        return spec.max_bytes.map(|bytes| bytes / 4);
+    }
+    declared.bytes
 }
 
 /// The verdict for a log with this `retention.bytes`. `beside_records` gets the allowance, and returns what retention does not count.
@@ -128,6 +138,18 @@ mod tests {
             later_bytes: mib * MIB,
             ..LogSize::default()
         }
+    }
+
+    #[test]
+    fn max_bytes_shortens_only_a_history_that_nobody_has_declared() {
+        let kept = |spec: &str| retention_bytes(&serde_json::from_str(spec).unwrap());
+        let specs = [
+            r#"{"maxBytes": 80, "compaction": {}}"#,
+            r#"{"maxBytes": 80, "compaction": {}, "retention": {"bytes": 70}}"#,
+            r#"{"maxBytes": 80, "compaction": {}, "retention": {"ageSeconds": 3600}}"#,
+            r#"{"maxBytes": 80}"#,
+        ];
+        assert_eq!(specs.map(kept), [Some(20), Some(70), None, None]);
     }
 
     #[test]

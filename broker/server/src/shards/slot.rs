@@ -37,7 +37,7 @@ use crate::{
         mailbox::{Mailbox, wake},
         memory_account::ShardMemory,
         searched::Searched,
-        size_limit::SizeLimit,
+        size_limit::{SizeLimit, retention_bytes},
         token_bucket::{RateLimited, TokenBucket},
     },
 };
@@ -258,7 +258,7 @@ pub(super) fn limits(spec: &StreamSpec) -> Limits {
 pub(super) fn retention(spec: &StreamSpec) -> Retention {
     Retention {
         age: spec.retention_age(),
-        bytes: spec.retention.unwrap_or_default().bytes,
+        bytes: retention_bytes(spec),
     }
 }
 

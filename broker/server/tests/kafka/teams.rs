@@ -14,11 +14,12 @@ use super::{
     topics::{alter, change},
 };
 use crate::{
-    authentication::setup::get,
+    authentication::setup::{BOTH, get, rule},
     quotas::teams::{broker_with_teams, put_spec, set_teams},
 };
 
 const SET: i8 = 0;
+const DELETE: i8 = 1;
 
 pub(super) async fn member(
     broker: &EmbeddedBroker,
@@ -154,4 +155,74 @@ async fn topics_stay_within_the_budget_also_in_a_dry_run() {
         get(&broker, "streams/shop.topic").await["stream"]["defaultMaxBytes"],
         9_000_000
     );
+}
+
+#[tokio::test]
+async fn a_group_on_a_topic_without_a_team_belongs_to_the_team_that_uses_it_first() {
+    let broker = broker_with_teams().await;
+    let access = [rule("shop/*", BOTH), rule("reports/*", BOTH)];
+    put_spec(&broker, "events", json!({"class": "durable", "access": access})).await;
+    let mut owner = member(&broker, "shop/app", "app", "events").await;
+    let mut other = member(&broker, "reports/app", "app", "events").await;
+    owner.commit(7).await.unwrap();
+    let errors = [
+        other.commit(0).await.err(),
+        other.enter().await.err(),
+        other.delete().await.err(),
+    ];
+    assert_eq!(errors, [Some(ResponseError::GroupAuthorizationFailed); 3]);
+    assert!(!other.is_listed().await);
+    let mut tools = member(&broker, "felix/tools", "app", "events").await;
+    assert_eq!(tools.committed().await, Ok(7));
+    owner.delete().await.unwrap();
+    other.enter().await.unwrap();
+}
+
+#[tokio::test]
+async fn a_topic_sets_its_max_bytes_within_the_budget_and_above_its_records() {
+    const SIZE: &str = "felix.max.bytes";
+    let broker = broker_with_teams().await;
+    let mut shop = member(&broker, "shop/app", "g", "shop.topic").await;
+    create(
+        &mut shop,
+        configured(new_topic("shop.topic", 1, 1), SIZE, "4000000"),
+    )
+    .await
+    .unwrap();
+    for number in 0..3 {
+        shop.kafka
+            .produce(&batch(number..number + 1, 600_000))
+            .await
+            .unwrap();
+    }
+    for (name, operation, value, error, size) in [
+        (
+            SIZE,
+            SET,
+            "900000000",
+            Some(ResponseError::PolicyViolation),
+            4_000_000,
+        ),
+        (
+            SIZE,
+            SET,
+            "1100000",
+            Some(ResponseError::InvalidConfig),
+            4_000_000,
+        ),
+        (
+            "retention.bytes",
+            SET,
+            "3000000",
+            Some(ResponseError::InvalidConfig),
+            4_000_000,
+        ),
+        (SIZE, SET, "2000000", None, 2_000_000),
+        (SIZE, DELETE, "", None, 2_000_000),
+    ] {
+        let outcome = alter(&mut shop, change("shop.topic", name, operation, value)).await;
+        assert_eq!(outcome.err(), error, "{name}={value}");
+        let stream = get(&broker, "streams/shop.topic").await["stream"].take();
+        assert_eq!(stream["charge"]["diskBytes"], felix_admin::log_charge(size));
+    }
 }

@@ -73,7 +73,7 @@ async fn a_full_shard_goes_on_after_a_higher_limit_or_a_deletion() {
 #[tokio::test]
 async fn a_full_compacted_shard_takes_deletions_and_shrinks() {
     let broker = start(|_| {}).await;
-    let spec = |bytes: u64| json!({"class": "durable", "compaction": {}, "retention": {"bytes": 1 << 20}, "maxBytes": bytes});
+    let spec = |bytes: u64| json!({"class": "durable", "compaction": {}, "maxBytes": bytes});
     put_spec(&broker, STREAM, spec(64 << 20)).await;
     let client = client_of(&broker).await;
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();

@@ -37,7 +37,10 @@ fn flooded_streams() -> [(&'static str, Value); 7] {
             json!({"class": "quorum", "retention": retention}),
         ),
         ("noisy.endless", json!({"class": "quorum"})),
-        ("noisy.history", json!({"class": "quorum", "compaction": {}})),
+        (
+            "noisy.history",
+            json!({"class": "quorum", "compaction": {}, "retention": {"ageSeconds": 3600}}),
+        ),
         (
             "noisy.table",
             json!({"class": "quorum", "compaction": {}, "retention": {"bytes": 1 << 20}}),

@@ -95,6 +95,7 @@ fn change_settings(body: &mut Reader, version: i16) {
         max_message_bytes: 1 << 20,
         max_batch_bytes: 4 << 20,
         default_retention_bytes: None,
+        max_bytes: None,
     };
     let mut topic = TopicSettings::default();
     for resource in request.0.resources {

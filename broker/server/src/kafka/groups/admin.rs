@@ -25,7 +25,9 @@ pub(in crate::kafka) async fn list_groups(client: &Client, request: ListGroupsRe
         let mut listed = Vec::new();
         for group_id in loaded.group_ids()? {
             let topics = rights::guarded_topics(client, &loaded, &group_id)?;
-            if rights::may_list(client, &group_id, &topics) {
+            if rights::may_list(client, &group_id, &topics)
+                && !rights::is_of_other_team(client, &loaded, &group_id)?
+            {
                 let group = loaded.with_groups(|groups, _| {
                     let group = groups.get(&group_id)?;
                     Some(ListedGroup {

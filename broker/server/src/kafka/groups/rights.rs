@@ -48,6 +48,37 @@ pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCod
     Ok(())
 }
 
+/// Whether the client is in a team, and another team has used this id first. An id under a team's prefix is always its own.
+pub(super) fn is_of_other_team(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+) -> Result<bool, ErrorCode> {
+    if !are_enforced(client) {
+        return Ok(false);
+    }
+    let Some(own) = client.session.team() else {
+        return Ok(false);
+    };
+    if client.broker.catalogue.current().team_of_name(group_id) == Some(&own) {
+        return Ok(false);
+    }
+    loaded.with_groups(|groups, _| groups.team_of(group_id).is_some_and(|team| team != own))
+}
+
+/// Refuses the group of another team. Its topics do not guard it if both teams may read them.
+pub(super) fn check_team(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+    if is_of_other_team(client, loaded, group_id)? {
+        let group = felix_access::printable(group_id);
+        let reason = format_args!(
+            "a client may not use the group {group}, because another team has used it first; begin the group.id with the client's namespace and a dot"
+        );
+        client.context.warn("group_names", reason);
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    Ok(())
+}
+
 /// Checks the right to a topic, and to a group of this name on it.
 pub(super) fn check_in_group(client: &Client, group_id: &str, topic: &str) -> Result<(), ErrorCode> {
     check_topic(client, topic)?;

@@ -80,6 +80,11 @@ async fn alter(
     let Some((spec, extras)) = decided else {
         return Ok(());
     };
+    let invalid = |error| refusal(ChangeError::Invalid(error).into());
+    spec.check().map_err(invalid)?;
+    streams::max_bytes::check(broker, &catalogue, name.as_str(), &spec)
+        .await
+        .map_err(invalid)?;
     if validate_only {
         streams::check_budget(&client.broker, name.as_str(), &spec, &extras).map_err(refusal)?;
         return check_extras(client, &extras);
@@ -128,7 +133,11 @@ fn decide(
     } else {
         entry.spec.compression
     };
-    let (mut spec, extras) = settings::write(entry.requested_spec(), after, entry.topic_replicas, changes);
+    let mut requested = entry.requested_spec();
+    if before.max_bytes().is_some() {
+        requested.max_bytes = after.max_bytes();
+    }
+    let (mut spec, extras) = settings::write(requested, after, entry.topic_replicas, changes);
     if may_compress {
         spec.compression = settings::compression(&spec, compression, changes);
     }

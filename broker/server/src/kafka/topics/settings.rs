@@ -45,6 +45,7 @@ pub(in crate::kafka) fn facts(
         max_message_bytes: max_message_bytes.try_into().unwrap_or(i64::MAX),
         max_batch_bytes: client.context.batch_limits(spec).batch_bytes,
         default_retention_bytes,
+        max_bytes: spec.max_bytes,
     }
 }
 
@@ -110,15 +111,16 @@ pub(super) fn write(
         age_seconds: cleanup.age_seconds,
         bytes: cleanup.bytes,
     };
+    // `retention.bytes` takes the place of a `maxBytes` that the topic does not declare.
+    let kept_max_bytes = spec
+        .max_bytes
+        .filter(|_| cleanup.is_compacted || cleanup.bytes.is_none());
     let spec = StreamSpec {
         retention: (retention != RetentionSpec::default()).then_some(retention),
         compaction: cleanup.is_compacted.then_some(Compaction {
             deletion_retention: cleanup.deletion_seconds,
         }),
-        // `retention.bytes` takes the place of `maxBytes`, which Kafka's clients could not remove otherwise.
-        max_bytes: spec
-            .max_bytes
-            .filter(|_| cleanup.is_compacted || cleanup.bytes.is_none()),
+        max_bytes: settings.max_bytes().or(kept_max_bytes),
         ..spec
     };
     let extras = TopicExtras {

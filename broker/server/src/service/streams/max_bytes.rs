@@ -1,31 +1,31 @@
 //! Refuses to lower the `maxBytes` of a team's stream below what a shard holds. That limit deletes nothing, so the team would otherwise
 //! keep records for which it is no longer charged.
 
-use felix_catalogue::{Catalogue, SpecError};
+use felix_catalogue::{Catalogue, SpecError, StreamSpec};
 use felix_log::ShardState;
 
-use super::NewStream;
 use crate::{
     context::BrokerContext,
     peers::requests::ListShards,
     service::{peers::request_all_peers, shard_report},
 };
 
-pub(super) async fn check(
+pub(crate) async fn check(
     context: &BrokerContext,
     catalogue: &Catalogue,
-    new: &NewStream<'_>,
+    name: &str,
+    spec: &StreamSpec,
 ) -> Result<(), SpecError> {
-    let (Some(wanted), Some(entry)) = (new.spec.max_bytes, catalogue.streams().get(new.name)) else {
+    let (Some(wanted), Some(entry)) = (spec.max_bytes, catalogue.streams().get(name)) else {
         return Ok(());
     };
-    let is_of_team = entry.spec.team.is_some() && entry.spec.team == new.spec.team;
+    let is_of_team = entry.spec.team.is_some() && entry.spec.team == spec.team;
     let is_lower = entry.spec.declared_bytes().is_some_and(|former| wanted < former);
     if !is_of_team || !is_lower {
         return Ok(());
     }
-    let mut parts = request_all_peers(context, &ListShards(new.name.to_owned())).await;
-    if let Some(stream) = context.catalogue.streams().get(new.name) {
+    let mut parts = request_all_peers(context, &ListShards(name.to_owned())).await;
+    if let Some(stream) = context.catalogue.streams().get(name) {
         parts.push(shard_report::local(context, &stream).await);
     }
     let measured = [ShardState::Open, ShardState::Full].map(ShardState::name);
