@@ -496,7 +496,8 @@ impl StreamEntry {
             incarnation: put.incarnation.to_owned(),
             owner: Some(put.owner.to_owned()),
             spec: StreamSpec::default(),
-            default_retention_bytes: limits.default_retention_bytes,
+            // A team has a default of its own, which fits its budget and deletes nothing.
+            default_retention_bytes: limits.default_retention_bytes.filter(|_| put.spec.team.is_none()),
             default_max_bytes: None,
             topic_settings: BTreeMap::new(),
             topic_replicas: None,

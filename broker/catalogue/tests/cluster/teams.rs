@@ -127,13 +127,16 @@ fn a_released_stream_crosses_no_border() {
 }
 
 #[test]
-fn a_topic_that_lifts_the_default_retention_gets_max_bytes_and_keeps_it() {
+fn a_team_gets_max_bytes_in_place_of_the_default_retention_and_keeps_it() {
     let world = &mut world(1, 500);
     let limits = Limits {
         default_retention_bytes: Some(9000 * MIB),
         ..Limits::default()
     };
     world.0.put_limits(limits, None).unwrap();
+    put(world, "a.plain", json!({"team": "a", "class": "durable"})).unwrap();
+    let plain = &world.0.streams()["a.plain"].spec;
+    assert_eq!((plain.max_bytes, plain.retention), (Some(64 * MIB), None));
     let extras = TopicExtras {
         lifts_default_retention: true,
         ..TopicExtras::default()
