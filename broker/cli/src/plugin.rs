@@ -14,6 +14,7 @@ mod related;
 mod replace;
 mod report;
 mod restart;
+mod scope;
 mod start_empty;
 mod status;
 mod streams;

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 
 use serde_json::{Map, Value};
 
-use super::{kubectl::Kubectl, object::is_pod_ready};
+use super::{
+    kubectl::Kubectl,
+    object::{cluster_namespace, is_pod_ready},
+    streams::STREAMS,
+};
 use crate::{
     exit::Failure,
     json::{items, text},
@@ -229,7 +233,7 @@ async fn none_here(kubectl: &Kubectl) -> Failure {
         |name| format!("the namespace {name}"),
     );
     let advice = match everywhere {
-        Err(_) => "choose another with --namespace".to_owned(),
+        Err(_) => advice_without_rights(kubectl).await,
         Ok(found) if items(&found["items"]).is_empty() => {
             "no other namespace has one either; check --context".to_owned()
         }
@@ -245,6 +249,19 @@ async fn none_here(kubectl: &Kubectl) -> Failure {
         }
     };
     Failure::permanent(format!("{tried} has no FelixCluster; {advice}"))
+}
+
+/// A user who may not list all clusters often belongs to a team, and has no rights in its cluster's namespace either.
+async fn advice_without_rights(kubectl: &Kubectl) -> String {
+    let streams = kubectl.list(&[STREAMS]).await.unwrap_or_default();
+    let of_team = streams.iter().find(|stream| stream["status"]["team"].is_object());
+    let Some(owner) = of_team.map(cluster_namespace) else {
+        return "choose another with --namespace".to_owned();
+    };
+    format!(
+        "only status and report work in a team's namespace. Run felix in a pod, as the manual's page Teams shows, or use \
+         --namespace {owner} if you have rights there"
+    )
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use super::{
     kubectl::Kubectl,
     object::{name, namespace},
     related,
+    scope::Scope,
     status::Status,
 };
 use crate::{command::Options, escape, exit::Failure, json::text, output};
@@ -44,6 +45,7 @@ const LABELLED_KINDS: [&str; 7] = [
     "cronjobs",
     "jobs",
 ];
+const STREAM_EVENTS: [&str; 2] = ["events", "--field-selector=involvedObject.kind=FelixStream"];
 
 #[derive(Args)]
 pub(super) struct Report {
@@ -60,13 +62,18 @@ impl Report {
         options: Options,
     ) -> Result<(), Failure> {
         let limit = options.timeout.unwrap_or(DEFAULT_TIMEOUT);
-        let cluster = within(limit, Cluster::find(kubectl, wanted)).await?;
-        // The report must not go on without this object, which has the values that are removed from all other parts.
-        let resource = within(limit, cluster.read(kubectl)).await?;
+        let scope = within(limit, Scope::find(kubectl, wanted)).await?;
+        let (subject, title) = match &scope {
+            Scope::Cluster(cluster) => (cluster.name.as_str(), cluster.title()),
+            Scope::Streams(streams) => {
+                let team = streams.first().map_or("", namespace);
+                (team, format!("the FelixStreams of the namespace {team}"))
+            }
+        };
         let now = Timestamp::now().strftime("%Y%m%dT%H%M%SZ");
         let path = self
             .output
-            .unwrap_or_else(|| format!("felix-report-{}-{now}.txt", cluster.name).into());
+            .unwrap_or_else(|| format!("felix-report-{subject}-{now}.txt").into());
         let cannot_write = |error: io::Error| {
             Failure::permanent(format!(
                 "{} cannot be created: {}; choose another file with --output",
@@ -79,13 +86,17 @@ impl Report {
         let version = env!("CARGO_PKG_VERSION");
         let mut parts = Parts {
             limit,
-            content: format!(
-                "Report on {} at {now}, by kubectl felix {version}\n",
-                cluster.title()
-            ),
+            content: format!("Report on {title} at {now}, by kubectl felix {version}\n"),
             ..Parts::default()
         };
-        parts.collect(kubectl, &cluster, resource).await;
+        match scope {
+            Scope::Cluster(cluster) => {
+                // The report must not go on without this object, which has the values that are removed from all other parts.
+                let resource = within(limit, cluster.read(kubectl)).await?;
+                parts.collect_cluster(kubectl, &cluster, resource).await;
+            }
+            Scope::Streams(streams) => parts.collect_streams(kubectl, streams).await,
+        }
         file.write_all(parts.redactor.redact_text(parts.content).as_bytes())
             .map_err(cannot_write)?;
         file.persist_noclobber(&path)
@@ -128,7 +139,15 @@ struct Parts {
 }
 
 impl Parts {
-    async fn collect(&mut self, kubectl: &Kubectl, cluster: &Cluster, resource: Value) {
+    async fn collect_streams(&mut self, kubectl: &Kubectl, streams: Vec<Value>) {
+        self.add("status", Ok(Status::of_streams(streams.clone()).screen()));
+        self.add("versions", within(self.limit, kubectl.print(&["version"])).await);
+        self.add_objects("felixstreams", async { Ok(streams) }).await;
+        let events = within(self.limit, kubectl.list(&STREAM_EVENTS)).await;
+        self.add("events", events.map(|events| event_lines(events.iter())));
+    }
+
+    async fn collect_cluster(&mut self, kubectl: &Kubectl, cluster: &Cluster, resource: Value) {
         let limit = self.limit;
         let status = within(limit, Status::of_cluster(kubectl, cluster)).await;
         self.add("status", status.map(|status| status.screen()));
@@ -200,34 +219,39 @@ impl Parts {
         objects
     }
 
-    /// One line for each event about the report's objects, oldest first.
+    /// The events about the report's objects.
     async fn events(&self, kubectl: &Kubectl, cluster: &Cluster) -> Result<String, Failure> {
         let own = kubectl.list(&["events"]).await?;
-        let of_teams = related::list_everywhere(
-            kubectl,
-            &["events", "--field-selector=involvedObject.kind=FelixStream"],
-        )
-        .await?;
+        let of_teams = related::list_everywhere(kubectl, &STREAM_EVENTS).await?;
         let broker_prefix = format!("{}-broker-", cluster.name);
-        let mut lines = BTreeSet::new();
-        for event in own.iter().chain(&of_teams.objects) {
-            let [kind, namespace, name] =
-                ["kind", "namespace", "name"].map(|field| text(&event["involvedObject"][field]));
+        let belongs = |event: &&Value| {
+            let [kind, namespace, name] = involved_object(event);
             let is_broker = kind == "Pod" && name.starts_with(&broker_prefix);
-            if is_broker || self.objects.contains(&(namespace.to_owned(), name.to_owned())) {
-                let times = [
-                    &event["series"]["lastObservedTime"],
-                    &event["lastTimestamp"],
-                    &event["eventTime"],
-                ];
-                let time = times.into_iter().find_map(Value::as_str).unwrap_or("-");
-                let [severity, reason, message] =
-                    ["type", "reason", "message"].map(|field| text(&event[field]));
-                lines.insert(format!(
-                    "{time} {severity} {reason} {kind} {namespace}/{name}: {message}\n"
-                ));
-            }
-        }
-        Ok(lines.into_iter().collect())
+            is_broker || self.objects.contains(&(namespace.to_owned(), name.to_owned()))
+        };
+        Ok(event_lines(own.iter().chain(&of_teams.objects).filter(belongs)))
     }
+}
+
+fn involved_object(event: &Value) -> [&str; 3] {
+    ["kind", "namespace", "name"].map(|field| text(&event["involvedObject"][field]))
+}
+
+/// One line for each event, oldest first.
+fn event_lines<'a>(events: impl Iterator<Item = &'a Value>) -> String {
+    let mut lines = BTreeSet::new();
+    for event in events {
+        let [kind, namespace, name] = involved_object(event);
+        let times = [
+            &event["series"]["lastObservedTime"],
+            &event["lastTimestamp"],
+            &event["eventTime"],
+        ];
+        let time = times.into_iter().find_map(Value::as_str).unwrap_or("-");
+        let [severity, reason, message] = ["type", "reason", "message"].map(|field| text(&event[field]));
+        lines.insert(format!(
+            "{time} {severity} {reason} {kind} {namespace}/{name}: {message}\n"
+        ));
+    }
+    lines.into_iter().collect()
 }

@@ -2,7 +2,7 @@
 
 mod diagnosis;
 
-use std::time::Duration;
+use std::{collections::BTreeMap, time::Duration};
 
 use serde_json::{Value, json};
 use tokio::time::timeout;
@@ -13,12 +13,12 @@ use super::{
     kubectl::Kubectl,
     object::{condition, is_pod_ready, is_terminating, name},
     related,
-    streams::STREAMS,
+    scope::Scope,
 };
 use crate::{
     command::Options,
     escape,
-    exit::{Exit, Failure},
+    exit::Failure,
     json::{items, text},
     output, table,
 };
@@ -27,12 +27,9 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_mins(1);
 
 pub(super) async fn run(kubectl: &Kubectl, wanted: Option<&str>, options: Options) -> Result<(), Failure> {
     let reading = async {
-        match Cluster::find(kubectl, wanted).await {
-            Ok(cluster) => Status::of_cluster(kubectl, &cluster).await,
-            Err(failure) if failure.exit == Exit::Final => {
-                Status::of_namespace(kubectl, wanted).await.ok_or(failure)
-            }
-            Err(failure) => Err(failure),
+        match Scope::find(kubectl, wanted).await? {
+            Scope::Cluster(cluster) => Status::of_cluster(kubectl, &cluster).await,
+            Scope::Streams(streams) => Ok(Status::of_streams(streams)),
         }
     };
     let status = timeout(options.timeout.unwrap_or(DEFAULT_TIMEOUT), reading)
@@ -73,17 +70,24 @@ impl Status {
         })
     }
 
-    /// A team cannot read its cluster, so it gets the state of its FelixStreams. `None` if there are none.
-    async fn of_namespace(kubectl: &Kubectl, wanted: Option<&str>) -> Option<Self> {
-        let mut streams = kubectl.list(&[STREAMS]).await.ok()?;
-        streams.retain(|stream| wanted.is_none_or(|name| stream["spec"]["clusterRef"]["name"] == name));
-        let diagnosis = Diagnosis::of_streams(&streams);
-        (!streams.is_empty()).then_some(Self {
+    pub(super) fn of_streams(streams: Vec<Value>) -> Self {
+        Self {
             cluster: Value::Null,
             pods: Vec::new(),
+            diagnosis: Diagnosis::without_cluster(&streams),
             streams,
-            diagnosis,
-        })
+        }
+    }
+
+    /// A team's budget in each cluster that it uses, by the cluster's address. An owner's teams would not fit on a screen.
+    fn budgets(&self) -> BTreeMap<&str, &Value> {
+        if !self.cluster.is_null() {
+            return BTreeMap::new();
+        }
+        let statuses = self.streams.iter().map(|stream| &stream["status"]);
+        statuses
+            .filter_map(|status| Some((status["connection"]["address"].as_str()?, status.get("team")?)))
+            .collect()
     }
 
     fn ready_streams(&self) -> usize {
@@ -119,6 +123,7 @@ impl Status {
             "address": self.cluster["status"]["address"],
             "lastBackupTime": self.cluster["status"]["lastBackupTime"],
             "brokers": Vec::from_iter(self.pods.iter().map(|pod| self.broker(pod))),
+            "budgets": self.budgets(),
             "streams": self.streams.len(),
             "readyStreams": self.ready_streams(),
             "problems": self.diagnosis.problems,
@@ -138,6 +143,16 @@ impl Status {
                 [row].into_iter(),
             ));
         }
+        let budgets = self.budgets();
+        if !budgets.is_empty() {
+            let rows = budgets
+                .into_iter()
+                .map(|(address, team)| budget_row(address, team));
+            parts.push(table::render(
+                &["TEAM", "ADDRESS", "DISK", "MEMORY", "SHARDS"],
+                rows,
+            ));
+        }
         if !self.pods.is_empty() {
             let brokers = items(&json["brokers"]).iter();
             let rows = brokers.map(|broker| cells(broker, ["pod", "state", "restarts", "version", "node"]));
@@ -154,4 +169,13 @@ impl Status {
         parts.push(self.diagnosis.render());
         parts.join("\n")
     }
+}
+
+fn budget_row(address: &str, team: &Value) -> Vec<String> {
+    let mut row = vec![table::cell(&team["name"]), escape::text(address)];
+    for resource in ["disk", "memory", "shards"] {
+        let [used, budget] = ["used", "budget"].map(|field| table::cell(&team[field][resource]));
+        row.push(format!("{used} of {budget}"));
+    }
+    row
 }

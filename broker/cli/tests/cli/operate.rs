@@ -120,6 +120,38 @@ async fn a_team_sees_its_streams_and_a_cluster_only_its_own() {
     assert_eq!(status["notes"][0]["reason"], "OperatorNotChecked");
 }
 
+#[tokio::test]
+async fn a_team_gets_its_budget_a_report_and_advice_for_the_other_commands() {
+    let broker = Broker::start().await;
+    let shared = json!({ "clusterRef": { "name": "shared", "namespace": "platform" } });
+    let mut stream = object("orders", &shared, ["Ready", "True", "Serving"]);
+    stream["metadata"]["annotations"] = json!({ "note": "hidden-text" });
+    stream["status"]["connection"] = json!({ "address": "shared.platform.svc:5000" });
+    stream["status"]["team"] = json!({ "used": { "disk": "168Mi" }, "budget": { "disk": "1Gi" } });
+    write(&broker, STREAMS, &stream);
+    write(&broker, "events", &json!({ "message": "an event" }));
+    plugin(&broker, "streams")
+        .ends(1)
+        .await
+        .noted("--namespace platform if you have rights");
+
+    let file = broker.0.data_dir().join("report.txt");
+    plugin(&broker, &format!("report --output {}", file.display()))
+        .ends(0)
+        .await;
+    let report = fs::read_to_string(file).unwrap();
+    for words in ["168Mi of 1Gi", "ClusterNotChecked", "orders", "an event"] {
+        assert!(report.contains(words), "{words:?} is not in {report}");
+    }
+    assert!(!report.contains("hidden"), "{report}");
+
+    let own = object("demo", &json!({}), ["Ready", "True", "Serving"]);
+    write(&broker, CLUSTERS, &own);
+    let ended = plugin(&broker, "status --cluster shared --json").ends(0).await;
+    assert_eq!(ended.json()[0]["streams"], 1);
+    plugin(&broker, "status --cluster typo").ends(2).await;
+}
+
 /// Answers one request. An embedded broker has no port for metrics.
 fn serve_metrics() -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").unwrap();

@@ -41,7 +41,6 @@ pub(super) struct Entry {
     /// `None` if the plugin has found this itself.
     condition: Option<String>,
     reason: String,
-    /// If several FelixStreams have this condition and reason, the message is that of the first.
     message: String,
     /// The FelixStreams that it is about, as `NAMESPACE/NAME`.
     streams: Vec<String>,
@@ -110,9 +109,19 @@ impl Diagnosis {
         diagnosis
     }
 
-    /// One fault often hits all streams, so those with the same condition and reason share an entry.
-    pub(super) fn of_streams(streams: &[Value]) -> Self {
-        let mut groups = BTreeMap::new();
+    pub(super) fn without_cluster(streams: &[Value]) -> Self {
+        let mut diagnosis = Self::of_streams(streams);
+        diagnosis.notes.push(Entry::new(
+            "ClusterNotChecked",
+            "this covers only the namespace's FelixStreams. The cluster's owner can check the brokers, the backups and the operator",
+        ));
+        diagnosis
+    }
+
+    /// One fault often hits all streams, so those with the same message share an entry. Each reason is listed once before any
+    /// is repeated, so that a frequent one does not push the others off the screen.
+    fn of_streams(streams: &[Value]) -> Self {
+        let mut groups: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for stream in streams {
             let conditions = items(&stream["status"]["conditions"]).iter();
             let failing = conditions.filter(|condition| condition["status"] != "True");
@@ -124,14 +133,21 @@ impl Diagnosis {
             for entry in entries {
                 let group = groups
                     .entry((entry.condition.clone(), entry.reason.clone()))
+                    .or_default()
+                    .entry(entry.message.clone())
                     .or_insert(entry);
                 group
                     .streams
                     .push(format!("{}/{}", namespace(stream), name(stream)));
             }
         }
+        let numbered = groups
+            .into_values()
+            .flat_map(|of_reason| of_reason.into_values().enumerate());
+        let mut problems = Vec::from_iter(numbered);
+        problems.sort_by_key(|(repetition, _)| *repetition);
         Self {
-            problems: groups.into_values().collect(),
+            problems: problems.into_iter().map(|(_, entry)| entry).collect(),
             notes: Vec::new(),
         }
     }
@@ -330,6 +346,19 @@ mod tests {
         let diagnosis = Diagnosis::of_cluster(&object(&[READY]), &[], &Found::default(), &Found::default());
         let reasons = Vec::from_iter(diagnosis.problems.iter().map(|entry| entry.reason.as_str()));
         assert_eq!(reasons, ["NoOperator", "BrokersNotReady"]);
+    }
+
+    #[test]
+    fn no_stream_gets_the_message_of_another_and_each_reason_comes_early() {
+        let streams = [
+            ("OverBudget", "disk"),
+            ("OverBudget", "shards"),
+            ("Refused", "class"),
+        ]
+        .map(|(reason, message)| object(&[["Ready", "False", reason, message]]));
+        let problems = Diagnosis::of_streams(&streams).problems;
+        let messages = Vec::from_iter(problems.iter().map(|entry| entry.message.as_str()));
+        assert_eq!(messages, ["disk", "class", "shards"]);
     }
 
     #[test]
