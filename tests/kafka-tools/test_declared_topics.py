@@ -89,6 +89,14 @@ def test_each_second_plan_is_empty(tmp_path: Path) -> None:
     print(f"\nDeclared topics: {len(FIRST)} created, {len(changes)} changes, each second plan empty, 0 records lost")
 
 
+def test_the_factor_changes_with_five_brokers(tmp_path: Path) -> None:
+    with running(felix_program("felix-broker"), tmp_path, 5, MANAGED) as brokers:
+        for factor, change in (2, "create"), (3, "factor"), (2, "factor"):
+            declared = {"orders": Topic(6, factor)}
+            assert declare(brokers, declared, "-apply") == [f"orders {change}"]
+            assert declare(brokers, declared) == []
+
+
 def test_topics_of_release_0_5_keep_their_records_and_specs(tmp_path: Path) -> None:
     if not os.environ["BROKER_0_5"]:
         pytest.skip("this checkout lacks the commit of 0.5.0")

@@ -70,7 +70,9 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
         .streams()
         .get(topic)
         .ok_or_else(|| refusal(ChangeError::NotFound.into()))?;
-    if decide(entry, assignments)?.is_none() {
+    let brokers = BTreeSet::from_iter(catalogue.members().keys().copied().map(kafka_node_id));
+    let decide = |entry: &StreamEntry| decide(entry, &brokers, assignments);
+    if decide(entry)?.is_none() {
         return Ok(());
     }
     broker
@@ -78,7 +80,7 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
         .finalize_upgrade(Feature::DeclaredTopics)
         .await
         .map_err(upgrade_refusal)?;
-    let changed = streams::change_topic(broker, topic, KAFKA_OWNER, |entry| decide(entry, assignments)).await;
+    let changed = streams::change_topic(broker, topic, KAFKA_OWNER, decide).await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
         client.session.log_managed(&name, "changed");
     }
@@ -88,6 +90,7 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
 /// What the stream becomes, or `None` if it is like that already.
 fn decide(
     entry: &StreamEntry,
+    brokers: &BTreeSet<i32>,
     assignments: &[Assignment],
 ) -> Result<Option<(StreamSpec, TopicExtras)>, Refusal> {
     let listed = entry.listed_replicas();
@@ -106,11 +109,11 @@ fn decide(
                 "there is no reassignment to cancel",
             ));
         };
-        let staying = shard
-            .holders()
-            .map(kafka_node_id)
-            .filter(|holder| replicas.contains(holder));
-        if BTreeSet::from_iter(staying).len() != replicas.len() {
+        let holders = BTreeSet::from_iter(shard.holders().map(kafka_node_id));
+        let named = BTreeSet::from_iter(replicas.iter().copied());
+        // A client cannot know where an unlisted replica is, so any broker stands for it.
+        let moves = named.intersection(&holders).count() < listed.min(named.len());
+        if moves || named.len() != replicas.len() || !named.is_subset(brokers) {
             return Err(real_reassignment());
         }
         factors[index] = replicas.len();
