@@ -121,9 +121,8 @@ def test_a_group_rolls_to_the_new_protocol_and_back(client: str, group: Group) -
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("client", ["java", "librdkafka"])
+@pytest.mark.parametrize("client", CLIENTS)
 def test_a_running_member_goes_on_at_the_restored_offsets(client: str, group: Group, tmp_path: Path) -> None:
-    """franz-go does not follow a topic that gets a new id."""
     (tmp_path / "store").mkdir()
     url = f"file://{tmp_path}/store"
     group.start("a", client, TOPIC)

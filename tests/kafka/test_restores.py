@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from brokers import Brokers, running, wait_for
-from clients import SHARDS, Driver, felix, felix_program, librdkafka_settings
+from clients import SHARDS, Driver, felix, felix_program, finalize_upgrade, librdkafka_settings
 
 TOPIC = "orders"
 VALUES = range(100)
@@ -26,6 +26,13 @@ def replace_cluster(brokers: Brokers) -> None:
     brokers.wait_until_serving()
 
 
+def has_committed(brokers: Brokers) -> bool:
+    """Whether the group stands at the end of each partition."""
+    with closing(Consumer(librdkafka_settings(brokers) | {"group.id": TOPIC})) as outsider:
+        commits = outsider.committed([TopicPartition(TOPIC, partition) for partition in range(SHARDS)])
+        return all(commit.offset == outsider.get_watermark_offsets(commit)[1] for commit in commits)
+
+
 @pytest.mark.long
 @pytest.mark.parametrize(
     ("client", "lost"),
@@ -35,6 +42,7 @@ def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, lost: s
     (tmp_path / "store").mkdir()
     url = f"file://{tmp_path}/store"
     with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
+        finalize_upgrade(brokers)
         brokers.create_stream(TOPIC, {"class": "quorum", "shards": SHARDS, "partitioner": "kafka"})
         Driver("librdkafka", brokers, TOPIC).produce(VALUES)
         with closing(Consumer(librdkafka_settings(brokers) | {"group.id": TOPIC})) as outsider:
@@ -56,3 +64,5 @@ def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, lost: s
             felix(brokers, "restore", url)
             member.process.send_signal(signal.SIGCONT)
             wait_for("the restored records", lambda: counts() >= expected)
+            Driver("librdkafka", brokers, TOPIC).produce(VALUES)
+            wait_for("the commits of new records", lambda: has_committed(brokers))

@@ -67,6 +67,8 @@ pub struct ConsumerGroup {
     topics_version: Option<u64>,
     /// The number of partitions of each topic in the targets.
     partitions: BTreeMap<TopicId, i32>,
+    /// Whether the targets lack partitions for which there was no room.
+    lacks_room: bool,
     /// The partitions that members may read, or have yet to give up.
     held: BTreeSet<Partition>,
     pub(super) members: BTreeMap<String, Member>,
@@ -128,6 +130,38 @@ impl<W> Groups<W> {
         outcome.map_err(explained)
     }
 
+    /// Like [`Self::consumer_heartbeat`], for a client that knows only [name ids](TopicId::name_id). Those are not ambiguous, because a
+    /// member gives up a deleted topic before it gets the successor.
+    pub fn heartbeat_with_name_ids(
+        &mut self,
+        heartbeat: Heartbeat<'_>,
+        now: Now,
+        room: u64,
+    ) -> Result<MemberUpdate, Refusal> {
+        let mut request = heartbeat.request.clone();
+        if let Some(member) = self.sender_of(&request)
+            && let Some(reported) = &mut request.held
+        {
+            let ids = BTreeMap::from_iter(member.held().map(|(id, _)| (id.name_id(), *id)));
+            *reported = reported
+                .iter()
+                .map(|(id, index)| (*ids.get(id).unwrap_or(id), *index))
+                .collect();
+        }
+        let heartbeat = Heartbeat {
+            request: &request,
+            ..heartbeat
+        };
+        let mut update = self.consumer_heartbeat(&heartbeat, now, room)?;
+        if let Some(assigned) = &mut update.assignment {
+            *assigned = assigned
+                .iter()
+                .map(|(id, index)| (id.name_id(), *index))
+                .collect();
+        }
+        Ok(update)
+    }
+
     /// The member that has sent a heartbeat, unless it joins or leaves.
     fn sender_of(&self, request: &ConsumerGroupHeartbeatRequest) -> Option<&Member> {
         let membership = &request.membership;
@@ -160,6 +194,11 @@ fn explained(error: ErrorCode) -> Refusal {
 }
 
 impl ConsumerGroup {
+    /// Whether some partitions of its topics are assigned to nobody, because there is no room for them.
+    pub const fn lacks_room(&self) -> bool {
+        self.lacks_room
+    }
+
     pub(super) fn has_members(&self) -> bool {
         !self.members.is_empty()
     }
@@ -271,7 +310,8 @@ impl ConsumerGroup {
         }
     }
 
-    /// Takes the sender's profile and the present topics, and computes new targets if those need them. Without room, it changes nothing.
+    /// Takes the sender's profile and the present topics, and computes new targets if those need them. Without room, it refuses a new
+    /// subscription. Other members go on without the added partitions, because that error ends a client.
     fn update_targets<W>(
         &mut self,
         member_id: &str,
@@ -280,10 +320,11 @@ impl ConsumerGroup {
         step: &mut Step<'_, W>,
     ) -> Result<(), ErrorCode> {
         let former = former_id.and_then(|id| self.members.get(id)).map(Member::profile);
-        let profile = Profile::after(former, heartbeat);
+        let mut profile = Profile::after(former, heartbeat);
         let version = Some(heartbeat.topics.version());
         let is_same_member = former_id == Some(member_id) && former == Some(&profile);
-        if is_same_member && self.assignment_epoch == self.epoch && self.topics_version == version {
+        let is_current = self.assignment_epoch == self.epoch && self.topics_version == version;
+        if is_same_member && is_current && !self.lacks_room {
             return Ok(());
         }
         let others = self
@@ -293,12 +334,25 @@ impl ConsumerGroup {
         let names = others
             .flat_map(|(_, other)| other.profile().topics())
             .chain(profile.topics());
-        let topics = look_up(names, heartbeat.topics);
-        let partitions = BTreeMap::from_iter(topics.values().copied());
+        let mut topics = look_up(names, heartbeat.topics);
+        let mut partitions = BTreeMap::from_iter(topics.values().copied());
         let growth = profile.bytes().saturating_sub(former.map_or(0, Profile::bytes));
-        if growth + PARTITION_BYTES * self.count_added(&partitions) > step.room {
-            return Err(ErrorCode::GroupMaxSizeReached);
+        let lacks_room = growth + PARTITION_BYTES * self.count_added(&partitions) > step.room;
+        if lacks_room {
+            let running = former.filter(|former| !former.has_other_subscription(heartbeat.request));
+            let running = running.ok_or(ErrorCode::GroupMaxSizeReached)?;
+            profile.matched.retain(|name| running.matched.contains(name));
+            if profile.bytes() > running.bytes().saturating_add(step.room) {
+                return Err(ErrorCode::GroupMaxSizeReached);
+            }
+            topics.retain(|_, (id, _)| self.partitions.contains_key(id));
+            partitions = topics
+                .values()
+                .map(|(id, _)| (*id, self.partitions[id]))
+                .collect();
         }
+        self.lacks_room = lacks_room;
+        let is_same_member = former_id == Some(member_id) && former == Some(&profile);
 
         if former.is_none_or(|former| !former.is_assigned_like(&profile)) {
             self.raise_epoch(step);

@@ -1,6 +1,35 @@
-//! ApiVersions. The request names the client's software, which the broker does not read.
+//! ApiVersions.
 
-use crate::{ApiKey, Encode, ErrorCode, Writer};
+use crate::{ApiKey, Decode, DecodeError, Encode, ErrorCode, Reader, Writer};
+
+/// The client's software. Its fields are empty before version 3.
+#[derive(Debug, Clone, Default, PartialEq, Eq)]
+pub struct ApiVersionsRequest {
+    software_name: String,
+    software_version: String,
+}
+
+impl ApiVersionsRequest {
+    /// Whether the client stops producing and committing for good when the id of a topic changes. franz-go does since 1.22.
+    pub fn refuses_changed_ids(&self) -> bool {
+        let numbers = self.software_version.strip_prefix("v1.");
+        let minor = numbers.and_then(|numbers| numbers.split('.').next()?.parse::<u32>().ok());
+        self.software_name == "kgo" && minor.is_some_and(|minor| minor >= 22)
+    }
+}
+
+impl Decode for ApiVersionsRequest {
+    /// Never fails, because probes send this request without a body.
+    fn decode(body: &mut Reader, version: i16) -> Result<Self, DecodeError> {
+        if version < 3 {
+            return Ok(Self::default());
+        }
+        Ok(Self {
+            software_name: body.string("client_software_name").unwrap_or_default(),
+            software_version: body.string("client_software_version").unwrap_or_default(),
+        })
+    }
+}
 
 /// Lists [`ApiKey::ALL`]. A request of an unknown version is answered in version 0, with `UnsupportedVersion`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -12,7 +41,13 @@ pub struct ApiVersionsResponse {
 impl Encode for ApiVersionsResponse {
     fn encode(&self, out: &mut Writer, version: i16) {
         out.error(self.error);
-        out.structs(ApiKey::ALL, |out, api| {
+        // As in Kafka, an error lists only this API. The client then asks again, and so names its software.
+        let apis: &[ApiKey] = if self.error == ErrorCode::None {
+            ApiKey::ALL
+        } else {
+            &[ApiKey::ApiVersions]
+        };
+        out.structs(apis, |out, api| {
             out.i16(api.code());
             out.i16(*api.versions().start());
             out.i16(*api.versions().end());

@@ -44,6 +44,8 @@ pub(super) struct Peer {
     pub(super) connected_to: (String, u16),
     /// The external port, if it has come through that.
     pub(super) external: Option<Arc<External>>,
+    /// See [`super::topic_ids`].
+    pub(super) gets_name_ids: bool,
 }
 
 pub(super) struct Client {

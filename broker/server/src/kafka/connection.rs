@@ -166,6 +166,7 @@ async fn open_and_serve(
             lane,
             connected_to: (host, local.port()),
             external: external.clone(),
+            gets_name_ids: false,
         };
         Connection {
             context,

@@ -22,9 +22,12 @@ pub(super) async fn dispatch(
         }};
     }
     match api {
-        ApiKey::ApiVersions => Ok(request.respond(&ApiVersionsResponse {
-            error: ErrorCode::None,
-        })),
+        ApiKey::ApiVersions => {
+            login.note_software(&request.decode().await?);
+            Ok(request.respond(&ApiVersionsResponse {
+                error: ErrorCode::None,
+            }))
+        }
         ApiKey::SaslHandshake => login.handshake(request).await,
         ApiKey::SaslAuthenticate => login.authenticate(request).await,
         ApiKey::Produce => produce::produce(login.client(&request.header)?, request).await,

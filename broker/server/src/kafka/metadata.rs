@@ -23,24 +23,19 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         // The response may have megabytes, and counts like a read of the log until it is sent.
         context.disk_reads.wait_for_capacity().await;
     }
-    let mut pending = PendingTopics::catch_up(client, request.topics.as_deref().unwrap_or_default()).await;
-    if request.allows_creation
-        && client.context.topics.are_auto_created
-        && let Some(topics) = &request.topics
-    {
-        pending.postponed = create_missing(client, topics).await;
+    let is_listing = request.topics.is_none();
+    let mut names = request.topics.unwrap_or_else(|| permitted_topics(client));
+    let mut pending = PendingTopics::catch_up(client, &names).await;
+    if request.allows_creation && client.context.topics.are_auto_created && !is_listing {
+        pending.postponed = create_missing(client, &names).await;
     }
     let ids = BTreeSet::from_iter(request.topic_ids);
     let names_of_ids = topic_ids::names(client, &ids).await;
     let brokers = brokers::list(client);
     let catalogue = context.catalogue.current();
-    let mut names = request.topics.unwrap_or_else(|| {
-        let streams = context.catalogue.streams().all();
-        let permitted = streams.iter().filter(|stream| {
-            !stream.name().is_internal() && client.session.may(stream.name(), Action::Metadata)
-        });
-        permitted.map(|stream| stream.name().to_string()).collect()
-    });
+    if is_listing {
+        names.retain(|name| catalogue.streams().contains_key(name));
+    }
     // A name that is repeated must not multiply the response.
     names.sort_unstable();
     names.dedup();
@@ -55,7 +50,7 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
     let by_name = names.into_iter().map(|name| {
         let partitions = describe(&name).map_err(|refusal| pending.explain(client, &name, refusal.code));
         let id = if tells_ids && partitions.is_ok() {
-            topic_ids::of(&catalogue, &name)
+            topic_ids::of(client, &catalogue, &name)
         } else {
             TopicId::NONE
         };
@@ -83,6 +78,15 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         controller_id: brokers.first().map_or(-1, |broker| broker.node_id),
         brokers,
     }
+}
+
+/// They come from the catalogue, because the live streams lag behind it, and some clients look for their topic only in this list.
+fn permitted_topics(client: &Client) -> Vec<String> {
+    let catalogue = client.broker.catalogue.current();
+    // The names of internal streams are not valid for clients.
+    let is_permitted =
+        |name: &&String| stream_name(name).is_ok_and(|name| client.session.may(&name, Action::Metadata));
+    catalogue.streams().keys().filter(is_permitted).cloned().collect()
 }
 
 fn partition(

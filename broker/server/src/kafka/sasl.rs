@@ -6,9 +6,12 @@ use bytes::Bytes;
 use felix_access::Credential;
 use felix_kafka::{
     ErrorCode, Refusal, RequestHeader,
-    messages::sasl::{
-        Mechanism, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
-        SaslHandshakeResponse,
+    messages::{
+        api_versions::ApiVersionsRequest,
+        sasl::{
+            Mechanism, SaslAuthenticateRequest, SaslAuthenticateResponse, SaslHandshakeRequest,
+            SaslHandshakeResponse,
+        },
     },
 };
 use felix_wire::MAX_TOKEN_BYTES;
@@ -65,6 +68,11 @@ impl Login {
 
     pub(super) const fn has_session(&self) -> bool {
         self.client.is_some()
+    }
+
+    /// It has no effect once the session has begun.
+    pub(super) fn note_software(&mut self, request: &ApiVersionsRequest) {
+        self.peer.gets_name_ids = request.refuses_changed_ids();
     }
 
     /// Counts a request of a client that has yet to log in, and fails if there are too many.

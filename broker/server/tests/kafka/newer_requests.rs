@@ -4,10 +4,10 @@ use felix_broker::settings::Settings;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, GroupId, ListGroupsRequest, MetadataRequest,
-        OffsetFetchRequest, SyncGroupRequest, delete_topics_request::DeleteTopicState,
-        metadata_request::MetadataRequestTopic, metadata_response::MetadataResponseTopic,
-        offset_fetch_request::OffsetFetchRequestGroup,
+        ApiVersionsRequest, CreateTopicsRequest, DeleteTopicsRequest, FetchRequest, GroupId,
+        ListGroupsRequest, MetadataRequest, OffsetFetchRequest, SyncGroupRequest,
+        delete_topics_request::DeleteTopicState, metadata_request::MetadataRequestTopic,
+        metadata_response::MetadataResponseTopic, offset_fetch_request::OffsetFetchRequestGroup,
     },
 };
 use serde_json::json;
@@ -61,6 +61,36 @@ async fn the_id_of_a_deleted_topic_does_not_reach_its_successor() {
     assert_eq!(
         (missing.error_code, missing.topic_id),
         (unknown, created.topic_id)
+    );
+}
+
+#[tokio::test]
+async fn franz_go_gets_no_id_that_a_rollback_or_a_recreation_would_change() {
+    let (broker, mut admin) = managed_broker().await;
+    let connect = async |version: &'static str| {
+        let mut kafka = Kafka::of(&broker).await;
+        let software = ApiVersionsRequest::default()
+            .with_client_software_name("kgo".into())
+            .with_client_software_version(version.into());
+        kafka.call(&software, 3).await;
+        kafka
+    };
+    let mut current = connect("v1.22.3").await;
+    let mut older = connect("v1.9.0").await;
+    assert!(describe(&mut current, by_name()).await.topic_id.is_nil());
+    assert!(!describe(&mut older, by_name()).await.topic_id.is_nil());
+
+    let creation = CreateTopicsRequest::default().with_topics(vec![new_topic("new", 1, -1)]);
+    let id = current.call(&creation, 7).await.topics[0].topic_id;
+    let deletion =
+        DeleteTopicsRequest::default().with_topics(vec![DeleteTopicState::default().with_topic_id(id)]);
+    assert_eq!(current.call(&deletion, 6).await.responses[0].error_code, 0);
+    let name = admin.call(&creation).await.topics.remove(0).name;
+    assert_eq!(
+        describe(&mut current, by_name().with_name(Some(name)))
+            .await
+            .topic_id,
+        id
     );
 }
 

@@ -25,7 +25,8 @@ async fn a_new_client_learns_the_versions_the_broker_and_the_streams() {
     let mut newer = Kafka::of(&broker).await;
     newer.send_bytes(&api_versions_99).await;
     let response: ApiVersionsResponse = newer.receive(0).await;
-    assert!(response.error_code == ResponseError::UnsupportedVersion.code() && !response.api_keys.is_empty());
+    assert_eq!(response.error_code, ResponseError::UnsupportedVersion.code());
+    assert_eq!(response.api_keys.len(), 1, "franz-go asks again only then");
 
     let metadata = kafka.metadata().await;
     let own = &metadata.brokers[0];

@@ -127,8 +127,11 @@ impl Member {
     ) {
         let request = heartbeat.request;
         self.last_heartbeat = now;
-        if let Some((version, _)) = heartbeat.matched {
-            self.matched_version = Some(version);
+        // Topics for which there was no room are matched again.
+        if let Some((version, matched)) = &heartbeat.matched
+            && *matched == self.profile.matched
+        {
+            self.matched_version = Some(*version);
         }
         if let Some(reported) = &request.held {
             self.knows_assignment = !request.is_full() && self.assigned.keys().eq(reported);

@@ -311,6 +311,23 @@ fn without_room_members_go_on_and_a_join_leaves_nothing() {
     assert_eq!(world.settle([member])[0].assignment.len(), 100);
 }
 
+#[test]
+fn added_partitions_wait_for_room_while_the_others_are_read() {
+    let mut world = World::new();
+    let mut first = Consumer::new("a", None);
+    first.state.pattern = Some("orders.*".to_owned());
+    let members = world.settle([first, Consumer::new("b", None)]);
+    let room = std::mem::take(&mut world.coordinator.room);
+    world.catalogue.grow("orders");
+    world.catalogue.create("orders-eu", 2);
+    let [first, second] = world.settle(members);
+    world.leave(&second, LEAVING).unwrap();
+    let [first] = world.settle([first]);
+    assert_eq!(first.indexes(), [0, 1, 2, 3]);
+    world.coordinator.room = room;
+    assert_eq!(world.settle([first])[0].assignment.len(), 7);
+}
+
 /// Each line of the sample has a key and a value in hex. The group `billing` of the team `shop` has the assignor `range`. Its static
 /// member `a` has a pattern, and has yet to give up two partitions for `b`.
 #[test]

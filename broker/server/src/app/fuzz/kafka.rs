@@ -29,7 +29,7 @@ pub(super) fn requests(input: &[u8]) {
     };
     let decode: fn(&mut Reader, i16) = match header.api() {
         None => return drop(felix_kafka::unserved::refuse(&header, &mut request)),
-        Some(ApiKey::ApiVersions) => return,
+        Some(ApiKey::ApiVersions) => decode::<messages::api_versions::ApiVersionsRequest>,
         Some(ApiKey::Produce) => decode::<produce::ProduceRequest>,
         Some(ApiKey::Fetch) => decode::<fetch::FetchRequest>,
         Some(ApiKey::ListOffsets) => decode::<list_offsets::ListOffsetsRequest>,

@@ -21,7 +21,7 @@ use tokio::task::{consume_budget, yield_now};
 use super::{counted, loaded_for, rights, sender, warn_of_other_protocol};
 use crate::{
     cluster::upgrade_gate::Feature,
-    kafka::client::Client,
+    kafka::{client::Client, topic_ids},
     service::coordinator::{CatalogueTopics, LoadedGroups},
 };
 
@@ -65,15 +65,36 @@ async fn take_heartbeat(
             topics: &CatalogueTopics(&client.broker.catalogue.current()),
             matched: matched.map(|topics| (catalogue.version(), topics)),
         };
-        groups.consumer_heartbeat(&heartbeat, now, room)
+        if client.peer.gets_name_ids {
+            groups.heartbeat_with_name_ids(heartbeat, now, room)
+        } else {
+            groups.consumer_heartbeat(&heartbeat, now, room)
+        }
     })?;
     let update = outcome.inspect_err(|refusal| {
         loaded.record_limit(&refusal.code);
         warn_of_other_protocol(client, group_id, refusal.code);
     })?;
+    warn_of_unassigned_partitions(client, &loaded, group_id)?;
     // The update may repeat one whose sync has failed. Without changes, this writes nothing.
     loaded.sync().await?;
     Ok(update)
+}
+
+fn warn_of_unassigned_partitions(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
+    let lacks_room = loaded.with_groups(|groups, _| Some(groups.get(group_id)?.consumer()?.lacks_room()))?;
+    if lacks_room == Some(true) {
+        loaded.record_limit(&ErrorCode::GroupMaxSizeReached);
+        let message = format_args!(
+            "the group {group_id} does not read the partitions that its topics have gained, because it has no room for them; delete groups that nobody needs, split this one, or raise the brokers' memory_budget"
+        );
+        client.context.warn("unassigned_partitions", message);
+    }
+    Ok(())
 }
 
 /// A member that has lost a right cannot fetch, so it must not keep its partitions. One whose pattern is matched again only loses that topic.
@@ -157,11 +178,13 @@ fn describe(client: &Client, group_id: &str) -> Result<Option<DescribedConsumerG
     rights::check_group(client, &loaded, group_id)?;
     let catalogue = client.broker.catalogue.current();
     loaded.with_groups(|groups, _| {
-        Some(
-            groups
-                .get(group_id)?
-                .consumer()?
-                .describe(&CatalogueTopics(&catalogue)),
-        )
+        let group = groups.get(group_id)?.consumer()?;
+        let mut described = group.describe(&CatalogueTopics(&catalogue));
+        for member in &mut described.members {
+            for (id, _) in member.assignment.iter_mut().chain(&mut member.target) {
+                *id = topic_ids::seen_by(client, *id);
+            }
+        }
+        Some(described)
     })
 }

@@ -198,7 +198,7 @@ async fn create(
         created.configs = settings::read(entry).describe(&facts);
     }
     if topic_ids::are_told(client) {
-        created.id = topic_ids::of(&catalogue, name.as_str());
+        created.id = topic_ids::of(client, &catalogue, name.as_str());
     }
     Ok(created)
 }

@@ -71,7 +71,7 @@ async fn delete(client: &Client, topic: &str, id: TopicId) -> Result<(), Refusal
     let mut expected_version = None;
     if id != TopicId::NONE {
         let catalogue = client.broker.catalogue.current();
-        if topic_ids::of(&catalogue, topic) != id {
+        if topic_ids::of(client, &catalogue, topic) != id {
             return Err(unknown_id());
         }
         expected_version = Some(catalogue.version());
