@@ -25,6 +25,7 @@ use super::{
 };
 use crate::{
     k8s::{
+        api_error::is_conflict,
         apply::delete_if_same_uid,
         names::{CLUSTER_ID_LABEL, ClusterNames},
     },
@@ -128,8 +129,30 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Del
     ) {
         return Ok(DeletionProgress::WaitingForStreams);
     }
+    free_teams(context, cluster).await?;
     finalizer::set(context, &mut cluster.clone(), false).await?;
     Ok(DeletionProgress::Done)
+}
+
+/// Removes the finalizers of the teams' FelixStreams. The operator may be uninstalled as soon as the cluster is gone, and the
+/// teams' namespaces could then not be deleted.
+async fn free_teams(context: &Context, cluster: &FelixCluster) -> Result<(), kube::Error> {
+    if !context.allows_teams(&cluster.name_any()) {
+        return Ok(());
+    }
+    let mut streams = streams_to_delete(context, cluster).await?;
+    let mut result = Ok(());
+    for stream in streams.iter_mut().filter(|stream| stream.team().is_some()) {
+        match finalizer::set(context, stream, false).await {
+            Ok(()) => {}
+            Err(error) if is_conflict(&error) => result = Err(error),
+            // A policy in a team's namespace must not hold up the cluster's deletion.
+            Err(error) => {
+                tracing::warn!(stream = stream.name_any(), team = stream.team(), %error, "a finalizer stays");
+            }
+        }
+    }
+    result
 }
 
 /// Whether nobody else will delete a pod, because an unfinished correction of the storage has orphaned it.

@@ -129,6 +129,35 @@ async fn too_many_namespaces_displace_no_team() {
 }
 
 #[tokio::test]
+async fn a_deleted_cluster_first_frees_the_felixstreams_of_its_teams() {
+    let lab = shared(true).await;
+    let path = |name| format!("/apis/felix.dev/v1alpha1/namespaces/shop/felixstreams/{name}");
+    for (name, cluster) in [("blocked", "demo"), ("orders", "demo"), ("other", "second")] {
+        let stream = json!({
+            "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream",
+            "metadata": { "name": name, "namespace": "shop", "finalizers": ["felix.dev/operator"] },
+            "spec": { "clusterRef": { "name": cluster, "namespace": "ns" }, "deletionPolicy": "Delete" },
+        });
+        lab.api.put(&path(name), stream);
+    }
+    lab.settle().await;
+    lab.api
+        .refuse(&format!("PATCH {}", path("blocked")), 403, "a policy of the team");
+    let mut cluster = lab.api.get(CLUSTER).unwrap();
+    cluster["metadata"]["deletionTimestamp"] = json!("2020-01-01T00:00:00Z");
+    lab.api.put(CLUSTER, cluster);
+    lab.settle().await;
+    let has_finalizer = |path: &str| {
+        lab.api
+            .get(path)
+            .is_some_and(|object| object["metadata"]["finalizers"][0].is_string())
+    };
+    assert!(!has_finalizer(CLUSTER));
+    assert!(!has_finalizer(&path("orders")));
+    assert!(has_finalizer(&path("other")));
+}
+
+#[tokio::test]
 async fn an_old_broker_is_named() {
     assert_eq!(shared(false).await.state("TeamsApplied"), "False BrokerTooOld");
 }
