@@ -210,10 +210,7 @@ impl StreamReconciler {
                         Ok(release_immutable(stream, shared, &found, &refusal).await?)
                     }
                     (Err(error), Some(found)) if refuses_a_field(&error) => {
-                        if let Some(request) = plan::rules_only_request(wanted, &found) {
-                            broker.put_stream(&wanted.name, &request).await?;
-                        }
-                        Err(error.into())
+                        Ok(with_former_settings(stream, wanted, found, error, shared).await?)
                     }
                     (Err(error), _) => Err(error.into()),
                 }
@@ -305,6 +302,25 @@ impl StreamReconciler {
     }
 }
 
+/// Applies only the access rules after the broker has refused another field. A team often asks for more because a shard is full,
+/// so the outcome of a refused size still has the stream's state.
+async fn with_former_settings(
+    stream: &FelixStream,
+    wanted: &ValidatedStream,
+    mut held: StreamResponse,
+    refusal: BrokerApiError,
+    broker: &SharedBroker,
+) -> Result<Outcome, BrokerApiError> {
+    if let Some(request) = plan::rules_only_request(wanted, &held) {
+        held = broker.api.put_stream(&wanted.name, &request).await?;
+    }
+    let shortfall = Shortfall::of_size(&refusal);
+    if shortfall.is_none() || held.stream.owner.is_none() {
+        return Err(refusal);
+    }
+    Ok(ready(stream, wanted, held.stream, shortfall, broker))
+}
+
 /// Releases the stream of a deleted FelixStream of this name whose immutable fields differ. One command can then delete it.
 async fn release_immutable(
     stream: &FelixStream,
@@ -344,7 +360,7 @@ async fn gets_wrong_default(wanted: &ValidatedStream, broker: &SharedBroker) -> 
     let spec = &wanted.settings;
     let takes_default =
         wanted.class != StreamClass::Memory && spec.retention.bytes.is_none() && spec.compaction.is_none();
-    if !takes_default {
+    if !takes_default || spec.team.is_some() {
         return Ok(false);
     }
     let held = broker.api.broker().await?.limits.unwrap_or_default();

@@ -12,7 +12,7 @@ use crate::{
     k8s::names::DISCARD_RECORDS,
 };
 
-/// Why a stream is served without all the shards of its spec.
+/// Why a stream is served without all the shards of its spec, or with a smaller size.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Shortfall {
     /// The new shards are placed, but some take no records yet.
@@ -40,6 +40,14 @@ impl Shortfall {
             "NoRoom" => Self::NoRoom(message),
             _ => return None,
         })
+    }
+
+    /// `None` if the refusal is not about a team's budget or the room on the volumes.
+    pub(super) fn of_size(error: &BrokerApiError) -> Option<Self> {
+        let BrokerApiError::Rejected { body, .. } = error else {
+            return None;
+        };
+        Self::of(body, false).filter(|shortfall| matches!(shortfall, Self::OverBudget(_) | Self::NoRoom(_)))
     }
 
     /// The condition Ready of a stream that has `present` shards.
@@ -70,8 +78,11 @@ impl Shortfall {
                 ),
             ),
         };
-        let message =
-            format!("clients can use the stream, but its number of shards is still {present}: {why}");
+        let message = if present == stream.spec.shards.unsigned_abs() {
+            format!("clients can use the stream, but only its access rules follow the spec: {why}")
+        } else {
+            format!("clients can use the stream, but its number of shards is still {present}: {why}")
+        };
         Finding::no("Ready", reason, message)
     }
 }

@@ -160,7 +160,7 @@ async fn the_platform_neither_adopts_nor_deletes_the_stream_of_a_teams_felixstre
 }
 
 #[tokio::test]
-async fn a_refused_size_has_its_reason_and_holds_up_no_revocation() {
+async fn a_refused_size_holds_up_no_revocation_and_hides_no_full_shard() {
     for (pointer, value, reason) in [
         ("/spec/ringBytes", 1 << 30, "OverBudget"),
         ("/spec/shards", 2, "NoRoom"),
@@ -171,6 +171,14 @@ async fn a_refused_size_has_its_reason_and_holds_up_no_revocation() {
         lab.edit(ORDERS, "/spec/access", json!([]));
         assert_eq!(reconcile(&lab).await, reason);
         assert_eq!(held(&lab).unwrap()["spec"]["access"], json!([]));
+
+        lab.held.0.lock().unwrap().get_mut("shop.orders").unwrap()["storage"] = json!({ "fullShards": [0] });
+        assert_eq!(reconcile(&lab).await, reason);
+        let conditions = orders(&lab).status.unwrap().conditions;
+        assert!(
+            conditions.iter().any(|condition| condition.reason == "ShardFull"),
+            "{conditions:?}"
+        );
     }
 }
 
