@@ -53,7 +53,7 @@ crds:
   enabled: true
 
 rbac:
-  # Create the operator's Roles and bindings; otherwise you have to. With the CRDs, the chart also creates two
+  # Create the operator's Roles and bindings; otherwise you have to. With the CRDs or teams, the chart also creates two
   # ClusterRoles that add Felix's resources to Kubernetes' roles view, edit and admin.
   create: true
   # Also create a ClusterRole to read Nodes, PersistentVolumes and StorageClasses. With it the operator knows the brokers' zones,

@@ -1,4 +1,4 @@
-{{- if and .Values.crds.enabled .Values.rbac.create }}
+{{- if and .Values.rbac.create (or .Values.crds.enabled (.Values.teams).clusters) }}
 # Aggregated roles: whoever may view or edit a namespace through Kubernetes' own roles may do the same with Felix's
 # resources.
 {{- range $role, $verbs := dict "view" (list "get" "list" "watch") "edit" (list "create" "delete" "deletecollection" "patch" "update") }}
