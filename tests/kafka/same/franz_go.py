@@ -1,6 +1,7 @@
 """Runs the tests of franz-go that need a broker, unchanged.
 
-Left out are those of transactions, share groups, internal topics and SASL, and one that skips itself if Produce begins at version 0.
+Left out are those of transactions, share groups, internal topics and SASL, and one that skips itself if Produce
+begins at version 0.
 """
 
 import os
