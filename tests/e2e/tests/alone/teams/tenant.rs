@@ -25,22 +25,11 @@ impl<'a> Tenant<'a> {
     pub(super) async fn new(home: &'a Space, name: &str) -> Result<Self> {
         let mut space = home.another(name).await?;
         let version = "rbac.authorization.k8s.io/v1";
-        let resources = [
-            "felixstreams",
-            "pods",
-            "pods/log",
-            "configmaps",
-            "serviceaccounts/token",
-        ];
-        let role = json!({
-            "apiVersion": version, "kind": "Role", "metadata": { "name": "tenant" },
-            "rules": [{ "apiGroups": ["", "felix.dev"], "resources": resources, "verbs": ["*"] }],
-        });
         let binding = json!({
             "apiVersion": version, "kind": "RoleBinding", "metadata": { "name": "tenant" },
-            "roleRef": { "kind": "Role", "name": "tenant" }, "subjects": [{ "kind": "User", "name": space.name }],
+            "roleRef": { "kind": "ClusterRole", "name": "edit" }, "subjects": [{ "kind": "User", "name": space.name }],
         });
-        space.apply_manifests(&format!("{role}\n---\n{binding}")).await?;
+        space.apply_manifests(&binding.to_string()).await?;
         let mut config = kube::Config::infer().await?;
         config.auth_info.impersonate = Some(space.name.clone());
         space.client = config.try_into()?;
