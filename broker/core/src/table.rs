@@ -15,7 +15,8 @@ use crate::control::ControlState;
 use crate::summary::{TABLE, write_section};
 
 /// Maximum size of a table in a summary. That has to fit into a state file, and as a Raft snapshot into one message.
-pub const MAX_TABLE_BYTES: u64 = 240 << 20;
+/// A summary copies the whole table while the shard is locked. With a million entries, busy brokers missed their heartbeats.
+pub const MAX_TABLE_BYTES: u64 = 96 << 20;
 
 const KEY: &[u8] = b"table";
 /// What a summary has for an entry beside its key and value.
