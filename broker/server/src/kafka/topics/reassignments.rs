@@ -113,7 +113,9 @@ fn decide(
         let named = BTreeSet::from_iter(replicas.iter().copied());
         // A client cannot know where an unlisted replica is, so any broker stands for it.
         let moves = named.intersection(&holders).count() < listed.min(named.len());
-        if moves || named.len() != replicas.len() || !named.is_subset(brokers) {
+        // A broker without peers is no member, but it is a holder.
+        let has_unknown = named.difference(&holders).any(|id| !brokers.contains(id));
+        if moves || has_unknown || named.len() != replicas.len() {
             return Err(real_reassignment());
         }
         factors[index] = replicas.len();
