@@ -13,13 +13,18 @@ use super::{
     brokers,
     client::{Client, stream_name},
     topic_ids,
-    topics::{create::create_missing, pending::PendingTopics},
+    topics::{
+        create::create_missing,
+        pending::{PendingTopics, try_catch_up},
+    },
 };
 use crate::{auth::policy::Action, service::access::find_stream, shards::streams::Stream};
 
 pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> MetadataResponse {
     let context = &client.broker;
     if request.topics.is_none() {
+        // The client may just have created a topic through another broker.
+        try_catch_up(client).await;
         // The response may have megabytes, and counts like a read of the log until it is sent.
         context.disk_reads.wait_for_capacity().await;
     }

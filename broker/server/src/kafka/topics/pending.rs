@@ -23,15 +23,11 @@ impl PendingTopics {
     /// Asks for the newest catalogue if one of these topics is missing.
     pub(in crate::kafka) async fn catch_up(client: &Client, topics: &[String]) -> Self {
         let catalogue = &client.broker.catalogue;
-        let mut may_lag = topics
+        let is_missing = topics
             .iter()
             .any(|topic| catalogue.streams().get(topic).is_none());
-        if may_lag {
-            let caught_up = time::timeout(CATCH_UP_TIMEOUT, catalogue.catch_up()).await;
-            may_lag = !matches!(caught_up, Ok(Ok(())));
-        }
         Self {
-            may_lag,
+            may_lag: is_missing && !try_catch_up(client).await,
             postponed: BTreeSet::new(),
         }
     }
@@ -49,4 +45,10 @@ impl PendingTopics {
         }
         code
     }
+}
+
+/// Waits briefly for the newest catalogue, and returns whether this broker has it.
+pub(in crate::kafka) async fn try_catch_up(client: &Client) -> bool {
+    let caught_up = time::timeout(CATCH_UP_TIMEOUT, client.broker.catalogue.catch_up()).await;
+    matches!(caught_up, Ok(Ok(())))
 }
