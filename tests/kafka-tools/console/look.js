@@ -5,6 +5,7 @@ const { chromium } = require("playwright-core");
 const CONSOLE = "http://localhost:8080/q/dev-ui/quarkus-kafka-client";
 const BROWSER_FLAGS = ["--disable-gpu", "--disable-quic", "--disable-background-networking", "--disable-component-update"];
 const TIMEOUT_MS = 90_000;
+const RELOAD_AFTER_MS = 20_000;
 const [host, folder] = process.argv.slice(2);
 
 const shown = (page, text) => page.getByText(text, { exact: true }).filter({ visible: true });
@@ -19,7 +20,10 @@ const views = {
     await page.getByTitle("Create topic").click();
     await page.getByLabel("Topic Name").fill("made-in-the-console");
     await shown(page, "Create").click();
-    await shown(page, "made-in-the-console").waitFor();
+    // The console lists the topics once, without waiting for the creation.
+    const created = shown(page, "made-in-the-console");
+    await created.waitFor({ timeout: RELOAD_AFTER_MS }).catch(() => page.reload());
+    await created.waitFor();
   },
   async records(page) {
     await shown(page, "orders").click();

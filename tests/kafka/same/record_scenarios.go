@@ -63,7 +63,9 @@ var recordScenarios = []scenario{
 		request.MaxWaitMillis = 30_000
 		response := start[*kmsg.FetchResponse](consumer, request)
 		s.write("a")
-		s.see("for a record", fetched(request, response()))
+		// Kafka may return the new record with the high watermark from before it.
+		records, _, _ := strings.Cut(fetched(request, response()), " of ")
+		s.see("for a record", records)
 	}},
 	{"fetch-options", func(s *scene) {
 		s.write("a")
