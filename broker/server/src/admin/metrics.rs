@@ -499,6 +499,7 @@ mod tests {
             family.get_or_create(&[("a", "b")]).inc();
         }
         metrics.kafka.errors.get_or_create(&[("a", "b"); 2]).inc();
+        metrics.kafka.groups_used.store(vec![(String::new(), 0.5)].into());
         let text = metrics.render(&scrape());
         let mut exposed = BTreeSet::new();
         for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
