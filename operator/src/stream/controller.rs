@@ -53,7 +53,13 @@ impl Reconciler for StreamReconciler {
             self.write_status(stream, &Outcome::Failed(obstacle, None), None)
                 .await
         };
-        reporting(&self.context, stream, self.steps(stream.clone()), report).await
+        reporting(
+            &self.context,
+            stream,
+            Box::pin(self.steps(stream.clone())),
+            report,
+        )
+        .await
     }
 }
 
@@ -72,7 +78,7 @@ impl StreamReconciler {
             (_, Err(message)) => Outcome::Invalid(message),
             (Admission::Pending(why), Ok(_)) => not_ready(&stream, why),
             (Admission::Local | Admission::Team(..), Ok(validated)) => {
-                self.sync(&mut stream, &validated).await?
+                Box::pin(self.sync(&mut stream, &validated)).await?
             }
         };
         let requeue = outcome.requeue(self.context.resync);
