@@ -77,9 +77,9 @@ impl<'a> BrokerNode<'a> {
             USUAL,
             |pod| {
                 let broker = container(pod?)?;
-                let end = broker.last_state.as_ref()?.terminated.as_ref()?;
-                (broker.ready && end.exit_code == 128 + 9 && end.container_id.as_ref()?.ends_with(id))
-                    .then_some(())
+                // The kubelet may collect the dead container at once, and then reports no last state.
+                let is_new = !broker.container_id.as_ref()?.ends_with(id);
+                (broker.ready && is_new).then_some(())
             },
         )
         .await
