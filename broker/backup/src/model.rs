@@ -26,7 +26,16 @@ use world::{Counts, FIRST_SEED_WITH_DELETIONS, World};
 const DEFAULT_SEEDS: u64 = 40;
 const SEEDS_WITH_DELETIONS: usize = 20;
 /// The short form also runs these, each of which has once found a fault.
-const FORMER_FAILURES: [u64; 7] = [66, 189, 768, 826, 329_100_863, 790_400_150, 790_400_216];
+const FORMER_FAILURES: [u64; 8] = [
+    66,
+    189,
+    768,
+    826,
+    282_400_127,
+    329_100_863,
+    790_400_150,
+    790_400_216,
+];
 
 fn seeds() -> Vec<u64> {
     let Ok(text) = env::var("FELIX_SEEDS") else {

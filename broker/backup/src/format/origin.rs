@@ -23,7 +23,7 @@ pub(crate) fn is_from(incarnation: &str, origin: &Entry) -> bool {
     incarnation != origin.incarnation && named.is_some_and(|digits| origin.incarnation.starts_with(digits))
 }
 
-/// Whether the stream with this incarnation was restored with all records of `newest`, while that was its origin's newest backup.
+/// Whether the stream with this incarnation was restored with all records and positions of `newest`, while that was its origin's newest backup.
 pub(crate) fn continues(incarnation: &str, newest: &Entry) -> bool {
     is_from(incarnation, newest) && has_tag(incarnation, tag(newest, newest.time))
 }

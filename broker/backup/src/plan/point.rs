@@ -114,7 +114,8 @@ impl History {
     }
 
     /// The tag by which the restored stream remembers its origin. A stream that lacks the origin's last records forks the line, so
-    /// its tag names the time of the restore.
+    /// its tag names the time of the restore. So does a stream with earlier positions: a [join](Self::join) would give it the newest
+    /// ones, and its consumers would skip work whose results this restore has left out.
     pub(crate) fn origin_tag(&self, backups: &Backups) -> Result<u64, Error> {
         let mut point = self.point(backups)?;
         let newest = backups.newest();
@@ -123,8 +124,9 @@ impl History {
             own.last_batch < last.last_batch || point.cut.is_some_and(|cut| cut < last.last_time())
         };
         let is_cut = point.entry.shards.iter().zip(&newest.shards).any(lacks_records);
+        let is_rewound = !has_same_consumers(&point.entry, &self.joined(backups));
         let time = match self.until {
-            Some(until) if is_cut => until,
+            Some(until) if is_cut || is_rewound => until,
             Some(_) | None => newest.time,
         };
         Ok(origin::tag(newest, time))
@@ -152,6 +154,10 @@ impl Point {
             notes: Vec::new(),
         }
     }
+}
+
+fn has_same_consumers(one: &Entry, other: &Entry) -> bool {
+    one.subscriptions == other.subscriptions && one.groups == other.groups && one.job_list == other.job_list
 }
 
 /// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one
@@ -247,7 +253,10 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::format::manifest::{BatchId, FullCopy, Manifest};
+    use crate::format::{
+        jobs::ListReference,
+        manifest::{BatchId, FullCopy, Group, Manifest},
+    };
 
     const EPOCH: u64 = 1_000_000_000_000_000;
 
@@ -312,12 +321,13 @@ mod tests {
     }
 
     #[test]
-    fn only_a_restore_that_cuts_off_records_forks_the_line() {
+    fn a_restore_that_cuts_off_records_forks_the_line() {
         for (until, continues) in [(12, false), (17, true), (20, true), (25, true)] {
             let mut history = History::new(Some(at(until)));
             for (time, appended) in [(10, 5), (20, 15)] {
                 let mut entry = entry(time);
                 entry.incarnation = "a".repeat(32);
+                entry.subscriptions.clear();
                 entry.shards[0].last_batch = Some(BatchId {
                     offset: appended,
                     append_time: appended * 1_000_000_000,
@@ -327,6 +337,46 @@ mod tests {
             let backups = history.all()[0];
             let restored = format!("{:032x}", history.origin_tag(backups).unwrap());
             assert_eq!(origin::continues(&restored, backups.newest()), continues);
+        }
+    }
+
+    #[test]
+    fn a_restore_that_moves_a_consumer_back_forks_the_line() {
+        let group_at = |position| Group {
+            positions: vec![position],
+            ..Group::default()
+        };
+        let earlier = Entry {
+            incarnation: "a".repeat(32),
+            groups: [("billing".into(), group_at(6))].into(),
+            ..entry(10)
+        };
+        let continues = |until, later: &Entry| {
+            let mut history = History::new(Some(at(until)));
+            for entry in [&earlier, later] {
+                history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+            }
+            let tag = history.origin_tag(history.all()[0]).unwrap();
+            origin::continues(&format!("{tag:032x}"), later)
+        };
+        let idle = Entry {
+            time: at(20),
+            ..earlier.clone()
+        };
+        assert!(continues(15, &idle));
+
+        let mut committed = idle.clone();
+        committed.subscriptions.insert("audit".into(), vec![10]);
+        let mut acked = idle.clone();
+        acked.groups.insert("billing".into(), group_at(7));
+        let mut acked_out_of_order = idle;
+        acked_out_of_order.job_list = Some(ListReference {
+            name: "list".into(),
+            ends: [].into(),
+        });
+        for later in [committed, acked, acked_out_of_order] {
+            assert!(!continues(15, &later), "{later:?}");
+            assert!(continues(20, &later), "{later:?}");
         }
     }
 
