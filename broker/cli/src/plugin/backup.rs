@@ -134,12 +134,16 @@ pub(super) async fn run(
 /// because a restore that is cut short has to begin again.
 fn job(template: &Template, work: &Work, options: Options) -> Value {
     let mut arguments = work.arguments(template);
+    // `felix` takes all that follows `--` for names.
+    let end_of_flags = arguments.iter().position(|word| word == "--");
+    let names = arguments.split_off(end_of_flags.unwrap_or(arguments.len()));
     arguments.extend(options.json.then(|| "--json".to_owned()));
     arguments.extend(
         options
             .timeout
             .map(|timeout| format!("--timeout={}ms", timeout.as_millis())),
     );
+    arguments.extend(names);
     let mut pod = template.pod.clone();
     pod["spec"]["containers"][0]["args"] = json!(arguments);
     // The operator reports this verification, so it has to warn as the scheduled one does. An older `felix` would refuse the flag.
@@ -191,5 +195,34 @@ async fn follow(kubectl: &Kubectl, job: &str) -> Result<Exit, Failure> {
             return Exit::from_code(code as i32)
                 .ok_or_else(|| Failure::retry(format!("felix has ended with {code} ({reason})")));
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+
+    #[test]
+    fn options_come_before_the_names() {
+        let template = Template {
+            pod: json!({ "spec": { "containers": [{}] } }),
+            url: "s3://backups".to_owned(),
+        };
+        let work = Work::Forget {
+            stream: "-orders".to_owned(),
+            incarnation: "5e1f".to_owned(),
+        };
+        let options = Options {
+            json: true,
+            timeout: Some(Duration::from_secs(1)),
+        };
+        let job = job(&template, &work, options);
+        let arguments = items(&job["spec"]["template"]["spec"]["containers"][0]["args"]);
+        assert_eq!(
+            Vec::from_iter(arguments.iter().map(text)).join(" "),
+            "backup forget s3://backups --json --timeout=1000ms -- -orders 5e1f"
+        );
     }
 }
