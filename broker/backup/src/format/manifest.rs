@@ -221,6 +221,13 @@ impl Entry {
         self.shards.iter().map(|shard| shard.bytes).sum()
     }
 
+    /// Whether both have the same consumers, with the same positions and jobs.
+    pub(crate) fn has_same_consumers(&self, other: &Self) -> bool {
+        self.subscriptions == other.subscriptions
+            && self.groups == other.groups
+            && self.job_list == other.job_list
+    }
+
     /// The sum of the shards' ends. It grows with each record of the stream, so it orders two backups without a clock.
     pub(crate) fn progress(&self) -> u128 {
         self.shards.iter().map(|shard| u128::from(shard.end)).sum()

@@ -237,11 +237,7 @@ impl History {
 
     /// Whether `later` has taken the place of `earlier`, so that no restore needs `earlier` unless the user asks for it.
     fn replaces(&self, later: &Backups, earlier: &Backups) -> bool {
-        if origin::is_from(later.incarnation(), &earlier.newest)
-            && !self
-                .lost_shards(later, &self.joined(later), &self.joined(earlier))
-                .is_empty()
-        {
+        if self.lacks_records_of(later, earlier) {
             return false;
         }
         let is_successor = later.writer == earlier.writer && later.order > earlier.order;

@@ -38,8 +38,8 @@ impl RestoreEvidence {
 /// Where a stream comes from that an earlier restore has created, and that this restore would not create.
 #[derive(Clone, Copy, Debug)]
 pub enum EarlierRestore<'a> {
-    /// It comes from these backups, and may have records from after the time of this restore.
-    WithLaterRecords(&'a Backups),
+    /// It comes from these backups, and may have records or positions from after the time of this restore.
+    Ahead(&'a Backups),
     /// It comes from a backup that is not in this store.
     FromAnotherStore,
     /// It comes from a backup of another writer than the chosen one.
@@ -60,9 +60,9 @@ impl History {
         let origin = self.origin_of(&stream.incarnation);
         if let Some(origin) = origin
             && origin.name() == stream.name
-            && self.may_have_later_records(&stream.incarnation, origin)
+            && self.may_be_ahead(&stream.incarnation, origin)
         {
-            return Some(EarlierRestore::WithLaterRecords(origin));
+            return Some(EarlierRestore::Ahead(origin));
         }
         if self.find(&stream.name, &stream.incarnation).is_some() {
             return None;
@@ -180,6 +180,9 @@ impl History {
         if newest.iter().any(|shard| shard.last_time() > until) {
             return Some("it has records from after --until");
         }
+        if self.rewinds_consumers(backups) {
+            return Some("its consumers may have positions from after --until");
+        }
         // Control batches take offsets too, and only a backup tells them from records.
         let has_advanced =
             |(backed_up, shard): (&Shard, &felix_admin::Shard)| shard.next_offset > backed_up.end;
@@ -187,16 +190,18 @@ impl History {
         has_changed.then_some("it has changed since its last backup, and may have records from after --until")
     }
 
-    /// Whether the stream with this incarnation was restored from `backups`, and may have got records from after the time of this restore.
-    pub fn may_have_later_records(&self, incarnation: &str, backups: &Backups) -> bool {
+    /// Whether the stream with this incarnation was restored from `backups`, and may have got records or positions from after the
+    /// time of this restore.
+    pub fn may_be_ahead(&self, incarnation: &str, backups: &Backups) -> bool {
         let Some(until) = self.until else {
             return false;
         };
         let newest = &backups.newest;
         let cut = origin::tag(newest, until);
         let mut tags = backups.past_tags.iter().chain([&cut]);
+        let has_later_records = newest.shards.iter().any(|shard| shard.last_time() > until);
         origin::is_from(incarnation, newest)
-            && newest.shards.iter().any(|shard| shard.last_time() > until)
+            && (has_later_records || self.rewinds_consumers(backups))
             && !tags.any(|tag| origin::has_tag(incarnation, *tag))
     }
 
@@ -307,7 +312,7 @@ mod tests {
     }
 
     #[test]
-    fn a_stream_that_was_restored_to_another_time_may_have_later_records() {
+    fn a_stream_that_was_restored_to_another_time_may_be_ahead() {
         for (second, until, expected) in [
             (10, 12, false),
             (12, 12, false),
@@ -317,9 +322,25 @@ mod tests {
         ] {
             let history = history(Some(until));
             let existing = restored_as_of(second);
-            let found = history.may_have_later_records(&existing.incarnation, history.all()[0]);
+            let found = history.may_be_ahead(&existing.incarnation, history.all()[0]);
             assert_eq!(found, expected, "{second}, {until}");
         }
+    }
+
+    #[test]
+    fn a_stream_with_later_positions_is_ahead_although_it_has_the_same_records() {
+        let mut history = History::new(Some(at(12)));
+        for (second, position) in [(10, 1), (20, 1), (30, 4)] {
+            let mut entry = entry(second, 5);
+            entry.subscriptions.insert("worker".into(), vec![position]);
+            history.add(Manifest::new("c".into(), entry.time, vec![entry]));
+        }
+        let backups = history.all()[0];
+        for (second, expected) in [(10, false), (12, false), (20, false), (30, true)] {
+            let found = history.may_be_ahead(&restored_as_of(second).incarnation, backups);
+            assert_eq!(found, expected, "{second}");
+        }
+        assert!(history.later_changes(backups, &[]).is_some());
     }
 
     #[test]

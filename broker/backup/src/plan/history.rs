@@ -57,7 +57,7 @@ pub struct Backups {
     pub(super) after: Option<Entry>,
     /// The [tags](origin::tag) of the backups that have all records up to the time of the restore.
     pub(super) complete_tags: BTreeSet<u64>,
-    /// If the restore has a time, the tags of the backups that have no later record.
+    /// If the restore has a time, the tags of the backups that have no later record or position.
     pub(super) past_tags: BTreeSet<u64>,
     /// The lost volumes that any of them shows.
     pub(super) losses: Vec<LostSpan>,
@@ -255,7 +255,9 @@ impl Backups {
         let tag = origin::tag(&entry, entry.time);
         self.complete_tags.insert(tag);
         if let Some(until) = until {
-            if entry.shards.iter().all(|shard| shard.last_time() <= until) {
+            let has_past_positions = entry.time <= until
+                || entry.has_same_consumers(self.before.as_ref().unwrap_or(&Entry::default()));
+            if has_past_positions && entry.shards.iter().all(|shard| shard.last_time() <= until) {
                 self.past_tags.insert(tag);
             }
             let has_all = |after: &Entry| after.complete_time() > until;

@@ -99,7 +99,7 @@ impl History {
 
     /// The shards whose backup lacks the records of the `former` stream, although retention has not removed those. `entry` is one of
     /// `backups`.
-    pub(super) fn lost_shards(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<usize> {
+    fn lost_shards(&self, backups: &Backups, entry: &Entry, former: &Entry) -> Vec<usize> {
         let absent = self.missing_records(backups, entry, former).into_iter();
         absent
             .filter_map(|(number, reason)| (reason == MissingReason::Lost).then_some(number))
@@ -153,11 +153,22 @@ impl History {
         absent
     }
 
+    /// Whether `restored` has lost records that only `origin` has, and that no join adds because the line has forked.
+    pub(super) fn lacks_records_of(&self, restored: &Backups, origin: &Backups) -> bool {
+        origin::is_from(restored.incarnation(), &origin.newest)
+            && !self
+                .lost_shards(restored, &self.joined(restored), &self.joined(origin))
+                .is_empty()
+    }
+
     /// The streams whose backups need objects of these `backups`. A restore to an earlier time still needs the records that later
     /// ones have displaced, so the first backup counts too.
     pub fn dependents(&self, backups: &Backups) -> Vec<&Backups> {
         let mut dependents = self.all();
         dependents.retain(|other| {
+            if self.lacks_records_of(other, backups) {
+                return true;
+            }
             let mut entries = other.first_whole.iter().chain([&other.newest]);
             entries.any(|entry| {
                 // A backup between these two may have a higher limit.
@@ -299,6 +310,26 @@ mod tests {
             ..Shard::default()
         };
         assert_eq!(restored(&[failed]), (vec![(2, 9), (9, 9)], vec![4, 9]));
+    }
+
+    #[test]
+    fn a_fork_with_a_failed_shard_needs_its_origin_and_says_that_it_lacks_its_consumers() {
+        let failed = Shard {
+            as_of: Some(Timestamp::UNIX_EPOCH),
+            ..Shard::default()
+        };
+        for (shard, has_failed) in [(failed, true), (shard(2..EPOCH, 0), false)] {
+            let mut history = line(&[]);
+            let mut entry = history.all()[0].newest.clone();
+            entry.incarnation = format!("{:032x}", origin::tag(&entry, Timestamp::MIN));
+            entry.shards = vec![shard];
+            entry.subscriptions.clear();
+            history.add(Manifest::new("c".into(), entry.time, vec![entry.clone()]));
+            let origin = history.origin_of(&entry.incarnation).unwrap();
+            assert_eq!(history.dependents(origin).len(), usize::from(has_failed));
+            let notes = history.point(history.all()[1]).unwrap().notes.concat();
+            assert_eq!(notes.contains("may lack its groups"), has_failed, "{notes}");
+        }
     }
 
     #[test]

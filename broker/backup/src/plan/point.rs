@@ -77,12 +77,13 @@ impl History {
                     }
                 };
                 point.notes.push(format!(
-                    "shard {number} {lack}; restore stream {} with --incarnation {:.8} to get them",
+                    "shard {number} {lack}; restore stream {} with --incarnation {:.8} to get them, and with the same --until if it was restored with one",
                     origin.name(),
                     origin.incarnation()
                 ));
             }
         }
+        point.notes.extend(note_on_unread_consumers(&point.entry));
         point.notes.extend(work::warnings(&point.entry));
         let recorded = point.entry.transactions.as_ref();
         if splits_transactions || recorded.is_some_and(|recorded| recorded.may_be_partial) {
@@ -124,12 +125,20 @@ impl History {
             own.last_batch < last.last_batch || point.cut.is_some_and(|cut| cut < last.last_time())
         };
         let is_cut = point.entry.shards.iter().zip(&newest.shards).any(lacks_records);
-        let is_rewound = !has_same_consumers(&point.entry, &self.joined(backups));
         let time = match self.until {
-            Some(until) if is_cut || is_rewound => until,
+            Some(until) if is_cut || self.rewinds_consumers(backups) => until,
             Some(_) | None => newest.time,
         };
         Ok(origin::tag(newest, time))
+    }
+
+    /// Whether this restore gives the consumers other positions or jobs than the newest backup has.
+    pub(super) fn rewinds_consumers(&self, backups: &Backups) -> bool {
+        let Ok(Point { mut entry, .. }) = self.point(backups) else {
+            return false;
+        };
+        entry.set_growths(&backups.newest.growths);
+        !entry.has_same_consumers(&self.joined(backups))
     }
 }
 
@@ -156,8 +165,14 @@ impl Point {
     }
 }
 
-fn has_same_consumers(one: &Entry, other: &Entry) -> bool {
-    one.subscriptions == other.subscriptions && one.groups == other.groups && one.job_list == other.job_list
+/// A run reads a stream's consumers only if all its shards are served.
+fn note_on_unread_consumers(entry: &Entry) -> Option<String> {
+    let failed = (0..entry.shards.len()).find(|number| entry.copied(*number).is_none())?;
+    (entry.subscriptions.is_empty() && entry.groups.is_empty()).then(|| {
+        format!(
+            "it may lack its groups and named subscriptions, because shard {failed} has failed in all its backups; let its consumers start at the earliest record"
+        )
+    })
 }
 
 /// The records of the backup after `until`, with the positions and the spec of the one before. A consumer that only the later one

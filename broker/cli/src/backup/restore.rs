@@ -171,8 +171,8 @@ async fn choose<'a>(
     }
     for backups in present {
         let existing = &incarnations[backups.name()];
-        if history.may_have_later_records(existing, backups) {
-            findings.fail(backups, has_later_records());
+        if history.may_be_ahead(existing, backups) {
+            findings.fail(backups, is_ahead());
         } else if existing == backups.incarnation()
             && let Some(reason) = felix_backup::later_changes(cluster, history, backups).await?
         {
@@ -214,7 +214,7 @@ fn check_unchosen(stream: &Stream, history: &History, flags: &Restore, findings:
     let name = &stream.name;
     let source = match history.earlier_restore(stream, flags.writer.as_deref(), flags.exclusive) {
         None => return,
-        Some(EarlierRestore::WithLaterRecords(origin)) => return findings.fail(origin, has_later_records()),
+        Some(EarlierRestore::Ahead(origin)) => return findings.fail(origin, is_ahead()),
         Some(EarlierRestore::FromThisWriter) => {
             return findings.note(format!(
                 "stream {name} was restored earlier, and stays although this restore would not create it"
@@ -274,9 +274,9 @@ fn is_in_the_way(streams: &[Stream], name: &str) -> Failure {
     ))
 }
 
-fn has_later_records() -> Failure {
+fn is_ahead() -> Failure {
     Failure::permanent(format!(
-        "it was restored as of another time, and may have records from after --until; {MAKE_ROOM}"
+        "it was restored as of another time, and may have records or positions from after --until; {MAKE_ROOM}"
     ))
 }
 
