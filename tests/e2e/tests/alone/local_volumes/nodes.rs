@@ -23,7 +23,7 @@ pub(super) async fn dedicate(node: &str) -> Result<()> {
 
 /// Creates the volumes of a node again with an affinity to its zone, because an affinity cannot be changed.
 pub(super) async fn pin_to_zone(number: u8) -> Result<()> {
-    for name in volumes_of(number) {
+    for name in volumes_of(number).await? {
         let mut spec =
             serde_json::from_str::<Value>(&kubectl(&["get", "pv", &name, "-o", "json"]).await?)?["spec"]
                 .take();
@@ -38,14 +38,17 @@ pub(super) async fn pin_to_zone(number: u8) -> Result<()> {
     Ok(())
 }
 
-fn volumes_of(number: u8) -> impl Iterator<Item = String> {
-    (1..=4).map(move |volume| format!("node-{number}-volume-{volume}"))
+async fn volumes_of(number: u8) -> Result<Vec<String>> {
+    let prefix = format!("node-{number}-volume-");
+    let all = kubectl(&["get", "pv", "-o", "jsonpath={.items[*].metadata.name}"]).await?;
+    let names = all.split_whitespace().filter(|name| name.starts_with(&prefix));
+    Ok(names.map(str::to_owned).collect())
 }
 
 /// Replaces all nodes by ones with the usual names and volumes, and without labels and taints. The claims must be gone.
 pub(super) async fn restore_nodes() -> Result<()> {
     for number in 1..=3 {
-        for volume in volumes_of(number) {
+        for volume in volumes_of(number).await? {
             kubectl(&["delete", "pv", &volume, "--ignore-not-found"]).await?;
         }
         kube(&["replace-node", &number.to_string(), &format!("node-{number}")]).await?;
