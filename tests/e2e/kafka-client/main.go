@@ -27,12 +27,17 @@ var (
 	user      = flag.String("user", "", "produce as this user, whose password is in the variable PASSWORD")
 	group     = flag.String("group", "", "consume in this group")
 	tokenFile = flag.String("token-file", "", "the file with the token")
+
+	partitionsPerTransaction = flag.Int("partitions-per-transaction", 0, "produce in transactions, each on this many partitions")
+	readCommitted            = flag.Bool("read-committed", false, "consume only committed records")
 )
 
 func main() {
 	flag.Parse()
 	if flag.NArg() > 0 {
 		tryAll(flag.Args())
+	} else if *partitionsPerTransaction > 0 {
+		transact()
 	} else if *group == "" {
 		produce()
 	} else {
@@ -42,8 +47,7 @@ func main() {
 
 // produce sends 0, 1, 2 and so on, and prints each record once it is acknowledged.
 func produce() {
-	password := plain.Auth{User: *user, Pass: os.Getenv("PASSWORD")}
-	client := connect(kgo.SASL(password.AsMechanism()), kgo.DefaultProduceTopic(*topic))
+	client := connect(producerOptions()...)
 	for number := 0; ; number++ {
 		text := strconv.Itoa(number)
 		client.Produce(context.Background(), kgo.KeyStringRecord(text, text), func(record *kgo.Record, err error) {
@@ -54,9 +58,18 @@ func produce() {
 	}
 }
 
+func producerOptions() []kgo.Opt {
+	password := plain.Auth{User: *user, Pass: os.Getenv("PASSWORD")}
+	return []kgo.Opt{kgo.SASL(password.AsMechanism()), kgo.DefaultProduceTopic(*topic)}
+}
+
 // consume prints each record that it gets.
 func consume() {
-	client := connect(kgo.SASL(oauth.Oauth(readToken)), kgo.ConsumerGroup(*group), kgo.ConsumeTopics(*topic))
+	options := []kgo.Opt{kgo.SASL(oauth.Oauth(readToken)), kgo.ConsumerGroup(*group), kgo.ConsumeTopics(*topic)}
+	if *readCommitted {
+		options = append(options, kgo.FetchIsolationLevel(kgo.ReadCommitted()))
+	}
+	client := connect(options...)
 	for {
 		fetches := client.PollFetches(context.Background())
 		fetches.EachError(func(_ string, partition int32, err error) { log.Printf("partition %d: %v", partition, err) })

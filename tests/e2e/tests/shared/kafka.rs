@@ -31,16 +31,55 @@ fn consumers_with_a_token_get_all_of_a_producer_with_a_password_while_brokers_ar
     scenario("kafka", async |space| {
         space.install_operator(&[]).await?;
         let address = start_brokers(space).await?;
-        start_clients(space, &address).await?;
-        let before = records_flow(space, 0).await.context("before the roll")?;
-        roll(space).await?;
-        let rolled = newest(&printed(space, "producer").await?.concat()).max(before);
-        let last = records_flow(space, rolled + 1).await.context("after the roll")?;
-        eprintln!(
-            "kafka: records 0 to {last} were stored once and consumed; the roll took from {before} to {rolled}"
-        );
+        start_producer(space, &address, &[]).await?;
+        start_consumers(space, &address, &[]).await?;
+        records_flow_through_a_roll(space).await?;
         metrics_show_the_group(space).await
     })
+}
+
+#[test]
+fn transactions_are_consumed_whole_and_only_if_committed_while_brokers_are_rolled() -> Result<()> {
+    scenario("transactions", async |space| {
+        space.install_operator(&[]).await?;
+        let address = start_brokers(space).await?;
+        start_producer(
+            space,
+            &address,
+            &[&format!("-partitions-per-transaction={SHARDS}")],
+        )
+        .await?;
+        start_consumers(space, &address, &["-read-committed"]).await?;
+        let last = records_flow_through_a_roll(space).await?;
+
+        // This includes the transactions whose outcome the producer has not learned.
+        let consumed = BTreeSet::from_iter(printed(space, "consumer").await?.concat());
+        for number in 0..last {
+            let records = Vec::from_iter(consumed.iter().filter(|record| record.number == number));
+            ensure!(
+                records.is_empty() || number % 2 == 0,
+                "aborted records were read: {records:?}"
+            );
+            ensure!(
+                records.is_empty() || records.len() == SHARDS,
+                "a transaction is torn: {records:?}"
+            );
+        }
+        Ok(())
+    })
+}
+
+/// Returns the highest number that was checked.
+async fn records_flow_through_a_roll(space: &Space) -> Result<u64> {
+    let before = records_flow(space, 0).await.context("before the roll")?;
+    roll(space).await?;
+    let rolled = newest(&printed(space, "producer").await?.concat()).max(before);
+    let last = records_flow(space, rolled + 1).await.context("after the roll")?;
+    eprintln!(
+        "{}: the acknowledged records up to {last} were consumed; the roll took from {before} to {rolled}",
+        space.name
+    );
+    Ok(last)
 }
 
 /// Returns the bootstrap address.
@@ -69,20 +108,24 @@ async fn start_brokers(space: &Space) -> Result<String> {
     Ok(address.context("the status has no kafkaAddress")?.to_owned())
 }
 
-async fn start_clients(space: &Space, address: &str) -> Result<()> {
+async fn start_producer(space: &Space, address: &str, flags: &[&str]) -> Result<()> {
     let ca = json!({ "configMap": { "name": "demo-ca" } });
-    let mut producer = pod("producer", address, &["-user=shop"], &json!([ca]));
+    let arguments = [&["-user=shop"], flags].concat();
+    let mut producer = pod("producer", address, &arguments, &json!([ca]));
     producer["spec"]["containers"][0]["env"] = json!([{ "name": "PASSWORD", "valueFrom": { "secretKeyRef": { "name": "shop", "key": "password" } } }]);
-    // It ends at its first error, and its log keeps that.
+    // It ends if it fails, and its log keeps the error.
     producer["spec"]["restartPolicy"] = json!("Never");
     producer["metadata"]["name"] = json!("producer");
     producer["apiVersion"] = json!("v1");
     producer["kind"] = json!("Pod");
-    space.apply_manifests(&producer.to_string()).await?;
+    space.apply_manifests(&producer.to_string()).await
+}
 
+async fn start_consumers(space: &Space, address: &str, flags: &[&str]) -> Result<()> {
+    let ca = json!({ "configMap": { "name": "demo-ca" } });
     let token =
         json!({ "serviceAccountToken": { "path": "token", "audience": format!("demo.{}.svc", space.name) } });
-    let arguments = ["-group=billing", "-token-file=/etc/felix/token"];
+    let arguments = [&["-group=billing", "-token-file=/etc/felix/token"], flags].concat();
     let consumers = json!({
         "apiVersion": "apps/v1", "kind": "Deployment", "metadata": { "name": "consumer" },
         "spec": {
