@@ -255,8 +255,9 @@ impl Backups {
         let tag = origin::tag(&entry, entry.time);
         self.complete_tags.insert(tag);
         if let Some(until) = until {
+            let no_consumers = Entry::default();
             let has_past_positions = entry.time <= until
-                || entry.has_same_consumers(self.before.as_ref().unwrap_or(&Entry::default()));
+                || entry.has_same_consumers(self.before.as_ref().unwrap_or(&no_consumers));
             if has_past_positions && entry.shards.iter().all(|shard| shard.last_time() <= until) {
                 self.past_tags.insert(tag);
             }
