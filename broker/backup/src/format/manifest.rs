@@ -221,6 +221,11 @@ impl Entry {
         self.shards.iter().map(|shard| shard.bytes).sum()
     }
 
+    /// The number of the first shard that no run has copied.
+    pub(crate) fn first_uncopied_shard(&self) -> Option<usize> {
+        (0..self.shards.len()).find(|number| self.copied(*number).is_none())
+    }
+
     /// Whether both have the same consumers, with the same positions and jobs.
     pub(crate) fn has_same_consumers(&self, other: &Self) -> bool {
         self.subscriptions == other.subscriptions

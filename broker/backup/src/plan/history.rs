@@ -275,8 +275,7 @@ impl Backups {
                 self.after = Some(entry.clone());
             }
         }
-        if self.first_whole.is_none() && (0..entry.shards.len()).all(|number| entry.copied(number).is_some())
-        {
+        if self.first_whole.is_none() && entry.first_uncopied_shard().is_none() {
             self.first_whole = Some(entry.clone());
         }
         self.newest = entry;

@@ -62,7 +62,7 @@ impl History {
         let mut former = origin.newest.clone();
         let (former_sections, former_lists) = self.join(origin, &mut former, lists);
         former.set_growths(&entry.growths);
-        let lacks_a_shard = (0..entry.shards.len()).any(|number| entry.copied(number).is_none());
+        let lacks_a_shard = entry.first_uncopied_shard().is_some();
         if lacks_a_shard {
             // No run has read the positions of all shards.
             entry.subscriptions.extend(former.subscriptions.clone());

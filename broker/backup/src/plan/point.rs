@@ -167,7 +167,7 @@ impl Point {
 
 /// A run reads a stream's consumers only if all its shards are served.
 fn note_on_unread_consumers(entry: &Entry) -> Option<String> {
-    let failed = (0..entry.shards.len()).find(|number| entry.copied(*number).is_none())?;
+    let failed = entry.first_uncopied_shard()?;
     (entry.subscriptions.is_empty() && entry.groups.is_empty()).then(|| {
         format!(
             "it may lack its groups and named subscriptions, because shard {failed} has failed in all its backups; let its consumers start at the earliest record"
