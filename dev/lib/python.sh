@@ -17,11 +17,6 @@ need_python() {
   pytest=("$python_tools/python" -m pytest --quiet -p no:cacheprovider)
 }
 
-# counted COMMAND...: turns the summary of pytest into the line from which make test counts.
-counted() {
-  "$@" | sed 's/^\([0-9]* passed\)\(, [0-9]* \(deselected\|warnings\?\)\)* in .*/\1, 0 failed/'
-}
-
 # install_wheel FOLDER: makes debug builds of the broker and the package felix, and installs the package in FOLDER/installed.
 install_wheel() {
   CARGO=$root/dev/check/python.d/cargo "$python_tools/maturin" build --quiet --manifest-path "$root/broker/python/Cargo.toml" \

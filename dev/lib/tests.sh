@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Running tests and counting them: by the closing lines of cargo and nextest, and of the scripts here ("N passed, M failed").
+# Running tests and counting them: by the closing lines of cargo, nextest and pytest, and of the scripts here ("N passed, M failed").
 
 # run_tests COMMAND...: shows its output, adds its numbers to $FELIX_COUNTS and the messages of failed tests to $FELIX_FAILURES.
 # Fails if it fails or ran no test.
@@ -11,7 +11,10 @@ run_tests() {
   status=${PIPESTATUS[0]}
   set -e
   count=$(count_tests <"$log")
-  [ "$status" = 0 ] || [ -z "${FELIX_FAILURES:-}" ] || failure_messages <"$log" >>"$FELIX_FAILURES"
+  if [ "$status" != 0 ] && [ -n "${FELIX_FAILURES:-}" ]; then
+    # A program that has crashed leaves no such message.
+    { failure_messages <"$log" | grep . || tail -n 30 "$log" | cut -c 1-400; } >>"$FELIX_FAILURES"
+  fi
   rm -f "$log"
   [ -z "${FELIX_COUNTS:-}" ] || echo "$count" >>"$FELIX_COUNTS"
   [ "$status" = 0 ] || return "$status"
@@ -42,11 +45,12 @@ need_nats_server() {
   fi
 }
 
-# The first lines of each panic and error on standard input.
+# The first lines of each panic and error on standard input. Of pytest, these are the test's name, its stack and the lines marked E.
 failure_messages() {
   awk '
     /^ *thread .* panicked at / { left = 4 }
-    /^ *Error: / { left = 16 }
+    /^ *Error: / || /Fatal Python error: / { left = 16 }
+    /^_+ .*test_.* _+$/ || /^[^ ]+[.]py:[0-9]+: / || /^E  / { left = 1 }
     left > 0 && NF > 0 && lines++ < 60 { left--; print substr($0, 1, 400) }'
 }
 
@@ -54,10 +58,10 @@ failure_messages() {
 count_tests() {
   awk '
     /^test result: / { passed += $4; failed += $6 }
-    /^ *Summary .* run: / {
+    /^ *Summary .* run: / || /^[0-9]+ (passed|failed|deselected|error).* in [0-9.]+s/ {
       for (i = 2; i <= NF; i++) {
         if ($i ~ /^passed/) passed += $(i - 1)
-        if ($i ~ /^(failed|timed)/) failed += $(i - 1)
+        if ($i ~ /^(failed|timed|error)/) failed += $(i - 1)
       }
     }
     /^[0-9]+ passed, [0-9]+ failed$/ { passed += $1; failed += $3 }
