@@ -7,9 +7,9 @@
 //! - It has the shards sync the markers of [`Transactions::add_partitions`] before it responds.
 //! - It has them sync the markers of [`Transactions::take_decisions`] once the table is synced, and then calls [`Transactions::finish`].
 
-mod accounts;
 mod entry;
 mod producer;
+mod quotas;
 mod stored;
 #[cfg(test)]
 mod tests;
@@ -26,12 +26,12 @@ use crate::{
     ErrorCode,
     groups::{Now, check_group_id, stored::Change},
 };
-use accounts::Accounts;
 use entry::Entry;
 use producer::{Channel, Producer};
+use quotas::Quotas;
 pub use types::{
-    Account, Begin, Caller, Cause, Decision, Description, Init, Instance, Markers, Outcome, Partition,
-    ProducerIds, Refused, State, TransactionalId,
+    Account, Begin, Caller, Cause, Decision, Description, Init, Markers, Outcome, Partition,
+    ProducerIdAndEpoch, ProducerIds, Refused, State, TransactionalId,
 };
 
 /// Maximum `transaction.timeout.ms`. It is the default of Flink.
@@ -58,7 +58,7 @@ pub struct Transactions {
     unfinished: BTreeMap<ProducerId, Arc<TransactionalId>>,
     /// The keys of the offsets in open transactions.
     pending_offsets: BTreeSet<(Vec<u8>, Arc<TransactionalId>)>,
-    accounts: Accounts,
+    quotas: Quotas,
     unstored: VecDeque<Vec<Change>>,
     /// The ids whose entry in the table does not say yet that their transaction is finished.
     finished: BTreeSet<TransactionalId>,
@@ -100,16 +100,21 @@ impl Transactions {
 
     /// Bytes of memory that the ids take beside the table.
     pub const fn bytes(&self) -> u64 {
-        self.accounts.bytes()
+        self.quotas.bytes()
     }
 
     /// Sets the bytes of memory that groups and transactions may still take.
     pub const fn set_free_bytes(&mut self, bytes: u64) {
-        self.accounts.free_bytes = bytes;
+        self.quotas.free_bytes = bytes;
     }
 
     /// Takes an InitProducerId. A new id gets `unused`, and so does one that has used up its epochs.
-    pub fn init(&mut self, request: &Init, unused: ProducerIds, now: Now) -> Result<Instance, Refused> {
+    pub fn init(
+        &mut self,
+        request: &Init,
+        unused: ProducerIds,
+        now: Now,
+    ) -> Result<ProducerIdAndEpoch, Refused> {
         request.check()?;
         let id = &request.id;
         let Some(mut producer) = self.producers.get(id).cloned() else {
@@ -329,7 +334,7 @@ impl Transactions {
     }
 
     /// Aborts an open transaction without its producer. Only `heir` may ask for the new epoch.
-    fn fence(&mut self, id: &TransactionalId, heir: Option<Instance>, cause: Cause) {
+    fn fence(&mut self, id: &TransactionalId, heir: Option<ProducerIdAndEpoch>, cause: Cause) {
         let mut producer = self.producers[id].clone();
         producer.raise_epoch(heir);
         self.decide(id, producer, Outcome::Abort, cause);
@@ -353,7 +358,7 @@ impl Transactions {
         if after > MAX_TRANSACTION_BYTES {
             return Err(TOO_LARGE.into());
         }
-        if after.saturating_sub(before) > self.accounts.room_for_unfinished(former) {
+        if after.saturating_sub(before) > self.quotas.room_for_unfinished(former) {
             return Err(NO_ROOM.into());
         }
         self.store(id, producer, Vec::new());
@@ -362,9 +367,9 @@ impl Transactions {
 
     /// Makes room for a new id. It frees no more than that takes, so a short lack of memory does not end all idle producers.
     fn forget_for(&mut self, bytes: u64) {
-        let limit = self.bytes() + self.accounts.room_for_idle();
+        let limit = self.bytes() + self.quotas.room_for_idle();
         while self.bytes() + bytes > limit
-            && let Some(id) = self.accounts.next_to_forget()
+            && let Some(id) = self.quotas.next_to_forget()
         {
             self.remove(&id);
             self.unstored.push_back(vec![(stored::key(&id), Vec::new())]);
@@ -387,7 +392,7 @@ impl Transactions {
         for key in entry.offsets.keys() {
             self.pending_offsets.insert((key.clone(), Arc::clone(&id)));
         }
-        self.accounts.add(&id, entry);
+        self.quotas.add(&id, entry);
         self.producers.insert(id, producer);
     }
 
@@ -395,7 +400,7 @@ impl Transactions {
         self.finished.remove(id);
         let (id, Producer { entry, .. }) = self.producers.remove_entry(id)?;
         self.unfinished.remove(&entry.producer);
-        self.accounts.remove(&id, &entry);
+        self.quotas.remove(&id, &entry);
         for key in entry.offsets.into_keys() {
             self.pending_offsets.remove(&(key, Arc::clone(&id)));
         }

@@ -6,13 +6,13 @@ use felix_kafka::{
         add_offsets_to_txn::*, add_partitions_to_txn::*, end_txn::*, init_producer_id::*,
         list_transactions::*, txn_offset_commit::*,
     },
-    transactions::Instance,
+    transactions::ProducerIdAndEpoch,
 };
 use kafka_protocol::messages::{self as theirs, TransactionalId};
 
 use crate::messages_agree::{orders, read, topics, written};
 
-const PRODUCER: Instance = Instance {
+const PRODUCER: ProducerIdAndEpoch = ProducerIdAndEpoch {
     producer_id: 8,
     epoch: 3,
 };

@@ -8,7 +8,7 @@ use felix_wire::Batch;
 use futures::future::try_join;
 use tokio::{sync::mpsc, time::timeout};
 
-use super::transactions::Wait;
+use super::transactions::DeliveryTimeout;
 use crate::{
     Cluster, Error, Store,
     format::{
@@ -281,12 +281,12 @@ impl ShardCopy<'_> {
                 Poll::Pending | Poll::Ready(_) => polled.map_err(Error::from),
             }
         });
-        let mut wait = Wait::begin();
+        let mut delivery_timeout = DeliveryTimeout::begin();
         loop {
             if let Ok(delivery) = timeout(self.cluster.timeout, &mut next).await {
                 return delivery;
             }
-            if !wait
+            if !delivery_timeout
                 .extend(self.cluster, &self.entry.name, self.number, end)
                 .await?
             {

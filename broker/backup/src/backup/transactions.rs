@@ -40,14 +40,14 @@ pub(super) async fn markers(cluster: &Cluster) -> Result<BTreeMap<String, Marker
     Ok(reads.buffer_unordered(STREAMS_AT_ONCE).collect().await)
 }
 
-/// The wait for the next delivery of a shard.
-pub(super) struct Wait {
+/// How long a backup waits for the next delivery of a shard.
+pub(super) struct DeliveryTimeout {
     began: Instant,
     /// Whether the last check has found no transaction in the way.
     was_stable: bool,
 }
 
-impl Wait {
+impl DeliveryTimeout {
     pub(super) fn begin() -> Self {
         Self {
             began: Instant::now(),

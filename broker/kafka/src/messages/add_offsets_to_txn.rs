@@ -1,7 +1,7 @@
 //! AddOffsetsToTxn: a producer sends it before a TxnOffsetCommit.
 
 use super::transactional::{decode_producer, error_of};
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// Adds a group to the producer's transaction, and begins one if none is open.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub struct AddOffsetsToTxnRequest {
     /// The producer's `transactional.id`.
     pub transactional_id: String,
     /// The producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// The group.
     pub group_id: String,
 }

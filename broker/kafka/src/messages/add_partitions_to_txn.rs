@@ -4,7 +4,7 @@ use super::{
     by_topic::{self, ByTopic},
     transactional::{decode_producer, error_of},
 };
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// Adds partitions to the producer's transaction, and begins one if none is open.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -12,7 +12,7 @@ pub struct AddPartitionsToTxnRequest {
     /// The producer's `transactional.id`.
     pub transactional_id: String,
     /// The producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// The partitions.
     pub topics: ByTopic<()>,
 }

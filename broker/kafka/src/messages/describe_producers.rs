@@ -1,7 +1,7 @@
 //! DescribeProducers: the producers that have an open transaction in a partition.
 
 use super::by_topic::{self, ByTopic};
-use crate::{Decode, DecodeError, Encode, Reader, Refusal, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, Reader, Refusal, Writer, transactions::ProducerIdAndEpoch};
 
 /// The partitions.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -17,7 +17,7 @@ impl Decode for DescribeProducersRequest {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct ActiveProducer {
     /// The producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// The sequence of its last record, or -1.
     pub last_sequence: i32,
     /// When the transaction began in the partition, in milliseconds since 1970. Tools compute its age from that.

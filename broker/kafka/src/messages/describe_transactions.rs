@@ -1,7 +1,7 @@
 //! DescribeTransactions: what the coordinator knows of some transactional ids.
 
 use super::by_topic::ByTopic;
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// The transactional ids.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ pub struct DescribedTransaction {
     /// Milliseconds since 1970. `None` unless it is unfinished.
     pub started_at_ms: Option<i64>,
     /// The id's current producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// The partitions of an unfinished transaction.
     pub topics: ByTopic<()>,
 }
@@ -39,7 +39,7 @@ impl Encode for DescribeTransactionsResponse {
             state: "",
             timeout_ms: 0,
             started_at_ms: None,
-            producer: Instance {
+            producer: ProducerIdAndEpoch {
                 producer_id: -1,
                 epoch: -1,
             },

@@ -1,7 +1,7 @@
 //! EndTxn.
 
 use super::transactional::{decode_producer, error_of};
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// Commits or aborts the producer's transaction.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -9,7 +9,7 @@ pub struct EndTxnRequest {
     /// The producer's `transactional.id`.
     pub transactional_id: String,
     /// The producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// False for an abort.
     pub commits: bool,
 }

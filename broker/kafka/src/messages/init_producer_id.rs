@@ -1,7 +1,7 @@
 //! InitProducerId.
 
 use super::transactional::{decode_producer, error_of};
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// Asks for the id and the epoch of an idempotent or transactional producer.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -11,7 +11,7 @@ pub struct InitProducerIdRequest {
     /// After this time, the coordinator aborts a transaction of the producer.
     pub timeout_ms: i32,
     /// A running producer names itself when it needs a new epoch.
-    pub current: Option<Instance>,
+    pub current: Option<ProducerIdAndEpoch>,
 }
 
 impl Decode for InitProducerIdRequest {
@@ -31,7 +31,7 @@ impl Decode for InitProducerIdRequest {
 
 /// The producer's id and epoch, which are not negative.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct InitProducerIdResponse(pub Result<Instance, ErrorCode>);
+pub struct InitProducerIdResponse(pub Result<ProducerIdAndEpoch, ErrorCode>);
 
 impl Encode for InitProducerIdResponse {
     fn encode(&self, out: &mut Writer, version: i16) {

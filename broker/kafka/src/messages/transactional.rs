@@ -1,9 +1,9 @@
 //! What the messages about transactions share.
 
-use crate::{DecodeError, ErrorCode, Reader, transactions::Instance};
+use crate::{DecodeError, ErrorCode, Reader, transactions::ProducerIdAndEpoch};
 
-pub(super) fn decode_producer(body: &mut Reader) -> Result<Instance, DecodeError> {
-    Ok(Instance {
+pub(super) fn decode_producer(body: &mut Reader) -> Result<ProducerIdAndEpoch, DecodeError> {
+    Ok(ProducerIdAndEpoch {
         producer_id: body.i64("producer_id")?,
         epoch: body.i16("producer_epoch")?,
     })

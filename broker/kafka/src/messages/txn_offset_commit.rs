@@ -6,7 +6,7 @@ use super::{
     offset_commit::CommittedOffset,
     transactional::decode_producer,
 };
-use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::Instance};
+use crate::{Decode, DecodeError, Encode, ErrorCode, Reader, Writer, transactions::ProducerIdAndEpoch};
 
 /// Adds offsets to the producer's transaction. Their leader epoch is ignored.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -14,7 +14,7 @@ pub struct TxnOffsetCommitRequest {
     /// The producer's `transactional.id`.
     pub transactional_id: String,
     /// The producer.
-    pub producer: Instance,
+    pub producer: ProducerIdAndEpoch,
     /// The consumer. Before version 3 it has only the group, even if the consumer is a member.
     pub membership: Membership,
     /// The offsets.

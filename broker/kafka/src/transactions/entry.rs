@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use felix_wire::ProducerId;
 
 use super::{
-    Account, Cause, Decision, Description, Init, Instance, MAX_TRANSACTION_BYTES, Markers, Outcome,
-    Partition, ProducerIds, State, TransactionalId,
+    Account, Cause, Decision, Description, Init, MAX_TRANSACTION_BYTES, Markers, Outcome, Partition,
+    ProducerIdAndEpoch, ProducerIds, State, TransactionalId,
 };
 use crate::{
     MAX_ELEMENTS,
@@ -26,11 +26,11 @@ const _: () = assert!(MAX_TRANSACTION_BYTES as usize / ELEMENT_BYTES < MAX_ELEME
 pub(super) struct Entry {
     pub(super) account: Account,
     pub(super) producer: ProducerId,
-    pub(super) instance: Instance,
+    pub(super) instance: ProducerIdAndEpoch,
     /// The former instance that gets `instance` if it asks, because no other client has replaced it.
-    pub(super) heir: Option<Instance>,
+    pub(super) heir: Option<ProducerIdAndEpoch>,
     /// The latest former instance whose last transaction was committed. The outcomes of lower epochs are unknown.
-    pub(super) committed_by: Option<Instance>,
+    pub(super) committed_by: Option<ProducerIdAndEpoch>,
     pub(super) timeout_ms: i32,
     /// When the producer or its last transaction began, in milliseconds since 1970.
     pub(super) used_at_ms: i64,
@@ -51,7 +51,7 @@ impl Entry {
         Self {
             account: request.account.clone(),
             producer: ids.in_shards,
-            instance: Instance {
+            instance: ProducerIdAndEpoch {
                 producer_id: ids.kafka,
                 epoch: 0,
             },

@@ -5,7 +5,7 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use super::{BUSY, Caller, Entry, Init, Instance, ProducerIds, Refused, State, UNKNOWN_OUTCOME};
+use super::{BUSY, Caller, Entry, Init, ProducerIdAndEpoch, ProducerIds, Refused, State, UNKNOWN_OUTCOME};
 use crate::{ErrorCode, groups::Now};
 
 /// The highest epoch that a client gets. The next one is left for fencing it.
@@ -27,7 +27,7 @@ pub(super) struct Producer {
     /// Whether no offsets have followed the last AddOffsetsToTxn.
     pub(super) awaits_offsets: bool,
     /// Equals [`Entry::committed_by`] once that instance has tried to begin another transaction.
-    refused: Option<Instance>,
+    refused: Option<ProducerIdAndEpoch>,
     /// By [`Channel`], the number of the oldest connection whose requests cannot be late.
     current_connections: [u64; 2],
     /// The connection that has brought the last pending offsets.
@@ -64,7 +64,7 @@ impl Producer {
     }
 
     /// `None` unless `instance` is a former one whose last transaction may have been committed.
-    pub(super) fn answer_former_commit(&self, instance: Instance) -> Option<Result<(), ErrorCode>> {
+    pub(super) fn answer_former_commit(&self, instance: ProducerIdAndEpoch) -> Option<Result<(), ErrorCode>> {
         let latest = self.entry.committed_by?;
         if instance == latest && self.refused != Some(instance) {
             return Some(Ok(()));
@@ -125,7 +125,7 @@ impl Producer {
         let entry = &mut self.entry;
         if entry.instance.epoch > LAST_EPOCH {
             entry.producer = unused.in_shards;
-            entry.instance = Instance {
+            entry.instance = ProducerIdAndEpoch {
                 producer_id: unused.kafka,
                 epoch: 0,
             };
@@ -136,7 +136,7 @@ impl Producer {
         entry.state = State::Empty;
     }
 
-    pub(super) const fn raise_epoch(&mut self, heir: Option<Instance>) {
+    pub(super) const fn raise_epoch(&mut self, heir: Option<ProducerIdAndEpoch>) {
         self.entry.instance.epoch = self.entry.instance.epoch.saturating_add(1);
         self.entry.heir = heir;
         // No request with the new epoch is on its way.

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use felix_wire::{Incarnation, ProducerId};
 
-use super::{Account, Entry, Instance, Partition, State, TransactionalId};
+use super::{Account, Entry, Partition, ProducerIdAndEpoch, State, TransactionalId};
 use crate::{
     DecodeError, Reader, Writer,
     groups::stored::{Change, reader},
@@ -13,7 +13,7 @@ use crate::{
 const KEY: i8 = 0;
 /// The first byte of a value.
 const VALUE: i8 = 5;
-const NO_INSTANCE: Instance = Instance {
+const NO_INSTANCE: ProducerIdAndEpoch = ProducerIdAndEpoch {
     producer_id: -1,
     epoch: -1,
 };
@@ -34,7 +34,7 @@ pub(super) fn encode(id: &TransactionalId, entry: &Entry) -> Change {
     out.string(&entry.account.client);
     out.i128(entry.producer.0.cast_signed());
     for instance in [Some(entry.instance), entry.heir, entry.committed_by] {
-        let Instance { producer_id, epoch } = instance.unwrap_or(NO_INSTANCE);
+        let ProducerIdAndEpoch { producer_id, epoch } = instance.unwrap_or(NO_INSTANCE);
         out.i64(producer_id);
         out.i16(epoch);
     }
@@ -94,8 +94,8 @@ fn read_entry(value: &mut Reader, state: State) -> Result<Entry, DecodeError> {
     })
 }
 
-fn read_instance(value: &mut Reader) -> Result<Instance, DecodeError> {
-    Ok(Instance {
+fn read_instance(value: &mut Reader) -> Result<ProducerIdAndEpoch, DecodeError> {
+    Ok(ProducerIdAndEpoch {
         producer_id: value.i64("producer_id")?,
         epoch: value.i16("epoch")?,
     })

@@ -21,7 +21,12 @@ struct World {
 
 impl World {
     /// The client of an account `team/name` is in that team.
-    fn init(&mut self, client: &str, name: &str, current: Option<Instance>) -> Result<Caller, Refused> {
+    fn init(
+        &mut self,
+        client: &str,
+        name: &str,
+        current: Option<ProducerIdAndEpoch>,
+    ) -> Result<Caller, Refused> {
         self.now.wall_ms += 1;
         let request = Init {
             id: TransactionalId {
@@ -399,7 +404,7 @@ fn the_stored_sample_is_read() {
         owner: "shop/billing".into(),
         name: "id-1".into(),
     };
-    let instance = |epoch| Instance {
+    let instance = |epoch| ProducerIdAndEpoch {
         producer_id: 101,
         epoch,
     };

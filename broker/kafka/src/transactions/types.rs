@@ -16,7 +16,7 @@ pub struct TransactionalId {
 
 /// One of the producers that use a transactional id, one after another.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Instance {
+pub struct ProducerIdAndEpoch {
     /// The id that Kafka's clients see.
     pub producer_id: i64,
     /// A higher epoch fences the lower ones.
@@ -38,7 +38,7 @@ pub struct Caller {
     /// Its transactional id.
     pub id: TransactionalId,
     /// Its producer id and epoch.
-    pub instance: Instance,
+    pub instance: ProducerIdAndEpoch,
     /// The number of its connection. The broker gives later connections higher numbers.
     pub connection: u64,
 }
@@ -62,7 +62,7 @@ pub struct Init {
     /// The producer's `transaction.timeout.ms`.
     pub timeout_ms: i32,
     /// Set if a running producer asks for its next epoch (KIP-360).
-    pub current: Option<Instance>,
+    pub current: Option<ProducerIdAndEpoch>,
     /// See [`Caller::connection`].
     pub connection: u64,
 }
@@ -168,7 +168,7 @@ pub struct Markers {
     /// The producer's id in shards.
     pub producer: ProducerId,
     /// The current producer of the id.
-    pub instance: Instance,
+    pub instance: ProducerIdAndEpoch,
     /// It rises with each transaction of the producer.
     pub number: u64,
     /// The producer has aborted a transaction in this epoch, so batches of that may still arrive.
@@ -222,7 +222,7 @@ pub struct Description {
     /// Whom it counts for.
     pub account: Account,
     /// Its current producer.
-    pub instance: Instance,
+    pub instance: ProducerIdAndEpoch,
     /// The producer's id in shards.
     pub producer: ProducerId,
     /// The number of the transaction.

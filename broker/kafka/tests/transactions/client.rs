@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use felix_kafka::{
     ErrorCode,
-    transactions::{Caller, Instance, Outcome, TransactionalId},
+    transactions::{Caller, Outcome, ProducerIdAndEpoch, TransactionalId},
 };
 
 use super::{
@@ -39,7 +39,7 @@ pub(super) struct Client {
     /// Java's client has one connection to a broker, and others have one for each purpose.
     shares_connections: bool,
     connections: BTreeMap<Route, u64>,
-    instance: Instance,
+    instance: ProducerIdAndEpoch,
     sequences: [u64; PARTITIONS],
     attempt: usize,
     /// The requests of each element are sent together, once those before have succeeded.
@@ -62,7 +62,7 @@ impl Client {
             ][network.below(3)],
             shares_connections: network.chance(0.5),
             connections: BTreeMap::new(),
-            instance: Instance {
+            instance: ProducerIdAndEpoch {
                 producer_id: -1,
                 epoch: -1,
             },
@@ -201,7 +201,7 @@ impl Client {
         }
     }
 
-    fn advance(&mut self, instance: Instance, network: &mut Network, history: &mut History) {
+    fn advance(&mut self, instance: ProducerIdAndEpoch, network: &mut Network, history: &mut History) {
         for request in self.plan.pop_front().unwrap() {
             match request {
                 Request::Init(_) => {

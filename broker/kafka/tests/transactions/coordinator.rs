@@ -7,8 +7,8 @@ use felix_kafka::{
     ErrorCode,
     groups::{Now, stored::Key},
     transactions::{
-        Account, Begin, Cause, Decision, Init, Instance, Markers, Outcome, Partition, ProducerIds, Refused,
-        Transactions,
+        Account, Begin, Cause, Decision, Init, Markers, Outcome, Partition, ProducerIdAndEpoch, ProducerIds,
+        Refused, Transactions,
     },
 };
 use felix_wire::{Offset, ProducerEpoch, ProducerId};
@@ -233,7 +233,7 @@ fn pass(
     Sender { caller, .. }: &Sender,
     request: Request,
     network: &mut Network,
-) -> Result<(Instance, Option<Begin>), Refused> {
+) -> Result<(ProducerIdAndEpoch, Option<Begin>), Refused> {
     let now = now(network);
     match request {
         Request::Init(current) => {

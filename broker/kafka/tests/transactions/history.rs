@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_kafka::transactions::{Instance, Outcome};
+use felix_kafka::transactions::{Outcome, ProducerIdAndEpoch};
 
 /// The value of a record or an offset. No two are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,12 +47,12 @@ impl History {
         Write(self.writes)
     }
 
-    pub(super) fn note_instance(&mut self, instance: Instance) {
+    pub(super) fn note_instance(&mut self, instance: ProducerIdAndEpoch) {
         let highest = self.epochs.entry(instance.producer_id).or_default();
         *highest = instance.epoch.max(*highest);
     }
 
-    pub(super) fn note_commit_request(&mut self, attempt: usize, instance: Instance) {
+    pub(super) fn note_commit_request(&mut self, attempt: usize, instance: ProducerIdAndEpoch) {
         self.attempts[attempt].may_commit |= self.epochs[&instance.producer_id] == instance.epoch;
     }
 

@@ -8,7 +8,7 @@ use std::{
 use felix_core::{Marker, Transaction};
 use felix_kafka::{
     ErrorCode,
-    transactions::{Caller, Instance, Outcome},
+    transactions::{Caller, Outcome, ProducerIdAndEpoch},
 };
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
@@ -27,7 +27,7 @@ pub(super) struct Produce {
 
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Request {
-    Init(Option<Instance>),
+    Init(Option<ProducerIdAndEpoch>),
     AddPartition(usize),
     Produce(Produce),
     AddGroup,
@@ -36,7 +36,7 @@ pub(super) enum Request {
 }
 
 /// The producer's instance, or an error.
-pub(super) type Response = Result<Instance, ErrorCode>;
+pub(super) type Response = Result<ProducerIdAndEpoch, ErrorCode>;
 
 #[derive(Clone, Debug)]
 pub(super) struct Sender {

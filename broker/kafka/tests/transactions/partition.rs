@@ -7,7 +7,7 @@ use felix_core::{
     Delivery, Effect, MUST_ABORT, MUST_RETRY, Marker, MarkerStep, Outcome, Publish, PublisherId, Shard,
     Source,
 };
-use felix_kafka::{ErrorCode, transactions::Instance};
+use felix_kafka::{ErrorCode, transactions::ProducerIdAndEpoch};
 use felix_wire::{Batch, BatchBuilder, IncomingBatch, Offset, Origin, ProducerEpoch, Sequence};
 
 use super::{
@@ -24,7 +24,7 @@ const QUESTION_INTERVAL: u64 = 16;
 #[derive(Default)]
 struct Waiting {
     markers: Vec<MarkerRequest>,
-    batches: BTreeMap<PublisherId, Instance>,
+    batches: BTreeMap<PublisherId, ProducerIdAndEpoch>,
 }
 
 pub(super) struct PartitionLeaders {

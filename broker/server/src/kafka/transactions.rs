@@ -17,7 +17,7 @@ use felix_kafka::{
         init_producer_id::{InitProducerIdRequest, InitProducerIdResponse},
         txn_offset_commit::{TxnOffsetCommitRequest, TxnOffsetCommitResponse},
     },
-    transactions::{Account, Caller, Init, Instance, Outcome, Refused, TransactionalId},
+    transactions::{Account, Caller, Init, Outcome, ProducerIdAndEpoch, Refused, TransactionalId},
 };
 
 use super::{
@@ -84,7 +84,7 @@ fn account(client: &Client) -> Account {
     }
 }
 
-fn caller(client: &Client, name: String, instance: Instance) -> Caller {
+fn caller(client: &Client, name: String, instance: ProducerIdAndEpoch) -> Caller {
     Caller {
         id: own_id(client, name),
         instance,
@@ -113,7 +113,7 @@ pub(super) async fn init_producer_id(
     let Some(name) = request.transactional_id else {
         // As in Kafka, such a producer always gets a new id. It is random, so no broker stores it.
         let producer_id = rand::random_range(0..i64::MAX);
-        return Ok(InitProducerIdResponse(Ok(Instance {
+        return Ok(InitProducerIdResponse(Ok(ProducerIdAndEpoch {
             producer_id,
             epoch: 0,
         })));

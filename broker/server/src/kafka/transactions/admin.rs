@@ -20,7 +20,7 @@ use felix_kafka::{
         },
         list_transactions::{ListTransactionsRequest, ListTransactionsResponse, ListedTransaction},
     },
-    transactions::{Description, Instance, State},
+    transactions::{Description, ProducerIdAndEpoch, State},
 };
 use tokio::{task::consume_budget, time::Instant};
 
@@ -203,7 +203,7 @@ fn producers(client: &Client, partition: &Partition) -> Result<Vec<ActiveProduce
             .next_sequence(transaction.producer, transaction.epoch);
         let last = next.and_then(|next| next.0.checked_sub(1));
         ActiveProducer {
-            producer: Instance {
+            producer: ProducerIdAndEpoch {
                 producer_id: transaction.kafka_id,
                 epoch: transaction.epoch.0.try_into().unwrap_or(i16::MAX),
             },

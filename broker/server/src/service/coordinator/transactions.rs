@@ -6,7 +6,8 @@ use felix_kafka::{
     ErrorCode,
     messages::member::Membership,
     transactions::{
-        self, Caller, Init, Instance, Markers, Outcome, Partition, ProducerIds, Refused, TransactionalId,
+        self, Caller, Init, Markers, Outcome, Partition, ProducerIdAndEpoch, ProducerIds, Refused,
+        TransactionalId,
     },
 };
 use felix_wire::ProducerId;
@@ -42,7 +43,7 @@ impl Coordinator {
     }
 
     /// Takes an InitProducerId with a transactional id.
-    pub(crate) async fn init_producer(&self, request: &Init) -> Result<Instance, Refused> {
+    pub(crate) async fn init_producer(&self, request: &Init) -> Result<ProducerIdAndEpoch, Refused> {
         request.check()?;
         self.allow_transactions().await.map_err(|error| {
             if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {

@@ -53,7 +53,7 @@ impl LoadedTransactions {
 }
 
 /// What has become of a request. Its client must not learn that before [`LoadedGroups::settle`].
-pub(in crate::service::coordinator) struct Unsettled<T> {
+pub(in crate::service::coordinator) struct PendingResponse<T> {
     pub(in crate::service::coordinator) outcome: Result<T, Refused>,
     has_batch: bool,
 }
@@ -137,7 +137,7 @@ impl LoadedGroups {
         &self,
         id: &TransactionalId,
         mut request: impl FnMut(&mut Transactions, &mut Groups, Now) -> Result<T, Refused>,
-    ) -> Result<Unsettled<T>, ErrorCode> {
+    ) -> Result<PendingResponse<T>, ErrorCode> {
         let deadline = Instant::now() + SYNC_TIMEOUT;
         loop {
             let finished = self.transactions.finished(id).notified();
@@ -164,7 +164,7 @@ impl LoadedGroups {
     /// Waits until the outcome of a request holds, whichever broker coordinates next. Clients take most errors as final too.
     pub(in crate::service::coordinator) async fn settle<T>(
         &self,
-        passed: Unsettled<T>,
+        passed: PendingResponse<T>,
     ) -> Result<T, Refused> {
         if passed.has_batch {
             self.sync().await?;
@@ -251,7 +251,7 @@ impl LoadedGroups {
         groups: &mut Groups,
         now: Now,
         request: impl FnOnce(&mut Transactions, &mut Groups, Now) -> Result<T, Refused>,
-    ) -> Result<Option<Unsettled<T>>, ControlStateError> {
+    ) -> Result<Option<PendingResponse<T>>, ControlStateError> {
         if !self.store(groups)? {
             return Ok(None);
         }
@@ -260,7 +260,7 @@ impl LoadedGroups {
             transactions.set_free_bytes(free_bytes);
             let outcome = request(transactions, groups, now);
             let has_batch = transactions.next_unstored().is_some();
-            Unsettled { outcome, has_batch }
+            PendingResponse { outcome, has_batch }
         });
         self.store(groups)?;
         Ok(Some(passed))

@@ -50,13 +50,13 @@ struct Team {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Accounts {
+pub(super) struct Quotas {
     pub(super) free_bytes: u64,
     usage: Usage,
     teams: BTreeMap<String, Team>,
 }
 
-impl Accounts {
+impl Quotas {
     pub(super) const fn bytes(&self) -> u64 {
         self.usage.total()
     }
