@@ -1,5 +1,9 @@
 //! Kubernetes quantities of bytes and CPU (`10Gi`, `500m`, `2`): parsing, a canonical spelling, and CEL rules that compare them.
 //! Fields that count bytes also accept a quantity, and keep it as a number.
+//!
+//! Kubernetes 1.33 ignores the `maxLength` of such a field when it estimates the cost of a rule, and assumes 3 MiB. It refuses a definition
+//! whose estimate is too high. So the rules call `matches(self, pattern)`, whose estimate, unlike that of the method, does not grow with
+//! the length. `dev/check/oldest-kubernetes` checks that the definitions fit.
 
 use std::{borrow::Cow, fmt};
 
@@ -138,11 +142,24 @@ pub(crate) fn byte_count_schema(least: i64, most: i64) -> Schema {
     let low = canonical_bytes(least);
     let high = canonical_bytes(most);
     let rule = format!(
-        "self != string(self) || (self.matches(r'{BYTES_PATTERN}') && quantity(self).compareTo(quantity('{low}')) >= 0 && \
+        "self != string(self) || (matches(self, r'{BYTES_PATTERN}') && quantity(self).compareTo(quantity('{low}')) >= 0 && \
          quantity(self).compareTo(quantity('{high}')) <= 0)"
     );
+    byte_count_schema_with(&rule, least, most)
+}
+
+/// The same within a list, where even `quantity()` and `string()` cost too much. The API server checks only the grammar of a string, so
+/// the operator has to check its range.
+pub(crate) fn listed_byte_count_schema(least: i64, most: i64) -> Schema {
+    let rule = format!("matches('%s'.format([self]), r'{BYTES_PATTERN}')");
+    byte_count_schema_with(&rule, least, most)
+}
+
+fn byte_count_schema_with(rule: &str, least: i64, most: i64) -> Schema {
     let message = format!(
-        "write bytes from {low} to {high}, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi"
+        "write bytes from {} to {}, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi",
+        canonical_bytes(least),
+        canonical_bytes(most)
     );
     json_schema!({
         "x-kubernetes-int-or-string": true,
@@ -258,7 +275,7 @@ fn quantity_schema(pattern: &str, remedy: &str) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,
         "maxLength": MAX_TEXT,
-        "x-kubernetes-validations": [{ "rule": format!("self != string(self) || self.matches(r'{pattern}')"), "message": remedy }],
+        "x-kubernetes-validations": [{ "rule": format!("self != string(self) || matches(self, r'{pattern}')"), "message": remedy }],
     })
 }
 

@@ -6,13 +6,16 @@ use serde::{Deserialize, Serialize};
 
 use crate::{
     cluster::LabelSelectorSpec,
-    quantity::{byte_count, byte_count_schema, canonical_bytes, optional_byte_count},
+    quantity::{byte_count, canonical_bytes, listed_byte_count_schema, optional_byte_count},
 };
 
 /// Maximum number of teams of a cluster.
 pub const MAX_TEAMS: usize = 256;
 /// Maximum number of streams that the status of a team names.
 pub const MAX_OTHER_STREAMS: usize = 10;
+
+const MAX_BYTES: i64 = 1 << 50;
+const MIN_DEFAULT_MAX_BYTES: i64 = 1 << 20;
 
 /// Makes each of some namespaces a team.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -29,8 +32,31 @@ pub struct TeamSpec {
         skip_serializing_if = "Option::is_none",
         deserialize_with = "optional_byte_count"
     )]
-    #[schemars(schema_with = "crate::retention::bytes")]
+    #[schemars(schema_with = "default_max_bytes")]
     pub default_max_bytes: Option<i64>,
+}
+
+impl TeamSpec {
+    /// Checks the range of each amount of bytes. The API server does that only for those that are written as numbers.
+    ///
+    /// # Errors
+    /// A message that begins with the name of the field.
+    pub fn check_ranges(&self) -> Result<(), String> {
+        for (field, bytes, least) in [
+            ("budget.disk", Some(self.budget.disk), 0),
+            ("budget.memory", Some(self.budget.memory), 0),
+            ("defaultMaxBytes", self.default_max_bytes, MIN_DEFAULT_MAX_BYTES),
+        ] {
+            if bytes.is_some_and(|bytes| !(least..=MAX_BYTES).contains(&bytes)) {
+                return Err(format!(
+                    "{field}: write bytes from {} to {}",
+                    canonical_bytes(least),
+                    canonical_bytes(MAX_BYTES)
+                ));
+            }
+        }
+        Ok(())
+    }
 }
 
 /// The budget of one team.
@@ -112,5 +138,9 @@ pub struct ConnectionStatus {
 }
 
 fn budget_bytes(_: &mut SchemaGenerator) -> Schema {
-    byte_count_schema(0, 1 << 50)
+    listed_byte_count_schema(0, MAX_BYTES)
+}
+
+fn default_max_bytes(_: &mut SchemaGenerator) -> Schema {
+    listed_byte_count_schema(MIN_DEFAULT_MAX_BYTES, MAX_BYTES)
 }

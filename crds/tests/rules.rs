@@ -1008,3 +1008,22 @@ fn teams_need_tokens_and_name_a_real_namespace() {
     refused(&of("felix/demo"), "clusterRef.namespace");
     change_refused(&of("felix"), &of("other"), "clusterRef cannot change");
 }
+
+#[test]
+fn the_bytes_of_a_team_are_checked_by_a_rule_and_by_their_range() {
+    let with_disk = |disk: &str| {
+        let team = json!({ "namespaceSelector": {}, "budget": { "disk": disk, "memory": 0, "shards": 4 } });
+        cluster(
+            &json!({ "authentication": { "type": "Token" }, "storage": { "size": "1Gi" }, "teams": [team] }),
+        )
+    };
+    let mut object = with_disk("1Pi");
+    check(&object).unwrap();
+    assert_eq!(object.spec.teams[0].check_ranges(), Ok(()));
+    object.spec.teams[0].budget.disk = -1;
+    refused(&object, "write bytes from 0 to 1Pi");
+    assert_eq!(
+        with_disk("1025Ti").spec.teams[0].check_ranges().unwrap_err(),
+        "budget.disk: write bytes from 0 to 1Pi"
+    );
+}

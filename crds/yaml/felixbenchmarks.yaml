@@ -155,14 +155,14 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                       memory:
                         description: Memory, for example 2Gi; at least 64Mi.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                          rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
@@ -175,14 +175,14 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                       memory:
                         description: Memory, for example 2Gi; at least 64Mi.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                          rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object

@@ -317,14 +317,14 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                           memory:
                             description: Memory, for example 2Gi; at least 64Mi.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                              rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
@@ -337,14 +337,14 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                           memory:
                             description: Memory, for example 2Gi; at least 64Mi.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                              rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
@@ -457,7 +457,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 1Mi to 64Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
                   drainTimeoutSeconds:
                     default: 20
                     description: How long a stopping broker lets subscribers read the stored records. 20 by default.
@@ -515,7 +515,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 1Ki to 16Mi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('16Mi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('16Mi')) <= 0)
                   memoryBudgetBytes:
                     description: Memory for streams and clients. It must be below the memory limit, and is half of that by default.
                     maxLength: 24
@@ -524,7 +524,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 32Mi to 1Ti, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('32Mi')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('32Mi')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
                   mtuUpperBound:
                     description: |-
                       Maximum datagram size in bytes that path MTU discovery tries. By default it follows the largest MTU of the network
@@ -742,7 +742,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
                 type: object
               networkPolicy:
                 description: |-
@@ -1169,14 +1169,14 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                           memory:
                             description: Memory, for example 2Gi; at least 64Mi.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                              rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
@@ -1189,14 +1189,14 @@ spec:
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                           memory:
                             description: Memory, for example 2Gi; at least 64Mi.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                              rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                              rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
@@ -1283,14 +1283,14 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                       memory:
                         description: Memory, for example 2Gi; at least 64Mi.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                          rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
@@ -1303,14 +1303,14 @@ spec:
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || self.matches(r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
                       memory:
                         description: Memory, for example 2Gi; at least 64Mi.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                          rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
@@ -1602,7 +1602,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
-                      rule: self != string(self) || self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                      rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                     - message: 'storage.size: ask for at least 16Mi; the catalogue, keys and certificates of a broker live there'
                       rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''16Mi'')) >= 0'
                 required:
@@ -1626,7 +1626,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                            rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('0')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                            rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         memory:
                           description: Bytes in the rings of memory streams and in deduplication windows, for example 128Mi.
                           maxLength: 24
@@ -1635,7 +1635,7 @@ spec:
                           x-kubernetes-int-or-string: true
                           x-kubernetes-validations:
                           - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                            rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('0')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                            rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         shards:
                           description: Number of shards (partitions).
                           format: int32
@@ -1655,7 +1655,7 @@ spec:
                       x-kubernetes-int-or-string: true
                       x-kubernetes-validations:
                       - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                        rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                        rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                     namespaceSelector:
                       description: |-
                         Selects namespaces by their labels. Whoever may label a namespace can make it match, except by the label
@@ -1773,7 +1773,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 64Ki to 1Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
                   sendBytes:
                     default: 8388608
                     description: Send buffer in bytes. 8 MiB by default.
@@ -1783,7 +1783,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 64Ki to 1Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
                 type: object
             required:
             - storage

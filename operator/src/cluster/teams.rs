@@ -72,6 +72,7 @@ async fn push(
     state: &ClusterState,
     result: &mut TeamsState,
 ) -> Result<(), Finding> {
+    check_ranges(object)?;
     let namespaces = list_namespaces(context, object).await?;
     let (teams, left_out) = select(object, &namespaces);
     let active = namespaces
@@ -111,6 +112,16 @@ async fn push(
             "spec.teams selects more than {MAX_TEAMS} namespaces, so some are no teams, such as {name}: narrow the selectors"
         );
         return Err(Finding::no(TEAMS_APPLIED, "TooManyTeams", message));
+    }
+    Ok(())
+}
+
+fn check_ranges(object: &FelixCluster) -> Result<(), Finding> {
+    for (index, team) in object.spec.teams.iter().enumerate() {
+        if let Err(problem) = team.check_ranges() {
+            let message = format!("spec.teams[{index}].{problem}. Until then, the teams stay as they are");
+            return Err(Finding::no(TEAMS_APPLIED, "TeamsRefused", message));
+        }
     }
     Ok(())
 }

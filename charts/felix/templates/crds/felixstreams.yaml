@@ -202,7 +202,7 @@ spec:
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                  rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                  rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
               overload:
                 default: pace
                 description: |-
@@ -228,7 +228,7 @@ spec:
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: write bytes from 1Ki to 1Ti, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                  rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
+                  rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Ki')) >= 0 && quantity(self).compareTo(quantity('1Ti')) <= 0)
               retention:
                 description: |-
                   When the oldest records of a durable or quorum stream are deleted: beyond either limit, by whole segments, so somewhat
@@ -255,7 +255,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('1Pi')) <= 0)
                 type: object
               ringBytes:
                 default: 67108864
@@ -268,7 +268,7 @@ spec:
                 x-kubernetes-int-or-string: true
                 x-kubernetes-validations:
                 - message: write bytes from 64Ki to 64Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                  rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
+                  rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
               shards:
                 default: 1
                 description: |-
@@ -307,7 +307,7 @@ spec:
                     x-kubernetes-int-or-string: true
                     x-kubernetes-validations:
                     - message: write bytes from 4Ki to 64Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                      rule: self != string(self) || (self.matches(r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('4Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('4Ki')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
                 type: object
                 x-kubernetes-validations:
                 - message: 'slowSubscriber: set allowBlock: true with policy block; every subscriber may then hold up the publishers'

@@ -118,6 +118,20 @@ async fn no_team_is_removed_while_the_namespaces_are_unknown() {
 }
 
 #[tokio::test]
+async fn an_amount_beyond_its_range_changes_no_team() {
+    let lab = shared(true).await;
+    let before = teams(&lab);
+    for (disk, default) in [("2Pi", "1Mi"), ("1Pi", "1023Ki")] {
+        let budget = json!({ "disk": disk, "memory": 0, "shards": 4 });
+        let team = json!({ "namespaceSelector": {}, "budget": budget, "defaultMaxBytes": default });
+        lab.edit(CLUSTER, "/spec/teams", json!([team]));
+        lab.settle().await;
+        assert_eq!(lab.state("TeamsApplied"), "False TeamsRefused");
+        assert_eq!(teams(&lab), before);
+    }
+}
+
+#[tokio::test]
 async fn too_many_namespaces_displace_no_team() {
     let lab = shared(true).await;
     for number in 0..felix_crds::MAX_TEAMS {
