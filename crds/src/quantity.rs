@@ -2,8 +2,8 @@
 //! Fields that count bytes also accept a quantity, and keep it as a number.
 //!
 //! Kubernetes 1.33 ignores the `maxLength` of such a field when it estimates the cost of a rule, and assumes 3 MiB. It refuses a definition
-//! whose estimate is too high. So the rules call `matches(self, pattern)`, whose estimate, unlike that of the method, does not grow with
-//! the length. `dev/check/oldest-kubernetes` checks that the definitions fit.
+//! whose estimate is too high. So the rules call `matches(self, pattern)`, for which that version counts less than for
+//! `self.matches(pattern)`. `dev/check/oldest-kubernetes` checks that the definitions fit.
 
 use std::{borrow::Cow, fmt};
 
@@ -90,7 +90,7 @@ impl From<CpuQuantity> for String {
 /// Reads a field that counts bytes: a number, or a quantity such as `64Mi`.
 pub(crate) fn byte_count<'de, D: Deserializer<'de>>(deserializer: D) -> Result<i64, D::Error> {
     ByteQuantity::deserialize(deserializer)?
-        .bytes()
+        .saturating_bytes()
         .map_err(D::Error::custom)
 }
 
@@ -99,7 +99,7 @@ pub(crate) fn optional_byte_count<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<i64>, D::Error> {
     Option::<ByteQuantity>::deserialize(deserializer)?
-        .map(|quantity| quantity.bytes().map_err(D::Error::custom))
+        .map(|quantity| quantity.saturating_bytes().map_err(D::Error::custom))
         .transpose()
 }
 
@@ -145,21 +145,8 @@ pub(crate) fn byte_count_schema(least: i64, most: i64) -> Schema {
         "self != string(self) || (matches(self, r'{BYTES_PATTERN}') && quantity(self).compareTo(quantity('{low}')) >= 0 && \
          quantity(self).compareTo(quantity('{high}')) <= 0)"
     );
-    byte_count_schema_with(&rule, least, most)
-}
-
-/// The same within a list, where even `quantity()` and `string()` cost too much. The API server checks only the grammar of a string, so
-/// the operator has to check its range.
-pub(crate) fn listed_byte_count_schema(least: i64, most: i64) -> Schema {
-    let rule = format!("matches('%s'.format([self]), r'{BYTES_PATTERN}')");
-    byte_count_schema_with(&rule, least, most)
-}
-
-fn byte_count_schema_with(rule: &str, least: i64, most: i64) -> Schema {
     let message = format!(
-        "write bytes from {} to {}, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi",
-        canonical_bytes(least),
-        canonical_bytes(most)
+        "write bytes from {low} to {high}, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi"
     );
     json_schema!({
         "x-kubernetes-int-or-string": true,
@@ -167,6 +154,18 @@ fn byte_count_schema_with(rule: &str, least: i64, most: i64) -> Schema {
         "maximum": most,
         "maxLength": MAX_TEXT,
         "x-kubernetes-validations": [{ "rule": rule, "message": message }],
+    })
+}
+
+/// The same within a list, where any rule costs too much. The API server checks only the grammar of a string, so the operator has to
+/// check its range.
+pub(crate) fn listed_byte_count_schema(least: i64, most: i64) -> Schema {
+    json_schema!({
+        "x-kubernetes-int-or-string": true,
+        "minimum": least,
+        "maximum": most,
+        "maxLength": MAX_TEXT,
+        "pattern": BYTES_PATTERN,
     })
 }
 
@@ -181,10 +180,21 @@ impl ByteQuantity {
     /// # Errors
     /// If the text is not an amount of bytes, or the value does not fit 63 bits.
     pub fn bytes(&self) -> Result<i64, QuantityError> {
-        parse_bytes(&self.0).ok_or_else(|| QuantityError {
+        let bytes = parse_bytes(&self.0).ok_or_else(|| self.error())?;
+        i64::try_from(bytes).map_err(|_| self.error())
+    }
+
+    /// For a field with a range. An overflow must not make the whole object unreadable.
+    fn saturating_bytes(&self) -> Result<i64, QuantityError> {
+        let bytes = parse_bytes(&self.0).ok_or_else(|| self.error())?;
+        Ok(i64::try_from(bytes).unwrap_or(i64::MAX))
+    }
+
+    fn error(&self) -> QuantityError {
+        QuantityError {
             text: self.0.clone(),
             remedy: BYTES_REMEDY,
-        })
+        }
     }
 
     /// The canonical spelling, which Kubernetes stores unchanged. Two spellings of one amount then never look like a change.
@@ -279,7 +289,7 @@ fn quantity_schema(pattern: &str, remedy: &str) -> Schema {
     })
 }
 
-fn parse_bytes(text: &str) -> Option<i64> {
+fn parse_bytes(text: &str) -> Option<i128> {
     let split = text
         .find(|c: char| !c.is_ascii_digit() && c != '.')
         .unwrap_or(text.len());
@@ -299,7 +309,7 @@ fn parse_bytes(text: &str) -> Option<i64> {
         _ => return None,
     };
     let thousandths = parse_thousandths(number)?.checked_mul(unit)?;
-    i64::try_from((thousandths + 999) / 1000).ok()
+    Some((thousandths + 999) / 1000)
 }
 
 fn parse_millicores(text: &str) -> Option<i64> {

@@ -1010,20 +1010,20 @@ fn teams_need_tokens_and_name_a_real_namespace() {
 }
 
 #[test]
-fn the_bytes_of_a_team_are_checked_by_a_rule_and_by_their_range() {
+fn too_many_bytes_for_a_team_are_named_and_leave_the_cluster_valid() {
     let with_disk = |disk: &str| {
         let team = json!({ "namespaceSelector": {}, "budget": { "disk": disk, "memory": 0, "shards": 4 } });
         cluster(
             &json!({ "authentication": { "type": "Token" }, "storage": { "size": "1Gi" }, "teams": [team] }),
         )
     };
-    let mut object = with_disk("1Pi");
-    check(&object).unwrap();
-    assert_eq!(object.spec.teams[0].check_ranges(), Ok(()));
-    object.spec.teams[0].budget.disk = -1;
-    refused(&object, "write bytes from 0 to 1Pi");
-    assert_eq!(
-        with_disk("1025Ti").spec.teams[0].check_ranges().unwrap_err(),
-        "budget.disk: write bytes from 0 to 1Pi"
-    );
+    assert_eq!(with_disk("1Pi").spec.teams[0].check_ranges(), Ok(()));
+    for disk in ["1025Ti", "10737418240Gi", "999999999999999999Pi"] {
+        let object = with_disk(disk);
+        check(&object).unwrap();
+        assert_eq!(
+            object.spec.teams[0].check_ranges().unwrap_err(),
+            "budget.disk: write bytes from 0 to 1Pi"
+        );
+    }
 }

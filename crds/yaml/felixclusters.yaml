@@ -1623,19 +1623,15 @@ spec:
                           maxLength: 24
                           maximum: 1125899906842624.0
                           minimum: 0.0
+                          pattern: ^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                            rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         memory:
                           description: Bytes in the rings of memory streams and in deduplication windows, for example 128Mi.
                           maxLength: 24
                           maximum: 1125899906842624.0
                           minimum: 0.0
+                          pattern: ^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
                           x-kubernetes-int-or-string: true
-                          x-kubernetes-validations:
-                          - message: write bytes from 0 to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                            rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         shards:
                           description: Number of shards (partitions).
                           format: int32
@@ -1652,10 +1648,8 @@ spec:
                       maxLength: 24
                       maximum: 1125899906842624.0
                       minimum: 1048576.0
+                      pattern: ^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
                       x-kubernetes-int-or-string: true
-                      x-kubernetes-validations:
-                      - message: write bytes from 1Mi to 1Pi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
-                        rule: matches('%s'.format([self]), r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                     namespaceSelector:
                       description: |-
                         Selects namespaces by their labels. Whoever may label a namespace can make it match, except by the label

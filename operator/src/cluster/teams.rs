@@ -72,7 +72,6 @@ async fn push(
     state: &ClusterState,
     result: &mut TeamsState,
 ) -> Result<(), Finding> {
-    check_ranges(object)?;
     let namespaces = list_namespaces(context, object).await?;
     let (teams, left_out) = select(object, &namespaces);
     let active = namespaces
@@ -82,6 +81,7 @@ async fn push(
         .map(ResourceExt::name_any)
         .filter(|name| teams.contains_key(name))
         .collect();
+    check_ranges(object)?;
     let spec = Teams {
         volume_bytes: (!teams.is_empty()).then(|| state.smallest_volume(cluster)),
         teams,

@@ -127,6 +127,7 @@ async fn an_amount_beyond_its_range_changes_no_team() {
         lab.edit(CLUSTER, "/spec/teams", json!([team]));
         lab.settle().await;
         assert_eq!(lab.state("TeamsApplied"), "False TeamsRefused");
+        assert!(lab.state("CaCopied").starts_with("True"));
         assert_eq!(teams(&lab), before);
     }
 }
