@@ -2,6 +2,7 @@
 
 from collections.abc import Iterator
 from contextlib import closing
+from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -74,6 +75,16 @@ def test_a_deleted_commit_stays_deleted(brokers: Brokers, store: Store) -> None:
         felix(brokers, "streams", "delete", "orders", "--yes")
         store.run(brokers, "restore", "URL")
         assert committed(billing, "orders") == [2, OFFSET_INVALID]
+
+
+def test_a_restore_to_a_time_keeps_no_stream_with_a_later_commit(brokers: Brokers, store: Store) -> None:
+    with consumer(brokers, "billing") as billing:
+        billing.commit(offsets=[TopicPartition("orders", 1, 2)], asynchronous=False)
+        store.run(brokers, "backup", "URL")
+        until = f"--until={datetime.now(timezone.utc).isoformat()}"
+        assert "stays as it is" in store.run(brokers, "restore", "URL", until)
+        billing.commit(offsets=[TopicPartition("orders", 1, 3)], asynchronous=False)
+        assert "positions from after --until" in store.run(brokers, "restore", "URL", until, code=1)
 
 
 def test_the_sample_with_a_missing_commit_is_restored(brokers: Brokers) -> None:

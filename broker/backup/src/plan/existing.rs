@@ -1,7 +1,7 @@
 //! Decides what a restore makes of the streams that the cluster has already: where they come from, and whether they may differ from
 //! their backups.
 
-use felix_admin::Stream;
+use felix_admin::{Group, GroupKind, Stream};
 use jiff::Timestamp;
 
 use super::{
@@ -9,7 +9,10 @@ use super::{
     offsets,
     point::Point,
 };
-use crate::format::{manifest::Shard, origin};
+use crate::format::{
+    manifest::{Entry, Shard},
+    origin,
+};
 
 /// What the catalogue says about whether a stream comes from a restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -169,18 +172,24 @@ impl History {
         ))
     }
 
-    /// Says why the stream that `backups` were made of is not as it was at the time of this restore. It has these `shards` now.
+    /// Says why the stream that `backups` were made of is not as it was at the time of this restore. It has these `shards` and
+    /// `groups` now.
     pub(crate) fn later_changes(
         &self,
         backups: &Backups,
         shards: &[felix_admin::Shard],
+        groups: &[Group],
     ) -> Option<&'static str> {
         let until = self.until?;
         let newest = &backups.newest.shards;
         if newest.iter().any(|shard| shard.last_time() > until) {
             return Some("it has records from after --until");
         }
-        if self.rewinds_consumers(backups) {
+        if self.rewinds_consumers(backups)
+            || groups
+                .iter()
+                .any(|group| has_kafka_commits_after(group, &backups.newest))
+        {
             return Some("its consumers may have positions from after --until");
         }
         // Control batches take offsets too, and only a backup tells them from records.
@@ -211,6 +220,13 @@ impl History {
         let mut tags = backups.complete_tags.iter().chain(&until);
         tags.any(|tag| origin::has_tag(incarnation, *tag))
     }
+}
+
+/// Kafka's commits are stored in another stream, so unlike Felix's they do not move the ends of this one.
+fn has_kafka_commits_after(group: &Group, entry: &Entry) -> bool {
+    let backed_up = |shard: usize| entry.groups.get(&group.name)?.positions.get(shard).copied();
+    let mut parts = group.shards.iter();
+    group.kind == GroupKind::Kafka && parts.any(|part| part.position > backed_up(part.shard).unwrap_or(0))
 }
 
 #[cfg(test)]
@@ -340,7 +356,7 @@ mod tests {
             let found = history.may_be_ahead(&restored_as_of(second).incarnation, backups);
             assert_eq!(found, expected, "{second}");
         }
-        assert!(history.later_changes(backups, &[]).is_some());
+        assert!(history.later_changes(backups, &[], &[]).is_some());
     }
 
     #[test]
@@ -404,7 +420,7 @@ mod tests {
                 next_offset,
                 ..felix_admin::Shard::default()
             };
-            let found = history.later_changes(history.all()[0], &[shard]);
+            let found = history.later_changes(history.all()[0], &[shard], &[]);
             assert_eq!(found.is_some(), expected, "{until:?}, {next_offset}");
         }
     }

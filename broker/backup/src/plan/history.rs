@@ -25,7 +25,7 @@ use crate::{
 /// The backups in a store, as far as they matter for a restore up to one time. It keeps only a few entries of each stream.
 #[derive(Debug)]
 pub struct History {
-    pub(super) until: Option<Timestamp>,
+    pub(crate) until: Option<Timestamp>,
     by_incarnation: BTreeMap<String, Backups>,
     /// What is wrong with the manifests that were left out.
     pub damaged: Vec<String>,

@@ -100,8 +100,14 @@ pub async fn later_changes(
     history: &History,
     backups: &Backups,
 ) -> Result<Option<&'static str>, Error> {
-    let list = async || cluster.admin.shards(backups.name()).await;
-    Ok(history.later_changes(backups, &cluster.retry(list).await?.shards))
+    if history.until.is_none() {
+        return Ok(None);
+    }
+    let admin = &cluster.admin;
+    let name = backups.name();
+    let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
+    let groups = cluster.retry(async || admin.groups(name).await).await?.groups;
+    Ok(history.later_changes(backups, &shards, &groups))
 }
 
 /// The notes on what an earlier restore has left out of the cluster's stream of this name, or has changed in it. They are worked out
