@@ -5,6 +5,7 @@ pub(crate) mod access;
 pub(crate) mod coordinator;
 pub(crate) mod deletion;
 pub(crate) mod growth;
+pub(crate) mod leaders;
 pub(crate) mod log_health;
 pub(crate) mod partition;
 pub(crate) mod peers;

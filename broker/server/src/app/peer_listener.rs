@@ -356,6 +356,10 @@ impl Router {
             Request::Cut(request) => request.encode(groups::ancestors::confirm_cut(context, &request).await?),
             Request::Kafka(request) => self.broker.coordinator.respond(request).await?,
             Request::Admin(request) => service::peers::respond(context, request).await?,
+            Request::AdminForShards(expected, request) => {
+                let serving = Box::pin(service::peers::respond(context, request));
+                service::leaders::while_leading(context, &expected, serving).await?
+            }
         })
     }
 }

@@ -75,6 +75,8 @@ pub(crate) enum Request {
     /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
     Cut(CutQuery),
     Admin(AdminRequest),
+    /// The same, but the receiver refuses it unless it leads these shards. It needs release 0.6.0.
+    AdminForShards(ExpectedShards, AdminRequest),
     Kafka(KafkaRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
     #[serde(rename = "Statement")]
@@ -93,6 +95,12 @@ request!(GroupQuery { stream: String, incarnation: String, shard: u32, name: Str
 request!(CutQuery { stream: String, incarnation: String, shard: u32, name: String, generation: u64, cut: u64 } -> bool, Request::Cut);
 request!(StatusQuery { version: u64 } -> BrokerStatus, Request::BrokerStatus);
 request!(CountFullyReplicated -> usize, Request::FullyReplicatedShards);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ExpectedShards {
+    pub(crate) stream: String,
+    pub(crate) shards: Vec<u32>,
+}
 
 /// What the admin API asks of another broker. A request with one value has the name of a stream.
 #[derive(Serialize, Deserialize)]

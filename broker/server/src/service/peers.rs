@@ -52,19 +52,6 @@ pub(crate) async fn request_leader<R: Serve<BrokerContext>>(
     request_broker(context, context, leader, request, "a shard of the stream").await
 }
 
-/// The parts of all brokers that lead shards of a stream. Each of them has to respond.
-pub(crate) async fn request_leaders<R: Serve<BrokerContext>>(
-    context: &BrokerContext,
-    stream: &Stream,
-    request: &R,
-) -> Result<Vec<R::Response>, RequestError> {
-    let mut parts = Vec::new();
-    for leader in stream.leaders() {
-        parts.push(request_leader(context, leader, request).await?);
-    }
-    Ok(parts)
-}
-
 /// The parts of all peers that respond in time.
 pub(crate) async fn request_all_peers<R: PeerRequest>(
     context: &BrokerContext,
@@ -158,7 +145,7 @@ impl Serve<BrokerContext> for DeleteRecords {
     }
 }
 
-fn find(context: &BrokerContext, stream: &str) -> Result<Arc<Stream>, RequestError> {
+pub(super) fn find(context: &BrokerContext, stream: &str) -> Result<Arc<Stream>, RequestError> {
     let message = "a broker does not know the stream; try again";
     let stream = context.catalogue.streams().get(stream);
     stream.ok_or_else(|| RequestError::new(ErrorCode::NotLeader, message))

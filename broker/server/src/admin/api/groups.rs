@@ -19,7 +19,7 @@ use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     peers::requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
-    service::peers::{request_leader, request_leaders},
+    service::{leaders::request_leaders, peers::request_leader},
     shards::streams::Stream,
     subscriptions::group_admin,
 };

@@ -11,7 +11,7 @@ use felix_wire::SubscriptionName;
 use super::{Api, error::ApiError};
 use crate::{
     peers::requests::{DeleteName, ListNames},
-    service::peers::{request_leader, request_leaders},
+    service::leaders::{request_leaders, request_shards},
     subscriptions::committed_offsets,
 };
 
@@ -40,8 +40,8 @@ pub(super) async fn delete(
     };
     let mut was_known = false;
     // The leader of shard 0 is asked first. It returns the highest generation to delete, so that a new subscription of the same name stays.
-    for leader in stream.leaders() {
-        let (knew, bound) = request_leader(&api.broker, leader, &request).await?;
+    for (leader, shards) in stream.shards_by_leader() {
+        let (knew, bound) = request_shards(&api.broker, &stream, leader, &shards, &request).await?;
         was_known |= knew;
         request.up_to = bound;
     }

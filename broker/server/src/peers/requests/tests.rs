@@ -132,3 +132,16 @@ fn requests_about_kafka_groups_have_the_bytes_of_0_4_0() {
         r#"{"Kafka":{"Restore":{"restore":{"name":"s","incarnation":"i"},"group":"g","offsets":[7]}}}"#,
     );
 }
+
+#[test]
+fn a_request_for_certain_shards_has_the_bytes_of_0_6_0() {
+    let expected = ExpectedShards {
+        stream: "s".into(),
+        shards: vec![0, 2],
+    };
+    let request = Request::AdminForShards(expected, AdminRequest::Names(ListNames("s".into())));
+    assert_eq!(
+        serde_json::to_string(&request).unwrap(),
+        r#"{"AdminForShards":[{"stream":"s","shards":[0,2]},{"Names":"s"}]}"#
+    );
+}

@@ -11,7 +11,10 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::{ListGroups, ListNames, ListTraces, Trace},
-    service::peers::{Serve, request_leader},
+    service::{
+        leaders::request_shards,
+        peers::{Serve, request_leader},
+    },
     shards::{lookup::find_location, shard::ShardHandle, streams::Stream},
     subscriptions::{groups, name_recovery},
 };
@@ -65,12 +68,14 @@ impl AddedShard<'_> {
         let Self { context, stream, .. } = *self;
         self.shard.check_log()?;
         let leader = find_location(stream, ShardId(0))?.broker;
-        for group in request_leader(context, leader, &ListGroups(stream.name().to_string())).await? {
+        let list_groups = ListGroups(stream.name().to_string());
+        for group in request_shards(context, stream, leader, &[ShardId(0)], &list_groups).await? {
             if let Ok(name) = SubscriptionName::new(&group.name) {
                 groups::extend_to(context, stream, self.number, &self.shard, &name).await?;
             }
         }
-        for named in request_leader(context, leader, &ListNames(stream.name().to_string())).await? {
+        let list_names = ListNames(stream.name().to_string());
+        for named in request_shards(context, stream, leader, &[ShardId(0)], &list_names).await? {
             if let Ok(name) = SubscriptionName::new(&named.name) {
                 self.add_name(leader, &name).await?;
             }

@@ -290,10 +290,22 @@ impl Stream {
 
     /// The brokers that lead its shards, that of shard 0 first.
     pub(crate) fn leaders(&self) -> Vec<u64> {
-        let mut leaders = Vec::new();
-        for location in (0..self.shard_count()).filter_map(|number| self.location(ShardId(number))) {
-            if !leaders.contains(&location.broker) {
-                leaders.push(location.broker);
+        self.shards_by_leader()
+            .into_iter()
+            .map(|(leader, _)| leader)
+            .collect()
+    }
+
+    /// The same brokers, each with the shards that it leads.
+    pub(crate) fn shards_by_leader(&self) -> Vec<(u64, Vec<ShardId>)> {
+        let mut leaders: Vec<(u64, Vec<ShardId>)> = Vec::new();
+        for shard in (0..self.shard_count()).map(ShardId) {
+            let Some(location) = self.location(shard) else {
+                continue;
+            };
+            match leaders.iter_mut().find(|(leader, _)| *leader == location.broker) {
+                Some((_, shards)) => shards.push(shard),
+                None => leaders.push((location.broker, vec![shard])),
             }
         }
         leaders
