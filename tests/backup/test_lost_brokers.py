@@ -2,6 +2,7 @@
 
 import json
 import shutil
+from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -161,3 +162,17 @@ def test_a_new_full_copy_keeps_damaged_keys_and_no_deleted_ones(tmp_path: Path) 
             assert "lost by damage" in store.run(brokers, "restore", "URL", "prices", f"--as={copy}")
             assert table(brokers, copy) == dict.fromkeys(KEYS, "precious") | {"busy": "calm"}
             compact(brokers, "prices")
+
+
+@pytest.mark.long
+def test_a_restore_to_a_time_can_keep_a_stream_whose_broker_is_down(tmp_path: Path) -> None:
+    (tmp_path / "store").mkdir()
+    store = Store(f"file://{tmp_path}/store")
+    with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
+        brokers.create_stream("orders", {"class": "durable", "shards": 3})
+        publish(brokers, "orders", "1", KEYS)
+        store.run(brokers, "backup", "URL")
+        until = f"--until={datetime.now(timezone.utc).isoformat()}"
+        brokers.kill(3)
+        wait_for("a shard to wait", lambda: any(shard["state"] == "waiting" for shard in brokers.shards("orders")))
+        assert "is not served" in store.run(brokers, "restore", "URL", until, "--allow-incomplete")

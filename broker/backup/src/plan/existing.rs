@@ -145,14 +145,11 @@ impl History {
             shard.deleted_below > Some(backed_up.first)
                 || (counts_retention && shard.first_offset > backed_up.first)
         };
-        let is_down = |(_, shard): (&Shard, &felix_admin::Shard)| {
-            ["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
-        };
         let reason = if with_records.clone().any(has_lost) {
             "has lost a volume or is damaged"
         } else if with_records.clone().any(has_removed) {
             "has had records removed by a deletion or by retention"
-        } else if is_own && with_records.any(is_down) {
+        } else if is_own && with_records.any(|(_, shard)| is_down(shard)) {
             "has a shard that is not served"
         } else if is_older && entry.bytes() > 0 {
             "was restored as of an earlier time"
@@ -220,6 +217,10 @@ impl History {
         let mut tags = backups.complete_tags.iter().chain(&until);
         tags.any(|tag| origin::has_tag(incarnation, *tag))
     }
+}
+
+pub(crate) fn is_down(shard: &felix_admin::Shard) -> bool {
+    ["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
 }
 
 /// Kafka's commits are stored in another stream, so unlike Felix's they do not move the ends of this one.

@@ -14,7 +14,7 @@ use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
         coverage::{Part, cover},
-        existing::RestoreEvidence,
+        existing::{RestoreEvidence, is_down},
         gaps::{Gaps, had_records},
         point::Point,
         transactions,
@@ -106,7 +106,12 @@ pub async fn later_changes(
     let admin = &cluster.admin;
     let name = backups.name();
     let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
-    let groups = cluster.retry(async || admin.groups(name).await).await?.groups;
+    // The list needs every shard. One that is down is reported as a lack of records, which the user may accept.
+    let groups = if shards.iter().any(is_down) {
+        Vec::new()
+    } else {
+        cluster.retry(async || admin.groups(name).await).await?.groups
+    };
     Ok(history.later_changes(backups, &shards, &groups))
 }
 

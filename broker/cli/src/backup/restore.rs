@@ -174,15 +174,24 @@ async fn choose<'a>(
         if history.may_be_ahead(existing, backups) {
             findings.fail(backups, is_ahead());
         } else if existing == backups.incarnation()
-            && let Some(reason) = felix_backup::later_changes(cluster, history, backups).await?
+            && let Err(failure) = check_unchanged(cluster, history, backups).await
         {
-            let message = format!("{reason}; {MAKE_ROOM}. To keep it, restore the other streams by name");
-            findings.fail(backups, Failure::permanent(message));
+            findings.fail(backups, failure);
         } else if let Err(error) = check_present(cluster, store, history, backups, flags, findings).await {
             findings.fail(backups, explain(error));
         }
     }
     Ok(choice.restores)
+}
+
+/// Fails if the stream that `backups` were made of may have changed since `--until`.
+async fn check_unchanged(cluster: &Cluster, history: &History, backups: &Backups) -> Result<(), Failure> {
+    match felix_backup::later_changes(cluster, history, backups).await? {
+        None => Ok(()),
+        Some(reason) => Err(Failure::permanent(format!(
+            "{reason}; {MAKE_ROOM}. To keep it, restore the other streams by name"
+        ))),
+    }
 }
 
 /// Reports what a stream that stays as it is lacks of its `backups`, and what its restore has changed.
