@@ -225,6 +225,7 @@ impl Cluster {
             has_catalogue: catalogue.version() > 1,
             level: self.level,
             listens_on_tcp: self.port.tcp_listener.is_some(),
+            checks_shards: true,
             kafka_address: self.kafka_address.clone(),
             kafka_external: self.kafka_external.clone(),
         }

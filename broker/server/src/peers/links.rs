@@ -181,6 +181,14 @@ impl Peers {
         self.lock().hellos.get(&node_id).map(PeerHello::announcement)
     }
 
+    /// Whether a peer has said that it understands requests that name their shards.
+    pub(crate) fn checks_shards(&self, node_id: u64) -> bool {
+        self.lock()
+            .hellos
+            .get(&node_id)
+            .is_some_and(|hello| hello.checks_shards)
+    }
+
     /// Where Kafka's clients reach a peer to which this broker has a link.
     pub(crate) fn kafka_address(&self, node_id: u64) -> Option<String> {
         let state = self.lock();

@@ -83,6 +83,9 @@ pub(crate) struct PeerHello {
     /// Whether its port takes TCP connections too. Otherwise that port may belong to another program.
     #[serde(default)]
     pub(crate) listens_on_tcp: bool,
+    /// Whether it understands `Request::AdminForShards`. Unlike its level, that does not depend on held formats.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) checks_shards: bool,
     /// The host and port for Kafka's clients, if the broker listens for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kafka_address: Option<String>,

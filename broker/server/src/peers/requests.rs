@@ -75,7 +75,7 @@ pub(crate) enum Request {
     /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
     Cut(CutQuery),
     Admin(AdminRequest),
-    /// The same, but the receiver refuses it unless it leads these shards. It needs release 0.6.0.
+    /// The same, but the receiver refuses it unless it leads these shards. Brokers before 0.6.0 do not know it.
     AdminForShards(ExpectedShards, AdminRequest),
     Kafka(KafkaRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.

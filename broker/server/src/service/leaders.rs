@@ -8,7 +8,6 @@ use felix_wire::{ErrorCode, ShardId};
 use super::peers::{Serve, find, request_leader};
 use crate::{
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     peers::requests::{ExpectedShards, PeerRequest, Request},
     shards::{lookup::find_shard, streams::Stream},
@@ -36,7 +35,10 @@ pub(crate) async fn request_shards<R: Serve<BrokerContext> + Sync>(
     request: &R,
 ) -> Result<R::Response, RequestError> {
     // An older peer would not understand the request, and would seem to be down.
-    if context.upgrade_gate.check(Feature::ExpectedShards).is_err() {
+    if let Some(cluster) = &context.cluster
+        && leader != cluster.node_id
+        && !cluster.peers.checks_shards(leader)
+    {
         return request_leader(context, leader, request).await;
     }
     let expected = ExpectedShards {
