@@ -7,6 +7,7 @@ use felix_kafka::{
     groups::{Groups, Now, Pattern, stored},
     messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
     topic_settings::{StreamFacts, TopicSettings},
+    transactions::Transactions,
     unpack_any,
 };
 use felix_wire::{
@@ -172,7 +173,7 @@ fn stored_payload(input: &[u8]) {
 }
 
 /// The table of the groups, as the value of a control record and as a section of a state file. It is the same after a snapshot,
-/// and its groups can be loaded and run out.
+/// and its groups and transactions can be loaded and time out.
 pub(super) fn stored_groups(input: &[u8]) {
     let tag = 8_u32.to_le_bytes();
     let length = u32::try_from(input.len()).unwrap().to_le_bytes();
@@ -200,9 +201,17 @@ pub(super) fn stored_groups(input: &[u8]) {
     for group in groups.iter().filter_map(|(_, group)| group.classic()) {
         group.describe();
     }
-    groups.tick(Now {
+    let after_all_timeouts = Now {
         session: std::time::Duration::from_secs(u32::MAX.into()),
         wall_ms: 0,
-    });
+    };
+    groups.tick(after_all_timeouts);
     assert!(groups.iter().all(|(_, group)| !group.has_members()));
+
+    let mut transactions = Transactions::load(entries(), 0, Now::default());
+    transactions.tick(after_all_timeouts);
+    for decision in transactions.take_decisions() {
+        transactions.finish(&decision);
+    }
+    transactions.describe(|_, _| true);
 }
