@@ -10,6 +10,7 @@ import sys
 from collections.abc import Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass, field
+from datetime import datetime, timezone
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -51,6 +52,10 @@ class Store:
 
     def run(self, brokers: Brokers, *arguments: str, code: int = 0) -> str:
         return ended(self.start(brokers, *arguments), code)
+
+
+def until_now() -> str:
+    return f"--until={datetime.now(timezone.utc).isoformat()}"
 
 
 def ended(process: "subprocess.Popen[str]", *codes: int) -> str:

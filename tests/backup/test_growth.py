@@ -3,7 +3,6 @@
 import json
 from collections import defaultdict
 from collections.abc import Iterator
-from datetime import datetime, timezone
 from pathlib import Path
 from typing import Any
 
@@ -13,7 +12,7 @@ from confluent_kafka import TopicPartition
 from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix, felix_program
 from processes import RunError
-from stores import Store, ended
+from stores import Store, ended, until_now
 from test_kafka_groups import consumer
 from test_lost_brokers import KEYS, RETRY, lose_volume, publish, table
 
@@ -70,10 +69,6 @@ def expect_rounds(brokers: Brokers, rounds: list[int], reader: list[str] | None 
 def replace_by_backup(brokers: Brokers, store: Store, *flags: str) -> str:
     felix(brokers, "streams", "delete", "orders", "--yes")
     return store.run(brokers, "restore", "URL", *flags)
-
-
-def until_now() -> str:
-    return f"--until={datetime.now(timezone.utc).isoformat()}"
 
 
 @pytest.mark.parametrize(("setting", "stream_class"), [("broker", "durable"), ("cluster", "quorum")])

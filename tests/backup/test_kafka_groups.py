@@ -2,7 +2,6 @@
 
 from collections.abc import Iterator
 from contextlib import closing
-from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ from confluent_kafka import OFFSET_INVALID, Consumer, TopicPartition
 
 from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix, felix_program, librdkafka_settings
-from stores import Store
+from stores import Store, until_now
 
 VALUES = {str(number) for number in range(20)}
 
@@ -81,7 +80,7 @@ def test_a_restore_to_a_time_keeps_no_stream_with_a_later_commit(brokers: Broker
     with consumer(brokers, "billing") as billing:
         billing.commit(offsets=[TopicPartition("orders", 1, 2)], asynchronous=False)
         store.run(brokers, "backup", "URL")
-        until = f"--until={datetime.now(timezone.utc).isoformat()}"
+        until = until_now()
         assert "stays as it is" in store.run(brokers, "restore", "URL", until)
         billing.commit(offsets=[TopicPartition("orders", 1, 3)], asynchronous=False)
         assert "positions from after --until" in store.run(brokers, "restore", "URL", until, code=1)

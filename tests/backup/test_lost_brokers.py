@@ -2,7 +2,6 @@
 
 import json
 import shutil
-from datetime import datetime, timezone
 from pathlib import Path
 
 import pytest
@@ -10,7 +9,7 @@ import pytest
 from brokers import Brokers, running, wait_for
 from clients import felix, felix_program, tail
 from processes import RunError
-from stores import Store
+from stores import Store, until_now
 
 # What `felix` ends with if a broker stays away for too long.
 RETRY = 3
@@ -172,7 +171,7 @@ def test_a_restore_to_a_time_can_keep_a_stream_whose_broker_is_down(tmp_path: Pa
         brokers.create_stream("orders", {"class": "durable", "shards": 3})
         publish(brokers, "orders", "1", KEYS)
         store.run(brokers, "backup", "URL")
-        until = f"--until={datetime.now(timezone.utc).isoformat()}"
+        until = until_now()
         brokers.kill(3)
         wait_for("a shard to wait", lambda: any(shard["state"] == "waiting" for shard in brokers.shards("orders")))
         assert "is not served" in store.run(brokers, "restore", "URL", until, "--allow-incomplete")
