@@ -45,7 +45,7 @@ pub(crate) async fn request_shards<R: Serve<BrokerContext> + Sync>(
         stream: stream.name().to_string(),
         shards: shards.iter().map(|shard| shard.0).collect(),
     };
-    request_leader(context, leader, &ForShards { expected, request }).await
+    request_leader(context, leader, &ShardScopedRequest { expected, request }).await
 }
 
 /// Runs `serving`, and fails unless this broker leads the shards in one term from before it until after it.
@@ -76,12 +76,12 @@ pub(crate) async fn while_leading<T>(
     Ok(response)
 }
 
-struct ForShards<'a, R> {
+struct ShardScopedRequest<'a, R> {
     expected: ExpectedShards,
     request: &'a R,
 }
 
-impl<R: PeerRequest> PeerRequest for ForShards<'_, R> {
+impl<R: PeerRequest> PeerRequest for ShardScopedRequest<'_, R> {
     type Response = R::Response;
 
     fn message(&self) -> Request {
@@ -93,7 +93,7 @@ impl<R: PeerRequest> PeerRequest for ForShards<'_, R> {
     }
 }
 
-impl<R: Serve<BrokerContext> + Sync> Serve<BrokerContext> for ForShards<'_, R> {
+impl<R: Serve<BrokerContext> + Sync> Serve<BrokerContext> for ShardScopedRequest<'_, R> {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
         while_leading(context, &self.expected, self.request.serve(context)).await
     }
