@@ -11,6 +11,10 @@ use crate::{
     quantity::{byte_count_schema, optional_byte_count},
 };
 
+/// The lowest limit of a log's size.
+pub(crate) const MIN_BYTES: i64 = 1 << 20;
+/// The highest limit of a log's size.
+pub(crate) const MAX_BYTES: i64 = 1 << 50;
 /// The grammar of an age, as the API server checks it.
 const AGE_PATTERN: &str = "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$";
 /// The units of an age, each with its seconds.
@@ -91,5 +95,5 @@ fn age_schema(field: &str, min_seconds: u64, bounds: &str) -> Schema {
 }
 
 pub(crate) fn bytes(_: &mut SchemaGenerator) -> Schema {
-    byte_count_schema(1 << 20, 1 << 50)
+    byte_count_schema(MIN_BYTES, MAX_BYTES)
 }

@@ -7,15 +7,13 @@ use serde::{Deserialize, Serialize};
 use crate::{
     cluster::LabelSelectorSpec,
     quantity::{byte_count, canonical_bytes, listed_byte_count_schema, optional_byte_count},
+    retention::{MAX_BYTES, MIN_BYTES},
 };
 
 /// Maximum number of teams of a cluster.
 pub const MAX_TEAMS: usize = 256;
 /// Maximum number of streams that the status of a team names.
 pub const MAX_OTHER_STREAMS: usize = 10;
-
-const MAX_BYTES: i64 = 1 << 50;
-const MIN_DEFAULT_MAX_BYTES: i64 = 1 << 20;
 
 /// Makes each of some namespaces a team.
 #[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -45,7 +43,7 @@ impl TeamSpec {
         for (field, bytes, least) in [
             ("budget.disk", Some(self.budget.disk), 0),
             ("budget.memory", Some(self.budget.memory), 0),
-            ("defaultMaxBytes", self.default_max_bytes, MIN_DEFAULT_MAX_BYTES),
+            ("defaultMaxBytes", self.default_max_bytes, MIN_BYTES),
         ] {
             if bytes.is_some_and(|bytes| !(least..=MAX_BYTES).contains(&bytes)) {
                 return Err(format!(
@@ -142,5 +140,5 @@ fn budget_bytes(_: &mut SchemaGenerator) -> Schema {
 }
 
 fn default_max_bytes(_: &mut SchemaGenerator) -> Schema {
-    listed_byte_count_schema(MIN_DEFAULT_MAX_BYTES, MAX_BYTES)
+    listed_byte_count_schema(MIN_BYTES, MAX_BYTES)
 }
