@@ -59,6 +59,11 @@ pub struct Shard {
 }
 
 impl Shard {
+    /// Whether its records cannot be read now. A full or failed shard can still be read.
+    pub fn is_down(&self) -> bool {
+        ["waiting", "opening", "unreadable"].contains(&self.state.as_str())
+    }
+
     /// An upper limit for the number of its records: their count, or else its offsets, less those that jumps have skipped.
     pub fn max_records(&self) -> u64 {
         if let Some(records) = self.records {

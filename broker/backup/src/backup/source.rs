@@ -123,7 +123,7 @@ impl Source for Brokers<'_> {
             return Err(unavailable(number));
         }
         let shards = self.cluster.admin.shards(&stream.name).await?.shards;
-        if let Some(closed) = shards.iter().find(|shard| !is_open(shard)) {
+        if let Some(closed) = shards.iter().find(|shard| shard.is_down()) {
             return Err(unavailable(closed.shard));
         }
         Ok(shards.iter().map(|shard| shard.first_offset).collect())
@@ -160,7 +160,7 @@ impl Source for Brokers<'_> {
     async fn offsets(&self, stream: &Stream<Value>) -> Result<Vec<Option<Range<u64>>>, Error> {
         let shards = self.cluster.admin.shards(&stream.name).await?.shards;
         let is_served =
-            |shard: &felix_admin::Shard| is_open(shard) && !stream.waiting_shards.contains(&shard.shard);
+            |shard: &felix_admin::Shard| !shard.is_down() && !stream.waiting_shards.contains(&shard.shard);
         if shards.iter().all(is_served) {
             let kept = shards.iter().zip(self.ends(stream, None).await?);
             return Ok(kept.map(|(shard, end)| Some(shard.first_offset..end)).collect());
@@ -210,7 +210,7 @@ impl Brokers<'_> {
     async fn deleted_below(&self, task: Task<'_>) -> Result<u64, Error> {
         let list = async || self.cluster.admin.shards(&task.entry.name).await;
         let shards = self.cluster.retry(list).await?.shards;
-        let shard = shards.get(task.number).filter(|shard| is_open(shard));
+        let shard = shards.get(task.number).filter(|shard| !shard.is_down());
         let shard = shard.ok_or_else(|| unavailable(task.number))?;
         Ok(shard.deleted_below.unwrap_or(0))
     }
@@ -245,10 +245,6 @@ impl Brokers<'_> {
             sleep(WATCH_INTERVAL).await;
         }
     }
-}
-
-pub(super) fn is_open(shard: &felix_admin::Shard) -> bool {
-    !["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
 }
 
 pub(super) fn shard_count(stream: &Stream<Value>) -> usize {

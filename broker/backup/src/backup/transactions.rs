@@ -7,7 +7,7 @@ use felix_wire::StreamName;
 use futures::{StreamExt as _, stream};
 use tokio::time::Instant;
 
-use super::{source::is_open, streams::STREAMS_AT_ONCE};
+use super::streams::STREAMS_AT_ONCE;
 use crate::{Cluster, Error, plan::transactions::Markers};
 
 /// The longest timeout of a transaction, and time for its abort.
@@ -27,7 +27,7 @@ pub(super) async fn markers(cluster: &Cluster) -> Result<BTreeMap<String, Marker
             markers.is_idle = list
                 .shards
                 .iter()
-                .all(|shard| is_open(shard) && shard.stable_offset.is_none());
+                .all(|shard| !shard.is_down() && shard.stable_offset.is_none());
             for shard in list.shards {
                 if let Some(offset) = shard.last_transaction_offset {
                     markers.last_offsets.insert(shard.shard, offset);

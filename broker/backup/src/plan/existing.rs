@@ -149,7 +149,7 @@ impl History {
             "has lost a volume or is damaged"
         } else if with_records.clone().any(has_removed) {
             "has had records removed by a deletion or by retention"
-        } else if is_own && with_records.any(|(_, shard)| is_down(shard)) {
+        } else if is_own && with_records.any(|(_, shard)| shard.is_down()) {
             "has a shard that is not served"
         } else if is_older && entry.bytes() > 0 {
             "was restored as of an earlier time"
@@ -217,10 +217,6 @@ impl History {
         let mut tags = backups.complete_tags.iter().chain(&until);
         tags.any(|tag| origin::has_tag(incarnation, *tag))
     }
-}
-
-pub(crate) fn is_down(shard: &felix_admin::Shard) -> bool {
-    ["waiting", "opening", "unreadable"].contains(&shard.state.as_str())
 }
 
 /// Kafka's commits are stored in another stream, so unlike Felix's they do not move the ends of this one.

@@ -14,7 +14,7 @@ use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
         coverage::{Part, cover},
-        existing::{RestoreEvidence, is_down},
+        existing::RestoreEvidence,
         gaps::{Gaps, had_records},
         point::Point,
         transactions,
@@ -107,7 +107,7 @@ pub async fn later_changes(
     let name = backups.name();
     let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
     // The list needs every shard. One that is down is reported as a lack of records, which the user may accept.
-    let groups = if shards.iter().any(is_down) {
+    let groups = if shards.iter().any(felix_admin::Shard::is_down) {
         Vec::new()
     } else {
         cluster.retry(async || admin.groups(name).await).await?.groups
