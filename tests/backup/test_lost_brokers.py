@@ -164,14 +164,17 @@ def test_a_new_full_copy_keeps_damaged_keys_and_no_deleted_ones(tmp_path: Path) 
 
 
 @pytest.mark.long
-def test_a_restore_to_a_time_can_keep_a_stream_whose_broker_is_down(tmp_path: Path) -> None:
+@pytest.mark.parametrize("is_empty", [False, True])
+def test_a_restore_to_a_time_needs_consent_to_keep_a_stream_whose_broker_is_down(tmp_path: Path, is_empty: bool) -> None:
     (tmp_path / "store").mkdir()
     store = Store(f"file://{tmp_path}/store")
     with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
         brokers.create_stream("orders", {"class": "durable", "shards": 3})
-        publish(brokers, "orders", "1", KEYS)
+        if not is_empty:
+            publish(brokers, "orders", "1", KEYS)
         store.run(brokers, "backup", "URL")
         until = until_now()
         brokers.kill(3)
         wait_for("a shard to wait", lambda: any(shard["state"] == "waiting" for shard in brokers.shards("orders")))
-        assert "is not served" in store.run(brokers, "restore", "URL", until, "--allow-incomplete")
+        assert "is not served" in store.run(brokers, "restore", "URL", until, code=1)
+        assert "from after --until" in store.run(brokers, "restore", "URL", until, "--allow-incomplete")

@@ -22,9 +22,9 @@ pub use error::Error;
 pub use forget::forget;
 pub use plan::{
     choice::{BackupSelector, Choice, Refusal},
-    existing::{EarlierRestore, RestoreEvidence},
+    existing::{Difference, EarlierRestore, RestoreEvidence},
     history::{Backups, History},
 };
 pub use read::{Verified, history, verify};
-pub use restore::{RestoreOptions, Restored, earlier_notes, is_restored, lacking, later_changes, restore};
+pub use restore::{RestoreOptions, Restored, difference, earlier_notes, is_restored, restore};
 pub use store::{Location, Store};

@@ -29,7 +29,7 @@ use crate::{
         transactions,
     },
 };
-pub use existing::{earlier_notes, is_restored, lacking, later_changes};
+pub use existing::{difference, earlier_notes, is_restored};
 use expiry::Expired;
 use shard::{ShardUpload, Uploaded};
 

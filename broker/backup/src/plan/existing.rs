@@ -51,6 +51,15 @@ pub enum EarlierRestore<'a> {
     FromThisWriter,
 }
 
+/// How an existing stream differs from what a restore would give. Each variant has the reason.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Difference {
+    /// It has changed after the time of the restore.
+    Changed(&'static str),
+    /// It may lack records, or cannot be compared. The user may accept that.
+    Incomplete(String),
+}
+
 impl History {
     /// Judges a stream of the cluster for which this restore has chosen no backup. `None` if no restore has created it, or if it has
     /// backups of its own. `writer` begins the id of the chosen writer. If `is_exclusive` is set, a loss counts as a restore.
@@ -86,6 +95,34 @@ impl History {
     pub(crate) fn may_hide_its_origin(&self, stream: &Stream) -> bool {
         RestoreEvidence::of(stream) != RestoreEvidence::Recorded
             && self.origin_of(&stream.incarnation).is_none()
+    }
+
+    /// Compares `existing`, which has these `shards` and `groups`, with what a restore of `backups` would give.
+    pub(crate) fn difference(
+        &self,
+        backups: &Backups,
+        existing: &Stream,
+        shards: &[felix_admin::Shard],
+        groups: &[Group],
+    ) -> Option<Difference> {
+        let mut reasons = Vec::from_iter(self.lacking(backups, existing, shards));
+        if self.must_be_unchanged(backups, existing) {
+            if let Some(reason) = self.later_changes(backups, shards, groups) {
+                return Some(Difference::Changed(reason));
+            }
+            if let Some(down) = shards.iter().find(|shard| shard.is_down()) {
+                reasons.push(format!(
+                    "shard {} is not served, so the stream may have records or positions from after --until",
+                    down.shard
+                ));
+            }
+        }
+        (!reasons.is_empty()).then(|| Difference::Incomplete(reasons.join("; ")))
+    }
+
+    /// Whether this is a restore to a time, and `existing` is the stream that `backups` were made of.
+    pub(crate) fn must_be_unchanged(&self, backups: &Backups, existing: &Stream) -> bool {
+        self.until.is_some() && existing.incarnation == backups.incarnation()
     }
 
     /// Says why `existing` may lack records that a restore of `backups` would give. `existing` has these `shards`, and is either
@@ -171,7 +208,7 @@ impl History {
 
     /// Says why the stream that `backups` were made of is not as it was at the time of this restore. It has these `shards` and
     /// `groups` now.
-    pub(crate) fn later_changes(
+    fn later_changes(
         &self,
         backups: &Backups,
         shards: &[felix_admin::Shard],
@@ -193,7 +230,10 @@ impl History {
         let has_advanced =
             |(backed_up, shard): (&Shard, &felix_admin::Shard)| shard.next_offset > backed_up.end;
         let has_changed = shards.len() > newest.len() || newest.iter().zip(shards).any(has_advanced);
-        has_changed.then_some("it has changed since its last backup, and may have records from after --until")
+        has_changed.then_some(
+            "it has changed since its last backup, and may have records from after --until \
+             (if only a leader has changed, back up again and repeat the restore)",
+        )
     }
 
     /// Whether the stream with this incarnation was restored from `backups`, and may have got records or positions from after the
@@ -402,6 +442,29 @@ mod tests {
         }
         own.spec.retention.bytes = Some(1);
         assert!(lacks(None, &own, expired));
+    }
+
+    #[test]
+    fn a_shard_that_is_down_may_have_later_records_although_its_backup_is_empty() {
+        let own = Stream {
+            incarnation: "a".repeat(32),
+            ..Stream::default()
+        };
+        for (until, state, expected) in [
+            (Some(12), "waiting", true),
+            (Some(12), "open", false),
+            (None, "waiting", false),
+        ] {
+            let mut history = History::new(until.map(at));
+            history.add(Manifest::new("c".into(), at(10), vec![entry(10, 0)]));
+            let shard = felix_admin::Shard {
+                state: state.to_owned(),
+                ..felix_admin::Shard::default()
+            };
+            let found = history.difference(history.all()[0], &own, &[shard], &[]);
+            let is_incomplete = matches!(found, Some(Difference::Incomplete(_)));
+            assert_eq!(is_incomplete, expected, "{until:?}, {state}");
+        }
     }
 
     #[test]

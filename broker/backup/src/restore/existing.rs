@@ -14,7 +14,7 @@ use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
         coverage::{Part, cover},
-        existing::RestoreEvidence,
+        existing::{Difference, RestoreEvidence},
         gaps::{Gaps, had_records},
         point::Point,
         transactions,
@@ -73,46 +73,30 @@ pub async fn is_restored(
     Ok(false)
 }
 
-/// Says why the cluster's stream of this name may lack records of these backups. The stream has to come from them.
+/// How the cluster's stream of this name differs from what a restore of these backups would give. The stream has to come from them.
 ///
 /// # Errors
 /// The cluster fails.
-pub async fn lacking(
+pub async fn difference(
     cluster: &Cluster,
     history: &History,
     backups: &Backups,
-) -> Result<Option<String>, Error> {
+) -> Result<Option<Difference>, Error> {
     let admin = &cluster.admin;
     let name = backups.name();
     let Some(stream) = cluster.stream(name).await? else {
-        return Ok(Some("it has been deleted meanwhile".to_owned()));
+        let reason = "it has been deleted meanwhile".to_owned();
+        return Ok(Some(Difference::Incomplete(reason)));
     };
     let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
-    Ok(history.lacking(backups, &stream, &shards))
-}
-
-/// Says why the stream that these backups were made of is no longer as it was at the time of the restore. The cluster has to have it.
-///
-/// # Errors
-/// The cluster fails.
-pub async fn later_changes(
-    cluster: &Cluster,
-    history: &History,
-    backups: &Backups,
-) -> Result<Option<&'static str>, Error> {
-    if history.until.is_none() {
-        return Ok(None);
-    }
-    let admin = &cluster.admin;
-    let name = backups.name();
-    let shards = cluster.retry(async || admin.shards(name).await).await?.shards;
-    // The list needs every shard. One that is down is reported as a lack of records, which the user may accept.
-    let groups = if shards.iter().any(felix_admin::Shard::is_down) {
-        Vec::new()
-    } else {
+    // The list of groups needs every shard. A shard that is down is a difference by itself.
+    let can_list_groups = !shards.iter().any(felix_admin::Shard::is_down);
+    let groups = if can_list_groups && history.must_be_unchanged(backups, &stream) {
         cluster.retry(async || admin.groups(name).await).await?.groups
+    } else {
+        Vec::new()
     };
-    Ok(history.later_changes(backups, &shards, &groups))
+    Ok(history.difference(backups, &stream, &shards, &groups))
 }
 
 /// The notes on what an earlier restore has left out of the cluster's stream of this name, or has changed in it. They are worked out

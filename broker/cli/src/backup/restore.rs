@@ -7,8 +7,8 @@ use std::{
 
 use felix_admin::{Stream, StreamList};
 use felix_backup::{
-    BackupSelector, Backups, Cluster, EarlierRestore, Error, History, Location, Refusal, RestoreEvidence,
-    RestoreOptions, Restored, Store,
+    BackupSelector, Backups, Cluster, Difference, EarlierRestore, Error, History, Location, Refusal,
+    RestoreEvidence, RestoreOptions, Restored, Store,
 };
 use serde_json::json;
 
@@ -173,10 +173,6 @@ async fn choose<'a>(
         let existing = &incarnations[backups.name()];
         if history.may_be_ahead(existing, backups) {
             findings.fail(backups, is_ahead());
-        } else if existing == backups.incarnation()
-            && let Err(failure) = check_unchanged(cluster, history, backups).await
-        {
-            findings.fail(backups, failure);
         } else if let Err(error) = check_present(cluster, store, history, backups, flags, findings).await {
             findings.fail(backups, explain(error));
         }
@@ -184,17 +180,7 @@ async fn choose<'a>(
     Ok(choice.restores)
 }
 
-/// Fails if the stream that `backups` were made of may have changed since `--until`.
-async fn check_unchanged(cluster: &Cluster, history: &History, backups: &Backups) -> Result<(), Failure> {
-    match felix_backup::later_changes(cluster, history, backups).await? {
-        None => Ok(()),
-        Some(reason) => Err(Failure::permanent(format!(
-            "{reason}; {MAKE_ROOM}. To keep it, restore the other streams by name"
-        ))),
-    }
-}
-
-/// Reports what a stream that stays as it is lacks of its `backups`, and what its restore has changed.
+/// Reports how a stream that stays as it is differs from its `backups`, and what its restore has changed.
 async fn check_present(
     cluster: &Cluster,
     store: &Store,
@@ -204,10 +190,16 @@ async fn check_present(
     findings: &mut Findings,
 ) -> Result<(), Error> {
     let name = backups.name();
-    match felix_backup::lacking(cluster, history, backups).await? {
+    match felix_backup::difference(cluster, history, backups).await? {
         None => {}
-        Some(reason) if flags.allow_incomplete => findings.note(format!("stream {name}: {reason}")),
-        Some(reason) => {
+        Some(Difference::Changed(reason)) => {
+            let message = format!("{reason}; {MAKE_ROOM}. To keep it, restore the other streams by name");
+            findings.fail(backups, Failure::permanent(message));
+        }
+        Some(Difference::Incomplete(reason)) if flags.allow_incomplete => {
+            findings.note(format!("stream {name}: {reason}"));
+        }
+        Some(Difference::Incomplete(reason)) => {
             let message = format!("{reason}; {MAKE_ROOM}, or accept it with --allow-incomplete");
             findings.fail(backups, Failure::permanent(message));
         }
