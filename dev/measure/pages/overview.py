@@ -142,9 +142,11 @@ def how_to_read(measured: Measured) -> str:
     pairs = [line["measured"]["pairs"] for line in measured.of_kind("comparison") if line["measured"]]
     if not pairs:
         return ""
+    loss_seconds = measured.setup.get("loss_seconds", measured.setup["seconds"])
     return f"""The two sides take turns, and each *pair* of runs gives a ratio: Felix divided by the other side. The tables
 have the median of these ratios, so it can differ from the quotient of the two figures. **The runs are short: a ratio comes
-from {span(pairs)} pairs of {measured.setup["seconds"]} s.** Its 95 % confidence interval is in brackets. [Kafka](#kafka) has
+from {span(pairs)} pairs of {measured.setup["seconds"]} s.** Its 95 % confidence interval is in brackets.
+Runs with lost or delayed packets last {loss_seconds} s. [Kafka](#kafka) has
 its own number of pairs, and the brackets hold their range. The word beside a ratio says whether Felix is better or worse,
 and is *unclear* if the interval includes 1."""
 

@@ -216,7 +216,8 @@ def knee(measured: Measured) -> str:
         knees(measured),
         """A system keeps up if most trials have no [backlog](benchmark.md#at-a-fixed-rate), and at least 97 % of the
 deliveries arrive within the run. Deliveries and latency are those at the highest rate at which it did. Above the knee, a
-system may still deliver more, so the last column has the most that it delivered at any rate.""",
+system may still deliver more, so the last column has the most that it delivered at any rate. A trial does not count if
+the benchmark itself has sent late. That widens the range of the knee, and makes the system's deliveries look too low.""",
         table(
             ["System", "Knee", "Deliveries:", "Latency at p99:", "Most deliveries:"],
             map(cells, measured.tables.get("knee", [])),
