@@ -8,15 +8,21 @@ unset PYTHONDONTWRITEBYTECODE
 # need_python: sets $python_tools to the folder of their programs, and $pytest to that command. The environment is renamed when it
 # is complete, which breaks the first line of its scripts; start those with `python -m`.
 need_python() {
-  local dir
   # shellcheck disable=SC2046 # one argument for each package
   need_packages "the Python client" $(python_packages)
   require_python
   refuse_if_lacking
-  dir=$cache/python/$(python3 -V | cut -d ' ' -f 2)-$(content_hash "$root/dev/check/python.d/requirements.txt")
-  [ -d "$dir" ] || step "install the tools for Python" cached "$dir" install_python_tools
-  python_tools=$dir/bin
+  python_tools=''
+  need_environment python_tools "the tools for Python" "$root/dev/check/python.d/requirements.txt"
   pytest=("$python_tools/python" -m pytest --quiet -p no:cacheprovider)
+}
+
+# need_environment VARIABLE NAME REQUIREMENTS: sets VARIABLE to the folder of programs of a virtual environment with those packages.
+need_environment() {
+  local dir
+  dir=$cache/python/$(python3 -V | cut -d ' ' -f 2)-$(content_hash "$3")
+  [ -d "$dir" ] || step "install $2" cached "$dir" install_requirements "$3"
+  printf -v "$1" %s "$dir/bin"
 }
 
 # install_wheel FOLDER: makes debug builds of the broker and the package felix, and installs the package in FOLDER/installed.
@@ -26,9 +32,9 @@ install_wheel() {
   pip_install "$python_tools" --no-index --target "$1/installed" "$1"/felix_pubsub-*-abi3-*.whl
 }
 
-install_python_tools() { # folder
-  python3 -m venv "$1"
-  pip_install "$1/bin" --only-binary :all: --requirement "$root/dev/check/python.d/requirements.txt"
+install_requirements() { # file folder
+  python3 -m venv "$2"
+  pip_install "$2/bin" --only-binary :all: --requirement "$1"
 }
 
 pip_install() { # folder-of-programs argument...

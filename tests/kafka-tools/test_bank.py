@@ -16,6 +16,7 @@ from pathlib import Path
 
 import pytest
 
+import guide
 from bank import ENTRIES, PARTITIONS, Bank
 from broker_faults import GROUPS_STREAM, MAX_FAULT_SECONDS, inject, shuffled_rounds
 from brokers import Brokers
@@ -23,6 +24,7 @@ from closed import Closed, closed_cluster
 from processes import Command
 from programs import Program, java, prefixed, program, write_properties
 
+HERE = Path(__file__).parent
 RULES = [{"serviceAccount": "shop/clicks", "prefix": "bank", "may": ["publish", "subscribe", "manage"]}]
 ROUND = list(itertools.product(["kill", "pause"], ["leader", "coordinator", "teller"]))
 # Longer than the session and the transaction of a teller in a group, so that it comes back as a zombie.
@@ -61,9 +63,17 @@ class Tellers:
         return self._cleanup.enter_context(program(command, next(self._logs)))
 
 
+def client_json(felix: Closed) -> str:
+    return json.dumps(felix.topics.settings | {"sasl.password": felix.token, "log_level": 5})
+
+
 def librdkafka(felix: Closed, _: Path) -> list[Command]:
-    settings = json.dumps(felix.topics.settings | {"sasl.password": felix.token, "log_level": 5})
-    return [[sys.executable, Path(__file__).with_name("teller.py"), settings, name] for name in ("one", "other")]
+    return [[sys.executable, HERE / "teller.py", client_json(felix), name] for name in ("one", "other")]
+
+
+def quix(felix: Closed, folder: Path) -> list[Command]:
+    python = Path(os.environ["TOOLS_QUIX"], "python")
+    return [[python, HERE / "quix/quix_teller.py", client_json(felix), folder / name] for name in ("one", "other")]
 
 
 def client_properties(felix: Closed, folder: Path) -> Path:
@@ -119,6 +129,7 @@ def inject_all(brokers: Brokers, tellers: Tellers, bank: Bank, chance: random.Ra
         (librdkafka, "quorum"),
         (librdkafka, "durable"),
         (streams, "quorum"),
+        (quix, "quorum"),
         (flink, "quorum"),
         (flink_with_pooled_ids, "durable"),
         (spring, "quorum"),
@@ -129,14 +140,15 @@ def test_each_transfer_counts_once(
 ) -> None:
     seed = int(os.environ.get("FELIX_SEEDS", random.randrange(1 << 32)))
     print(f"\nFELIX_SEEDS={seed}; the logs are in {tmp_path}")
-    with closed_cluster(tmp_path, RULES) as felix, ExitStack() as cleanup:
+    rules = guide.rules("rights of Quix Streams") if application is quix else RULES
+    with closed_cluster(tmp_path, rules) as felix, ExitStack() as cleanup:
         bank = Bank(felix, stream_class, cleanup)
         tellers = Tellers(application(felix, tmp_path), tmp_path, cleanup)
         with bank.transferring():
             faults = inject_all(felix.brokers, tellers, bank, random.Random(seed))
         tellers.wait_for_entries(bank, further=0)
         bank.audit_entries()
-        if application in (streams, flink, flink_with_pooled_ids):
+        if application in (streams, quix, flink, flink_with_pooled_ids):
             bank.audit_balances()
         print(
             f"{application.__name__}, {stream_class}: {len(bank.expected) // 2} transfers, {faults} faults and "

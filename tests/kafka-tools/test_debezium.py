@@ -6,12 +6,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
-from urllib.request import ProxyHandler, Request, build_opener
 
 import guide
 from clients import run
 from closed import closed_cluster
-from programs import Program, java, prefixed, program, write_properties
+from connect_worker import put_connector, worker_command
+from programs import Program, prefixed, program
 from topics import Topics
 
 TOPIC, HEARTBEATS = "shop.public.orders", "__debezium-heartbeat.shop"
@@ -25,14 +25,6 @@ CONNECTOR = {
     "plugin.name": "pgoutput",
     "topic.prefix": "shop",
     "heartbeat.interval.ms": "1000",
-}
-# What a worker needs with Kafka too.
-WORKER = {
-    "group.id": "connect",
-    **{f"{state}.storage.topic": f"connect-{state}" for state in ("config", "offset", "status")},
-    **{f"{part}.converter": "org.apache.kafka.connect.json.JsonConverter" for part in ("key", "value")},
-    # This only saves time.
-    "plugin.discovery": "service_load",
 }
 
 
@@ -55,18 +47,6 @@ def sql(statement: str) -> None:
     run(["psql", "--no-psqlrc", "--host=127.0.0.1", "--username=postgres", "--command", statement])
 
 
-def put_connector() -> bool:
-    """Says whether the worker has taken it."""
-    url, headers = "http://127.0.0.1:8083/connectors/shop/config", {"content-type": "application/json"}
-    try:
-        build_opener(ProxyHandler({})).open(
-            Request(url, json.dumps(CONNECTOR).encode(), headers, method="PUT"), timeout=90
-        ).close()
-    except OSError:
-        return False
-    return True
-
-
 def wait_for_changes(connect: Program, topics: Topics, count: int) -> list[tuple[str, int]]:
     """The operation and the row of each change. A tombstone has no operation."""
     connect.wait_for(f"{count} changes", lambda: len(topics.read(TOPIC)) >= count)
@@ -81,13 +61,12 @@ def test_debezium_delivers_changes_and_heartbeats(tmp_path: Path) -> None:
     rules, flags = guide.rules("rights of Debezium"), ["--kafka-auto-create-topics"]
     with closed_cluster(tmp_path, rules, flags) as felix, running_postgres(tmp_path / "postgres"):
         client = felix.java_settings("connect")
-        settings = write_properties(tmp_path / "worker.properties", WORKER | client | prefixed("producer.", client))
-        worker = java("debezium", "org.apache.kafka.connect.cli.ConnectDistributed", settings)
+        worker = worker_command("debezium", tmp_path, client | prefixed("producer.", client))
         sql(f"create table orders (id int primary key, state text); insert into orders select generate_series(1, {ROWS}), 'new'")
         expected = [("r", row) for row in range(1, ROWS + 1)]
 
         with program(worker, tmp_path / "first.log") as connect:
-            connect.wait_for("the connector", put_connector)
+            put_connector(connect, "shop", CONNECTOR)
             assert wait_for_changes(connect, felix.topics, len(expected)) == expected
             sql("insert into orders values (0, 'new')")
             sql("update orders set state = 'paid' where id = 1")
