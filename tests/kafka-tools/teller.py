@@ -21,8 +21,6 @@ NO_COORDINATOR = (
 settings = json.loads(sys.argv[1]) | {"reconnect.backoff.max.ms": 1000}
 consuming = {"group.id": "bank", "auto.offset.reset": "earliest", "enable.auto.commit": False, "session.timeout.ms": 6000}
 producing = {"transactional.id": sys.argv[2], "transaction.timeout.ms": 10_000, "partitioner": "murmur2_random"}
-# Ends a hang of librdkafka after the coordinator's death, as docs/src/kafka.md advises.
-producing["connections.max.idle.ms"] = 20_000
 
 
 def with_retries(call: Callable[[], object]) -> None:

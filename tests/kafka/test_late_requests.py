@@ -90,35 +90,16 @@ def test_a_record_that_has_timed_out_does_not_join_the_next_transaction(client: 
         assert producer.attempt("send 1")
         producer.do("abort")
         scene.proxy.release_before(Api.PRODUCE)
-        error = producer.attempt("begin", "send 2", "commit")
-    # The broker may fail the transaction that the late batch has reached. The application then starts again.
-    if error:
-        print(error)
-    with transactor(client, scene.proxy.bootstrap, scene.topic) as successor:
-        successor.do("begin", "send 3", "commit")
-    scene.expect(*([3] if error else [2, 3]))
+        producer.do("begin", "send 2", "commit")
+    scene.expect(2)
 
 
-@pytest.mark.parametrize("client", ["librdkafka", "franz-go"])
-def test_a_producer_goes_on_after_an_abort_and_a_lost_connection(client: str, scene: Scene) -> None:
-    """The broker cannot tell whether the batch on the older connection was late, so it may fail that one transaction."""
+@pytest.mark.parametrize("client", [*CLIENTS, "kafkajs"])
+def test_a_transaction_after_an_abort_outlives_its_connection(client: str, scene: Scene) -> None:
     with transactor(client, scene.proxy.bootstrap, scene.topic) as producer:
         producer.do("begin", "send 1", "abort", "begin", "send 2")
         scene.proxy.hold(Api.PRODUCE)
-        if producer.attempt("send 3", "commit"):
-            producer.do("abort", "begin", "send 2", "send 3", "commit")
-    scene.expect(2, 3)
-
-
-@pytest.mark.parametrize("client", ["java-3", "java-4", "kafka-python"])
-def test_a_producer_that_keeps_its_epoch_after_that_loses_nothing(client: str, scene: Scene) -> None:
-    """Java may begin at sequence 0 again, so that its new records look like duplicates. They must not be acknowledged."""
-    again = ("begin", "send 2", "send 3", "commit")
-    with transactor(client, scene.proxy.bootstrap, scene.topic, impatient=True) as producer:
-        producer.do("begin", "send 1", "abort", "begin", "send 2")
-        scene.proxy.hold(Api.PRODUCE)
-        has_failed = producer.attempt("send 3", "commit") and producer.attempt("abort", *again)
-    if has_failed:
-        with transactor(client, scene.proxy.bootstrap, scene.topic) as successor:
-            successor.do(*again)
-    scene.expect(2, 3)
+        producer.do("send 3", "commit", "begin", "send 4")
+        scene.proxy.release()
+        producer.do("send 5", "commit")
+    scene.expect(2, 3, 4, 5)

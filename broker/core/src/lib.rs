@@ -115,6 +115,6 @@ pub use state_size::StateSize;
 pub use table::{MAX_TABLE_BYTES, Table, TableChange, TableFull};
 pub use timestamp_index::TimestampIndex;
 pub use transactions::{
-    CACHED_PAGES, CommittedRead, Isolation, MUST_ABORT, MUST_RETRY, Marker, MarkerStep, NOT_IN_TRANSACTION,
-    OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, Transaction, is_aborted,
+    CACHED_PAGES, CommittedRead, Isolation, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction,
+    Outcome, Transaction, TransactionRefusal, is_aborted,
 };

@@ -33,7 +33,7 @@ use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
 use crate::state_size::StateSize;
-use crate::transactions::{MUST_ABORT, NOT_IN_TRANSACTION};
+use crate::transactions::TransactionRefusal;
 pub use client_access::ClientAccess;
 pub use groups::{GroupAccess, Requester};
 pub use read::{LogStart, Source};
@@ -64,6 +64,8 @@ pub enum Publish {
     Taken,
     /// An earlier attempt has stored the batch, or another batch its id; an [`Effect::Ack`] says where.
     Known,
+    /// The batch was refused because of its producer's transaction. The reason holds once an [`Effect::Ack`] says `Fenced`.
+    Refused(TransactionRefusal),
     /// The ring is full of batches that are not synced yet, or one of them has the same id. Try again after [`Effect::WakePublishers`].
     Wait(IncomingBatch),
 }
@@ -239,8 +241,10 @@ impl Shard {
             Verdict::Refuse(ErrorCode::LogFailed.into())
         } else {
             let verdict = self.producers.check_sequence(origin, records);
-            let verdict = self.control.transactions.check(&batch, verdict);
-            id.map_or(verdict, |id| self.check_id(id, verdict))
+            match self.control.transactions.check(&batch, verdict) {
+                Ok(verdict) => id.map_or(verdict, |id| self.check_id(id, verdict)),
+                Err(reason) => return self.refuse_in_transaction(publisher, batch, reason, now, effects),
+            }
         };
         let budget = self.config.ring_bytes;
         let needs_majority = self.config.reached == Reached::Quorum;
@@ -252,7 +256,9 @@ impl Shard {
             }
             // It may also lack the markers of transactions.
             Verdict::Refuse(refusal)
-                if needs_majority && matches!(refusal.detail, NOT_IN_TRANSACTION | MUST_ABORT) =>
+                if needs_majority
+                    && refusal.code == ErrorCode::Fenced
+                    && batch.transaction_connection().is_some() =>
             {
                 return self.respond_as_leader(publisher, batch, Err(refusal), now, effects);
             }
@@ -277,7 +283,6 @@ impl Shard {
             Verdict::Next if !self.has_capacity_for(batch.len()) => return self.make_wait(batch),
             Verdict::Next => {
                 let base = self.end();
-                self.control.transactions.record(&batch);
                 if let Some(keys) = batch.keys() {
                     self.filters.key_lists.push(base, keys.clone());
                 }

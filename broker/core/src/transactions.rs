@@ -19,7 +19,7 @@ use crate::summary::{TRANSACTIONS, write_section};
 pub use aborted::CACHED_PAGES;
 use aborted::{AbortedIndex, Span, SpanKind};
 use admission::Binding;
-pub use admission::{MUST_ABORT, MUST_RETRY, NOT_IN_TRANSACTION};
+pub use admission::TransactionRefusal;
 pub use read::{CommittedRead, Isolation, is_aborted};
 pub(crate) use stored::{MARKER_KEY, PAGE_KEY};
 
@@ -103,8 +103,6 @@ enum State {
 struct Entry {
     transaction: Transaction,
     state: State,
-    /// Whether the shard knows that the producer's previous transaction here was committed.
-    follows_commit: bool,
     begin: Offset,
     /// The offset after the last record before `begin`.
     records_end: Offset,
@@ -161,9 +159,8 @@ pub(crate) struct Transactions {
     repeats_below: Offset,
     /// Whether recovery has met a hole in the log.
     has_hole: bool,
-    /// Only the leader knows these two.
+    /// Only the leader knows these.
     bindings: BTreeMap<ProducerId, Binding>,
-    term_start: Offset,
 }
 
 impl Transactions {
@@ -222,9 +219,6 @@ impl Transactions {
         let entry = Entry {
             transaction,
             state: State::Open,
-            follows_commit: self
-                .latest(producer)
-                .is_some_and(|latest| latest.state == State::Committed),
             begin: end.offset,
             records_end: end.records_end,
             since: end.now,
@@ -264,7 +258,6 @@ impl Transactions {
                 follows_abort: false,
             },
             state: State::InDoubt,
-            follows_commit: false,
             begin: offset,
             records_end: offset,
             since: time,

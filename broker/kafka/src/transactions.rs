@@ -20,7 +20,7 @@ use std::{
     sync::Arc,
 };
 
-use felix_wire::ProducerId;
+use felix_wire::{ProducerEpoch, ProducerId};
 
 use crate::{
     ErrorCode,
@@ -151,12 +151,20 @@ impl Transactions {
         partitions: &[Partition],
         now: Now,
     ) -> Result<Begin, Refused> {
+        if let Some(producer) = self.awaiting_abort(caller) {
+            return Ok(Begin {
+                markers: producer.entry.markers(partitions.to_vec()),
+                may_precede_sync: false,
+                is_aborted: true,
+            });
+        }
         let mut producer = self.admit(caller, Channel::Transactions)?;
         producer.begin(now)?;
         producer.entry.partitions.extend(partitions.iter().cloned());
         let begin = Begin {
             markers: producer.entry.markers(partitions.to_vec()),
             may_precede_sync: producer.has_reserved_number(),
+            is_aborted: false,
         };
         self.enlarge(&caller.id, producer)?;
         Ok(begin)
@@ -188,7 +196,8 @@ impl Transactions {
         if producer.entry.state != State::Ongoing || !producer.entry.groups.contains(group_id) {
             return Err(ErrorCode::InvalidTxnState.into());
         }
-        producer.add_offsets(admit()?.into_iter().collect(), caller.connection)?;
+        producer.entry.offsets.extend(admit()?);
+        producer.awaits_offsets = false;
         self.enlarge(&caller.id, producer)
     }
 
@@ -204,10 +213,21 @@ impl Transactions {
         if outcome == Outcome::Commit && self.has_forgotten(caller) {
             return Err(UNKNOWN_OUTCOME.into());
         }
+        if outcome == Outcome::Abort
+            && let Some(mut producer) = self.awaiting_abort(caller).cloned()
+        {
+            // The response cannot tell the producer a new epoch, so it gets its own back. No client has had the higher one.
+            producer.use_connection(caller.connection, Channel::Transactions)?;
+            producer.entry.instance = caller.instance;
+            producer.entry.heir = None;
+            producer.note_end(outcome);
+            self.store(&caller.id, producer, Vec::new());
+            return Ok(());
+        }
         let mut producer = self.admit(caller, Channel::Transactions)?;
         match (producer.entry.state, outcome) {
             (State::Ongoing, _) => {
-                producer.entry.has_aborted |= outcome == Outcome::Abort;
+                producer.note_end(outcome);
                 self.decide(&caller.id, producer, outcome, Cause::Producer);
                 Ok(())
             }
@@ -227,6 +247,18 @@ impl Transactions {
             self.fence(id, Some(entry.instance), Cause::Administrator);
         }
         is_open
+    }
+
+    /// Aborts the open transaction of a producer whose batch a shard will never take. Its next transaction could fail in the same
+    /// way, so the producer cannot go on.
+    pub fn fence_for_shard(&mut self, producer: ProducerId, epoch: ProducerEpoch) {
+        let Some(id) = self.unfinished.get(&producer).cloned() else {
+            return;
+        };
+        let entry = &self.producers[&id].entry;
+        if entry.state == State::Ongoing && i16::try_from(epoch.0) == Ok(entry.instance.epoch) {
+            self.fence(&id, None, Cause::Shard);
+        }
     }
 
     /// Aborts the transactions that have timed out, and stores which ones are finished.
@@ -325,15 +357,27 @@ impl Transactions {
         !self.producers.contains_key(&caller.id) && !self.producers.values().any(is_caller)
     }
 
+    /// The caller's producer, if the coordinator has aborted its transaction and it has yet to learn of that.
+    fn awaiting_abort(&self, caller: &Caller) -> Option<&Producer> {
+        let producer = self.producers.get(&caller.id)?;
+        producer
+            .entry
+            .awaits_abort_by(caller.instance)
+            .then_some(producer)
+    }
+
     /// Refuses former producers and late requests. Returns a copy, so that a request which fails later changes nothing.
     fn admit(&mut self, caller: &Caller, channel: Channel) -> Result<Producer, Refused> {
         let producer = self.producers.get_mut(&caller.id);
         let producer = producer.ok_or(ErrorCode::InvalidProducerIdMapping)?;
         producer.admit(caller, channel)?;
+        if let Channel::Offsets = channel {
+            producer.refuse_late_offsets(caller.connection)?;
+        }
         Ok(producer.clone())
     }
 
-    /// Aborts an open transaction without its producer. Only `heir` may ask for the new epoch.
+    /// Aborts an open transaction without its producer. Only `heir` may go on, once it has aborted too or has asked for a new epoch.
     fn fence(&mut self, id: &TransactionalId, heir: Option<ProducerIdAndEpoch>, cause: Cause) {
         let mut producer = self.producers[id].clone();
         producer.raise_epoch(heir);

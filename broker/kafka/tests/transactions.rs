@@ -30,7 +30,7 @@ const TRANSACTION_TIMEOUT_MS: i32 = 400;
 const STEPS_TO_END: u64 = TRANSACTION_TIMEOUT_MS as u64 + 200;
 
 /// A simulation that misses one of these is too weak.
-const CASES: [&str; 10] = [
+const CASES: [&str; 11] = [
     "committed",
     "aborted",
     "unknown outcome",
@@ -39,7 +39,8 @@ const CASES: [&str; 10] = [
     "inherited decision",
     "abort after a question",
     "late EndTxn",
-    "doubtful batch",
+    "fenced by a shard",
+    "partition after a timeout",
     "batch to retry",
 ];
 
@@ -132,6 +133,7 @@ impl World {
                 }
                 Message::Marker(marker) => self.partitions[marker.partition].take_marker(broker, marker),
                 Message::Marked { task, partition } => self.coordinators.note_marked(broker, task, partition),
+                Message::Fence(origin) => self.coordinators.fence(broker, origin),
                 Message::Question(abort) => self.coordinators.answer(broker, abort, network),
             }
         }

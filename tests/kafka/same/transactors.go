@@ -96,6 +96,10 @@ func (t *transactor) produce(text string) code {
 	request := produceRequest(t.scene.first(), allReplicas, encode(batch))
 	request.TransactionID = &t.name
 	answer := ask[*kmsg.ProduceResponse](t.scene.leader, request).Topics[0].Partitions[0]
+	// After an abort, Felix asks for one retry.
+	if answer.ErrorCode == kerr.RequestTimedOut.Code {
+		answer = ask[*kmsg.ProduceResponse](t.scene.leader, request).Topics[0].Partitions[0]
+	}
 	if answer.ErrorCode == 0 {
 		t.sequence++
 	}

@@ -130,8 +130,6 @@ class TransactionalWriter:
 
     def _recover(self) -> None:
         own = {"transactional.id": NAME, "transaction.timeout.ms": 1000 * DELIVERY_TIMEOUT_SECONDS}
-        # Ends a hang of librdkafka after the coordinator's death, as docs/src/kafka.md advises.
-        own["connections.max.idle.ms"] = 20_000
         self._producer = confluent_kafka.Producer(settings(self._scene) | own | {"compression.type": self._scene.kafka_codec})
         self._producer.init_transactions(DELIVERY_TIMEOUT_SECONDS)
         with closing(self._consumer()) as consumer:

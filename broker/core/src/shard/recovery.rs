@@ -85,7 +85,6 @@ impl Shard {
         }
         self.ids.truncate(offset);
         self.control.truncate(offset);
-        self.control.transactions.begin_term(offset);
         self.history = History::new(offset);
     }
 }

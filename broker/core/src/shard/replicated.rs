@@ -190,14 +190,12 @@ impl ReplicatedState {
     pub fn leader_shard(&self, config: ShardConfig, end: Offset, time: Nanos) -> Shard {
         let mut producers = self.producers.clone();
         producers.finish_recovery(time);
-        let mut control = self.control.clone();
-        control.transactions.begin_term(end);
         Shard {
             history: History::new(end),
             last_append_time: time,
             producers,
             ids: self.ids.clone(),
-            control,
+            control: self.control.clone(),
             ..Shard::new(config)
         }
     }

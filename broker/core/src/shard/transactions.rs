@@ -2,11 +2,14 @@
 
 use alloc::vec::Vec;
 
-use felix_wire::{Batch, Nanos, Offset, ProducerId};
+use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Offset, ProducerId, Reached};
 
-use super::Shard;
+use super::{Publish, Shard};
 use crate::control::ControlState;
-use crate::transactions::{CommittedRead, LogEnd, Marker, MarkerStep, OpenTransaction, Transaction};
+use crate::effect::{Effect, PublisherId};
+use crate::transactions::{
+    CommittedRead, LogEnd, Marker, MarkerStep, OpenTransaction, Transaction, TransactionRefusal,
+};
 
 impl Shard {
     /// The next step towards a marker. The shard must have a log.
@@ -20,6 +23,26 @@ impl Shard {
             now,
         };
         self.control.transactions.prepare(transaction, marker, end)
+    }
+
+    /// A deposed leader may lack markers. So a refusal that fails the transaction waits until this replica is sure that it leads.
+    pub(super) fn refuse_in_transaction(
+        &mut self,
+        publisher: PublisherId,
+        batch: IncomingBatch,
+        reason: TransactionRefusal,
+        now: Nanos,
+        effects: &mut Vec<Effect>,
+    ) -> Publish {
+        let refusal = ErrorCode::Fenced.into();
+        if self.config.reached != Reached::Quorum || reason == TransactionRefusal::MayBeLate {
+            self.refuse(publisher, refusal, effects);
+        } else if let Publish::Wait(batch) =
+            self.respond_as_leader(publisher, batch, Err(refusal), now, effects)
+        {
+            return Publish::Wait(batch);
+        }
+        Publish::Refused(reason)
     }
 
     /// The open transactions, oldest first. Markers count here as soon as they are appended.

@@ -15,7 +15,8 @@ pub(crate) const PAGE_KEY: &[u8] = b"aborted";
 const MAX_LEVEL: u64 = 16;
 /// The flags of an entry.
 const FOLLOWS_ABORT: u8 = 1;
-const FOLLOWS_COMMIT: u8 = 2;
+/// Only brokers of 0.6.0 read this one. Without it, they fail a transaction after an abort if its leader changes.
+const MAY_RETRY: u8 = 2;
 
 impl Entry {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -23,10 +24,11 @@ impl Entry {
         out.put_i64_le(self.transaction.kafka_id);
         out.put_u32_le(self.transaction.epoch.0);
         out.put_u64_le(self.transaction.number);
-        let flag = |is_set, bit| if is_set { bit } else { 0 };
-        out.put_u8(
-            flag(self.transaction.follows_abort, FOLLOWS_ABORT) | flag(self.follows_commit, FOLLOWS_COMMIT),
-        );
+        out.put_u8(if self.transaction.follows_abort {
+            FOLLOWS_ABORT | MAY_RETRY
+        } else {
+            0
+        });
         out.put_u8(match self.state {
             State::Open => 0,
             State::InDoubt => 1,
@@ -53,7 +55,6 @@ impl Entry {
                 number,
                 follows_abort: flags & FOLLOWS_ABORT != 0,
             },
-            follows_commit: flags & FOLLOWS_COMMIT != 0,
             state: match bytes.try_get_u8().ok()? {
                 0 => State::Open,
                 1 => State::InDoubt,

@@ -1,6 +1,6 @@
 //! If the log has lost the outcome of records, readers get a gap for them.
 
-use felix_core::{Limits, MUST_ABORT, Marker, ReplicatedState, StateUpdate};
+use felix_core::{Limits, Marker, ReplicatedState, StateUpdate, TransactionRefusal};
 use felix_wire::{IncomingBatch, Reached};
 
 use super::leader::{ABORT, COMMIT, Leader, NOW, transaction};
@@ -42,7 +42,7 @@ fn an_open_transaction_whose_beginning_is_lost_has_to_abort() {
     leader.damage(open - 1);
     leader.crash();
     assert_eq!(leader.read().records, [committed]);
-    assert_eq!(leader.produce(1), Err(MUST_ABORT));
+    assert_eq!(leader.produce(1), Err(TransactionRefusal::CannotCommit));
     leader.mark(transaction(1, 2), ABORT);
     assert_eq!(leader.read().gaps, [open]);
 }

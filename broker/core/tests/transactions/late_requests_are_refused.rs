@@ -1,7 +1,10 @@
 //! A marker or a batch that comes late does not act on another transaction.
 
-use felix_core::{MUST_ABORT, MUST_RETRY, Marker, NOT_IN_TRANSACTION, Transaction};
-use felix_wire::{ProducerEpoch, Reached};
+use felix_core::{
+    Marker, Transaction,
+    TransactionRefusal::{CannotCommit, MayBeLate, NotInTransaction},
+};
+use felix_wire::{ErrorCode, ProducerEpoch, Reached};
 
 use super::leader::{ABORT, COMMIT, Leader, transaction};
 
@@ -15,10 +18,10 @@ fn a_batch_needs_an_open_transaction_of_its_epoch() {
     let mut leader = Leader::new(Reached::Synced);
     leader.mark(transaction(1, 1), ABORT);
     leader.mark(transaction(1, 1), Marker::Begin);
-    assert_eq!(leader.produce(1), Err(NOT_IN_TRANSACTION));
+    assert_eq!(leader.produce(1), Err(NotInTransaction));
     leader.mark(transaction(1, 2), Marker::Begin);
     let plain = leader.next_batch(1);
-    assert_eq!(leader.store(plain), Err(NOT_IN_TRANSACTION));
+    assert_eq!(leader.store(plain), Err(NotInTransaction));
     leader.mark(
         Transaction {
             epoch: ProducerEpoch(1),
@@ -26,48 +29,59 @@ fn a_batch_needs_an_open_transaction_of_its_epoch() {
         },
         ABORT,
     );
-    assert_eq!(leader.produce(1), Err(1));
+    let fenced = leader.next_batch(1).in_transaction(1);
+    assert_eq!(leader.offer(fenced), None);
+    let refusal = leader.acks.pop().unwrap().unwrap_err();
+    assert_eq!((refusal.code, refusal.detail), (ErrorCode::Fenced, 1));
+    // After a timeout, the coordinator gives a producer that aborts its epoch back.
+    leader.mark(transaction(1, 3), Marker::Begin);
+    assert!(leader.produce(1).is_ok());
 }
 
 #[test]
-fn the_sequence_of_an_aborted_batch_is_no_duplicate() {
-    let mut leader = Leader::new(Reached::Synced);
-    let batch = leader.next_batch(1).in_transaction(1);
-    leader.run(transaction(1, 1), ABORT);
-    leader.mark(AFTER_ABORT, Marker::Begin);
-    assert_eq!(leader.store(batch), Err(MUST_RETRY));
-}
-
-#[test]
-fn only_after_an_abort_a_transaction_is_bound_to_one_connection_and_leader() {
-    for (open, expected) in [(transaction(1, 2), Ok(1)), (AFTER_ABORT, Err(MUST_ABORT))] {
+fn the_sequence_of_an_ended_transaction_fails_the_next_one_only_if_it_is_retried() {
+    for (end, next) in [(ABORT, AFTER_ABORT), (COMMIT, transaction(1, 2))] {
         let mut leader = Leader::new(Reached::Synced);
-        leader.mark(open, Marker::Begin);
         let batch = leader.next_batch(1);
-        let acks = [1, 1, 2].map(|connection| leader.store(batch.clone().in_transaction(connection)));
-        assert_eq!(acks, [Ok(1), Ok(1), expected]);
-        leader.crash();
-        leader.shard.open_publisher(open.producer, open.epoch, true);
-        assert_eq!(leader.store(batch.in_transaction(1)), expected);
+        leader.run(transaction(1, 1), end);
+        leader.mark(next, Marker::Begin);
+        let acks = [1, 2, 2].map(|connection| leader.store(batch.clone().in_transaction(connection)));
+        assert_eq!(acks, [Err(MayBeLate), Err(MayBeLate), Err(CannotCommit)]);
     }
 }
 
 #[test]
-fn after_a_commit_a_retry_moves_the_producer_to_another_connection_or_leader() {
-    let mut leader = Leader::new(Reached::Synced);
-    leader.run(AFTER_ABORT, COMMIT);
-    let open = Transaction {
-        number: 3,
-        ..AFTER_ABORT
-    };
-    leader.mark(open, Marker::Begin);
-    let batch = leader.next_batch(1);
-    let acks = [1, 2, 2].map(|connection| leader.store(batch.clone().in_transaction(connection)));
-    assert_eq!(acks, [Ok(4), Err(MUST_RETRY), Ok(4)]);
-    leader.crash();
-    leader.shard.open_publisher(open.producer, open.epoch, true);
-    let acks = [1, 3, 3].map(|connection| leader.store(batch.clone().in_transaction(connection)));
-    assert_eq!(acks, [Err(MUST_RETRY), Err(MUST_RETRY), Ok(4)]);
+fn only_after_an_abort_each_connection_and_leader_costs_a_retry() {
+    for (open, first) in [(transaction(1, 2), Ok(1)), (AFTER_ABORT, Err(MayBeLate))] {
+        let mut leader = Leader::new(Reached::Synced);
+        leader.mark(open, Marker::Begin);
+        let batch = leader.next_batch(1);
+        let acks = [1, 1, 1, 2, 2].map(|connection| leader.store(batch.clone().in_transaction(connection)));
+        assert_eq!(acks, [first, Ok(1), Ok(1), first, Ok(1)]);
+        leader.crash();
+        leader.shard.open_publisher(open.producer, open.epoch, true);
+        let acks = [2, 3, 3].map(|connection| leader.store(batch.clone().in_transaction(connection)));
+        assert_eq!(acks, [first, first, Ok(1)]);
+    }
+}
+
+#[test]
+fn a_retry_counts_until_the_next_abort() {
+    for (end, refused) in [(COMMIT, None), (ABORT, Some(MayBeLate))] {
+        let mut leader = Leader::new(Reached::Synced);
+        leader.mark(AFTER_ABORT, Marker::Begin);
+        assert_eq!(leader.produce(1), Err(MayBeLate));
+        leader.produce(1).unwrap();
+        leader.mark(AFTER_ABORT, end);
+        leader.mark(
+            Transaction {
+                number: 3,
+                ..AFTER_ABORT
+            },
+            Marker::Begin,
+        );
+        assert_eq!(leader.produce(1).err(), refused);
+    }
 }
 
 #[test]

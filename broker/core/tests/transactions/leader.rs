@@ -2,7 +2,7 @@
 
 use felix_core::{
     Delivery, Effect, Marker, MarkerStep, Outcome, Publish, PublisherId, Shard, ShardConfig, Source,
-    Transaction,
+    Transaction, TransactionRefusal,
 };
 use felix_wire::{AckEntry, Batch, IncomingBatch, Nanos, Offset, ProducerEpoch, ProducerId, Reached, Term};
 
@@ -75,23 +75,27 @@ impl Leader {
         batch(origin(producer, 0, sequence.unwrap().0), 1, 1)
     }
 
-    pub(super) fn offer(&mut self, batch: IncomingBatch) {
+    pub(super) fn offer(&mut self, batch: IncomingBatch) -> Option<TransactionRefusal> {
         let mut effects = Vec::new();
         let published = self.shard.publish(PublisherId(0), batch, NOW, &mut effects);
-        assert!(!matches!(published, Publish::Wait(_)));
         self.execute(effects);
+        match published {
+            Publish::Refused(reason) => Some(reason),
+            Publish::Taken | Publish::Known => None,
+            Publish::Wait(_) => panic!("the ring is too small"),
+        }
     }
 
-    /// The offset that the batch is acknowledged with, or the detail of its refusal.
-    pub(super) fn store(&mut self, batch: IncomingBatch) -> Result<u64, u64> {
-        self.offer(batch);
+    /// The offset that the batch is acknowledged with, or why its transaction does not take it.
+    pub(super) fn store(&mut self, batch: IncomingBatch) -> Result<u64, TransactionRefusal> {
+        let refused = self.offer(batch);
         self.sync();
         let ack = self.acks.pop().unwrap();
-        ack.map(|ack| ack.base_offset.0).map_err(|refusal| refusal.detail)
+        ack.map(|ack| ack.base_offset.0).map_err(|_| refused.unwrap())
     }
 
     /// Stores the producer's next record in its transaction.
-    pub(super) fn produce(&mut self, producer: u128) -> Result<u64, u64> {
+    pub(super) fn produce(&mut self, producer: u128) -> Result<u64, TransactionRefusal> {
         let batch = self.next_batch(producer).in_transaction(1);
         self.store(batch)
     }

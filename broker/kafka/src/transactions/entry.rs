@@ -27,7 +27,7 @@ pub(super) struct Entry {
     pub(super) account: Account,
     pub(super) producer: ProducerId,
     pub(super) instance: ProducerIdAndEpoch,
-    /// The former instance that gets `instance` if it asks, because no other client has replaced it.
+    /// The former instance that may go on, because no other client has replaced it.
     pub(super) heir: Option<ProducerIdAndEpoch>,
     /// The latest former instance whose last transaction was committed. The outcomes of lower epochs are unknown.
     pub(super) committed_by: Option<ProducerIdAndEpoch>,
@@ -84,6 +84,12 @@ impl Entry {
             0
         };
         (ID_BYTES + names + unfinished + elements) as u64
+    }
+
+    /// Whether the coordinator has aborted the transaction of `instance`, which has neither aborted too nor got a new epoch since.
+    pub(super) fn awaits_abort_by(&self, instance: ProducerIdAndEpoch) -> bool {
+        let is_aborted = matches!(self.state, State::PrepareAbort | State::CompleteAbort);
+        is_aborted && !self.has_aborted && self.heir == Some(instance)
     }
 
     /// Ends the open transaction, and returns the offsets that are committed with it.

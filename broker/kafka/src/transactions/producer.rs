@@ -3,9 +3,11 @@
 //! Kafka's requests do not say which transaction they belong to. But a client that gives a request up leaves its connection. So a request is
 //! late if its connection is older than one that the producer has used since.
 
-use std::{collections::BTreeMap, time::Duration};
+use std::time::Duration;
 
-use super::{BUSY, Caller, Entry, Init, ProducerIdAndEpoch, ProducerIds, Refused, State, UNKNOWN_OUTCOME};
+use super::{
+    BUSY, Caller, Entry, Init, Outcome, ProducerIdAndEpoch, ProducerIds, Refused, State, UNKNOWN_OUTCOME,
+};
 use crate::{ErrorCode, groups::Now};
 
 /// The highest epoch that a client gets. The next one is left for fencing it.
@@ -20,18 +22,26 @@ pub(super) enum Channel {
     Offsets,
 }
 
+/// Whether a TxnOffsetCommit of an aborted transaction may still arrive.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+enum LateOffsets {
+    Impossible,
+    Possible,
+    /// A retry on this connection is not late.
+    RefusedOn(u64),
+}
+
 /// An entry with what only this coordinator knows about it.
 #[derive(Debug, Clone)]
 pub(super) struct Producer {
     pub(super) entry: Entry,
-    /// Whether no offsets have followed the last AddOffsetsToTxn.
+    /// Whether no offsets have followed the last AddOffsetsToTxn. A new coordinator has to assume so.
     pub(super) awaits_offsets: bool,
     /// Equals [`Entry::committed_by`] once that instance has tried to begin another transaction.
     refused: Option<ProducerIdAndEpoch>,
     /// By [`Channel`], the number of the oldest connection whose requests cannot be late.
     current_connections: [u64; 2],
-    /// The connection that has brought the last pending offsets.
-    offsets_connection: Option<u64>,
+    late_offsets: LateOffsets,
     /// The number of the first transaction that this coordinator begins.
     first_number: u64,
     /// When the open transaction times out, by the monotonic clock.
@@ -44,10 +54,10 @@ impl Producer {
         let age = millis(now.wall_ms.saturating_sub(entry.used_at_ms));
         Self {
             current_connections: [next_connection; 2],
-            offsets_connection: None,
+            late_offsets: LateOffsets::Impossible,
             first_number: first_number(entry.number, now),
             deadline: now.session + millis(entry.timeout_ms.into()).saturating_sub(age),
-            awaits_offsets: false,
+            awaits_offsets: entry.state == State::Ongoing && !entry.groups.is_empty(),
             refused: None,
             entry,
         }
@@ -83,11 +93,16 @@ impl Producer {
         if caller.instance.epoch != self.entry.instance.epoch || caller.instance.epoch > LAST_EPOCH {
             return Err(ErrorCode::ProducerFenced.into());
         }
+        self.use_connection(caller.connection, channel)
+    }
+
+    /// Refuses a late request.
+    pub(super) const fn use_connection(&mut self, connection: u64, channel: Channel) -> Result<(), Refused> {
         let current = &mut self.current_connections[channel as usize];
-        if caller.connection < *current {
+        if connection < *current {
             return Err(Refused::StaleConnection);
         }
-        *current = caller.connection;
+        *current = connection;
         Ok(())
     }
 
@@ -101,18 +116,18 @@ impl Producer {
         self.current_connections[Channel::Transactions as usize] = request.connection;
     }
 
-    /// Whether the epoch was already raised for the sender. Fails if another client has replaced that.
+    /// Whether the sender was already given the present epoch. Fails if another client has replaced it.
     pub(super) fn is_repeated_init(&self, request: &Init) -> Result<bool, ErrorCode> {
-        if request
-            .current
-            .is_none_or(|current| current == self.entry.instance)
-        {
+        let Some(current) = request.current else {
+            return Ok(false);
+        };
+        if current == self.entry.instance || self.entry.awaits_abort_by(current) {
             return Ok(false);
         }
-        if request.current != self.entry.heir {
+        if self.entry.heir != Some(current) {
             return Err(ErrorCode::ProducerFenced);
         }
-        Ok(self.entry.instance.epoch <= LAST_EPOCH)
+        Ok(true)
     }
 
     /// Gives the id, which has no unfinished transaction, to the sender of `request`.
@@ -121,6 +136,10 @@ impl Producer {
             self.entry.committed_by = Some(self.entry.instance);
         }
         self.raise_epoch(request.current);
+        // No request with the new epoch is on its way.
+        self.current_connections = [0; 2];
+        self.late_offsets = LateOffsets::Impossible;
+        self.awaits_offsets = false;
         self.note_init(request);
         let entry = &mut self.entry;
         if entry.instance.epoch > LAST_EPOCH {
@@ -139,9 +158,16 @@ impl Producer {
     pub(super) const fn raise_epoch(&mut self, heir: Option<ProducerIdAndEpoch>) {
         self.entry.instance.epoch = self.entry.instance.epoch.saturating_add(1);
         self.entry.heir = heir;
-        // No request with the new epoch is on its way.
         self.entry.has_aborted = false;
-        self.current_connections = [0; 2];
+    }
+
+    /// The producer has ended its transaction.
+    pub(super) fn note_end(&mut self, outcome: Outcome) {
+        self.awaits_offsets = false;
+        if outcome == Outcome::Abort {
+            self.entry.has_aborted = true;
+            self.late_offsets = LateOffsets::Possible;
+        }
     }
 
     /// Also fences the epochs that the table has lost, any of which may have committed. Returns false if that was done before.
@@ -168,21 +194,17 @@ impl Producer {
         Ok(())
     }
 
-    /// A client may give up a TxnOffsetCommit and abort, so its offsets may arrive first in a later transaction. The client's own then
-    /// come on another connection. Unless they replace all others, they get an error at which clients abort.
-    pub(super) fn add_offsets(
-        &mut self,
-        offsets: BTreeMap<Vec<u8>, Vec<u8>>,
-        connection: u64,
-    ) -> Result<(), ErrorCode> {
-        let may_have_late_offsets = self.entry.has_aborted && self.offsets_connection != Some(connection);
-        if may_have_late_offsets && self.entry.offsets.keys().any(|key| !offsets.contains_key(key)) {
-            return Err(ErrorCode::IllegalGeneration);
+    /// A client may give up a TxnOffsetCommit and abort, so its offsets may arrive first in a later transaction. After an abort, the
+    /// client therefore has to retry its first offsets, unless they follow its other requests on their connection.
+    pub(super) fn refuse_late_offsets(&mut self, connection: u64) -> Result<(), ErrorCode> {
+        let is_in_order = connection == self.current_connections[Channel::Transactions as usize];
+        let is_retry = self.late_offsets == LateOffsets::RefusedOn(connection);
+        if is_in_order || is_retry || self.late_offsets == LateOffsets::Impossible {
+            self.late_offsets = LateOffsets::Impossible;
+            return Ok(());
         }
-        self.offsets_connection = Some(connection);
-        self.entry.offsets.extend(offsets);
-        self.awaits_offsets = false;
-        Ok(())
+        self.late_offsets = LateOffsets::RefusedOn(connection);
+        Err(ErrorCode::CoordinatorLoadInProgress)
     }
 }
 

@@ -84,6 +84,17 @@ impl World {
         self.transactions = Transactions::load(self.entries(), 1, self.now);
     }
 
+    /// A producer whose transaction a former coordinator has aborted at its timeout.
+    fn timed_out(&mut self) -> Caller {
+        let caller = self.init("", "a", None).unwrap();
+        self.begin(&caller, 1).unwrap();
+        self.now.session += Duration::from_millis(TIMEOUT_MS as u64);
+        self.transactions.tick(self.now);
+        self.fail_over();
+        self.finish();
+        caller
+    }
+
     /// Opens transactions until one is refused, and returns their producers.
     fn flood(&mut self, client: &str) -> Vec<Caller> {
         let mut open = Vec::new();
@@ -140,17 +151,107 @@ fn a_late_init_does_not_fence_its_sender() {
 }
 
 #[test]
-fn after_an_abort_offsets_on_a_new_connection_have_to_replace_the_pending_ones() {
+fn after_an_abort_offsets_on_another_connection_need_one_retry() {
     let mut world = World::default();
-    let mut caller = world.init("", "a", None).unwrap();
-    for expected in [Ok(()), Err(ErrorCode::IllegalGeneration.into())] {
-        world.add_offset(&caller, 0).unwrap();
-        caller.connection += 1;
-        assert_eq!(world.add_offset(&caller, 1), expected);
-        assert_eq!(world.add_offset(&caller, 0), Ok(()));
-        assert_eq!(world.add_offset(&caller, 1), Ok(()));
+    let caller = world.init("", "a", None).unwrap();
+    world.add_offset(&caller, 0).unwrap();
+    world.end(&caller, Outcome::Abort);
+    world
+        .transactions
+        .add_group(&caller, "billing", world.now)
+        .unwrap();
+    let answers = [2, 3, 3, 4, 2].map(|connection| {
+        let sender = Caller {
+            connection,
+            ..caller.clone()
+        };
+        world
+            .transactions
+            .add_offsets(&sender, "billing", || Ok(vec![offset(1)]))
+    });
+    let retry = Err(ErrorCode::CoordinatorLoadInProgress.into());
+    assert_eq!(
+        answers,
+        [retry, retry, Ok(()), Ok(()), Err(Refused::StaleConnection)]
+    );
+}
+
+#[test]
+fn after_an_abort_a_transaction_takes_offsets_before_and_after_a_failover() {
+    let mut world = World::default();
+    let caller = world.init("", "a", None).unwrap();
+    world.begin(&caller, 1).unwrap();
+    world.end(&caller, Outcome::Abort);
+    world.add_offset(&caller, 0).unwrap();
+    world.fail_over();
+    world.add_offset(&caller, 1).unwrap();
+    assert_eq!(world.transactions.pending_offsets(&[]).count(), 2);
+}
+
+#[test]
+fn after_a_timeout_a_producer_goes_on_once_it_has_aborted() {
+    for raises_epoch in [false, true] {
+        let mut world = World::default();
+        let mut caller = world.timed_out();
+        assert!(world.begin(&caller, 2).unwrap().is_aborted);
+        assert_eq!(
+            world.transactions.end(&caller, Outcome::Commit),
+            Err(ErrorCode::ProducerFenced.into())
+        );
         world.end(&caller, Outcome::Abort);
+        world.fail_over();
+        world.end(&caller, Outcome::Abort);
+        if raises_epoch {
+            caller = world.init("", "a", Some(caller.instance)).unwrap();
+        }
+        let begin = world.begin(&caller, 1).unwrap();
+        assert!(!begin.is_aborted);
+        assert_eq!(begin.markers.follows_abort, !raises_epoch);
+        world.end(&caller, Outcome::Commit);
     }
+}
+
+#[test]
+fn after_a_timeout_no_late_abort_brings_an_epoch_back() {
+    for is_same_client in [false, true] {
+        let mut world = World::default();
+        let former = world.timed_out();
+        let late = Caller {
+            connection: 0,
+            ..former.clone()
+        };
+        assert_eq!(
+            world.transactions.end(&late, Outcome::Abort),
+            Err(Refused::StaleConnection)
+        );
+        let next = world
+            .init("", "a", is_same_client.then_some(former.instance))
+            .unwrap();
+        for outcome in [Outcome::Abort, Outcome::Commit] {
+            assert_eq!(
+                world.transactions.end(&former, Outcome::Abort),
+                Err(ErrorCode::ProducerFenced.into())
+            );
+            world.begin(&next, 1).unwrap();
+            world.end(&next, outcome);
+        }
+    }
+}
+
+#[test]
+fn a_shard_fences_only_the_epoch_whose_batch_it_cannot_take() {
+    let mut world = World::default();
+    world.init("", "a", None).unwrap();
+    let caller = world.init("", "a", None).unwrap();
+    let producer = world.begin(&caller, 1).unwrap().markers.producer;
+    for (epoch, is_aborted) in [(0, false), (1, true)] {
+        world.transactions.fence_for_shard(producer, ProducerEpoch(epoch));
+        assert_eq!(world.transactions.has_decisions(), is_aborted);
+    }
+    assert_eq!(
+        world.transactions.end(&caller, Outcome::Abort),
+        Err(ErrorCode::ProducerFenced.into())
+    );
 }
 
 #[test]
@@ -216,6 +317,10 @@ fn offsets_are_awaited_after_each_added_group() {
         .add_group(&caller, "billing", world.now)
         .unwrap();
     assert!(world.transactions.awaits_offsets(&caller.id));
+    world.fail_over();
+    assert!(world.transactions.awaits_offsets(&caller.id));
+    world.end(&caller, Outcome::Abort);
+    assert!(!world.transactions.awaits_offsets(&caller.id));
 }
 
 #[test]

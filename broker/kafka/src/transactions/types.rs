@@ -184,6 +184,9 @@ pub struct Begin {
     pub markers: Markers,
     /// Whether they may be sent before the table is synced.
     pub may_precede_sync: bool,
+    /// The transaction has timed out, so the shards get its abort instead. The producer learns of that from its batches. Java's client
+    /// can then abort and go on, but it gives up if AddPartitionsToTxn fences it.
+    pub is_aborted: bool,
 }
 
 /// The markers that end a transaction.
@@ -208,6 +211,8 @@ pub enum Cause {
     Successor,
     /// The coordinator, after `transaction.timeout.ms`.
     Timeout,
+    /// A shard that will never take one of its batches.
+    Shard,
     /// The admin API.
     Administrator,
     /// The decision was loaded from the table.

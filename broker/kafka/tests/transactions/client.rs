@@ -173,6 +173,8 @@ impl Client {
             Err(
                 ErrorCode::NotCoordinator
                 | ErrorCode::NotLeaderOrFollower
+                | ErrorCode::RequestTimedOut
+                | ErrorCode::CoordinatorLoadInProgress
                 | ErrorCode::ConcurrentTransactions,
             ) => {}
             Err(error @ (ErrorCode::ProducerFenced | ErrorCode::UnknownProducerId)) => {

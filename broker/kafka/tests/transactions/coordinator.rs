@@ -11,7 +11,7 @@ use felix_kafka::{
         Refused, Transactions,
     },
 };
-use felix_wire::{Offset, ProducerEpoch, ProducerId};
+use felix_wire::{Offset, Origin, ProducerEpoch, ProducerId};
 
 use super::{
     TRANSACTION_TIMEOUT_MS,
@@ -93,7 +93,13 @@ impl Coordinators {
         leader.store();
         let task = leader.start(Completion::Respond(sender.correlation, response), network);
         if let Some(begin) = begin {
-            task.markers = requests(&begin.markers, Marker::Begin);
+            let marker = if begin.is_aborted {
+                network.count("partition after a timeout");
+                Marker::End(felix_core::Outcome::Abort)
+            } else {
+                Marker::Begin
+            };
+            task.markers = requests(&begin.markers, marker);
             task.may_precede_sync = begin.may_precede_sync;
         }
     }
@@ -113,6 +119,16 @@ impl Coordinators {
         {
             leader.change_table(&[]);
             leader.start(Completion::AbortOrphan(abort), network);
+        }
+    }
+
+    pub(super) fn fence(&mut self, broker: usize, origin: Origin) {
+        if let Some(leader) = &mut self.0.leaders[broker] {
+            leader
+                .state
+                .transactions
+                .fence_for_shard(origin.producer, origin.epoch);
+            leader.store();
         }
     }
 
@@ -189,6 +205,7 @@ impl Leader<Coordinator> {
     fn start_finishing(&mut self, decision: Decision, network: &mut Network) {
         match decision.cause {
             Cause::Timeout => network.count("timeout"),
+            Cause::Shard => network.count("fenced by a shard"),
             Cause::FormerCoordinator => network.count("inherited decision"),
             Cause::Producer | Cause::Successor | Cause::Administrator => {}
         }

@@ -10,6 +10,7 @@ use felix_kafka::{
     ErrorCode,
     transactions::{Caller, Outcome, ProducerIdAndEpoch},
 };
+use felix_wire::Origin;
 use rand::{RngExt, SeedableRng, rngs::SmallRng};
 
 use super::{BROKERS, PARTITIONS, history::Write};
@@ -63,6 +64,8 @@ pub(super) enum Message {
     },
     /// A shard asks whether it has to write this abort.
     Question(MarkerRequest),
+    /// A shard will never take this batch.
+    Fence(Origin),
 }
 
 pub(super) struct Network {

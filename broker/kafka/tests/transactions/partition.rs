@@ -4,8 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 use felix_core::{
-    Delivery, Effect, MUST_ABORT, MUST_RETRY, Marker, MarkerStep, Outcome, Publish, PublisherId, Shard,
-    Source,
+    Delivery, Effect, Marker, MarkerStep, Outcome, Publish, PublisherId, Shard, Source, TransactionRefusal,
 };
 use felix_kafka::{ErrorCode, transactions::ProducerIdAndEpoch};
 use felix_wire::{Batch, BatchBuilder, IncomingBatch, Offset, Origin, ProducerEpoch, Sequence};
@@ -24,7 +23,13 @@ const QUESTION_INTERVAL: u64 = 16;
 #[derive(Default)]
 struct Waiting {
     markers: Vec<MarkerRequest>,
-    batches: BTreeMap<PublisherId, ProducerIdAndEpoch>,
+    batches: BTreeMap<PublisherId, PendingBatch>,
+}
+
+struct PendingBatch {
+    instance: ProducerIdAndEpoch,
+    origin: Origin,
+    published: Publish,
 }
 
 pub(super) struct PartitionLeaders {
@@ -64,12 +69,17 @@ impl PartitionLeaders {
         let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1024).unwrap();
         let batch = batch.in_transaction(sender.caller.connection);
         let publisher = PublisherId(sender.correlation);
-        leader.state.batches.insert(publisher, instance);
         leader
             .shard
             .open_publisher(origin.producer, origin.epoch, request.sequence > 0);
         let published = leader.shard.publish(publisher, batch, NOW, &mut leader.effects);
         assert!(!matches!(published, Publish::Wait(_)), "the ring is too small");
+        let pending = PendingBatch {
+            instance,
+            origin,
+            published,
+        };
+        leader.state.batches.insert(publisher, pending);
         leader.shard.close_publisher(origin.producer, NOW);
         leader.run_effects(network);
     }
@@ -114,17 +124,19 @@ impl Leader<Waiting> {
             if let Effect::Write(batch) = effect {
                 self.unsynced.push(batch);
             } else if let Effect::Ack { publisher, entry } = effect {
-                if entry.is_err_and(|refusal| refusal.detail == MUST_ABORT) {
-                    network.count("doubtful batch");
-                }
-                let instance = self.state.batches.remove(&publisher).unwrap();
-                let response = entry.map(|_| instance).map_err(|refusal| {
-                    if refusal.detail != MUST_RETRY {
-                        return ErrorCode::InvalidTxnState;
+                let batch = self.state.batches.remove(&publisher).unwrap();
+                let response = match (entry, batch.published) {
+                    (Ok(_), _) => Ok(batch.instance),
+                    (Err(_), Publish::Refused(TransactionRefusal::MayBeLate)) => {
+                        network.count("batch to retry");
+                        Err(ErrorCode::RequestTimedOut)
                     }
-                    network.count("batch to retry");
-                    ErrorCode::NotLeaderOrFollower
-                });
+                    (Err(_), Publish::Refused(TransactionRefusal::CannotCommit)) => {
+                        network.send_to_leader(TABLE, &Message::Fence(batch.origin));
+                        Err(ErrorCode::RequestTimedOut)
+                    }
+                    (Err(_), _) => Err(ErrorCode::InvalidTxnState),
+                };
                 network.respond(publisher.0, response);
             }
         }

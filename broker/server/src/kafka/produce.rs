@@ -36,8 +36,8 @@ use crate::{
 use payloads::batch_to_store;
 pub(super) use publisher::Publishers;
 use publisher::{PUBLISHER_BYTES, Publisher, Sent};
+use refusals::BatchError;
 pub(super) use refusals::Refusals;
-use refusals::{FIRST_VERSION_THAT_ABORTS, START_OFFSET_FOR_ABORT, must_abort, must_retry};
 
 /// The bounds of the timeout that a request asks for.
 const TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::from_secs(30);
@@ -53,7 +53,7 @@ const FINALIZE_TIMEOUT: Duration = Duration::from_secs(1);
 pub(super) struct PendingProduce {
     request: Request,
     wants_response: bool,
-    topics: Vec<Topic<(i32, Result<Sent, Refusal>)>>,
+    topics: Vec<Topic<(i32, Result<Sent, BatchError>)>>,
     read_at: Instant,
     deadline: Instant,
     /// A broker that stops waits for the acks.
@@ -88,9 +88,12 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
             };
             let sent = match check_request(client, request.header.version, acks) {
                 Ok(()) => offer.send(&batch).await,
-                Err(refusal) => Err(refusal),
+                Err(refusal) => Err(refusal.into()),
             };
-            partitions.push((batch.index, sent.inspect_err(|refusal| offer.log(refusal))));
+            if let Err(BatchError::Refused(refusal)) = &sent {
+                offer.log(refusal);
+            }
+            partitions.push((batch.index, sent));
             tokio::task::consume_budget().await;
         }
         topics.push(Topic { name, partitions });
@@ -150,7 +153,7 @@ struct Offer<'a> {
 }
 
 impl Offer<'_> {
-    async fn send(self, batch: &ProducePartition) -> Result<Sent, Refusal> {
+    async fn send(self, batch: &ProducePartition) -> Result<Sent, BatchError> {
         let publishers = &self.client.publishers;
         let found = self.find_publisher(batch).await;
         let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal(self.topic, batch))?;
@@ -181,7 +184,7 @@ impl Offer<'_> {
             stored = stored.in_transaction(self.client.peer.connection);
         }
         let bytes = stored.len() as u64;
-        self.wait_for(publisher.publish(stored), Some(bytes)).await
+        Ok(self.wait_for(publisher.publish(stored), Some(bytes)).await?)
     }
 
     /// Converts a batch, and checks the rules of its stream.
@@ -361,7 +364,6 @@ impl PendingProduce {
     ) -> Result<Vec<Bytes>, Closed> {
         let mut topics = Vec::with_capacity(self.topics.len());
         let mut has_refusal = false;
-        let client_aborts = self.request.header.version >= FIRST_VERSION_THAT_ABORTS;
         for Topic {
             name,
             partitions: batches,
@@ -370,15 +372,14 @@ impl PendingProduce {
             let mut partitions = Vec::with_capacity(batches.len());
             for (index, sent) in batches {
                 let (base_offset, log_start_offset) = match sent {
-                    Ok(sent) => match sent.acknowledged(self.deadline).await {
-                        Err(refusal) if refusal == must_abort() && !client_aborts => (Err(must_retry()), -1),
-                        Err(refusal) if refusal == must_abort() => (Err(refusal), START_OFFSET_FOR_ABORT),
-                        outcome => (outcome, sent.log_start_offset()),
-                    },
-                    Err(refusal) => (Err(refusal), -1),
+                    Ok(sent) => {
+                        let outcome = sent.acknowledged(context, self.deadline).await;
+                        (outcome.map_err(BatchError::Refused), sent.log_start_offset())
+                    }
+                    Err(error) => (Err(error), -1),
                 };
                 let base_offset =
-                    base_offset.map_err(|refusal| refusals.explain(refusal, self.read_at, Instant::now()));
+                    base_offset.map_err(|error| refusals.explain(error, self.read_at, Instant::now()));
                 if let Err(refusal) = &base_offset {
                     context.count_error(ApiKey::Produce, refusal.code);
                     has_refusal = true;

@@ -165,6 +165,10 @@ pub(crate) enum KafkaRequest {
     Markers(WriteMarkers),
     /// Asks the coordinator about transactions that are open in shards, by producer and number.
     CheckTransactions(CheckTransactions),
+    /// Has the coordinator abort a transaction that a shard cannot take. Brokers before 0.7.0 do not know it.
+    FenceProducer(FenceProducer),
+    /// Asks the coordinator whether it waits for a producer's TxnOffsetCommit. Brokers before 0.7.0 do not know it.
+    AwaitsOffsets(AwaitsOffsets),
 }
 
 request!(ExportEntries { after: String } -> Vec<(String, String)>, KafkaRequest::Entries);
@@ -176,6 +180,8 @@ request!(RestoreOffsets { restore: Restore, group: String, offsets: Vec<i64> } -
 request!(DeleteOffsets { stream: String, group: String } -> (), KafkaRequest::Delete);
 request!(ListTransactions -> Vec<felix_admin::Transaction>, KafkaRequest::ListTransactions);
 request!(AbortTransaction { id: String, client: String, number: u64 } -> bool, KafkaRequest::AbortTransaction);
+request!(FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
+request!(AwaitsOffsets { id: String, client: String } -> bool, KafkaRequest::AwaitsOffsets);
 request!(
     WriteMarkers { producer: String, kafka_id: i64, epoch: u16, number: u64, follows_abort: bool, kind: MarkerKind, shards: Vec<MarkedShard> }
     -> Vec<MarkerResult>, KafkaRequest::Markers

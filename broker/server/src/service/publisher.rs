@@ -140,7 +140,7 @@ impl ShardPublisher {
         loop {
             let woken = self.shard.publishers().notified();
             match publish(batch, self.context.clock.now()) {
-                Publish::Taken => return added,
+                Publish::Taken | Publish::Refused(_) => return added,
                 // The batch was sent before, and its records were counted then.
                 Publish::Known => return Added::default(),
                 Publish::Wait(waiting) => batch = waiting,

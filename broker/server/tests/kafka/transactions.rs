@@ -176,6 +176,10 @@ async fn a_producer_whose_offsets_do_not_come_is_disconnected_and_can_go_on() {
     let (broker, mut producer, _) = broker_with_producer().await;
     producer.add_group().await.unwrap();
     producer.add().await.unwrap();
+    // After a crash of the coordinator, only the connection of this request would be left.
+    let mut lookup = Transactor::new(Kafka::of(&broker).await, "bank");
+    lookup.coordinator().await.unwrap();
+    assert!(lookup.member.kafka.is_closed().await);
     assert!(producer.member.kafka.is_closed().await);
     reconnect(&broker, &mut producer).await;
     producer.send_offset(1).await.unwrap();
@@ -237,6 +241,7 @@ async fn a_transaction_ends_at_its_timeout() {
         Err(ResponseError::InvalidProducerEpoch)
     );
     assert!(producer.end(COMMIT).await.is_err());
+    assert_eq!(producer.end(ABORT).await, Ok(()));
 }
 
 #[tokio::test]
@@ -274,37 +279,24 @@ async fn a_late_batch_opens_no_transaction_and_is_not_committed_with_the_next() 
     assert_eq!(former.produce(&late).await, Err(ResponseError::InvalidTxnState));
 
     producer.add().await.unwrap();
-    // The shard cannot tell yet that this batch is late.
-    former.produce(&late).await.unwrap();
-    assert_eq!(
-        producer.produce(2..3).await,
-        Err(ResponseError::UnknownProducerId)
-    );
-    // A client of this version would commit in spite of that error.
-    let request = former.produce_request(&producer.batch(3..4));
-    let response = producer.member.kafka.call(&request, 7).await;
-    assert_eq!(
-        response.responses[0].partition_responses[0].error_code,
-        ResponseError::NotLeaderOrFollower.code()
-    );
-    producer.end(ABORT).await.unwrap();
-    producer.init().await.unwrap();
-    producer.write(2..3).await;
+    assert_eq!(former.produce(&late).await, Err(ResponseError::RequestTimedOut));
+    producer.sequence = 1;
+    producer.produce(2..3).await.unwrap();
     producer.end(COMMIT).await.unwrap();
     assert_eq!(read_settled(&mut reader).await, [2]);
 }
 
 #[tokio::test]
-async fn a_batch_with_the_sequence_of_an_aborted_one_is_not_taken_for_stored() {
-    let (_broker, mut producer, _) = broker_with_producer().await;
+async fn a_batch_with_the_sequence_of_an_aborted_one_ends_its_transaction_at_once() {
+    let (_broker, mut producer, mut reader) = broker_with_producer().await;
     producer.write(0..1).await;
     producer.end(ABORT).await.unwrap();
     producer.sequence = 0;
     producer.add().await.unwrap();
-    assert_eq!(
-        producer.produce(1..2).await,
-        Err(ResponseError::NotLeaderOrFollower)
-    );
+    assert_eq!(producer.produce(1..2).await, Err(ResponseError::RequestTimedOut));
+    assert_eq!(producer.end(COMMIT).await, Err(ResponseError::ProducerFenced));
+    reader.produce(&batch(2..3, 8)).await.unwrap();
+    assert_eq!(read_settled(&mut reader).await, [2]);
 }
 
 #[tokio::test]

@@ -5,7 +5,7 @@ use serde_json::json;
 
 use super::{
     client::broker_with,
-    transactor::{ABORT, COMMIT, Transactor},
+    transactor::{ABORT, COMMIT, Transactor, produce_with_retry},
 };
 use crate::support::{STREAM, client_of, next_number, numbered, read_until, until_metric, within};
 
@@ -16,7 +16,9 @@ async fn produce(producer: &mut Transactor, key: &'static str, number: u64, byte
     let mut records = producer.batch(number..number + 1);
     records[0].key = Some(key.into());
     records[0].value = Some(numbered(number, bytes).into());
-    producer.member.kafka.produce(&records).await.is_ok()
+    produce_with_retry(&mut producer.member.kafka, &records)
+        .await
+        .is_ok()
 }
 
 async fn begin_with(producer: &mut Transactor, key: &'static str, number: u64) {

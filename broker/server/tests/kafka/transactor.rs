@@ -1,4 +1,4 @@
-//! A transactional producer that retries nothing.
+//! A transactional producer that retries nothing but a batch, once.
 
 use std::ops::Range;
 
@@ -118,7 +118,7 @@ impl Transactor {
 
     pub(crate) async fn produce(&mut self, numbers: Range<u64>) -> Result<i64, ResponseError> {
         let records = self.batch(numbers);
-        self.member.kafka.produce(&records).await
+        produce_with_retry(&mut self.member.kafka, &records).await
     }
 
     /// Adds its partition, writes these records, and returns the offset of the first.
@@ -174,6 +174,14 @@ impl Transactor {
     pub(crate) async fn end(&mut self, commits: bool) -> Result<(), ResponseError> {
         let request = self.end_request(commits);
         outcome(self.member.call(&request).await.error_code, ())
+    }
+}
+
+/// After an abort, a shard asks for one retry.
+pub(crate) async fn produce_with_retry(kafka: &mut Kafka, records: &[Record]) -> Result<i64, ResponseError> {
+    match kafka.produce(records).await {
+        Err(ResponseError::RequestTimedOut) => kafka.produce(records).await,
+        outcome => outcome,
     }
 }
 

@@ -13,7 +13,7 @@ use super::{
 use crate::{
     kafka::{
         client::{Kafka, LATEST},
-        transactor::{ABORT, COMMIT, Transactor},
+        transactor::{ABORT, COMMIT, Transactor, produce_with_retry},
     },
     support::STREAM,
 };
@@ -56,7 +56,7 @@ async fn at_leader<T: std::fmt::Debug>(
 }
 
 async fn produce(seed: SocketAddr, records: &[Record]) -> i64 {
-    at_leader(seed, async |kafka| kafka.produce(records).await).await
+    at_leader(seed, async |kafka| produce_with_retry(kafka, records).await).await
 }
 
 /// Waits until `read_committed` gets the record at `last`, and returns the numbers up to there.
@@ -82,11 +82,15 @@ async fn an_open_transaction_commits_after_its_leader_and_its_coordinator_were_k
     let seed = cluster.address((first + 1) % 3, KAFKA_PORT);
     let mut producer = Transactor::new(Kafka::connect(seed).await, "bank");
     // The second epoch aborts the transaction of the first.
-    for numbers in [0..1, 1..2] {
+    for numbers in [10..11, 11..12] {
         at_coordinator(seed, &mut producer, Transactor::init).await;
         at_coordinator(seed, &mut producer, Transactor::add).await;
         produce(seed, &producer.batch(numbers)).await;
     }
+    // After its own abort, any batch of the producer could be late.
+    at_coordinator(seed, &mut producer, async |producer| producer.end(ABORT).await).await;
+    at_coordinator(seed, &mut producer, Transactor::add).await;
+    produce(seed, &producer.batch(1..2)).await;
     at_coordinator(seed, &mut producer, async |producer| {
         producer.send_offset(7).await
     })

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use felix_core::{MUST_ABORT, MUST_RETRY, NOT_IN_TRANSACTION, Publish};
+use felix_core::{Publish, TransactionRefusal};
 use felix_kafka::{
     ErrorCode, Producer, RecordBatch, Refusal, messages::produce::ProducePartition, widen_sequence,
 };
@@ -17,11 +17,11 @@ use tokio::time::{self, Instant};
 
 use super::{
     adoption::{Order, PartitionKey, PendingAdoptions},
-    refusals::{behind_refused_batch, must_abort, must_retry},
+    refusals::BatchError,
 };
 use crate::{
     base::{pool::Permit, request_error::RequestError},
-    kafka::{cache::Cache, client::Client},
+    kafka::{cache::Cache, client::Client, context::KafkaContext},
     service::{
         coordinator::shard_producer,
         partition::Partition,
@@ -92,7 +92,7 @@ impl Publishers {
         &self,
         publisher: &Publisher,
         batch: &RecordBatch<'_>,
-    ) -> Result<(), Refusal> {
+    ) -> Result<(), BatchError> {
         let Some(producer) = batch.producer() else {
             return Ok(());
         };
@@ -115,7 +115,7 @@ impl Publishers {
         };
         if !is_earliest && producer.sequence > 0 {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
-            return Err(behind_refused_batch());
+            return Err(BatchError::BehindRefusedBatch);
         }
         let now = publisher.inner.context.clock.now();
         let is_new = expects_first_batch
@@ -158,6 +158,8 @@ pub(super) struct Sent {
     publisher: Arc<Publisher>,
     number: u64,
     added: Added,
+    /// See [`Publish::Refused`].
+    refused: Option<TransactionRefusal>,
 }
 
 impl Publisher {
@@ -222,6 +224,7 @@ impl Publisher {
         };
         charge.bytes = self.charge(batch.len().try_into().unwrap_or(u32::MAX)).await?;
         let mut number = 0;
+        let mut refused = None;
         let publish = |batch, now| {
             let mut acks = self.acks();
             let published = shard.publish(mailbox, batch, now, &mut acks.received);
@@ -233,6 +236,9 @@ impl Publisher {
                 number = acks.sent;
                 acks.sent += 1;
             }
+            if let Publish::Refused(reason) = published {
+                refused = Some(reason);
+            }
             published
         };
         let added = self.inner.offer(batch, publish).await;
@@ -241,6 +247,7 @@ impl Publisher {
             publisher: Arc::clone(self),
             number,
             added,
+            refused,
         })
     }
 
@@ -298,26 +305,26 @@ impl Drop for Charge<'_> {
 
 impl Sent {
     /// Waits for the ack, and returns the offset of the first record.
-    pub(super) async fn acknowledged(&self, deadline: Instant) -> Result<i64, Refusal> {
+    pub(super) async fn acknowledged(
+        &self,
+        context: &KafkaContext,
+        deadline: Instant,
+    ) -> Result<i64, Refusal> {
         let Publisher { partition, inner, .. } = &*self.publisher;
         let entry = time::timeout_at(deadline, self.publisher.ack(self.number)).await;
         let too_late = |_| Refusal::new(ErrorCode::RequestTimedOut, "the log did not answer in time");
         let entry = entry.map_err(too_late)??;
-        inner.count(&entry, self.added);
+        // The retry after an abort is routine, and must not raise an alert.
+        if self.refused != Some(TransactionRefusal::MayBeLate) {
+            inner.count(&entry, self.added);
+        }
         match entry {
             Ok(ack) => Ok(partition.to_kafka(ack.base_offset)),
             Err(refusal) => {
-                let is_fenced = refusal.code == felix_wire::ErrorCode::Fenced;
-                if is_fenced && refusal.detail == MUST_ABORT {
-                    return Err(must_abort());
-                }
-                if is_fenced && refusal.detail == MUST_RETRY {
-                    return Err(must_retry());
-                }
-                if is_fenced && refusal.detail == NOT_IN_TRANSACTION {
-                    let message =
-                        "the batch is not part of an open transaction of its producer in this partition";
-                    return Err(Refusal::new(ErrorCode::InvalidTxnState, message));
+                if refusal.code == felix_wire::ErrorCode::Fenced
+                    && let Some(reason) = self.refused
+                {
+                    return Err(self.refuse_in_transaction(context, reason).await);
                 }
                 // The shard expects sequence 0, as in a new epoch. librdkafka gives up at a gap, but not at this error.
                 if refusal.code == felix_wire::ErrorCode::SequenceGap && refusal.detail == 0 {
@@ -333,6 +340,42 @@ impl Sent {
                     return Err(Refusal::new(ErrorCode::OutOfOrderSequenceNumber, message));
                 }
                 Err(Refusal::new(code, refusal.code.meaning().trim_start()))
+            }
+        }
+    }
+
+    /// Clients differ in what they do after a failed batch, and some commit without it. So the coordinator fences a producer that must
+    /// not commit, and the client learns of that at its retry.
+    async fn refuse_in_transaction(&self, context: &KafkaContext, reason: TransactionRefusal) -> Refusal {
+        // After other errors, franz-go waits for up to 5 s until it may ask for metadata.
+        let retry = ErrorCode::RequestTimedOut;
+        match reason {
+            TransactionRefusal::NotInTransaction => {
+                let message =
+                    "the batch is not part of an open transaction of its producer in this partition";
+                Refusal::new(ErrorCode::InvalidTxnState, message)
+            }
+            TransactionRefusal::MayBeLate => Refusal::new(
+                retry,
+                "the batch may belong to an aborted transaction; send it again",
+            ),
+            TransactionRefusal::CannotCommit => {
+                let ShardPublisher {
+                    producer,
+                    epoch,
+                    stream,
+                    ..
+                } = &self.publisher.inner;
+                let message = format!(
+                    "a transaction cannot commit in stream {}, because its producer has used a sequence number again or the log is damaged; create a new producer",
+                    stream.name()
+                );
+                context.warn("failed transactions", &message);
+                // If this fails, the retry leads here again.
+                Box::pin(context.coordinator.fence_producer(*producer, *epoch))
+                    .await
+                    .ok();
+                Refusal::new(retry, message)
             }
         }
     }

@@ -11,6 +11,19 @@ use tokio::time::Instant;
 /// A request that is read within this time after a refusal may have been sent before the client knew of that.
 pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
 
+/// Why a batch has no ack.
+pub(super) enum BatchError {
+    /// It may only be stored after one that was refused.
+    BehindRefusedBatch,
+    Refused(Refusal),
+}
+
+impl From<Refusal> for BatchError {
+    fn from(refusal: Refusal) -> Self {
+        Self::Refused(refusal)
+    }
+}
+
 /// When a connection last had a refusal that clients retry.
 #[derive(Default)]
 pub(in crate::kafka) struct Refusals(Option<Instant>);
@@ -18,15 +31,18 @@ pub(in crate::kafka) struct Refusals(Option<Instant>);
 impl Refusals {
     /// Takes the refusals of a connection in their order, and returns what the client is told. A real gap in the sequence is reported once
     /// [`IN_FLIGHT`] has passed since the last refusal.
-    pub(super) fn explain(&mut self, refusal: Refusal, read_at: Instant, now: Instant) -> Refusal {
+    pub(super) fn explain(&mut self, error: BatchError, read_at: Instant, now: Instant) -> Refusal {
+        // A batch that only waits behind another one does not renew the time, or the other batch's real error would never be reported.
+        let BatchError::Refused(refusal) = error else {
+            return behind_refused_batch();
+        };
         let retried = [
             ErrorCode::KafkaStorageError,
             ErrorCode::NotLeaderOrFollower,
             ErrorCode::RequestTimedOut,
             ErrorCode::UnknownTopicOrPartition,
         ];
-        // A batch that only waits behind another one does not renew the time, or the other batch's real error would never be reported.
-        if retried.contains(&refusal.code) && refusal != behind_refused_batch() {
+        if retried.contains(&refusal.code) {
             self.0 = Some(now);
         }
         let is_gap =
@@ -38,34 +54,12 @@ impl Refusals {
     }
 }
 
-/// The refusal of a batch that may only be stored after one that was refused.
-pub(super) fn behind_refused_batch() -> Refusal {
+fn behind_refused_batch() -> Refusal {
     Refusal::new(
         ErrorCode::NotLeaderOrFollower,
         "an earlier batch was refused; send that first",
     )
 }
-
-/// The refusal of a batch whose transaction may have a late batch of an aborted one. Only at this error do Java, Kafka Streams,
-/// librdkafka and franz-go all abort, and go on with a new epoch.
-pub(super) fn must_abort() -> Refusal {
-    let message =
-        "the shard cannot tell which batches belong to this transaction; abort it, and begin another";
-    Refusal::new(ErrorCode::UnknownProducerId, message)
-}
-
-/// The refusal of a batch that may be late.
-pub(super) fn must_retry() -> Refusal {
-    let message = "the batch may belong to an aborted transaction; send it again";
-    Refusal::new(ErrorCode::NotLeaderOrFollower, message)
-}
-
-/// The first version of Produce whose clients get [`must_abort`]. Older clients such as aiokafka would commit without the refused batch.
-/// They get [`must_retry`] until their transaction times out.
-pub(super) const FIRST_VERSION_THAT_ABORTS: i16 = 8;
-
-/// The log start offset beside [`must_abort`]. With -1, or with an offset above its last ack, Java would retry instead.
-pub(super) const START_OFFSET_FOR_ABORT: i64 = -2;
 
 #[cfg(test)]
 mod tests {
@@ -77,7 +71,7 @@ mod tests {
         let start = Instant::now();
         let mut explain = |code, second| {
             let now = start + Duration::from_secs(second);
-            refusals.explain(Refusal::new(code, ""), now, now).code
+            refusals.explain(Refusal::new(code, "").into(), now, now).code
         };
         let gap = ErrorCode::OutOfOrderSequenceNumber;
         assert_eq!(explain(ErrorCode::RequestTimedOut, 0), ErrorCode::RequestTimedOut);
@@ -86,7 +80,10 @@ mod tests {
             [ErrorCode::NotLeaderOrFollower, gap]
         );
         let later = start + Duration::from_secs(7);
-        refusals.explain(behind_refused_batch(), later, later);
-        assert_eq!(refusals.explain(Refusal::new(gap, ""), later, later).code, gap);
+        refusals.explain(BatchError::BehindRefusedBatch, later, later);
+        assert_eq!(
+            refusals.explain(Refusal::new(gap, "").into(), later, later).code,
+            gap
+        );
     }
 }

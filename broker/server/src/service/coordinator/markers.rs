@@ -158,7 +158,7 @@ fn report(context: &BrokerContext, decision: &Decision) {
         (Cause::FormerCoordinator, _) => return,
         (Cause::Producer, Outcome::Commit) => "committed",
         (Cause::Producer, Outcome::Abort) => "aborted",
-        (Cause::Successor, _) => "fenced",
+        (Cause::Successor | Cause::Shard, _) => "fenced",
         (Cause::Administrator, _) => "admin",
         (Cause::Timeout, _) => {
             let id = &decision.id.name;

@@ -6,16 +6,21 @@ use felix_kafka::{
     ErrorCode,
     messages::member::Membership,
     transactions::{
-        self, Caller, Init, Markers, Outcome, Partition, ProducerIdAndEpoch, ProducerIds, Refused,
+        self, Begin, Caller, Init, Outcome, Partition, ProducerIdAndEpoch, ProducerIds, Refused,
         TransactionalId,
     },
 };
-use felix_wire::ProducerId;
+use felix_wire::{ProducerEpoch, ProducerId};
 use ring::digest;
 use tokio::time::timeout;
 
-use super::{Coordinator, loaded_groups::Offset};
-use crate::{base::request_error::RequestError, cluster::upgrade_gate::Feature, peers::requests::MarkerKind};
+use super::{Coordinator, home, loaded_groups::Offset, markers::parse_producer};
+use crate::{
+    base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
+    peers::requests::{AwaitsOffsets, FenceProducer, MarkerKind},
+    service::peers::Serve,
+};
 
 /// Timeout for the markers that open a transaction. The client then repeats its request.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);
@@ -90,11 +95,11 @@ impl Coordinator {
             if let Ok(begin) = &passed.outcome
                 && begin.may_precede_sync
             {
-                let markers = begin.markers.clone();
-                return tokio::try_join!(loaded.settle(passed), self.begin(&markers)).map(drop);
+                let begin = begin.clone();
+                return tokio::try_join!(loaded.settle(passed), self.begin(&begin)).map(drop);
             }
             let begin = loaded.settle(passed).await?;
-            self.begin(&begin.markers).await
+            self.begin(&begin).await
         })
         .await
     }
@@ -111,10 +116,26 @@ impl Coordinator {
         .await
     }
 
-    /// Whether no offsets have followed the id's last AddOffsetsToTxn.
-    pub(crate) fn awaits_offsets(&self, id: &TransactionalId) -> Result<bool, ErrorCode> {
-        self.loaded()?
-            .with_transactions(|transactions| transactions.awaits_offsets(id))
+    /// Whether no offsets have followed the id's last AddOffsetsToTxn. Any broker may ask.
+    pub(crate) async fn awaits_offsets(&self, id: TransactionalId) -> Result<bool, RequestError> {
+        let request = AwaitsOffsets {
+            id: id.name,
+            client: id.owner,
+        };
+        self.request(home::leader(&self.context).await?, &request).await
+    }
+
+    /// Aborts the open transaction of a producer whose batch a shard of this broker will never take.
+    pub(crate) async fn fence_producer(
+        &self,
+        producer: ProducerId,
+        epoch: ProducerEpoch,
+    ) -> Result<(), RequestError> {
+        let request = FenceProducer {
+            producer: producer.to_string(),
+            epoch: epoch.0,
+        };
+        self.request(home::leader(&self.context).await?, &request).await
     }
 
     /// Takes a TxnOffsetCommit.
@@ -139,8 +160,35 @@ impl Coordinator {
         .await
     }
 
-    async fn begin(&self, markers: &Markers) -> Result<(), Refused> {
-        let written = timeout(BEGIN_TIMEOUT, self.markers.write(markers, MarkerKind::Begin)).await;
+    async fn begin(&self, begin: &Begin) -> Result<(), Refused> {
+        let kind = if begin.is_aborted {
+            MarkerKind::Abort
+        } else {
+            MarkerKind::Begin
+        };
+        let written = timeout(BEGIN_TIMEOUT, self.markers.write(&begin.markers, kind)).await;
         Ok(written.unwrap_or(Err(transactions::BUSY))?)
+    }
+}
+
+impl Serve<Coordinator> for AwaitsOffsets {
+    async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
+        let id = TransactionalId {
+            owner: self.client.clone(),
+            name: self.id.clone(),
+        };
+        let loaded = coordinator.loaded()?;
+        Ok(loaded.with_transactions(|transactions| transactions.awaits_offsets(&id))?)
+    }
+}
+
+impl Serve<Coordinator> for FenceProducer {
+    async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
+        let producer = parse_producer(&self.producer)?;
+        let loaded = coordinator.loaded()?;
+        loaded.with_transactions(|transactions| {
+            transactions.fence_for_shard(producer, ProducerEpoch(self.epoch))
+        })?;
+        Ok(loaded.sync().await?)
     }
 }
