@@ -1,4 +1,4 @@
-"""Starts Kafka and Felix, and runs the scenarios and franz-go's tests. dev/check/kafka-same starts it in a network namespace."""
+"""Starts Kafka and Felix, and runs scenarios, real clients and franz-go's tests. dev/check/kafka-same starts it."""
 
 import argparse
 import socket
@@ -11,6 +11,7 @@ from string import Template
 from tempfile import TemporaryDirectory
 
 import franz_go
+import real_clients
 from brokers import running, wait_for
 from processes import RunError, output_of, started
 from real_kafka import CLUSTER_ID, Tools
@@ -43,12 +44,13 @@ def main() -> int:
     parser = argparse.ArgumentParser()
     for name in ("java", "jars", "built", "broker", "manual"):
         parser.add_argument(f"--{name}", type=Path, required=True)
+    parser.add_argument("--clients", metavar="PATTERN")
     options = parser.parse_args()
     tools = Tools(options.java, options.jars)
     flags = ["--kafka-plaintext", "--kafka-manage-topics", "--kafka-auto-create-topics"]
     passed = []
     with TemporaryDirectory(prefix="felix-kafka-") as name, running_kafka(tools, Path(name)) as kafka:
-        for count in (1, 3):
+        for count in (1, 3) if options.clients is None else ():
             print(f"Felix with {count} broker(s):", flush=True)
             with running(options.broker, Path(name) / f"felix-{count}", count, flags) as felix:
                 # The scenarios compare offsets, of which a quorum shard takes some for itself.
@@ -61,6 +63,9 @@ def main() -> int:
                     ]
                     passed.append(subprocess.run(scenarios, check=False).returncode == 0)
                 passed += franz_go.run_tests(options.built / "kgo.test", felix.bootstrap(), count)
+        print("Real clients:", flush=True)
+        with running(options.broker, Path(name) / "felix-clients", 1, flags) as felix:
+            passed += real_clients.compare(kafka, felix.address(1), Path(name), options.manual, options.clients or "")
     print(f"{passed.count(True)} passed, {passed.count(False)} failed")
     return 0 if all(passed) else 1
 
