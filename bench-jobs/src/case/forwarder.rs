@@ -205,6 +205,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         owner: None,
         end: Some(from),
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

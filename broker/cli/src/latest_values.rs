@@ -13,6 +13,7 @@ use crate::{
     json_record, output,
     stop::Stop,
     tail::{POLL_INTERVAL, WRITE_BYTES, format, while_output_flows},
+    waits,
 };
 
 /// Default of `--max-bytes` in the plugin's pod, whose 128 MiB several commands share.
@@ -38,7 +39,7 @@ pub(crate) async fn run(
         };
         printer.run(&table, stop).await
     };
-    let ended = while_output_flows(show, stop).await;
+    let ended = waits::noting(Some(client.transaction_waits()), while_output_flows(show, stop)).await;
     client.close().await;
     ended.map_err(|failure| failure.in_stream(&flags.stream))
 }

@@ -28,6 +28,7 @@ mod table;
 mod tail;
 mod typed;
 mod usage;
+mod waits;
 
 use std::process::ExitCode;
 

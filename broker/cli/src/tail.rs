@@ -19,6 +19,7 @@ use crate::{
     input::Input,
     output, relay,
     stop::Stop,
+    waits,
 };
 
 /// Records that have arrived together are written together, up to about this many bytes.
@@ -43,9 +44,10 @@ pub(crate) async fn run(
     stop: &Stop,
 ) -> Result<(), Failure> {
     let client = stop.guard(connection.client(options)).await?;
+    let waits = (!flags.quiet).then(|| client.transaction_waits());
     let in_stream = |failure: Failure| failure.in_stream(&flags.stream);
     if flags.group.is_some() {
-        let ended = group::run(client, flags, options.json, plugin, stop).await;
+        let ended = waits::noting(waits, group::run(client, flags, options.json, plugin, stop)).await;
         return ended.map_err(in_stream);
     }
     let read = async {
@@ -54,7 +56,7 @@ pub(crate) async fn run(
             .await?;
         reader.run(stop).await
     };
-    let ended = while_output_flows(read, stop).await;
+    let ended = waits::noting(waits, while_output_flows(read, stop)).await;
     client.close().await;
     ended.map_err(in_stream)
 }

@@ -14,7 +14,7 @@ use crate::group::GroupBuilder;
 use crate::link::Links;
 use crate::publisher::PublisherBuilder;
 use crate::requester::RequesterBuilder;
-use crate::state::{ClientState, StateChanges};
+use crate::state::{ClientState, StateChanges, TransactionWaits};
 use crate::subscription::SubscribeBuilder;
 use crate::table::TableBuilder;
 use crate::transport::Transport;
@@ -199,6 +199,11 @@ impl Client {
     /// Yields the present [`state`](Self::state), and then each change.
     pub fn state_changes(&self) -> StateChanges {
         StateChanges::new(&self.links)
+    }
+
+    /// Tells which open transactions hold up the readers of this client, for example after a read has timed out.
+    pub fn transaction_waits(&self) -> TransactionWaits {
+        TransactionWaits::new(&self.links)
     }
 
     /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.

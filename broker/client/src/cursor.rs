@@ -28,7 +28,12 @@ pub(crate) struct Cursor {
     /// Whether the reader began at the earliest record, and so accepts a compacted shard's snapshot. The first response
     /// of a broker clears it.
     wants_snapshot: bool,
-    is_for_successor: bool,
+    is_at_very_end: bool,
+    /// See [`Subscribed::cutoff`].
+    cutoff: Offset,
+    /// The end of the shard in the first response, from which last records count. It is 0 in a later incarnation, and after a saved
+    /// position.
+    first_end: Offset,
 }
 
 impl Cursor {
@@ -40,20 +45,22 @@ impl Cursor {
             present: None,
             snapshot: Snapshot::default(),
             wants_snapshot: false,
-            is_for_successor: false,
+            is_at_very_end: false,
+            cutoff: Offset::ZERO,
+            first_end: Offset::ZERO,
         }
     }
 
-    /// A cursor at the very end of the shard, even if the subscription has begun with its last records.
-    pub(crate) fn for_successor() -> Self {
+    /// A cursor at the very end of the shard, which goes back neither for last records nor for transactions.
+    pub(crate) fn at_very_end() -> Self {
         Self {
-            is_for_successor: true,
+            is_at_very_end: true,
             ..Self::new(Start::Latest)
         }
     }
 
-    pub(crate) const fn is_for_successor(&self) -> bool {
-        self.is_for_successor
+    pub(crate) const fn is_at_very_end(&self) -> bool {
+        self.is_at_very_end
     }
 
     /// A cursor that resumes at a saved position.
@@ -68,7 +75,9 @@ impl Cursor {
                 first_horizon: position.first_horizon,
             },
             wants_snapshot: false,
-            is_for_successor: false,
+            is_at_very_end: false,
+            cutoff: position.cutoff,
+            first_end: Offset::ZERO,
         }
     }
 
@@ -97,6 +106,20 @@ impl Cursor {
         })
     }
 
+    /// [`Subscribe::cutoff`] and [`Subscribe::last_below_cutoff`]. `last_records` is 0 unless the subscription yields only that many.
+    pub(crate) fn requested_cutoff(&self, last_records: u64) -> (Offset, u64) {
+        match (self.position(), self.first) {
+            (Some(position), _) if last_records > 0 && position.next < self.first_end => {
+                (self.first_end, last_records)
+            }
+            (Some(position), _) => (position.cutoff, 0),
+            (None, Start::Latest | Start::Time(_)) if !self.is_at_very_end => {
+                (Subscribe::NEW_CUTOFF, last_records)
+            }
+            (None, _) => (Offset::ZERO, 0),
+        }
+    }
+
     /// The position that was reached; `None` before the first response.
     pub(crate) fn position(&self) -> Option<ShardPosition> {
         let incarnation = self.incarnation?;
@@ -107,6 +130,11 @@ impl Cursor {
             next,
             first_horizon: self.first_horizon(),
             horizon: self.later_horizon(),
+            cutoff: if next < self.cutoff {
+                self.cutoff
+            } else {
+                Offset::ZERO
+            },
         })
     }
 
@@ -148,6 +176,12 @@ impl Cursor {
     /// Records that the broker has opened the subscription.
     pub(crate) fn subscribed(&mut self, subscribed: &Subscribed) {
         self.wants_snapshot = false;
+        if self.incarnation.is_none() {
+            self.cutoff = subscribed.cutoff;
+            if self.first == Start::Latest {
+                self.first_end = subscribed.end.unwrap_or_default();
+            }
+        }
         let incarnation = *self.incarnation.get_or_insert(subscribed.incarnation);
         if incarnation == subscribed.incarnation {
             self.present = None;
@@ -183,6 +217,8 @@ impl Cursor {
                 self.next = to;
                 if to.is_none() {
                     self.snapshot = Snapshot::default();
+                    self.cutoff = Offset::ZERO;
+                    self.first_end = Offset::ZERO;
                 }
                 Ok(())
             }
@@ -208,6 +244,7 @@ mod tests {
             owner: None,
             end: None,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         }
     }
 

@@ -2,7 +2,7 @@
 //! It is pure.
 
 use bytes::Bytes;
-use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId, Unpack};
+use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId, Unpack, Waiting};
 
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
@@ -20,6 +20,8 @@ pub(crate) enum Taken {
         /// The offset up to which it stands for the log.
         horizon: Offset,
     },
+    /// An open transaction holds the subscription up, or no longer does.
+    Waiting(Waiting),
     /// The end of the subscription.
     Ended {
         /// The error code.
@@ -98,6 +100,7 @@ impl Inbox {
                     horizon: snapshot.horizon,
                 });
             }
+            Frame::Waiting(waiting) => return Ok(Taken::Waiting(waiting)),
             Frame::Error(error) => {
                 return Ok(Taken::Ended {
                     code: error.code,

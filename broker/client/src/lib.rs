@@ -75,7 +75,7 @@ pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendE
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
-pub use state::{ClientState, Reachability, StateChanges};
+pub use state::{ClientState, Reachability, StateChanges, TransactionWait, TransactionWaits, WaitLog};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 pub use table::{Change, Changes, Table, TableBuilder};
 pub use transport::{ParseTransportError, Transport};

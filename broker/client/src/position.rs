@@ -19,7 +19,7 @@ use crate::error::debug_is_display;
 /// again in the meantime is reported with a gap, and is never mistaken for the old one.
 ///
 /// Its text form has no white space, and is shorter than 64 KiB (54 bytes with one shard), or 100 KiB for a compacted stream.
-/// Later versions can read it.
+/// A start within an open transaction adds up to 21 bytes for each shard. Later versions can read it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Position(Vec<ShardPosition>);
 
@@ -32,6 +32,8 @@ pub(crate) struct ShardPosition {
     pub(crate) first_horizon: Offset,
     /// See [`Subscribe::horizon`](felix_wire::Subscribe::horizon).
     pub(crate) horizon: Offset,
+    /// See [`Subscribe::cutoff`](felix_wire::Subscribe::cutoff). It is 0 once `next` has reached it.
+    pub(crate) cutoff: Offset,
 }
 
 impl ShardPosition {
@@ -41,6 +43,7 @@ impl ShardPosition {
             next,
             first_horizon: Offset::ZERO,
             horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         }
     }
 }
@@ -66,6 +69,12 @@ impl Position {
         self.0.iter().map(|position| position.next.0)
     }
 
+    /// Like [`offsets`](Self::offsets), but without going back for open transactions. Backups find the ends of shards with it.
+    #[doc(hidden)]
+    pub fn cutoffs(&self) -> impl Iterator<Item = u64> {
+        self.0.iter().map(|position| position.next.max(position.cutoff).0)
+    }
+
     /// The position in one shard; `None` for a shard that the stream did not have.
     pub(crate) fn of(&self, shard: usize) -> Option<ShardPosition> {
         self.0.get(shard).copied()
@@ -80,7 +89,7 @@ impl Position {
 
 /// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the
 /// next shard has another incarnation. `~HORIZON` follows the offset of a late joiner that is still in its first snapshot,
-/// and then `+HORIZON` that of a reader in a later snapshot.
+/// and then `+HORIZON` that of a reader in a later snapshot. `@CUTOFF` comes last, while a reader is below its cutoff.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut incarnation = None;
@@ -95,6 +104,9 @@ impl fmt::Display for Position {
             }
             if position.horizon > position.next {
                 write!(f, "+{}", position.horizon)?;
+            }
+            if position.cutoff > position.next {
+                write!(f, "@{}", position.cutoff)?;
             }
         }
         Ok(())
@@ -129,6 +141,7 @@ fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
                 .ok()
                 .filter(|incarnation| *incarnation != Incarnation::default());
             offsets.split(',').map(move |offset| {
+                let (offset, cutoff) = offset.split_once('@').unwrap_or((offset, "0"));
                 let (offset, horizon) = offset.split_once('+').unwrap_or((offset, "0"));
                 let (offset, first_horizon) = offset.split_once('~').unwrap_or((offset, "0"));
                 Some(ShardPosition {
@@ -136,6 +149,7 @@ fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
                     next: Offset(offset.parse().ok()?),
                     first_horizon: Offset(first_horizon.parse().ok()?),
                     horizon: Offset(horizon.parse().ok()?),
+                    cutoff: Offset(cutoff.parse().ok()?),
                 })
             })
         })
@@ -159,7 +173,7 @@ mod tests {
         assert_eq!(one.to_string(), "000000000000000000000000000000ab:17");
         let three = position(&[(1, 0), (1, 5), (2, u64::MAX)]);
         let full = position(&vec![(u128::MAX, u64::MAX); MAX_SHARDS as usize]);
-        let in_snapshot = format!("{one}~40,3+9,4~5+6").parse::<Position>().unwrap();
+        let in_snapshot = format!("{one}~40,3+9,4~5+6@7,8@9").parse::<Position>().unwrap();
         assert_eq!(in_snapshot.of(0).unwrap().first_horizon, Offset(40));
         assert_eq!(in_snapshot.of(1).unwrap().horizon, Offset(9));
         for position in [one, three, full, in_snapshot] {

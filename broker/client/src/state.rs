@@ -4,6 +4,7 @@
 
 mod observer;
 mod shards;
+mod waits;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, Weak};
@@ -13,6 +14,7 @@ use crate::link::Links;
 use crate::lock::lock;
 pub(crate) use observer::Observer;
 pub(crate) use shards::{Reopening, TrackedShard, TrackedShards};
+pub use waits::{TransactionWait, TransactionWaits, WaitLog};
 
 /// How often [`StateChanges::next`] computes the state while it waits.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);
@@ -32,6 +34,9 @@ pub struct ClientState {
     pub reconnects: u64,
     /// The bytes that all publishers hold until they are acknowledged, before compression and with the headers of their batches.
     pub unacknowledged_bytes: u64,
+    /// For each stream, the shards in which a subscription, table or member of this client waits for an open transaction, in ascending
+    /// order. The client is healthy all the same.
+    pub waiting_for_transactions: BTreeMap<String, Vec<u32>>,
 }
 
 impl ClientState {
@@ -43,7 +48,17 @@ impl ClientState {
             let shards = unreachable_shards.entry(tracked.stream.to_string());
             shards.or_default().push(tracked.shard.0);
         }
-        for shards in unreachable_shards.values_mut() {
+        let mut waiting_for_transactions = BTreeMap::<_, Vec<_>>::new();
+        for wait in TransactionWaits::new(links).all() {
+            waiting_for_transactions
+                .entry(wait.stream)
+                .or_default()
+                .push(wait.shard);
+        }
+        for shards in unreachable_shards
+            .values_mut()
+            .chain(waiting_for_transactions.values_mut())
+        {
             shards.sort_unstable();
             shards.dedup();
         }
@@ -53,6 +68,7 @@ impl ClientState {
             round_trip: link.map(|link| link.connection.stats().path.rtt),
             reconnects: links.reconnects(),
             unacknowledged_bytes: links.waiting().unacknowledged_bytes(),
+            waiting_for_transactions,
         }
     }
 
@@ -66,6 +82,7 @@ impl ClientState {
         self.is_connected != former.is_connected
             || self.reconnects != former.reconnects
             || self.unreachable_shards != former.unreachable_shards
+            || self.waiting_for_transactions != former.waiting_for_transactions
     }
 }
 
@@ -99,8 +116,8 @@ impl StateChanges {
         }
     }
 
-    /// The first call returns the present state. Each later one waits until `is_connected`, `unreachable_shards` or `reconnects`
-    /// differs from the last result. Returns `None` once the client is closed. Dropping the future loses nothing.
+    /// The first call returns the present state. Each later one waits until `is_connected`, `unreachable_shards`, `reconnects` or
+    /// `waiting_for_transactions` differs from the last result. Returns `None` once the client is closed. Dropping the future loses nothing.
     ///
     /// States are not queued, so a slow caller gets the newest one. A very short outage may show only in `reconnects`.
     pub async fn next(&mut self) -> Option<ClientState> {

@@ -39,7 +39,7 @@ use reader::{ShardReader, open_together};
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 #[non_exhaustive]
 pub enum Start {
-    /// With the next record that is published.
+    /// With the next record that is published. A transaction that is open by then is delivered whole.
     Latest,
     /// With the oldest record that is retained.
     Earliest,

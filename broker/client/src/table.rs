@@ -7,7 +7,9 @@ mod recovery;
 mod state;
 mod task;
 
+use std::pin::pin;
 use std::sync::{Arc, Mutex, MutexGuard};
+use std::time::Duration;
 
 use bytes::Bytes;
 use tokio::sync::Notify;
@@ -33,6 +35,7 @@ pub struct TableBuilder {
     subscribe: SubscribeBuilder,
     max_bytes: u64,
     max_queued_bytes: u64,
+    open_timeout: Duration,
 }
 
 impl TableBuilder {
@@ -44,6 +47,7 @@ impl TableBuilder {
             },
             max_bytes: DEFAULT_MAX_BYTES,
             max_queued_bytes: DEFAULT_MAX_QUEUED_BYTES,
+            open_timeout: Duration::MAX,
         }
     }
 
@@ -77,13 +81,30 @@ impl TableBuilder {
         self
     }
 
+    /// How long [`open`](Self::open) may take (no limit unless set). It then fails with [`TableError::TimedOut`], which says if an open
+    /// transaction is the reason.
+    #[must_use]
+    pub fn open_timeout(mut self, timeout: Duration) -> Self {
+        self.open_timeout = timeout;
+        self
+    }
+
     /// Reads the stream, and returns when the table has all that was stored before this call. Dropping the future gives up.
     pub async fn open(self) -> Result<Table, TableError> {
         let source = Source {
             subscribe: self.subscribe,
             max_bytes: self.max_bytes,
         };
-        let built = source.build(Phase::Opening).await?;
+        let built = {
+            // The subscription has to outlive the timeout, because it knows the reason.
+            let building = pin!(source.build(Phase::Opening));
+            let SubscribeBuilder { client, stream, .. } = &source.subscribe;
+            let timed = tokio::time::timeout(self.open_timeout, building).await;
+            timed.map_err(|_| TableError::TimedOut {
+                timeout: self.open_timeout,
+                wait: client.transaction_waits().in_stream(stream),
+            })??
+        };
         let mut state = State::new(built.entries, built.gaps, self.max_queued_bytes);
         state.set_warning(built.reading.keys.warning());
         let shared = Arc::new(Shared {

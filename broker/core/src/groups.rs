@@ -41,6 +41,7 @@ mod unconfirmed_gap;
 
 use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
+use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{
@@ -48,6 +49,7 @@ use felix_wire::{
     SubscriptionName,
 };
 
+use crate::transactions::ReaderStart;
 pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
 pub use deliver_at::Scheduling;
@@ -264,6 +266,14 @@ impl Groups {
             .is_some_and(|group| group.members.contains_key(&member))
     }
 
+    /// The offsets for which a group needs a [`CutoffFilter`](crate::CutoffFilter). It gets lower ones only again, as by a redrive.
+    pub fn below_cutoff(&self, name: &SubscriptionName) -> Range<Offset> {
+        self.groups
+            .get(name)
+            .map(|group| group.next..group.cutoff)
+            .unwrap_or_default()
+    }
+
     /// The horizon of the snapshot with which a group has begun; see [`SnapshotCursor::begun_at`](crate::SnapshotCursor::begun_at).
     pub fn first_horizon(&self, name: &SubscriptionName) -> Offset {
         self.groups
@@ -310,11 +320,16 @@ impl Groups {
         &mut self,
         name: &SubscriptionName,
         config: GroupConfig,
-        mut start: Offset,
+        offset: Offset,
         now: Duration,
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
         let is_full = self.groups.len() >= MAX_GROUPS;
+        let wanted = config.start.unwrap_or(Start::Offset(offset));
+        let ReaderStart {
+            from: mut start,
+            mut cutoff,
+        } = context.transactions.reader_start(wanted, offset);
         // A group without a start may be one that the shard has lost, and may have got any record.
         let mut first_horizon = match config.start {
             Some(_) => context.first_horizon(start, self.log_start),
@@ -325,6 +340,7 @@ impl Groups {
             // Either a deletion has not reached this shard, or shard 0 has lost the group. In the second case nothing may be skipped.
             Some(former) => {
                 start = start.min(former.position());
+                cutoff = cutoff.min(former.cutoff.max(former.position()));
                 first_horizon = first_horizon.min(former.first_horizon);
                 former.close(context);
             }
@@ -335,6 +351,7 @@ impl Groups {
         self.tombstones.retain(|deleted| deleted != name);
         let mut group = Group::create(config, start, now, self.clocks);
         group.first_horizon = first_horizon;
+        group.cutoff = cutoff;
         self.groups.insert(name.clone(), group);
         Ok(())
     }
@@ -349,9 +366,11 @@ impl Groups {
         context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
         let wall = self.clocks.wall_at(now);
-        let first_horizon = context.first_horizon(offset, self.log_start);
+        let ReaderStart { from, cutoff } = context.transactions.reader_start(start, offset);
+        let first_horizon = context.first_horizon(from, self.log_start);
         let group = self.advanced(name, now, context)?;
-        group.reset(start, offset, wall, context)?;
+        group.reset(start, from, wall, context)?;
+        group.cutoff = cutoff;
         group.first_horizon = first_horizon;
         Ok(())
     }

@@ -115,6 +115,7 @@ pub use state_size::StateSize;
 pub use table::{MAX_TABLE_BYTES, Table, TableChange, TableFull};
 pub use timestamp_index::TimestampIndex;
 pub use transactions::{
-    CACHED_PAGES, CommittedRead, Isolation, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction,
-    Outcome, Transaction, TransactionRefusal, is_aborted,
+    AwaitedTransaction, CACHED_PAGES, CommittedRead, CutoffFilter, Isolation, Marker, MarkerStep,
+    OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, ReaderStart, Transaction, TransactionRefusal,
+    WaitNotices, is_aborted,
 };

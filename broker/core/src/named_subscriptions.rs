@@ -71,6 +71,8 @@ struct SubscriptionState {
     committed: Offset,
     /// The horizon of the snapshot with which the name has begun at offset 0; otherwise 0.
     first_horizon: Offset,
+    /// See [`NamedSubscriptions::cutoff`].
+    cutoff: Offset,
 }
 
 /// Where a name that is new in a shard begins.
@@ -80,6 +82,8 @@ pub struct NameStart {
     pub offset: Offset,
     /// See [`NamedSubscriptions::first_horizon`].
     pub first_horizon: Offset,
+    /// See [`NamedSubscriptions::cutoff`].
+    pub cutoff: Offset,
 }
 
 impl From<Offset> for NameStart {
@@ -87,6 +91,7 @@ impl From<Offset> for NameStart {
         Self {
             offset,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         }
     }
 }
@@ -138,6 +143,12 @@ impl NamedSubscriptions {
     pub fn first_horizon(&self, name: &SubscriptionName) -> Offset {
         let entry = self.entries.get(name);
         entry.map_or(Offset::ZERO, |entry| entry.state.first_horizon)
+    }
+
+    /// The [cutoff](crate::ReaderStart::cutoff) with which a name has begun.
+    pub fn cutoff(&self, name: &SubscriptionName) -> Offset {
+        let entry = self.entries.get(name);
+        entry.map_or(Offset::ZERO, |entry| entry.state.cutoff)
     }
 
     /// See [`Shard::lower_first_horizons`](crate::Shard::lower_first_horizons).
@@ -205,11 +216,13 @@ impl NamedSubscriptions {
             .map_or(start, |offset| NameStart {
                 offset,
                 first_horizon: self.first_horizon(name),
+                cutoff: self.cutoff(name),
             });
         let state = SubscriptionState {
             claim,
             committed: self.skip_control_batches(start.offset),
             first_horizon: start.first_horizon,
+            cutoff: start.cutoff,
         };
         Ok(self.prepare(name, Some(state), now))
     }

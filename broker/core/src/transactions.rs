@@ -5,8 +5,10 @@
 
 mod aborted;
 mod admission;
+mod cutoff;
 mod read;
 mod stored;
+mod wait_notices;
 
 use alloc::collections::{BTreeMap, VecDeque};
 use alloc::vec::Vec;
@@ -20,8 +22,10 @@ pub use aborted::CACHED_PAGES;
 use aborted::{AbortedIndex, Span, SpanKind};
 use admission::Binding;
 pub use admission::TransactionRefusal;
+pub use cutoff::{CutoffFilter, ReaderStart};
 pub use read::{CommittedRead, Isolation, is_aborted};
 pub(crate) use stored::{MARKER_KEY, PAGE_KEY};
+pub use wait_notices::{AwaitedTransaction, WaitNotices};
 
 /// Bytes of memory for an open transaction: its entries in three trees whose nodes may be half empty.
 pub const OPEN_TRANSACTION_BYTES: u64 = 384;
@@ -175,6 +179,13 @@ impl Transactions {
     pub(crate) fn committed_end(&self) -> Option<Offset> {
         let (_, producer) = self.by_begin.first_key_value()?;
         Some(self.open.get(producer)?.records_end)
+    }
+
+    /// See [`Shard::awaited_transaction`](crate::Shard::awaited_transaction).
+    pub(crate) fn awaited(&self) -> Option<AwaitedTransaction> {
+        let (&begin, producer) = self.by_begin.first_key_value()?;
+        let since = self.open.get(producer)?.since;
+        Some(AwaitedTransaction { begin, since })
     }
 
     pub(crate) fn open_of(&self, producer: ProducerId) -> Option<OpenTransaction> {

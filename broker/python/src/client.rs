@@ -26,7 +26,7 @@ impl Client {
         let builder = client.publisher(stream).linger(duration(linger));
         opening(
             engine,
-            stream,
+            &StreamErrors::new(stream),
             builder.open(),
             StreamErrors::of_publish,
             Publisher::new,
@@ -38,7 +38,7 @@ impl Client {
         let builder = options.apply(client.subscribe(stream))?;
         opening(
             engine,
-            stream,
+            &StreamErrors::of_reader(stream, client),
             builder.open(),
             StreamErrors::of_subscribe,
             Subscription::new,
@@ -48,7 +48,13 @@ impl Client {
     fn table(&self, stream: &str, options: table::Options) -> PyResult<Operation> {
         let (client, engine) = self.0.get()?;
         let builder = options.apply(client.table(stream));
-        opening(engine, stream, builder.open(), StreamErrors::of_table, Table::new)
+        opening(
+            engine,
+            &StreamErrors::of_reader(stream, client),
+            builder.open(),
+            StreamErrors::of_table,
+            Table::new,
+        )
     }
 
     fn member(&self, stream: &str, options: member::Options) -> PyResult<Operation> {
@@ -56,7 +62,7 @@ impl Client {
         let builder = options.builder(client, stream)?;
         opening(
             engine,
-            stream,
+            &StreamErrors::of_reader(stream, client),
             builder.open(),
             StreamErrors::of_subscribe,
             Member::new,
@@ -68,7 +74,7 @@ impl Client {
         let builder = client.requester(stream).timeout(duration(timeout));
         opening(
             engine,
-            stream,
+            &StreamErrors::new(stream),
             builder.open(),
             StreamErrors::of_publish,
             Requester::new,
@@ -104,7 +110,7 @@ impl Client {
 /// The operation that opens something, and wraps it for Python.
 fn opening<T: 'static, E: 'static, Wrapped>(
     engine: &Arc<Engine>,
-    stream: &str,
+    stream: &StreamErrors,
     open: impl Future<Output = Result<T, E>> + Send + 'static,
     raise: fn(&StreamErrors, E) -> PyErr,
     wrap: fn(T, StreamErrors, &Arc<Engine>) -> Wrapped,
@@ -114,8 +120,8 @@ where
 {
     reseed()?;
     let owner = engine.clone();
-    let errors = StreamErrors::new(stream);
-    Ok(Operation::new(engine, async move {
+    let errors = stream.clone();
+    Ok(Operation::reading(engine, stream, async move {
         let opened = open.await.map_err(|error| raise(&errors, error))?;
         Ok(wrap(opened, errors, &owner))
     }))

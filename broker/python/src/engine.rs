@@ -9,7 +9,7 @@ use pyo3::prelude::*;
 use tokio::runtime::{Builder, Handle, Runtime};
 use tracing::{Dispatch, dispatcher};
 
-use crate::errors::{ForkError, WaitTimeoutError};
+use crate::errors::ForkError;
 
 /// A waiting thread checks for signals at this interval, so that Ctrl-C seems to act at once.
 const SLICE: Duration = Duration::from_millis(50);
@@ -41,17 +41,17 @@ impl Engine {
         }))
     }
 
-    /// Waits for a future for at most `timeout` seconds. Other threads and signal handlers run meanwhile.
+    /// Waits for a future for at most `timeout` seconds, and returns `None` after that. Other threads and signal handlers run meanwhile.
     pub(crate) fn wait<T: Send>(
         &self,
         py: Python<'_>,
         timeout: Option<f64>,
         future: impl Future<Output = T> + Send,
-    ) -> PyResult<T> {
+    ) -> PyResult<Option<T>> {
         let mut future = pin!(future);
         // Reacquiring the GIL from a busy thread takes milliseconds, so it is not released if the future is ready.
         if let Some(done) = self.poll(&mut future, Waker::noop()) {
-            return Ok(done);
+            return Ok(Some(done));
         }
         let begun = Instant::now();
         let timeout = timeout.map_or(Duration::MAX, duration);
@@ -59,14 +59,11 @@ impl Engine {
             let slice =
                 || self.block_on(async { tokio::time::timeout(left.min(SLICE), future.as_mut()).await });
             if let Ok(done) = py.detach(slice) {
-                return Ok(done);
+                return Ok(Some(done));
             }
             py.check_signals()?;
         }
-        Err(WaitTimeoutError::new_err(format!(
-            "the timeout of {} s is over",
-            timeout.as_secs_f64()
-        )))
+        Ok(None)
     }
 
     /// Waits without checking for signals. The caller must have released the GIL.

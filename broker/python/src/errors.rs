@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use felix_client::{
     ConnectError, ErrorCode, ErrorKind, GroupError, PublishError, ReplyError, SettleError, SubscribeError,
-    TableError,
+    TableError, TransactionWaits,
 };
 use pyo3::exceptions::PyValueError;
 use pyo3::{PyErr, import_exception};
@@ -28,13 +28,34 @@ pub(crate) fn of_connect(error: ConnectError) -> PyErr {
     of_kind(error.kind(), &error, connect_code(&error))
 }
 
+/// `reader` is what the call has read from, if anything.
+pub(crate) fn of_timeout(seconds: f64, reader: Option<&StreamErrors>) -> PyErr {
+    let wait = reader.and_then(|reader| reader.waits.as_ref()?.in_stream(&reader.stream));
+    let reason = wait.map(|wait| format!(": {wait}")).unwrap_or_default();
+    WaitTimeoutError::new_err(format!("the timeout of {} s is over{reason}", seconds as f32))
+}
+
 /// Makes the exceptions of all that was opened on one stream. They name it, which the client's errors cannot.
 #[derive(Clone)]
-pub(crate) struct StreamErrors(Arc<str>);
+pub(crate) struct StreamErrors {
+    stream: Arc<str>,
+    waits: Option<TransactionWaits>,
+}
 
 impl StreamErrors {
     pub(crate) fn new(stream: &str) -> Self {
-        Self(stream.into())
+        Self {
+            stream: stream.into(),
+            waits: None,
+        }
+    }
+
+    /// For a reader, whose timeouts name the transaction that holds it up.
+    pub(crate) fn of_reader(stream: &str, client: &felix_client::Client) -> Self {
+        Self {
+            stream: stream.into(),
+            waits: Some(client.transaction_waits()),
+        }
     }
 
     pub(crate) fn of_publish(&self, error: PublishError) -> PyErr {
@@ -98,7 +119,7 @@ impl StreamErrors {
     }
 
     fn message(&self, reason: &dyn Display) -> String {
-        format!("stream {:?}: {reason}", self.0)
+        format!("stream {:?}: {reason}", self.stream)
     }
 }
 

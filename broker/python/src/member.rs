@@ -65,7 +65,7 @@ impl Member {
         let member = member.clone();
         let errors = self.1.clone();
         let owner = engine.clone();
-        Ok(Operation::new(engine, async move {
+        Ok(Operation::reading(engine, &self.1, async move {
             match member.next().await.map_err(|error| errors.of_subscribe(error))? {
                 Some(event) => Ok(Event { event, engine: owner }),
                 None => Err(errors.closed(&"the member is stopped, or its client is closed")),

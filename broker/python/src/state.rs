@@ -12,7 +12,9 @@ use crate::errors::ClosedError;
 use crate::operation::Operation;
 
 /// The fields of `felix.ClientState`, in their order.
-pub(crate) type Fields = (bool, BTreeMap<String, Vec<u32>>, Option<f64>, u64, u64);
+pub(crate) type Fields = (bool, Shards, Option<f64>, u64, u64, Shards);
+
+type Shards = BTreeMap<String, Vec<u32>>;
 
 pub(crate) fn fields(state: ClientState) -> Fields {
     (
@@ -21,6 +23,7 @@ pub(crate) fn fields(state: ClientState) -> Fields {
         state.round_trip.map(|time| time.as_secs_f64()),
         state.reconnects,
         state.unacknowledged_bytes,
+        state.waiting_for_transactions,
     )
 }
 

@@ -192,7 +192,7 @@ impl Subscription {
         let (state, engine) = self.0.get()?;
         let state = state.clone();
         let errors = self.1.clone();
-        Ok(Operation::new(engine, async move {
+        Ok(Operation::reading(engine, &self.1, async move {
             state
                 .wait(|state, cx| state.poll_next(cx, until_caught_up, &errors))
                 .await

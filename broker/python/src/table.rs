@@ -63,7 +63,7 @@ impl Table {
         let errors = self.1.clone();
         // Python's receipts do not tell the durability, and the table does not ask for it.
         let reached = Reached::Synced;
-        Ok(Operation::new(engine, async move {
+        Ok(Operation::reading(engine, &self.1, async move {
             let waited = table
                 .wait_for(Receipt {
                     shard,
@@ -137,7 +137,7 @@ impl Changes {
         let (changes, engine) = self.0.get()?;
         let changes = changes.clone();
         let errors = self.1.clone();
-        Ok(Operation::new(engine, async move {
+        Ok(Operation::reading(engine, &self.1, async move {
             let next = changes.next().await.map_err(|error| errors.of_table(error))?;
             next.map(Change)
                 .ok_or_else(|| errors.closed(&"the changes, their table or its client are closed"))

@@ -39,8 +39,8 @@ def when_waiting(action: Callable[[], object]) -> None:
 
 
 class Broker(felix.testing.Broker):
-    def __init__(self, folder: Path) -> None:
-        super().__init__(folder, program=os.environ["BROKER_PROGRAM"])
+    def __init__(self, folder: Path, *flags: str) -> None:
+        super().__init__(folder, program=os.environ["BROKER_PROGRAM"], flags=flags)
 
     @property
     def pid(self) -> int:

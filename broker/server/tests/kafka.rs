@@ -25,6 +25,7 @@ pub(crate) mod sizes;
 mod teams;
 mod topics;
 mod transaction_coordinator;
+mod transaction_readers;
 mod transaction_tools;
 mod transactions;
 mod transactions_in_shards;

@@ -20,6 +20,7 @@ use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welco
 use crate::snapshot::Snapshot;
 use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
 use crate::token::RenewToken;
+use crate::waiting::Waiting;
 
 /// Length of a frame's head in bytes: the kind as `u16` and the body's length as `u32`, little-endian.
 pub const FRAME_HEAD_LEN: usize = 6;
@@ -152,6 +153,8 @@ frame_kinds! {
     Throttled = 0x8016,
     /// [`Snapshot`], broker to subscriber. Older clients skip it.
     Snapshot = 0x8029,
+    /// [`Waiting`], broker to subscriber or member. Older clients skip it.
+    Waiting = 0x802a,
     /// [`Retention`], broker to member. Older clients skip it.
     Retention = 0x804c,
 }
@@ -254,6 +257,8 @@ pub enum Frame {
     Subscribed(Subscribed),
     /// The next deliveries come from the snapshot of a compacted shard.
     Snapshot(Snapshot),
+    /// An open transaction holds the reader up.
+    Waiting(Waiting),
     /// Records.
     Deliver(Deliver),
     /// Records that the subscription will not get.
@@ -337,6 +342,7 @@ impl Frame {
             FrameKind::OpenRequest => Self::OpenRequest(OpenRequest::decode(body)?),
             FrameKind::Reply => Self::Reply(Reply::decode(body)?),
             FrameKind::Snapshot => Self::Snapshot(Snapshot::decode(body)?),
+            FrameKind::Waiting => Self::Waiting(Waiting::decode(body)?),
             FrameKind::Shed => Self::Shed(Shed::decode(body)?),
             FrameKind::Subscribe => Self::Subscribe(Subscribe::decode(body)?),
             FrameKind::Subscribed => Self::Subscribed(Subscribed::decode(body)?),
@@ -391,6 +397,7 @@ impl Frame {
             Self::OpenRequest(_) => FrameKind::OpenRequest,
             Self::Reply(_) => FrameKind::Reply,
             Self::Snapshot(_) => FrameKind::Snapshot,
+            Self::Waiting(_) => FrameKind::Waiting,
             Self::Shed(_) => FrameKind::Shed,
             Self::Subscribe(_) => FrameKind::Subscribe,
             Self::Subscribed(_) => FrameKind::Subscribed,
@@ -445,6 +452,7 @@ impl Frame {
             Self::OpenRequest(frame) => frame.encode(out),
             Self::Reply(frame) => frame.encode(out),
             Self::Snapshot(frame) => frame.encode(out),
+            Self::Waiting(frame) => frame.encode(out),
             Self::Shed(frame) => frame.encode(out),
             Self::Subscribe(frame) => frame.encode(out),
             Self::Subscribed(frame) => frame.encode(out),

@@ -65,6 +65,7 @@ mod snapshot;
 mod sparse;
 mod subscribe;
 mod token;
+mod waiting;
 
 pub use batch::{Batch, IncomingBatch};
 pub use batch_error::BatchError;
@@ -116,3 +117,4 @@ pub use subscribe::{
     Selection, SlowPolicy, Start, Subscribe, Subscribed,
 };
 pub use token::{FEATURE_RENEWAL, RenewToken};
+pub use waiting::Waiting;

@@ -105,11 +105,19 @@ pub struct Subscribe {
     pub last_records: u64,
     /// The number of shards that the reader knows. With 0, no growth concerns it.
     pub shards: u32,
+    /// Below this offset, the reader gets only the records of the transactions that were open there. A new subscription asks for one with
+    /// [`Self::NEW_CUTOFF`], and resumes with [`Subscribed::cutoff`]. Brokers of 0.6.0 and older ignore it.
+    pub cutoff: Offset,
+    /// Unless this is 0, the reader instead gets only this many last records below the cutoff, once their transactions have ended.
+    pub last_below_cutoff: u64,
 }
 
 impl Subscribe {
     /// The first horizon with which a subscriber at offset 0 asks for the snapshot, if it has not been told of one.
     pub const ANY_HORIZON: Offset = Offset(1);
+
+    /// The cutoff with which a new subscription lets the broker choose one.
+    pub const NEW_CUTOFF: Offset = Offset(u64::MAX);
 
     /// A new subscription of all records in any incarnation, with the stream's defaults and no limit of credit.
     #[must_use]
@@ -128,6 +136,8 @@ impl Subscribe {
             takeover_limit: Generation(0),
             last_records: 0,
             shards: 0,
+            cutoff: Offset::ZERO,
+            last_below_cutoff: 0,
         }
     }
 
@@ -165,6 +175,8 @@ impl Subscribe {
             takeover_limit: Generation(fields.trailing(Fields::u64, "takeover limit")?),
             last_records: fields.trailing(Fields::u64, "last records")?,
             shards: fields.trailing(Fields::u32, "shards")?,
+            cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
+            last_below_cutoff: fields.trailing(Fields::u64, "last below cutoff")?,
         };
         if subscribe.last_records > 0 && start != Start::Latest {
             return Err(DecodeError::Value {
@@ -221,6 +233,8 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
+        let has_cutoff = self.cutoff > Offset::ZERO || self.last_below_cutoff > 0;
+        let has_shards = self.shards > 0 || has_cutoff;
         // The frame ends with the last of these numbers that is not 0, unless `shards` follows.
         let numbers = [
             self.first_horizon.0,
@@ -230,7 +244,7 @@ impl Subscribe {
         ];
         let count = numbers
             .iter()
-            .rposition(|number| *number > 0 || self.shards > 0)
+            .rposition(|number| *number > 0 || has_shards)
             .map_or(0, |last| last + 1);
         match &self.filter {
             Some(filter) => filter.encode(out),
@@ -240,8 +254,14 @@ impl Subscribe {
         for number in &numbers[..count] {
             out.put_u64_le(*number);
         }
-        if self.shards > 0 {
+        if has_shards {
             out.put_u32_le(self.shards);
+        }
+        if has_cutoff {
+            out.put_u64_le(self.cutoff.0);
+        }
+        if self.last_below_cutoff > 0 {
+            out.put_u64_le(self.last_below_cutoff);
         }
     }
 }
@@ -264,6 +284,8 @@ pub struct Subscribed {
     /// The subscription's [first horizon](Subscribe::first_horizon), if it begins in a snapshot; otherwise 0. A subscriber that
     /// resumes before it has read a frame needs it to get the snapshot too.
     pub first_horizon: Offset,
+    /// The subscription's [cutoff](Subscribe::cutoff), if it begins below that for the sake of a transaction; otherwise 0.
+    pub cutoff: Offset,
 }
 
 impl Subscribed {
@@ -277,6 +299,7 @@ impl Subscribed {
             owner: Owner::decode_optional(&mut fields)?,
             end: fields.trailing(Fields::optional_u64, "end")?.map(Offset),
             first_horizon: Offset(fields.trailing(Fields::u64, "first horizon")?),
+            cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
         })
     }
 
@@ -285,7 +308,8 @@ impl Subscribed {
         out.put_u64_le(self.from.0);
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
-        let has_horizon = self.first_horizon > Offset::ZERO;
+        let has_cutoff = self.cutoff > Offset::ZERO;
+        let has_horizon = self.first_horizon > Offset::ZERO || has_cutoff;
         let has_end = self.end.is_some() || has_horizon;
         if let Some(owner) = &self.owner {
             owner.encode(out);
@@ -297,6 +321,9 @@ impl Subscribed {
         }
         if has_horizon {
             out.put_u64_le(self.first_horizon.0);
+        }
+        if has_cutoff {
+            out.put_u64_le(self.cutoff.0);
         }
     }
 }

@@ -8,7 +8,7 @@ use felix_wire::{
     MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
     PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention, Routes, Selection, ShardId,
     Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
-    SubscribedNamed, SubscriptionName, Term, Throttled, Welcome, take_frame,
+    SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -45,6 +45,7 @@ pub(crate) fn owner() -> impl Strategy<Value = Owner> {
 fn pacing_frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
         any::<u64>().prop_map(|seconds| Frame::Retention(Retention { seconds })),
+        any::<u64>().prop_map(|open_ms| Frame::Waiting(Waiting { open_ms })),
         any::<u64>().prop_map(|bytes_per_second| Frame::Throttled(Throttled { bytes_per_second })),
         option::of(1..=u64::MAX)
             .prop_map(|bytes_per_second| Frame::RateLimit(RateLimit { bytes_per_second })),
@@ -254,11 +255,18 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             option::of(policy()),
             any::<[u64; 2]>(),
-            any::<[Option<u64>; 5]>()
+            any::<[Option<u64>; 7]>()
         )
             .prop_map(|(stream, shard, start, life, policy, [window, credit], later)| {
-                let [first_horizon, horizon, takeover_limit, last, shards] =
-                    later.map(Option::unwrap_or_default);
+                let [
+                    first_horizon,
+                    horizon,
+                    takeover_limit,
+                    last,
+                    shards,
+                    cutoff,
+                    below,
+                ] = later.map(Option::unwrap_or_default);
                 let shard = ShardId(shard);
                 let incarnation = Incarnation(life);
                 Frame::Subscribe(Subscribe {
@@ -275,6 +283,8 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     takeover_limit: Generation(takeover_limit),
                     last_records: if start == Start::Latest { last } else { 0 },
                     shards: shards as u32,
+                    cutoff: Offset(cutoff),
+                    last_below_cutoff: below,
                 })
             }),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(
@@ -292,6 +302,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     }),
                     end: end.map(Offset),
                     first_horizon: Offset::ZERO,
+                    cutoff: Offset::ZERO,
                 })
             }
         ),
@@ -530,6 +541,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             owner: None,
             end: None,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

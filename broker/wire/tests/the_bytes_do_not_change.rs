@@ -30,6 +30,8 @@ mod growth_frames;
 mod id_frames;
 #[path = "support/frames.rs"]
 mod made;
+#[path = "support/transaction_frames.rs"]
+mod transaction_frames;
 #[path = "support/values.rs"]
 mod values;
 
@@ -123,6 +125,9 @@ const FROZEN: &[(&str, u32)] = &[
     ("grown-metadata", 0x5cdccff4),
     ("open-publish-shards", 0xdfeee232),
     ("subscribe-shards", 0x415129ff),
+    ("subscribe-cutoff", 0x2c8f651d),
+    ("subscribed-cutoff", 0x914094ce),
+    ("waiting", 0xa3f1744e),
 ];
 
 fn folder() -> PathBuf {

@@ -227,7 +227,7 @@ impl Brokers<'_> {
                 "the clients' port and the admin API have different streams of this name; give the addresses of one cluster".to_owned(),
             ));
         }
-        check_count(stream, position.offsets().collect())
+        check_count(stream, position.cutoffs().collect())
     }
 
     /// Completes once the shard is not served. A copy from a broker that has died would otherwise keep the others waiting for its

@@ -10,6 +10,7 @@ use crate::{
     output,
     stop::Stop,
     tail::format,
+    waits,
 };
 
 pub(crate) async fn run(
@@ -33,7 +34,7 @@ pub(crate) async fn run(
         let ended = redrive.run(&mut counts, &mut print_note).await;
         ended.map_err(|error| failure(error, &redrive))
     };
-    let ended = stop.guard(running).await;
+    let ended = waits::noting(Some(redrive.client.transaction_waits()), stop.guard(running)).await;
     redrive.client.close().await;
 
     if ended.is_ok() || counts != Counts::default() {

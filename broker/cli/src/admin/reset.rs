@@ -4,7 +4,9 @@
 //! The two steps are not atomic: a consumer that reconnects between them recreates it at its own start offsets, and the broker then
 //! ignores ours. Therefore the resulting offsets are checked, and both steps are repeated if they are wrong.
 
-use felix_client::{Client, Delivery, ErrorCode, StreamClass, SubscribeBuilder, SubscribeError};
+use felix_client::{
+    Client, Delivery, ErrorCode, StreamClass, SubscribeBuilder, SubscribeError, Subscription,
+};
 use serde_json::json;
 use tokio::time::timeout;
 
@@ -92,7 +94,7 @@ async fn reset(
                 .iter()
                 .zip(lowest.offsets())
                 .any(|(offset, lowest)| *offset < lowest);
-            if !is_too_early && !skips_records(target.clone(), &offsets).await? {
+            if !is_too_early && !skips_records(client, target.clone(), &offsets).await? {
                 return Ok(offsets);
             }
         }
@@ -119,15 +121,10 @@ async fn reset(
 
 /// Whether `target` yields a record below `offsets`. Comparing offsets is not enough: control batches take offsets too, and the
 /// broker advances a named subscription past its own control batches.
-async fn skips_records(target: SubscribeBuilder, offsets: &[u64]) -> Result<bool, Failure> {
+async fn skips_records(client: &Client, target: SubscribeBuilder, offsets: &[u64]) -> Result<bool, Failure> {
     let mut probe = target.open().await?;
     let reading = async {
-        while probe
-            .position()
-            .offsets()
-            .zip(offsets)
-            .any(|(next, offset)| next < *offset)
-        {
+        while is_behind(client, &probe, offsets) {
             let Ok(next) = timeout(POLL_INTERVAL, probe.next()).await else {
                 continue;
             };
@@ -142,6 +139,14 @@ async fn skips_records(target: SubscribeBuilder, offsets: &[u64]) -> Result<bool
     };
     let read = timeout(RESPONSE_TIMEOUT, reading).await;
     read.map_err(|_| Failure::retry("the new offsets could not be checked in time"))?
+}
+
+/// Whether the probe can read anything below `offsets`. A name passes the marker of an open transaction, at which the probe waits.
+fn is_behind(client: &Client, probe: &Subscription, offsets: &[u64]) -> bool {
+    let waits = client.transaction_waits().all();
+    let position = probe.position();
+    let mut shards = (0..).zip(position.offsets().zip(offsets));
+    shards.any(|(shard, (next, offset))| next < *offset && waits.iter().all(|wait| wait.shard != shard))
 }
 
 #[cfg(test)]

@@ -1,10 +1,13 @@
 //! [`TableError`]: why a table could not be opened or has ended, or why its changes have ended.
 
+use std::time::Duration;
+
 use felix_wire::ErrorKind;
 use thiserror::Error;
 
 use super::{ConnectError, SubscribeError};
 use crate::record::Gap;
+use crate::state::TransactionWait;
 
 /// Why a [`Table`](crate::Table) could not be opened or has ended, or why its [`Changes`](crate::Changes) have ended.
 #[derive(Clone, Error)]
@@ -56,6 +59,21 @@ pub enum TableError {
     /// The table or its client was closed, or the runtime on which it was opened has ended.
     #[error("the table or its client is closed")]
     Closed,
+    /// The table was not complete within its [`open_timeout`](crate::TableBuilder::open_timeout).
+    #[error("the table was not complete after {timeout:?}: {}", timeout_reason(.wait.as_ref()))]
+    TimedOut {
+        /// The timeout.
+        timeout: Duration,
+        /// The transaction that has held it up, if any.
+        wait: Option<TransactionWait>,
+    },
+}
+
+fn timeout_reason(wait: Option<&TransactionWait>) -> String {
+    wait.map_or_else(
+        || "check that its brokers run, or raise open_timeout".to_owned(),
+        TransactionWait::to_string,
+    )
 }
 
 impl TableError {
@@ -63,7 +81,7 @@ impl TableError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Subscribe(error) => error.kind(),
-            Self::RepeatedGaps { .. } => ErrorKind::Retry,
+            Self::RepeatedGaps { .. } | Self::TimedOut { .. } => ErrorKind::Retry,
             Self::NotCompacted { .. }
             | Self::TooLarge { .. }
             | Self::ChangesOverflowed { .. }

@@ -27,7 +27,7 @@ use crate::received::ReceivedBatch;
 use crate::record::Gap;
 use crate::reopen::{OpenFailure, ReopenBackoff, present_layout};
 use crate::route::{OpenRoute, Route};
-use crate::state::Reopening;
+use crate::state::{Reopening, TrackedShard};
 
 /// What a member says when it joins. It is the same for every shard and every reconnect.
 pub(super) struct JoinParams {
@@ -131,7 +131,7 @@ impl Session {
             };
             backoff.begin(Instant::now());
             tracked.set_open(&joined.send);
-            let served = self.serve(&mut joined, open_route).await;
+            let served = self.serve(&mut joined, open_route, &tracked).await;
             tracked.set_lost();
             // A leave that meets a change of the leader is repeated, or the next leader would wait for this member.
             if self.shared.update(|state| state.disconnected(self.index())) && joined.is_finished {
@@ -334,7 +334,12 @@ impl Session {
     }
 
     /// Reads and writes frames until the QUIC stream ends. `Ok` means that the shard has a better route.
-    async fn serve(&self, joined: &mut Joined, open_route: OpenRoute) -> Result<(), OpenFailure> {
+    async fn serve(
+        &self,
+        joined: &mut Joined,
+        open_route: OpenRoute,
+        tracked: &TrackedShard,
+    ) -> Result<(), OpenFailure> {
         let mut change = self.route.change(open_route);
         let heartbeat_interval = self.params.settings.heartbeat_interval();
         let writer = FrameWriter::new(&mut joined.send, &joined.begun_replies, heartbeat_interval);
@@ -348,7 +353,7 @@ impl Session {
                 _ = &mut change => return Ok(()),
                 frame = joined.reader.next() => {
                     joined.is_finished = matches!(frame, Err(ReadEnd::Finished));
-                    self.handle(frame?)?;
+                    self.handle(frame?, tracked)?;
                 }
             }
         }
@@ -373,7 +378,7 @@ impl Session {
         clippy::wildcard_enum_match_arm,
         reason = "every other frame ends the QUIC stream"
     )]
-    fn handle(&self, frame: Frame) -> Result<(), OpenFailure> {
+    fn handle(&self, frame: Frame, tracked: &TrackedShard) -> Result<(), OpenFailure> {
         let shared = &self.shared;
         let shard = self.index();
         match frame {
@@ -383,6 +388,7 @@ impl Session {
                 shared.update(|state| state.receive(shard, arrival, now));
             }
             Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
+            Frame::Waiting(waiting) => self.params.links.shards().set_waiting(tracked, waiting),
             Frame::MayPostpone => shared.update(|state| state.set_postponing(shard, Postponing::Allowed)),
             Frame::PostponedLimit => shared.update(|state| state.set_postponing(shard, Postponing::AtLimit)),
             Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),

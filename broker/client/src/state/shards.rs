@@ -1,11 +1,12 @@
-//! Tracks whether each shard of a publisher, subscription or member is open at a broker.
+//! Tracks whether each shard of a publisher, subscription or member is open at a broker, and whether a transaction holds it up.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
 use felix_quic::{SendStream, WeakSendStream};
-use felix_wire::{ShardId, StreamName};
+use felix_wire::{ShardId, StreamName, Waiting};
 
+use super::waits::{TransactionWait, WaitLog};
 use crate::lock::lock;
 
 /// How long a connected client may take to open a shard before that is unreachable. A leader transfer must not fail a health check.
@@ -22,7 +23,10 @@ pub(crate) enum Reopening {
 
 /// All shards that a client uses.
 #[derive(Default)]
-pub(crate) struct TrackedShards(Mutex<Vec<Weak<TrackedShard>>>);
+pub(crate) struct TrackedShards {
+    all: Mutex<Vec<Weak<TrackedShard>>>,
+    wait_log: Mutex<WaitLog>,
+}
 
 impl TrackedShards {
     /// Tracks a shard that is about to be opened, until the result is dropped.
@@ -38,7 +42,7 @@ impl TrackedShards {
             reopening,
             status: Mutex::new(Status::lost(Instant::now())),
         });
-        let mut all = lock(&self.0);
+        let mut all = lock(&self.all);
         if all.len() == all.capacity() {
             all.retain(|other| other.strong_count() > 0);
         }
@@ -46,8 +50,21 @@ impl TrackedShards {
         tracked
     }
 
+    /// Records what the broker has said about a reader's wait for a transaction, and logs a long wait.
+    pub(crate) fn set_waiting(&self, tracked: &TrackedShard, waiting: Waiting) {
+        let now = Instant::now();
+        if let Status::Open { notice, .. } = &mut *lock(&tracked.status) {
+            *notice = (waiting != Waiting::OVER).then_some((waiting, now));
+        }
+        if let Some(wait) = tracked.transaction_wait(now)
+            && lock(&self.wait_log).admit(&wait, now)
+        {
+            tracing::warn!("{wait}");
+        }
+    }
+
     pub(super) fn all(&self) -> Vec<Arc<TrackedShard>> {
-        lock(&self.0).iter().filter_map(Weak::upgrade).collect()
+        lock(&self.all).iter().filter_map(Weak::upgrade).collect()
     }
 }
 
@@ -60,8 +77,15 @@ pub(crate) struct TrackedShard {
 }
 
 enum Status {
-    Open(WeakSendStream),
-    Lost { since: Instant, has_passed_probe: bool },
+    Open {
+        stream: WeakSendStream,
+        /// What the broker has last said of a transaction that the reader waits for, and when.
+        notice: Option<(Waiting, Instant)>,
+    },
+    Lost {
+        since: Instant,
+        has_passed_probe: bool,
+    },
     Unneeded,
 }
 
@@ -80,7 +104,7 @@ impl Status {
                 since,
                 has_passed_probe: false,
             } => !is_connected || now >= *since + GRACE_PERIOD,
-            Self::Open(_) | Self::Lost { .. } => !is_connected,
+            Self::Open { .. } | Self::Lost { .. } => !is_connected,
         }
     }
 }
@@ -88,7 +112,10 @@ impl Status {
 impl TrackedShard {
     /// A broker serves the shard on this QUIC stream.
     pub(crate) fn set_open(&self, stream: &SendStream) {
-        *lock(&self.status) = Status::Open(stream.downgrade());
+        *lock(&self.status) = Status::Open {
+            stream: stream.downgrade(),
+            notice: None,
+        };
     }
 
     /// The shard has to be opened again. Failed attempts do not restart the grace period.
@@ -114,6 +141,21 @@ impl TrackedShard {
         self.current_status(now).is_unreachable(is_connected, now)
     }
 
+    pub(super) fn transaction_wait(&self, now: Instant) -> Option<TransactionWait> {
+        let Status::Open {
+            notice: Some((waiting, told_at)),
+            ..
+        } = *self.current_status(now)
+        else {
+            return None;
+        };
+        Some(TransactionWait {
+            stream: self.stream.to_string(),
+            shard: self.shard.0,
+            open_for: Duration::from_millis(waiting.open_ms) + now.saturating_duration_since(told_at),
+        })
+    }
+
     pub(super) fn needs_probe(&self, now: Instant) -> bool {
         self.reopening == Reopening::WhenRead && matches!(*self.current_status(now), Status::Lost { .. })
     }
@@ -121,7 +163,7 @@ impl TrackedShard {
     /// Asks QUIC, because a subscription that is not read does not notice the end of its stream.
     fn current_status(&self, now: Instant) -> MutexGuard<'_, Status> {
         let mut status = lock(&self.status);
-        if matches!(&*status, Status::Open(stream) if stream.is_stopped()) {
+        if matches!(&*status, Status::Open { stream, .. } if stream.is_stopped()) {
             *status = Status::lost(now);
         }
         status
@@ -148,6 +190,6 @@ mod tests {
         for _ in 0..1000 {
             shards.track(&stream, ShardId(0), Reopening::WhenRead);
         }
-        assert!(lock(&shards.0).len() < 10);
+        assert!(lock(&shards.all).len() < 10);
     }
 }

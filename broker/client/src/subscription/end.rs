@@ -115,6 +115,7 @@ mod tests {
                 owner: None,
                 end: told.map(Offset),
                 first_horizon: Offset::ZERO,
+                cutoff: Offset::ZERO,
             });
         }
         end

@@ -135,17 +135,17 @@ pub(super) async fn open_at_last_records(
     mut searched: BTreeSet<ShardId>,
     unavailable: &mut Option<SubscribeError>,
 ) -> Result<Vec<ShardReader>, SubscribeError> {
-    let without_search = Arc::new(SubscribeParams {
-        last_records: 0,
-        ..SubscribeParams::clone(params)
-    });
     let mut readers = Vec::new();
     // A parent has a lower number than the shards that were added to it.
     for number in filter::shards_to_read(params)?.into_iter().rev() {
         let shard = ShardId(number);
         let is_searched = searched.contains(&shard);
-        let params = if is_searched { params } else { &without_search };
-        let mut reader = ShardReader::new(params.clone(), shard, Cursor::new(Start::Latest));
+        let cursor = if is_searched {
+            Cursor::new(Start::Latest)
+        } else {
+            Cursor::at_very_end()
+        };
+        let mut reader = ShardReader::new(params.clone(), shard, cursor);
         open_together(std::slice::from_mut(&mut reader), false, unavailable).await?;
         if is_searched && reader.position().is_some_and(|start| start.next == Offset::ZERO) {
             searched.extend(params.layout.growths.parent(shard).map(|parent| parent.shard));

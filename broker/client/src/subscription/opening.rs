@@ -83,7 +83,7 @@ impl SubscribeParams {
         }
         let (start, incarnation) = cursor.request();
         // Once a shard has been open, its cursor has an offset, also before the first record.
-        let last_records = if start == Start::Latest && !cursor.is_for_successor() {
+        let last_records = if start == Start::Latest && !cursor.is_at_very_end() {
             self.last_records
         } else {
             0
@@ -91,6 +91,9 @@ impl SubscribeParams {
         if last_records > 0 && link.welcome.features & FEATURE_LAST_RECORDS == 0 {
             return Err(SubscribeError::LastRecordsUnsupported);
         }
+        let is_counted = self.until_end && self.named.is_none();
+        let (cutoff, last_below_cutoff) =
+            cursor.requested_cutoff(if is_counted { self.last_records } else { 0 });
         let mut subscribe = Subscribe {
             stream: self.stream.clone(),
             shard,
@@ -105,6 +108,8 @@ impl SubscribeParams {
             takeover_limit: Generation(0),
             last_records,
             shards: self.layout.shards(),
+            cutoff,
+            last_below_cutoff,
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
-use felix_wire::{ErrorCode, ErrorKind, FrameKind, Offset, ShardId, Subscribed};
+use felix_wire::{ErrorCode, ErrorKind, FrameKind, Offset, ShardId, Subscribed, Waiting};
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
@@ -53,6 +53,8 @@ pub(super) struct ShardReader {
     pub(super) subscribed: Option<Subscribed>,
     pub(super) inbox: Inbox,
     pub(super) tracked: Arc<TrackedShard>,
+    /// Whether the next delivery ends a wait for a transaction. That spares the other deliveries a lock.
+    is_waiting: bool,
     reopen_backoff: ReopenBackoff,
     open_route: Option<OpenRoute>,
     moving: Move,
@@ -78,6 +80,7 @@ impl ShardReader {
             subscribed: None,
             inbox,
             tracked,
+            is_waiting: false,
             reopen_backoff: ReopenBackoff::new(Instant::now()),
             open_route: None,
             moving: Move::None,
@@ -263,9 +266,16 @@ impl ShardReader {
             && let State::Open(halves) = &mut self.state
         {
             halves.credit.take(body_len, self.inbox.plain_len());
+            if self.is_waiting {
+                self.set_waiting(Waiting::OVER);
+            }
         }
         match taken? {
             Taken::Delivery => Ok(()),
+            Taken::Waiting(waiting) => {
+                self.set_waiting(waiting);
+                Ok(())
+            }
             Taken::Snapshot { horizon } => {
                 let next = self.cursor.position().map(|position| position.next);
                 self.end.raise(horizon, next.unwrap_or_default());
@@ -276,6 +286,11 @@ impl ShardReader {
             }
             Taken::Ended { code, message } => self.refused(code, message),
         }
+    }
+
+    fn set_waiting(&mut self, waiting: Waiting) {
+        self.is_waiting = waiting != Waiting::OVER;
+        self.params.links.shards().set_waiting(&self.tracked, waiting);
     }
 
     /// Handles the end of the QUIC stream without an error frame. A reset may carry an error code.

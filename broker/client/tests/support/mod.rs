@@ -734,6 +734,7 @@ async fn subscriber(
         owner: world.lock().unwrap().cluster.owner(subscribe.shard),
         end,
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
     })
     .encode(&mut out);
     if world.lock().unwrap().withholds_deliveries {

@@ -57,6 +57,10 @@ impl Group {
 
     /// The batch or gap that covers `offset`, which dispatch has not skipped. `None` if it has to be read from the log.
     pub(super) fn fetch(&mut self, offset: Offset, context: &mut Context<'_>) -> Option<Delivery> {
+        // Only a member's task can apply the cutoff, because that may need the log.
+        if (self.next.max(context.deleted_below)..self.cutoff).contains(&offset) {
+            self.records.find(offset)?;
+        }
         // Below this limit the group must not read the ring, which has the full history. It would miss its gap there, or get values
         // that its first snapshot lacks.
         if offset >= self.first_horizon.max(context.expired_below()) {

@@ -78,6 +78,8 @@ pub(crate) struct Group {
     pub(super) begins_at: Option<Nanos>,
     /// The horizon of the snapshot with which the group has begun at offset 0; otherwise 0.
     pub(super) first_horizon: Offset,
+    /// The [cutoff](crate::ReaderStart::cutoff) with which the group has begun.
+    pub(super) cutoff: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
     pub(super) last_holder: Option<MemberId>,
     pub(super) ancestor_wait: AncestorWait,
@@ -141,6 +143,7 @@ impl Group {
             storage: Storage::default(),
             begins_at: None,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
             last_holder: None,
             ancestor_wait: AncestorWait::NotBegun,
             former_next: Offset::ZERO,

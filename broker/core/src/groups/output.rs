@@ -6,6 +6,8 @@ use core::time::Duration;
 
 use felix_wire::{Assignment, Batch, Cutter, Frame, Gap, GroupStatus, JobBatch, Jobs, Offset};
 
+use crate::transactions::AwaitedTransaction;
+
 /// Records of one batch that were dispatched to a member, and are not cut out of it yet.
 #[derive(Clone, Debug)]
 pub(super) struct Dispatched {
@@ -66,6 +68,8 @@ pub struct MemberOutput {
     pub is_drained: bool,
     /// The group has as many postponed records as it may. The member has to learn of a change before it gets the frames.
     pub is_at_postponed_limit: bool,
+    /// The transaction that keeps the group from getting new records.
+    pub awaited: Option<AwaitedTransaction>,
     pub(super) backlog: u32,
     pub(super) now: Duration,
     pub(super) assignment: Option<Assignment>,

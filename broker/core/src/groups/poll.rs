@@ -38,6 +38,10 @@ impl Group {
         }
         self.dispatch(context);
         output.is_at_postponed_limit = self.at_limit.is_some();
+        output.awaited = context
+            .transactions
+            .awaited()
+            .filter(|awaited| awaited.begin <= self.next);
         self.take_outbox(consumer, &mut output)?;
         self.add_status(consumer, &mut output, context);
         output.read_from = if output.is_empty() {

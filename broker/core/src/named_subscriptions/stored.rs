@@ -18,25 +18,32 @@ const DELETED: SubscriptionState = SubscriptionState {
     },
     committed: Offset::ZERO,
     first_horizon: Offset::ZERO,
+    cutoff: Offset::ZERO,
 };
 
 /// The entries that store a state. If the first horizon lies above the committed offset, it gets an entry without a generation,
 /// before the name's own. Release 0.4.0 reads that entry as a state, and replaces it with the next one.
+///
+/// A cutoff gets such an entry before that one, so releases 0.5.0 and 0.6.0 replace it with the first horizon.
 fn entries_of(state: SubscriptionState) -> impl Iterator<Item = SubscriptionState> {
-    let first_horizon = SubscriptionState {
-        committed: state.first_horizon,
-        ..DELETED
-    };
-    let counts = state.first_horizon > state.committed;
-    counts.then_some(first_horizon).into_iter().chain([state])
+    let has_cutoff = state.cutoff > state.committed;
+    let has_horizon = has_cutoff || state.first_horizon > state.committed;
+    let offsets = [
+        has_cutoff.then_some(state.cutoff),
+        // An entry with 0 would delete the name. A horizon of 1 covers at most the marker at which the name begins.
+        has_horizon.then_some(state.first_horizon.max(Offset(1))),
+    ];
+    let entry = |committed| SubscriptionState { committed, ..DELETED };
+    offsets.into_iter().flatten().map(entry).chain([state])
 }
 
-/// Reverses [`entries_of`]: takes the next entry, or the next two. `take_rest` takes what follows the state in each.
+/// Reverses [`entries_of`]: takes the entries of the next name. `take_rest` takes what follows the state in each.
 fn take_state<T>(
     rest: &mut &[u8],
     take_rest: impl Fn(&mut &[u8]) -> Option<T>,
 ) -> Option<(SubscriptionName, SubscriptionState, T)> {
     let mut first_horizon = Offset::ZERO;
+    let mut cutoff = Offset::ZERO;
     loop {
         let (name, state) = take_name(rest)?;
         let more = take_rest(rest)?;
@@ -45,11 +52,13 @@ fn take_state<T>(
                 name,
                 SubscriptionState {
                     first_horizon,
+                    cutoff,
                     ..state
                 },
                 more,
             ));
         }
+        cutoff = first_horizon;
         first_horizon = state.committed;
     }
 }
@@ -79,6 +88,7 @@ pub(crate) fn restored<'a>(
         claim,
         committed,
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
     };
     let changes = names.map(|(name, committed)| (name, Some(state(committed))));
     (KEY, encode_changes(changes))
@@ -159,6 +169,7 @@ fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, SubscriptionState)> 
         claim,
         committed: Offset(take_u64(rest)?),
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
     };
     Some((name, state))
 }
@@ -170,6 +181,16 @@ fn take_u64(rest: &mut &[u8]) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_cutoff_has_an_entry_before_that_of_the_first_horizon() {
+        let entry = |numbers: [u64; 3]| [&[1, b'a'][..], &numbers.map(u64::to_le_bytes).concat()].concat();
+        let bytes = [entry([0, 0, 300]), entry([0, 0, 1]), entry([5, 6, 7])].concat();
+        let (name, mut state, ()) = take_state(&mut &bytes[..], |_| Some(())).unwrap();
+        assert_eq!((state.cutoff, state.committed), (Offset(300), Offset(7)));
+        state.first_horizon = Offset::ZERO;
+        assert_eq!(encode_changes([(&name, Some(state))].into_iter()), bytes);
+    }
 
     #[test]
     fn a_first_horizon_has_an_entry_before_that_of_its_name() {

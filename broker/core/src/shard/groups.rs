@@ -63,7 +63,7 @@ impl GroupAccess<'_> {
     }
 
     /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or
-    /// a higher one.
+    /// a higher one. Like a reset, it goes back to the [beginning of transactions](Shard::reader_start).
     pub fn create(
         &mut self,
         name: &SubscriptionName,

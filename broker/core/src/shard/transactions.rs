@@ -2,13 +2,14 @@
 
 use alloc::vec::Vec;
 
-use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Offset, ProducerId, Reached};
+use felix_wire::{Batch, ErrorCode, IncomingBatch, Nanos, Offset, ProducerId, Reached, Start};
 
 use super::{Publish, Shard};
 use crate::control::ControlState;
 use crate::effect::{Effect, PublisherId};
 use crate::transactions::{
-    CommittedRead, LogEnd, Marker, MarkerStep, OpenTransaction, Transaction, TransactionRefusal,
+    AwaitedTransaction, CommittedRead, LogEnd, Marker, MarkerStep, OpenTransaction, ReaderStart, Transaction,
+    TransactionRefusal,
 };
 
 impl Shard {
@@ -59,6 +60,21 @@ impl Shard {
     /// the tail.
     pub fn stable_offset(&self) -> Offset {
         self.control.transactions.stable_offset(self.tail())
+    }
+
+    /// The transaction at the stable offset.
+    pub fn awaited_transaction(&self) -> Option<AwaitedTransaction> {
+        self.control.transactions.awaited()
+    }
+
+    /// Where a new reader begins whose `start` lies at `offset`, so that it gets whole transactions.
+    pub fn reader_start(&self, start: Start, offset: Offset) -> ReaderStart {
+        self.control.transactions.reader_start(start, offset)
+    }
+
+    /// The highest offset that lies within no known transaction. It is the latest start for a reader that cannot keep a cutoff.
+    pub fn last_boundary(&self) -> Offset {
+        self.control.transactions.last_boundary(self.tail())
     }
 
     /// The stable offset, less the control batches just before it (Kafka's last stable offset).

@@ -22,9 +22,14 @@ pub enum Isolation {
     Uncommitted,
 }
 
-/// Whether this batch of a delivery stands for aborted records.
+/// Whether this batch of a delivery stands for aborted records, or for those that a cutoff hides.
 pub fn is_aborted(batch: &Batch) -> bool {
     batch.control_key() == Some(HIDDEN_KEY)
+}
+
+pub(super) fn hidden_batch() -> Batch {
+    let hidden = IncomingBatch::control(Nanos(0), HIDDEN_KEY, &[]).expect("the record is small");
+    hidden.stamp(&Stamp::default())
 }
 
 /// Batches from the log on their way to a reader of committed records. The caller reads each [wanted page](Self::wanted_page) from the
@@ -136,10 +141,7 @@ fn hide(span: &Span, deliveries: &mut [Delivery]) {
             _ if header.control => {}
             SpanKind::Aborted(producer) | SpanKind::Unknown(producer)
                 if producer != header.origin.producer => {}
-            SpanKind::Aborted(_) => {
-                let hidden = IncomingBatch::control(Nanos(0), HIDDEN_KEY, &[]).expect("the record is small");
-                *batch = hidden.stamp(&Stamp::default());
-            }
+            SpanKind::Aborted(_) => *batch = hidden_batch(),
             SpanKind::Unknown(_) | SpanKind::Page { .. } => {
                 *delivery = Delivery::Gap(Gap {
                     from: *from,

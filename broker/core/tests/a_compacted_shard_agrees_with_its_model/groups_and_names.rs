@@ -362,6 +362,7 @@ fn first_horizons_survive_a_crash_and_fall_with_a_damaged_part() {
     // Only the start of a new name counts.
     for first_horizon in [horizon, Offset(99)] {
         let start = NameStart {
+            cutoff: Offset::ZERO,
             offset: Offset::ZERO,
             first_horizon,
         };

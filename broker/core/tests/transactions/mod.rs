@@ -5,3 +5,4 @@ mod damage_is_a_gap;
 mod late_requests_are_refused;
 pub(crate) mod leader;
 mod readers_agree_with_their_model;
+mod readers_begin_with_whole_transactions;

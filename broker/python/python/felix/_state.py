@@ -1,6 +1,6 @@
 """The state of a client, and its changes."""
 
-from dataclasses import dataclass
+from dataclasses import dataclass, field
 
 from . import _arguments as check
 from . import _native
@@ -22,6 +22,8 @@ class ClientState:
     """How often the client has lost the connection to its address, and has connected again."""
     unacknowledged_bytes: int
     """What all publishers hold until it is acknowledged, before compression and with the headers of their batches."""
+    waiting_for_transactions: dict[str, list[int]] = field(default_factory=dict)
+    """For each stream, the shards in which a reader of the client waits for an open transaction. The client stays healthy."""
 
     @property
     def is_healthy(self) -> bool:
@@ -32,7 +34,8 @@ class ClientState:
 class StateChanges:
     """Yields a client's present state, and then each change, until the client is closed.
 
-    Only `is_connected`, `unreachable_shards` and `reconnects` count as changes. A slow reader gets the newest state.
+    Only `is_connected`, `unreachable_shards`, `reconnects` and `waiting_for_transactions` count as changes.
+    A slow reader gets the newest state.
     """
 
     def __init__(self, native: _native.StateChanges) -> None:

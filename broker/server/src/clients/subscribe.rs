@@ -7,6 +7,7 @@ mod blocking;
 mod filtered;
 mod unpacking;
 mod unreported;
+mod waiting;
 mod write;
 
 use std::{
@@ -50,7 +51,7 @@ use crate::{
         cursor::{Cursor, ReadCredit},
         disasters::may_be_backup_of_0_4,
         filter::Filter,
-        last_records,
+        last_records::{self, Recount},
         named::{self, Named},
     },
 };
@@ -215,6 +216,7 @@ async fn open<'a>(
         context.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
+    let former_tail = shard.tail()?;
     let searched_end = find_last_records(context, shard, &mut request, send).await?;
     let (mut cursor, started) = Cursor::open(context, &stream, shard, &request, named.as_deref_mut()).await?;
     if let Some(cursor) = cursor.in_log() {
@@ -228,7 +230,16 @@ async fn open<'a>(
     }
     let filter = open_filter(context, shard, &cursor, started.from, &request, caller.features)?;
     let counters = stream.counters().of_lane(caller.connection.lane.index);
-    let end = searched_end.unwrap_or(shard.tail()?);
+    let end = match searched_end {
+        Some(searched) => searched.max(former_tail),
+        // Like any subscription that begins with the next record, it has nothing to catch up with.
+        None if started.cutoff > started.from && started.cutoff >= former_tail => started.from,
+        None => shard.tail()?,
+    };
+    let credit = (request.credit > 0).then_some(request.credit);
+    // A name has committed its start, so it leaves out nothing.
+    let recount =
+        Recount::of(request, shard, searched_end.unwrap_or(started.from)..end).filter(|_| named.is_none());
     let subscribed = Subscribed {
         incarnation: shard.incarnation,
         from: started.from,
@@ -237,6 +248,7 @@ async fn open<'a>(
         owner: context.as_owner(),
         end: Some(end),
         first_horizon: started.first_horizon,
+        cutoff: started.cutoff,
     };
     let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
@@ -255,12 +267,13 @@ async fn open<'a>(
         features: caller.features,
         progress: Progress::new(shard, started.from),
         taken: Arc::default(),
-        credit: (request.credit > 0).then_some(request.credit),
+        credit,
         sent: 0,
         unreported: None,
         aborts: named.map(|named| Box::new(aborted::TrailingAborts::new(named.name.clone()))),
+        recount: recount.map(Box::new),
         writing: false,
-        has_caught_up: started.from >= end,
+        has_caught_up: started.from >= end.max(started.cutoff),
     };
     Ok((subscription, Box::new(response)))
 }
@@ -304,6 +317,8 @@ struct Subscription<'a> {
     unreported: Option<Box<Unreported>>,
     /// Only with a name.
     aborts: Option<Box<aborted::TrailingAborts>>,
+    /// Nothing is delivered before it is done.
+    recount: Option<Box<Recount>>,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,
     /// It has once reached the end of the shard. Until then, the age of its records says nothing about latency.
@@ -336,6 +351,7 @@ impl Subscription<'_> {
         let draining = self.context.stopping.reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
+        let mut wait = None;
         loop {
             let frame = reader.small_control(MAX_REQUEST_BYTES);
             tokio::pin!(frame);
@@ -354,6 +370,9 @@ impl Subscription<'_> {
                 if drains && !self.cursor.would_lose_records() {
                     return Err(RequestError::stopping());
                 }
+                if wait.is_some() || self.cursor.has_met_transaction() {
+                    Box::pin(self.report_wait(&mut wait, send)).await?;
+                }
                 let mut overdue = self.watch_reports();
                 // Credit that has arrived counts, however late it is read.
                 let next_frame = poll_fn(|cx| match (frame.as_mut().poll(cx), &mut overdue) {
@@ -364,6 +383,7 @@ impl Subscription<'_> {
                 });
                 tokio::select! {
                     () = self.changed(woken) => {}
+                    () = waiting::notice_due(&mut wait) => {}
                     frame = next_frame => break frame?,
                     // The last records and the broker's shutdown may come at the same time. The records are sent first.
                     () = &mut draining, if !drains => {
@@ -402,6 +422,9 @@ impl Subscription<'_> {
         let credit = self.credit_left();
         if credit == 0 {
             self.shard.check_served()?;
+            return Ok(false);
+        }
+        if self.recount.is_some() && !Box::pin(self.try_recount()).await? {
             return Ok(false);
         }
         let most = if self.context.memory.is_full() {

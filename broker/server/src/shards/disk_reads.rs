@@ -4,7 +4,7 @@
 
 use std::{io, sync::Arc};
 
-use felix_core::SnapshotCursor;
+use felix_core::{CutoffFilter, SnapshotCursor};
 use felix_log::{Read, Reader, ShardLog};
 use felix_wire::{Batch, Offset};
 use tokio::{
@@ -34,6 +34,8 @@ pub(crate) struct ReadState {
     pub(crate) reader: Reader,
     /// It has no effect unless the stream is compacted.
     pub(crate) snapshots: SnapshotCursor,
+    /// Only for a reader that has begun within a transaction.
+    pub(crate) cutoff: Option<Box<CutoffFilter>>,
 }
 
 impl ReadState {
@@ -41,6 +43,7 @@ impl ReadState {
         Self {
             reader: Reader::new(Arc::clone(log)),
             snapshots,
+            cutoff: None,
         }
     }
 }

@@ -44,6 +44,8 @@ pub(crate) struct CursorStart {
     pub(crate) window: u64,
     /// The horizon of the snapshot with which the subscription begins; 0 if it begins otherwise.
     pub(crate) first_horizon: Offset,
+    /// See [`Subscribed::cutoff`](felix_wire::Subscribed::cutoff).
+    pub(crate) cutoff: Offset,
 }
 
 /// Maximum bytes of batches for one poll. A poll returns at least one batch, even if that is larger.
@@ -80,6 +82,7 @@ impl<'a> Cursor<'a> {
             policy: None,
             window: 0,
             first_horizon: cursor.first_horizon(),
+            cutoff: cursor.cutoff(),
         };
         let kind = Kind::Log(Box::new(cursor));
         Ok((Self { shard, kind }, started))
@@ -103,6 +106,7 @@ impl<'a> Cursor<'a> {
             policy: Some(policy),
             window,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         };
         let kind = Kind::Ring(Arc::new(attached), policy);
         Ok((Self { shard, kind }, started))
@@ -173,6 +177,11 @@ impl<'a> Cursor<'a> {
         } else {
             None
         }
+    }
+
+    /// Whether a transaction was open at the last poll.
+    pub(crate) fn has_met_transaction(&self) -> bool {
+        matches!(&self.kind, Kind::Log(cursor) if cursor.has_met_transaction)
     }
 
     /// Whether it has undelivered records that exist only in memory, and would be lost if the process ended.

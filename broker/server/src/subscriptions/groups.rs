@@ -182,6 +182,8 @@ async fn create(
                 .unwrap_or(Start::Offset(Offset::ZERO)),
         },
         incarnation: Incarnation(0),
+        // The group finds its cutoff itself.
+        cutoff: Offset::ZERO,
         policy: config
             .window
             .map_or(request.subscribe.policy, |(policy, _)| Some(policy)),
@@ -310,6 +312,7 @@ pub(crate) async fn read_log(
     let mut cursor = LogCursor::at(context, membership.shard, state, from);
     let mut deliveries = Vec::new();
     cursor.look_up_restore(request);
+    cursor.set_cutoff(membership.below_cutoff());
     cursor.set_older_than_restore(|| membership.is_restored());
     let _source = cursor.poll(credit, &mut deliveries).await?;
     membership.keep_reader(cursor.into_state());

@@ -23,24 +23,15 @@ const CREDIT: ReadCredit = ReadCredit {
 /// the whole log. The other batches do not count, because the subscriber has asked for them.
 const MAX_SKIPPED_BYTES: u64 = 256 << 20;
 
-/// Sets the start of `request` to the first of its last records. Returns the end of the shard from which they were counted.
+/// Sets the start of `request` to the first of its last records before the stable offset. Returns the offset from which it has counted.
 pub(crate) async fn set_start(
     context: &BrokerContext,
     shard: &ShardHandle,
     request: &mut Subscribe,
 ) -> Result<Offset, RequestError> {
-    // Search and subscription both prefer the snapshot to the full history, as a reader from the earliest record does.
-    let first_horizon = shard
-        .snapshot()?
-        .map_or(Offset::ZERO, |snapshot| snapshot.horizon());
+    let mut reader = SearchReader::new(context, shard, request, request.last_records)?;
+    let first_horizon = reader.first_horizon;
     let end = shard.stable_offset()?;
-    let mut reader = SearchReader {
-        context,
-        shard,
-        request,
-        first_horizon,
-        skipped_bytes: 0,
-    };
     let offsets = shard.status().offsets.start..shard.committed_end().min(end);
     request.start = reader.find(offsets).await?;
     request.first_horizon = first_horizon;
@@ -51,17 +42,76 @@ pub(crate) async fn set_start(
     Ok(end)
 }
 
+/// A second search, for a subscription that stops at an end beyond the stable offset. Which records are the last ones before that end is
+/// known only when the transactions there have ended.
+pub(crate) struct Recount {
+    request: Box<Subscribe>,
+    end: Offset,
+}
+
+impl Recount {
+    /// `uncounted` reaches from where [`set_start`] has counted, if it was called, to the end of the shard.
+    pub(crate) fn of(request: Box<Subscribe>, shard: &ShardHandle, uncounted: Range<Offset>) -> Option<Self> {
+        let end = request.cutoff.min(uncounted.end);
+        let is_needed = request.last_below_cutoff > 0
+            && request.incarnation == shard.incarnation
+            && uncounted.start < end
+            && shard.last_marker_end() > Offset::ZERO;
+        is_needed.then_some(Self { request, end })
+    }
+
+    /// Lets the cursor leave out what precedes the last records. Returns false if a transaction is still in the way.
+    pub(crate) async fn try_apply(
+        &self,
+        context: &BrokerContext,
+        shard: &ShardHandle,
+        cursor: &mut LogCursor<'_>,
+    ) -> Result<bool, RequestError> {
+        shard.check_served()?;
+        if shard.stable_offset()? < self.end {
+            cursor.has_met_transaction = true;
+            return Ok(false);
+        }
+        let mut reader = SearchReader::new(context, shard, &self.request, self.request.last_below_cutoff)?;
+        if let Start::Offset(first) = reader.find(cursor.next().min(self.end)..self.end).await? {
+            cursor.leave_out_below(first);
+        }
+        Ok(true)
+    }
+}
+
 struct SearchReader<'a> {
     context: &'a BrokerContext,
     shard: &'a ShardHandle,
     request: &'a Subscribe,
+    wanted: u64,
     first_horizon: Offset,
     skipped_bytes: u64,
 }
 
-impl SearchReader<'_> {
+impl<'a> SearchReader<'a> {
+    fn new(
+        context: &'a BrokerContext,
+        shard: &'a ShardHandle,
+        request: &'a Subscribe,
+        wanted: u64,
+    ) -> Result<Self, RequestError> {
+        // Search and subscription both prefer the snapshot to the full history, as a reader from the earliest record does.
+        let first_horizon = shard
+            .snapshot()?
+            .map_or(Offset::ZERO, |snapshot| snapshot.horizon());
+        Ok(Self {
+            context,
+            shard,
+            request,
+            wanted,
+            first_horizon,
+            skipped_bytes: 0,
+        })
+    }
+
     async fn find(&mut self, offsets: Range<Offset>) -> Result<Start, RequestError> {
-        let wanted = self.request.last_records;
+        let wanted = self.wanted;
         if offsets.start.distance_to(offsets.end) < wanted {
             return Ok(Start::Earliest);
         }
@@ -155,7 +205,7 @@ impl SearchReader<'_> {
             "a search through {} MiB of shard {} has found only {found} of the last {} records; check the keys, ask for fewer records, or start at a time or at the earliest record",
             MAX_SKIPPED_BYTES >> 20,
             self.request.shard,
-            self.request.last_records,
+            self.wanted,
         );
         RequestError::new(ErrorCode::SearchTooLong, message)
     }

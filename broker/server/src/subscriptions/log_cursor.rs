@@ -1,6 +1,8 @@
 //! The cursor of a durable or quorum stream. It reads the ring while that has its next batch, and the log otherwise. In a compacted
 //! stream, the parts of a snapshot stand for the older part of the log.
 
+mod cutoff;
+
 use std::{io, mem, sync::Arc};
 
 use felix_core::{
@@ -35,6 +37,10 @@ pub(crate) struct LogCursor<'a> {
     is_frame_due: bool,
     is_counted: bool,
     isolation: Isolation,
+    /// Whether a transaction was open at the last poll.
+    pub(super) has_met_transaction: bool,
+    /// See [`Self::leave_out_below`].
+    left_out_below: Offset,
     /// `None` unless the shard was restored. A cursor without it delivers every gap of the log.
     restore: Option<RestoreGaps>,
 }
@@ -80,6 +86,7 @@ impl<'a> LogCursor<'a> {
         }
         let mut cursor = Self::at(context, shard, state, next);
         cursor.opening_gap = opening_gap;
+        cursor.adopt_cutoff(request)?;
         cursor.look_up_restore(request);
         // A restore begins a new incarnation. A reader that names an older incarnation gets a gap for that. So only a reader with a bare
         // offset needs the gap of the restore.
@@ -87,7 +94,7 @@ impl<'a> LogCursor<'a> {
             && request.incarnation == Incarnation(0);
         cursor.set_older_than_restore(|| has_bare_offset);
         // A plan at offset 0 decides on the first horizon.
-        if next == Offset::ZERO {
+        if cursor.next == Offset::ZERO {
             cursor.plan()?;
         }
         Ok(cursor)
@@ -114,6 +121,8 @@ impl<'a> LogCursor<'a> {
             is_frame_due: false,
             is_counted: true,
             isolation: Isolation::Committed,
+            has_met_transaction: false,
+            left_out_below: Offset::ZERO,
             restore: None,
         }
     }
@@ -197,6 +206,11 @@ impl<'a> LogCursor<'a> {
         self.next = self.next.max(offset);
     }
 
+    /// The next delivery covers the offsets below this one, and has no records.
+    pub(super) const fn leave_out_below(&mut self, offset: Offset) {
+        self.left_out_below = offset;
+    }
+
     /// See [`Cursor::take_snapshot_frame`](super::cursor::Cursor::take_snapshot_frame).
     pub(super) fn take_snapshot_frame(&mut self) -> Option<felix_wire::Snapshot> {
         mem::take(&mut self.is_frame_due).then_some(self.snapshot_frame)
@@ -213,9 +227,25 @@ impl<'a> LogCursor<'a> {
             out.push(Delivery::Gap(gap));
             return Ok(Source::Ring);
         }
+        if self.next < self.left_out_below {
+            out.push(empty_delivery(self.next..self.left_out_below));
+            self.next = self.left_out_below;
+            return Ok(Source::Ring);
+        }
+        if self.next < self.cutoff() {
+            // Boxed, so that the tasks of other subscriptions stay small.
+            return Box::pin(self.poll_below_cutoff(credit, out)).await;
+        }
+        self.read(credit, out).await
+    }
+
+    async fn read(&mut self, credit: ReadCredit, out: &mut Vec<Delivery>) -> Result<Source, RequestError> {
         let planned = self.plan()?;
         let source = if planned.is_none() {
-            self.shard.read_as(self.isolation, self.next, credit.ring, out)?
+            let (source, is_open) = self.shard.read_as(self.isolation, self.next, credit.ring, out)?;
+            self.has_met_transaction = is_open;
+            self.hide_below_cutoff(out);
+            source
         } else {
             Source::Log
         };
@@ -293,6 +323,7 @@ impl<'a> LogCursor<'a> {
                     continue;
                 };
                 history = deliveries;
+                self.hide_below_cutoff(&mut history);
             }
             let Some((plan, snapshot)) = planned else {
                 match read {

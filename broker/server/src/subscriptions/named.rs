@@ -52,6 +52,7 @@ impl Named {
         let oldest = is_old.then_some(Offset::ZERO);
         let mut request = request.clone();
         request.start = start_of_new_name(context, &request);
+        request.last_below_cutoff = 0;
         if self.committed.is_none()
             && let Some(committed_offset) = granted.or(held).and_then(committed_offset).or(oldest)
         {
@@ -64,6 +65,7 @@ impl Named {
         // The start is validated before the claim, so that a refused request does not supersede the name's holder.
         let mut cursor = LogCursor::begin(context, shard, log, &request).await?;
         let mut start = NameStart::from(cursor.next().min(self.committed.unwrap_or(Offset(u64::MAX))));
+        start.cutoff = cursor.cutoff();
         // Only a new name gets a first horizon. An earlier subscriber of an old name may have got records that the snapshot lacks.
         if !is_old && self.committed.is_none() {
             start.first_horizon = cursor.first_horizon();
@@ -82,8 +84,10 @@ impl Named {
         self.generation = claim.generation;
         let stored = shard.with_named_subscriptions(|names, _| names.first_horizon(name));
         let first_horizon = stored.max(request.first_horizon);
+        request.cutoff = shard.with_named_subscriptions(|names, _| names.cutoff(name));
         if self.committed.is_some() {
             shard.commit(name, claim.generation, start.offset)?;
+            cursor.set_cutoff(cursor.next()..request.cutoff);
             cursor.set_older_than_restore(|| claim.is_restored());
             return Ok(cursor.begun_at(first_horizon));
         }

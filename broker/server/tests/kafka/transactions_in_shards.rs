@@ -27,7 +27,7 @@ async fn begin_with(producer: &mut Transactor, key: &'static str, number: u64) {
 }
 
 #[tokio::test]
-async fn a_filter_and_the_last_records_end_before_an_open_transaction() {
+async fn a_filter_and_the_last_records_wait_for_an_open_transaction() {
     let (broker, kafka) = broker_with(json!({"class": "durable"})).await;
     let mut producer = Transactor::ready(kafka, "bank").await;
     let client = client_of(&broker).await;
@@ -41,9 +41,12 @@ async fn a_filter_and_the_last_records_end_before_an_open_transaction() {
     let mut last = within(filtered().start(Start::Last(1)).until_end().open())
         .await
         .unwrap();
-    assert_eq!(next_number(&mut last).await, 1);
-    assert!(within(last.next()).await.unwrap().is_none());
+    let mut following = within(filtered().start(Start::Last(1)).open()).await.unwrap();
+    assert_eq!(next_number(&mut following).await, 1);
+    assert!(!following.is_caught_up().unwrap());
     producer.end(COMMIT).await.unwrap();
+    assert_eq!(next_number(&mut last).await, 3);
+    assert!(within(last.next()).await.unwrap().is_none());
     assert_eq!(read_until(&mut parked, 3).await, (vec![1, 3], None));
 }
 

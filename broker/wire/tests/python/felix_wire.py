@@ -186,12 +186,18 @@ def _subscribe(body: Fields) -> Values:
         | _offset_or_nothing(body, "takeover limit")
         | _offset_or_nothing(body, "last records")
         | _known_shards(body)
+        | _offset_or_nothing(body, "cutoff")
+        | _offset_or_nothing(body, "last below cutoff")
     )
 
 
 def _offset_or_nothing(body: Fields, name: str) -> Values:
     offset = 0 if body.is_at_end() else body.u64()
     return {name: offset} if offset else {}
+
+
+def _waiting(body: Fields) -> Values:
+    return {"open for": body.u64()}
 
 
 def _snapshot(body: Fields) -> Values:
@@ -219,7 +225,7 @@ def _subscribed(body: Fields) -> Values:
         is_present, end = bounded(body.u8(), 0, 1, "present"), body.u64()
         if is_present:
             values["end"] = end
-    return values | _offset_or_nothing(body, "first horizon")
+    return values | _offset_or_nothing(body, "first horizon") | _offset_or_nothing(body, "cutoff")
 
 
 def _deliver(body: Fields) -> Values:
@@ -428,6 +434,7 @@ _FRAMES = {
     0x48: ("leave group", _no_fields),
     0x8016: ("throttled", _rate),
     0x8029: ("snapshot", _snapshot),
+    0x802A: ("waiting", _waiting),
     0x8049: ("shed", _shed),
     0x804B: ("may postpone", _no_fields),
     0x804C: ("retention", _retention),

@@ -287,6 +287,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 owner: None,
                 end: None,
                 first_horizon: Offset::ZERO,
+                cutoff: Offset::ZERO,
             }),
         ),
         (
@@ -299,6 +300,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 owner: None,
                 end: Some(Offset(1234)),
                 first_horizon: Offset::ZERO,
+                cutoff: Offset::ZERO,
             }),
         ),
         (
@@ -311,6 +313,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 owner: None,
                 end: Some(Offset(1234)),
                 first_horizon: Offset(1200),
+                cutoff: Offset::ZERO,
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -349,6 +352,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             owner: None,
             end: None,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
         },
     };
     let commit = Commit {
@@ -411,6 +415,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         owner: Some(owner.clone()),
         end: None,
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
     };
     let leaders = Leaders {
         stream: StreamName::new("orders").unwrap(),
@@ -505,6 +510,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::id_frames::frames(),
         super::compressed_frames::frames(),
         super::growth_frames::frames(),
+        super::transaction_frames::frames(),
     ]
     .concat()
 }

@@ -25,6 +25,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Optional { .. } => session(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
+        Frame::Waiting(waiting) => json!({ "frame": "waiting", "open for": waiting.open_ms }),
         Frame::Retention(retention) => json!({ "frame": "retention", "seconds": retention.seconds }),
         Frame::Throttled(throttled) => {
             json!({ "frame": "throttled", "bytes per second": throttled.bytes_per_second })
@@ -64,7 +65,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
             if subscribed.first_horizon.0 > 0 {
                 values["first horizon"] = subscribed.first_horizon.0.into();
             }
-            values
+            with_nonzero("cutoff", subscribed.cutoff.0, values)
         }
         Frame::GrownMetadata(grown) => grown_metadata(grown),
         Frame::OpenPublish(open) => with_nonzero("known shards", open.shards.into(), publishing(frame)),
@@ -334,6 +335,8 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     if subscribe.takeover_limit.0 > 0 {
         values["takeover limit"] = subscribe.takeover_limit.0.into();
     }
+    let values = with_nonzero("cutoff", subscribe.cutoff.0, values);
+    let values = with_nonzero("last below cutoff", subscribe.last_below_cutoff, values);
     with_nonzero("known shards", subscribe.shards.into(), values)
 }
 

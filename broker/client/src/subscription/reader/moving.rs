@@ -68,7 +68,7 @@ impl ShardReader {
         let task = runtime.spawn(async move {
             changing.await;
             flag.store(true, SeqCst);
-            open_beside(params, shard, Cursor::for_successor()).await
+            open_beside(params, shard, Cursor::at_very_end()).await
         });
         let task = AbortOnDropHandle::new(task);
         Move::Background { task, is_opening }
@@ -153,7 +153,7 @@ impl ShardReader {
 
     fn open_successor(&mut self, in_memory: bool) {
         let start = if in_memory {
-            Cursor::for_successor()
+            Cursor::at_very_end()
         } else {
             self.cursor
         };

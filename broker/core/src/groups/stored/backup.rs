@@ -175,6 +175,7 @@ impl Entry {
             open: position..position,
             begins_at: Some(BEGINNING),
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
             gap: None,
             members: Vec::new(),
             schedule: None,

@@ -40,6 +40,8 @@ pub(super) struct Entry {
     pub(super) begins_at: Option<Nanos>,
     /// 0 in a delta, which leaves it as it is.
     pub(super) first_horizon: Offset,
+    /// 0 in a delta too, and once the group has passed it.
+    pub(super) cutoff: Offset,
     /// The unconfirmed gaps of all members, joined into one.
     pub(super) gap: Option<(Range<Offset>, GapReason)>,
     /// With their session timeouts in milliseconds. A delta has those that have changed.
@@ -74,6 +76,9 @@ impl Group {
         entry.is_whole = true;
         entry.begins_at = self.begins_at;
         entry.first_horizon = self.first_horizon;
+        if self.cutoff > entry.open.start {
+            entry.cutoff = self.cutoff;
+        }
         entry.members = self.members_to_store().collect();
         if !self.schedule.is_empty() {
             entry.schedule = Some(self.schedule_changes(Vec::from([entry.open.clone()])));
@@ -168,6 +173,7 @@ impl Group {
             open: self.position().min(end)..self.next.min(end),
             begins_at: None,
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
             gap: gap.take().and_then(|gap| Some((gap.from..gap.to?, gap.reason))),
             members: Vec::new(),
             schedule: None,
@@ -213,6 +219,7 @@ impl Group {
         group.storage.time = entry.time;
         group.begins_at = entry.begins_at.or(group.begins_at);
         group.first_horizon = entry.first_horizon.max(group.first_horizon);
+        group.cutoff = entry.cutoff.max(group.cutoff);
         group.orphaned_gap = entry
             .gap
             .map(|(range, reason)| UnconfirmedGap::recovered(range, reason))

@@ -89,6 +89,7 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
         time,
         begins_at: None,
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
         gap,
         members,
         schedule: None,

@@ -49,7 +49,11 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
     }
     let mut members = Vec::new();
     // The first horizon is stored as the id of a removed member. A whole entry has no member to remove, so release 0.4.0 ignores it.
-    if entry.first_horizon > Offset::ZERO {
+    // A cutoff precedes it in the same shape, so releases 0.5.0 and 0.6.0 replace that with the first horizon.
+    if entry.cutoff > Offset::ZERO {
+        members.push((MemberId(entry.cutoff.0.into()), REMOVED));
+    }
+    if entry.first_horizon.max(entry.cutoff) > Offset::ZERO {
         members.push((MemberId(entry.first_horizon.0.into()), REMOVED));
     }
     members.extend(&entry.members);
@@ -95,6 +99,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         open: take_range(bytes, Offset::ZERO)?,
         begins_at: None,
         first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
         gap: None,
         members: Vec::new(),
         schedule: None,
@@ -110,7 +115,10 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
     for _ in 0..take_varint(bytes)? {
         let id = MemberId(bytes.try_get_u128_le().ok()?);
         match take_u32(bytes)? {
-            REMOVED if entry.is_whole => entry.first_horizon = Offset(id.0.try_into().ok()?),
+            REMOVED if entry.is_whole => {
+                entry.cutoff = entry.first_horizon;
+                entry.first_horizon = Offset(id.0.try_into().ok()?);
+            }
             session_timeout_ms => entry.members.push((id, session_timeout_ms)),
         }
     }
@@ -273,6 +281,7 @@ mod tests {
             open: range(300, 320),
             begins_at: Some(Nanos(7)),
             first_horizon: Offset::ZERO,
+            cutoff: Offset::ZERO,
             gap: Some((range(5, 9), GapReason::from_wire(1))),
             members: Vec::from([(MemberId(9), 3000)]),
             schedule: None,
@@ -292,6 +301,18 @@ mod tests {
         ];
         let entry = decode(bytes).unwrap();
         assert_eq!((entry.first_horizon, entry.members.len()), (Offset(300), 0));
+        assert_eq!(encode(&entry), bytes);
+    }
+
+    #[test]
+    fn a_cutoff_precedes_the_first_horizon() {
+        let bytes: &[u8] = &[
+            1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 1, 0, 0, 0, // flags to next
+            2, 44, 1, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // the cutoff
+            0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, 0, // no first horizon
+        ];
+        let entry = decode(bytes).unwrap();
+        assert_eq!((entry.cutoff, entry.first_horizon), (Offset(300), Offset::ZERO));
         assert_eq!(encode(&entry), bytes);
     }
 

@@ -11,7 +11,6 @@ from typing import TypeVar
 from weakref import WeakValueDictionary
 
 from .. import _native
-from .._errors import WaitTimeoutError
 from .._waiting import Deadline
 
 T = TypeVar("T")
@@ -37,7 +36,7 @@ class _Reactor:
         while (done := operation.poll(waker)) is None:
             left = deadline.left()
             if left == 0:
-                raise WaitTimeoutError(f"the timeout of {timeout:g} s is over")
+                raise operation.timeout_error(timeout or 0)
             await self._until_woken(token, left)
             self.slice_ends = time.monotonic() + TIME_SLICE
         return done[0]

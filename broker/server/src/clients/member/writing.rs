@@ -10,7 +10,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use felix_core::MemberOutput;
+use felix_core::{MemberOutput, WaitNotices};
 use felix_log::Read;
 use felix_quic::{FrameClass, SendStream};
 use felix_wire::{ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
@@ -92,6 +92,8 @@ impl<'a> MemberWriter<'a> {
         let mut drains = false;
         let mut timer_at = None;
         let mut postponing = Announcement::new(kind);
+        let mut notices = WaitNotices::default();
+        let mut is_held_up = false;
         loop {
             if kind == GroupKind::Shared
                 && let Some(frame) = self.take_changed_retention()
@@ -105,7 +107,10 @@ impl<'a> MemberWriter<'a> {
             if drains && membership.shard.disk_log().is_some() {
                 return Err(RequestError::stopping());
             }
-            let output = membership.poll(self.sent_bytes)?;
+            let mut output = membership.poll(self.sent_bytes)?;
+            if mem::replace(&mut is_held_up, output.awaited.is_some()) || is_held_up {
+                Box::pin(self.report_wait(&mut notices, &mut output, send)).await?;
+            }
             if let Some(frame) = postponing.take_change(output.is_at_postponed_limit) {
                 self.write(send, &mut [encode(&frame)]).await?;
             }
@@ -143,6 +148,24 @@ impl<'a> MemberWriter<'a> {
                 () = &mut draining, if !drains => drains = true,
             }
         }
+    }
+
+    /// Tells the member whether its group waits for a transaction, and plans the poll for the next notice.
+    async fn report_wait(
+        &mut self,
+        notices: &mut WaitNotices,
+        output: &mut MemberOutput,
+        send: &mut SendStream,
+    ) -> Result<(), RequestError> {
+        let now = self.context.clock.now();
+        if let Some(waiting) = notices.take_due(output.awaited, now) {
+            self.write(send, &mut [encode(&Frame::Waiting(waiting))]).await?;
+        }
+        if let Some(awaited) = output.awaited {
+            let due_at = self.membership.clock.now() + notices.due_in(awaited, now);
+            output.poll_at = output.poll_at.min(due_at);
+        }
+        Ok(())
     }
 
     /// The frame that tells the member the stream's retention, if it knows another one. The caller has to write it.

@@ -80,7 +80,7 @@ impl Serve<Coordinator> for FindOffsets {
             let offsets = partition.offsets()?;
             let offset = match self.to {
                 ResetTo::Earliest => offsets.start,
-                ResetTo::Latest => offsets.end,
+                ResetTo::Latest => partition.shard.last_boundary()?,
                 ResetTo::Time(time) => {
                     partition
                         .cursor(&coordinator.context, Start::Time(Nanos(time)))

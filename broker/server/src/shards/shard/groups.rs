@@ -1,6 +1,7 @@
 //! The consumer groups of one shard: their creation, deletion and storage, and a member's handle on its group.
 
 use std::{
+    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -365,6 +366,12 @@ impl Membership<'_> {
     pub(crate) fn first_horizon(&self) -> Offset {
         self.shard
             .read_core(|core| core.groups().first_horizon(&self.consumer.group))
+    }
+
+    /// See [`Groups::below_cutoff`](felix_core::Groups::below_cutoff).
+    pub(crate) fn below_cutoff(&self) -> Range<Offset> {
+        self.shard
+            .read_core(|core| core.groups().below_cutoff(&self.consumer.group))
     }
 
     /// See [`GroupLookup::is_restored`].

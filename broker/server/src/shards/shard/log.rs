@@ -155,18 +155,23 @@ impl ShardHandle {
 
     /// See [`felix_core::Shard::read`].
     pub(crate) fn read(&self, from: Offset, credit: u64, out: &mut Vec<Delivery>) -> Result<Source, Ended> {
-        self.read_as(Isolation::Committed, from, credit, out)
+        Ok(self.lock_served()?.core().read(from, credit, out))
     }
 
-    /// See [`felix_core::Shard::read_as`].
+    /// See [`felix_core::Shard::read_as`]. Also returns whether a transaction is open, which spares idle readers another lock.
     pub(crate) fn read_as(
         &self,
         isolation: Isolation,
         from: Offset,
         credit: u64,
         out: &mut Vec<Delivery>,
-    ) -> Result<Source, Ended> {
-        Ok(self.lock_served()?.core().read_as(isolation, from, credit, out))
+    ) -> Result<(Source, bool), Ended> {
+        let locked = self.lock_served()?;
+        let core = locked.core();
+        Ok((
+            core.read_as(isolation, from, credit, out),
+            core.stable_offset() < core.tail(),
+        ))
     }
 
     /// The deliveries from `from` on of batches from the log, committed or not. They end at the core's tail: the log has a batch a

@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use felix_core::{
-    CACHED_PAGES, CommittedRead, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, Shard,
-    Transaction,
+    AwaitedTransaction, CACHED_PAGES, CommittedRead, Marker, MarkerStep, OPEN_TRANSACTION_BYTES,
+    OpenTransaction, Outcome, ReaderStart, Shard, Transaction,
 };
 use felix_log::{BatchKind, ReserveError};
-use felix_wire::{Batch, Nanos, Offset, ProducerId};
+use felix_wire::{Batch, Nanos, Offset, ProducerId, Start};
 
 use super::{
     Ended, ShardHandle,
@@ -102,6 +102,21 @@ impl ShardHandle {
     /// See [`Shard::stable_offset`]. Fails once the term is over.
     pub(crate) fn stable_offset(&self) -> Result<Offset, Ended> {
         Ok(self.lock()?.core().stable_offset())
+    }
+
+    /// See [`Shard::awaited_transaction`].
+    pub(crate) fn awaited_transaction(&self) -> Option<AwaitedTransaction> {
+        self.read_core(Shard::awaited_transaction)
+    }
+
+    /// See [`Shard::reader_start`].
+    pub(crate) fn reader_start(&self, start: Start, offset: Offset) -> Result<ReaderStart, Ended> {
+        Ok(self.lock()?.core().reader_start(start, offset))
+    }
+
+    /// See [`Shard::last_boundary`].
+    pub(crate) fn last_boundary(&self) -> Result<Offset, Ended> {
+        Ok(self.lock()?.core().last_boundary())
     }
 
     /// See [`Shard::committed_end`].

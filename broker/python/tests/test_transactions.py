@@ -1,0 +1,58 @@
+"""Readers that wait for the transaction of a Kafka producer say so."""
+
+import functools
+import socket
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import felix
+import felix.aio
+import pytest
+from confluent_kafka import Producer
+
+from real_broker import Broker, until
+
+REASON = "readers of shard 0 of prices wait for a transaction"
+
+
+@pytest.fixture
+def broker(tmp_path: Path) -> Iterator[Broker]:
+    """Has an open transaction in the stream `prices`."""
+    with socket.create_server(("127.0.0.1", 0)) as free:
+        address = f"127.0.0.1:{free.getsockname()[1]}"
+    broker = Broker(tmp_path, "--kafka-bind", address, "--kafka-plaintext")
+    with broker:
+        broker.put_stream("prices", {"class": "durable", "compaction": {}})
+        producer = Producer({"bootstrap.servers": address, "transactional.id": "importer", "transaction.timeout.ms": 600_000})
+        producer.init_transactions()
+        producer.begin_transaction()
+        producer.produce("prices", "3", key="tea")
+        producer.flush()
+        yield broker
+
+
+def names_the_reason(read: Callable[..., object]) -> bool:
+    with pytest.raises(felix.WaitTimeoutError) as raised:
+        read(timeout=0.3)
+    return REASON in str(raised.value)
+
+
+async def test_timeouts_the_state_and_the_log_name_the_transaction(
+    broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture
+) -> None:
+    until(lambda: names_the_reason(functools.partial(client.table, "prices")))
+    with client.subscribe("prices") as subscription:
+        until(lambda: names_the_reason(subscription.receive))
+    assert client.state().waiting_for_transactions == {}
+
+    async with felix.aio.Client(broker.address, ca_file=broker.ca_file) as other:
+        message = ""
+        while REASON not in message:
+            with pytest.raises(felix.WaitTimeoutError) as raised:
+                await other.table("prices", timeout=0.3)
+            message = str(raised.value)
+
+    with client.member("prices", "workers") as member:
+        until(lambda: names_the_reason(member.receive))
+        assert client.state().waiting_for_transactions == {"prices": [0]}
+        until(lambda: REASON in caplog.text)
