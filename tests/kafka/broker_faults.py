@@ -2,17 +2,30 @@
 
 import random
 import signal
+import subprocess
 import time
 from collections.abc import Iterator
+from typing import Protocol
 
-from brokers import Brokers, wait_for
+from brokers import wait_for
 
 GROUPS_STREAM = "__kafka_groups"
 # Some faults end before the others have elected a leader, and some after.
 MAX_FAULT_SECONDS = 4
 
 
-def inject(brokers: Brokers, fault: str, number: int, seconds: float) -> None:
+class Cluster(Protocol):
+    """The brokers of Felix, or those of Kafka."""
+
+    numbers: range
+    processes: dict[int, subprocess.Popen[str]]
+
+    def bootstrap(self) -> str: ...
+    def start(self, number: int) -> None: ...
+    def wait_until_serving(self) -> None: ...
+
+
+def inject(brokers: Cluster, fault: str, number: int, seconds: float) -> None:
     process = brokers.processes[number]
     if fault == "pause":
         process.send_signal(signal.SIGSTOP)

@@ -6,10 +6,7 @@ import pytest
 
 from brokers import Brokers, wait_for
 from clients import Driver, librdkafka_settings, run, tail
-from transactors import committed_offset, librdkafka_and, transactor
-
-# kafka-go has no transactional producer.
-PRODUCERS = ("aiokafka", "kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafkajs")
+from transactors import PRODUCERS, committed_offset, librdkafka_and, transactor
 
 
 def sends(start: int) -> list[str]:
@@ -37,7 +34,7 @@ def test_a_producer_commits_aborts_and_is_fenced(client: str, brokers: Brokers, 
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("client", ["librdkafka", *PRODUCERS, "kafka-go"])
+@pytest.mark.parametrize("client", [*PRODUCERS, "kafka-go"])
 def test_a_consumer_passes_an_abort_at_the_end(
     client: str, brokers: Brokers, topic: str, tmp_path: Path, monkeypatch: pytest.MonkeyPatch
 ) -> None:
@@ -49,6 +46,25 @@ def test_a_consumer_passes_an_abort_at_the_end(
             producer.do("begin", *sends(300), "abort", "begin", *sends(10), "commit")
             wait_for("the last transaction", lambda: len(member.records()) >= 20)
     assert sorted(value for _, value in member.records()) == list(range(20))
+
+
+@pytest.mark.long
+@pytest.mark.parametrize("client", ["java-3", "java-4"])
+def test_java_aborts_after_a_timeout_and_goes_on(
+    client: str, brokers: Brokers, topic: str, monkeypatch: pytest.MonkeyPatch
+) -> None:
+    """The program notices the timeout in a partition of the transaction, in another one, in its commit, or not at all."""
+    monkeypatch.setenv("KAFKA_TRANSACTION_TIMEOUT_MS", "8000")
+    late_calls: list[list[str]] = [["send 100"], ["send 101"], ["send 102"], ["queue 100", "commit"], []]
+    with transactor(client, brokers.bootstrap(), topic, brokers.ca) as producer:
+        for number, calls in enumerate(late_calls):
+            producer.do("begin", "send 100")
+            wait_for(
+                "the timeout", lambda: all(each["id"] != topic for each in brokers.call("GET", "transactions")["transactions"])
+            )
+            assert not calls or producer.attempt(*calls)
+            producer.do("abort", "begin", *sends(10 * number), "commit")
+    assert sorted(int(record["value"]) for record in tail(brokers, topic)) == list(range(10 * len(late_calls)))
 
 
 @pytest.mark.long

@@ -5,9 +5,11 @@ transactional id and its group are named like the topic. It answers each line of
 
 - `begin`, `commit` and `abort`.
 - `send VALUE` makes the value the key too, and waits for the ack.
+- `queue VALUE` leaves that wait to the commit. In the clients for Go, it is the same as `send`.
 - `offset NUMBER` adds the group's offset in partition 0 to the transaction.
 
 With the variable KAFKA_IMPATIENT, Java, librdkafka and kafkajs give up on a record within seconds.
+KAFKA_TRANSACTION_TIMEOUT_MS sets that timeout in Java and in the clients for Python.
 """
 
 import os
@@ -27,25 +29,34 @@ from brokers import DEADLINE_SECONDS
 from clients import DRIVERS, java
 from processes import Command
 
+# kafka-go has no transactional producer.
+PRODUCERS = ("librdkafka", "aiokafka", "kafka-python", "java-3", "java-4", "franz-go", "sarama", "kafkajs")
+
+
+class HungCallError(AssertionError):
+    """A call of the client does not return."""
+
 
 def librdkafka_and(*others: str) -> list[Any]:
     """Parameters of a test, of which only the first is in the quick suite."""
-    return ["librdkafka", *(pytest.param(client, marks=pytest.mark.long) for client in others)]
+    return ["librdkafka", *(pytest.param(client, marks=pytest.mark.long) for client in others if client != "librdkafka")]
 
 
 @dataclass(frozen=True)
 class Transactor:
     process: "subprocess.Popen[bytes]"
 
-    def attempt(self, *calls: str) -> str | None:
+    def attempt(self, *calls: str, seconds: float = DEADLINE_SECONDS) -> str | None:
         """Stops at the first error, and returns it."""
         assert self.process.stdin
         assert self.process.stdout
         for call in calls:
             self.process.stdin.write(f"{call}\n".encode())
-            assert select.select([self.process.stdout], [], [], DEADLINE_SECONDS)[0], f"'{call}' does not return"
+            if not select.select([self.process.stdout], [], [], seconds)[0]:
+                raise HungCallError(f"'{call}' does not return")
             answer = self.process.stdout.readline().decode().strip()
-            assert answer, f"the producer has ended at '{call}'"
+            if not answer:
+                raise EOFError(f"the producer has ended at '{call}'")
             if answer != "ok":
                 return f"{call}: {answer}"
         return None
@@ -56,10 +67,15 @@ class Transactor:
 
 
 @contextmanager
-def transactor(client: str, bootstrap: str, topic: str, ca: Path | str = "", impatient: bool = False) -> Iterator[Transactor]:
+def transactor(
+    client: str, bootstrap: str, topic: str, ca: Path | str = "", impatient: bool = False, quiet: bool = False
+) -> Iterator[Transactor]:
     command = [*program_of(client), client, bootstrap, ca, topic]
     variables = os.environ | ({"KAFKA_IMPATIENT": "1"} if impatient else {})
-    with subprocess.Popen(command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, bufsize=0, env=variables) as process:
+    log = subprocess.DEVNULL if quiet else None
+    with subprocess.Popen(
+        command, stdin=subprocess.PIPE, stdout=subprocess.PIPE, stderr=log, bufsize=0, env=variables
+    ) as process:
         try:
             yield Transactor(process)
         finally:

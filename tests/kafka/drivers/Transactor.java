@@ -28,6 +28,9 @@ public class Transactor {
             settings.put("request.timeout.ms", "7000");
             settings.put("delivery.timeout.ms", "8000");
         }
+        if (System.getenv("KAFKA_TRANSACTION_TIMEOUT_MS") != null) {
+            settings.put("transaction.timeout.ms", System.getenv("KAFKA_TRANSACTION_TIMEOUT_MS"));
+        }
         var producer = new KafkaProducer<>(settings, new StringSerializer(), new StringSerializer());
         producer.initTransactions();
         var input = new BufferedReader(new InputStreamReader(System.in));
@@ -35,7 +38,7 @@ public class Transactor {
             try {
                 call(producer, topic, line.split(" "));
                 System.out.println("ok");
-            } catch (KafkaException | ExecutionException error) {
+            } catch (KafkaException | IllegalStateException | ExecutionException error) {
                 System.out.println(error);
             }
         }
@@ -46,6 +49,7 @@ public class Transactor {
         switch (words[0]) {
             case "begin" -> producer.beginTransaction();
             case "send" -> producer.send(new ProducerRecord<>(topic, words[1], words[1])).get();
+            case "queue" -> producer.send(new ProducerRecord<>(topic, words[1], words[1]));
             case "offset" -> producer.sendOffsetsToTransaction(
                 Map.of(new TopicPartition(topic, 0), new OffsetAndMetadata(Long.parseLong(words[1]))), new ConsumerGroupMetadata(topic));
             case "commit" -> producer.commitTransaction();

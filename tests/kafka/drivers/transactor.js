@@ -15,12 +15,20 @@ const retry = process.env.KAFKA_IMPATIENT ? { retries: 3 } : undefined
 const producer = kafka.producer({ transactionalId: topic, idempotent: true, maxInFlightRequests: 1, retry })
 
 let transaction
+const queued = []
 const calls = {
   begin: async () => { transaction = await producer.transaction() },
   send: value => transaction.send({ topic, messages: [{ key: value, value }] }),
+  queue: async value => queued.push({ key: value, value }),
   offset: offset => transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset }] }] }),
-  commit: () => transaction.commit(),
-  abort: () => transaction.abort(),
+  commit: async () => {
+    if (queued.length > 0) await transaction.send({ topic, messages: queued.splice(0) })
+    await transaction.commit()
+  },
+  abort: () => {
+    queued.length = 0
+    return transaction.abort()
+  },
 }
 
 async function main() {

@@ -9,6 +9,8 @@ from collections.abc import Callable, Coroutine
 from typing import Any
 
 client, bootstrap, ca, topic = sys.argv[1:]
+# The default is that of all three clients.
+timeout_ms = int(os.environ.get("KAFKA_TRANSACTION_TIMEOUT_MS", "60000"))
 
 Calls = dict[str, Callable[..., object]]
 
@@ -22,7 +24,7 @@ def librdkafka() -> Calls:
     group = Consumer(settings | {"group.id": topic}).consumer_group_metadata()
     if "KAFKA_IMPATIENT" in os.environ:
         settings["delivery.timeout.ms"] = 8000
-    producer = Producer(settings | {"transactional.id": topic})
+    producer = Producer(settings | {"transactional.id": topic, "transaction.timeout.ms": timeout_ms})
     producer.init_transactions()
 
     def send(value: str) -> None:
@@ -35,6 +37,7 @@ def librdkafka() -> Calls:
     return {
         "begin": producer.begin_transaction,
         "send": send,
+        "queue": lambda value: producer.produce(topic, value, value),
         "offset": lambda offset: producer.send_offsets_to_transaction([TopicPartition(topic, 0, int(offset))], group),
         "commit": producer.commit_transaction,
         "abort": producer.abort_transaction,
@@ -44,7 +47,7 @@ def librdkafka() -> Calls:
 def keywords() -> dict[str, object]:
     """aiokafka and kafka-python name their settings alike."""
     tls = {"security_protocol": "SSL", "ssl_context": ssl.create_default_context(cafile=ca)} if ca else {}
-    return {"bootstrap_servers": bootstrap.split(","), "transactional_id": topic, **tls}
+    return {"bootstrap_servers": bootstrap.split(","), "transactional_id": topic, "transaction_timeout_ms": timeout_ms, **tls}
 
 
 def aiokafka() -> Calls:
@@ -64,6 +67,7 @@ def aiokafka() -> Calls:
     return {
         "begin": lambda: wait(producer.begin_transaction()),
         "send": lambda value: wait(producer.send_and_wait(topic, value.encode(), value.encode())),
+        "queue": lambda value: wait(producer.send(topic, value.encode(), value.encode())),
         "offset": lambda offset: wait(producer.send_offsets_to_transaction({TopicPartition(topic, 0): int(offset)}, topic)),
         "commit": lambda: wait(producer.commit_transaction()),
         "abort": lambda: wait(producer.abort_transaction()),
@@ -82,6 +86,7 @@ def kafka_python() -> Calls:
     return {
         "begin": producer.begin_transaction,
         "send": lambda value: producer.send(topic, value.encode(), value.encode()).get(),
+        "queue": lambda value: producer.send(topic, value.encode(), value.encode()),
         "offset": send_offset,
         "commit": producer.commit_transaction,
         "abort": producer.abort_transaction,

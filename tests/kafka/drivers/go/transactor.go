@@ -21,6 +21,7 @@ type calls map[string]func(argument string) error
 func runTransactor(arguments []string) {
 	to := target{brokers: strings.Split(arguments[1], ","), tls: trusting(arguments[2]), topic: arguments[3]}
 	producer := map[string]func() calls{"franz-go": franzGo(to).transactor, "sarama": saramaClient(to).transactor}[arguments[0]]()
+	producer["queue"] = producer["send"]
 	for input := bufio.NewScanner(os.Stdin); input.Scan(); {
 		name, argument, _ := strings.Cut(input.Text(), " ")
 		if err := producer[name](argument); err != nil {
@@ -48,15 +49,25 @@ func (c franzGo) transactor() calls {
 // By itself, the client sends only the offsets of records that it has consumed.
 func (c franzGo) sendOffset(ctx context.Context, producer *kgo.Client, offset int64) error {
 	id, epoch, err := producer.ProducerID(ctx)
-	check(err)
+	if err != nil {
+		return err
+	}
 	add := kmsg.AddOffsetsToTxnRequest{TransactionalID: c.topic, ProducerID: id, ProducerEpoch: epoch, Group: c.topic}
-	if err := kerr.ErrorForCode(must(add.RequestWith(ctx, producer)).ErrorCode); err != nil {
+	added, err := add.RequestWith(ctx, producer)
+	if err != nil {
+		return err
+	}
+	if err := kerr.ErrorForCode(added.ErrorCode); err != nil {
 		return err
 	}
 	commit := kmsg.TxnOffsetCommitRequest{TransactionalID: c.topic, ProducerID: id, ProducerEpoch: epoch, Group: c.topic, Generation: -1}
 	partitions := []kmsg.TxnOffsetCommitRequestTopicPartition{{Offset: offset, LeaderEpoch: -1}}
 	commit.Topics = []kmsg.TxnOffsetCommitRequestTopic{{Topic: c.topic, Partitions: partitions}}
-	return kerr.ErrorForCode(must(commit.RequestWith(ctx, producer)).Topics[0].Partitions[0].ErrorCode)
+	committed, err := commit.RequestWith(ctx, producer)
+	if err != nil {
+		return err
+	}
+	return kerr.ErrorForCode(committed.Topics[0].Partitions[0].ErrorCode)
 }
 
 func (c saramaClient) transactor() calls {
