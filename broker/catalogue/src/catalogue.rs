@@ -33,6 +33,7 @@ pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
 pub use moves::Move;
+pub use planner::hosts_coordinator;
 pub(crate) use replicas::MAJORITY;
 pub use replicas::{REPLICATION_FACTOR, ReplicaEntry, Replicas};
 pub use restores::{BeginRestore, Restore, RestoreRefusal, RestoredShard};

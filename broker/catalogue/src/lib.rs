@@ -18,7 +18,7 @@ pub use catalogue::{
     GrowthRefusal, Limits, MAX_BROKERS, Member, Move, PutAuthentication, PutOutcome, PutStream,
     REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, Restore, RestoreRefusal, RestoredShard,
     ShardEntry, ShardRef, StreamEntry, Team, Teams, TopicExtras, UpgradeError, VolumeRoom, ZONE_GRAMMAR,
-    is_zone, kafka_node_id,
+    hosts_coordinator, is_zone, kafka_node_id,
 };
 pub use charge::{CHARGE_PER_ID, Resources};
 pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};

@@ -22,8 +22,8 @@ pub struct Placement {
     pub wanted: BTreeSet<ReplicaId>,
     /// The replica that campaigns first, and to which other leaders transfer the shard.
     pub preferred: ReplicaId,
-    /// Whether the broker of the preferred replica is being drained. If so, no leader transfers the shard back to it.
-    pub preferred_is_draining: bool,
+    /// If so, no leader transfers the shard back to the preferred replica, for example because its broker is being drained.
+    pub leader_stays: bool,
     /// The highest id that the catalogue has assigned. A leader with a higher one in its group knows that its catalogue is stale.
     pub highest: ReplicaId,
     /// The replica that takes over the files on its broker and bootstraps the group by force, because an administrator has asked for
@@ -38,7 +38,7 @@ impl Placement {
 
     /// The other replica that should lead in place of this one.
     pub(crate) fn transfer_target(&self) -> Option<ReplicaId> {
-        (self.preferred != self.id && !self.preferred_is_draining).then_some(self.preferred)
+        (self.preferred != self.id && !self.leader_stays).then_some(self.preferred)
     }
 
     /// Of two replicas with equal logs, the one with the higher rank is to lead.

@@ -17,6 +17,12 @@ pub(super) const MAX_CONCURRENT_MOVES: [(StreamClass, usize); 2] =
 /// Maximum number of shards that get another preferred leader in one step.
 const MAX_LEADER_CHANGES: usize = 32;
 
+/// Whether the leader of this stream coordinates Kafka's groups and transactions. A change of that leader disturbs the clients of all
+/// topics. So the stream counts for the balance, but never moves for it.
+pub fn hosts_coordinator(stream: &str) -> bool {
+    matches!(stream, "__kafka_groups" | "__kafka_groups_durable")
+}
+
 /// The state of the brokers during one planning step.
 struct Brokers<'a> {
     up: &'a BTreeSet<u64>,
@@ -41,6 +47,11 @@ impl Brokers<'_> {
     fn is_best_zone(&self, shard: &ShardEntry, from: u64, to: u64) -> bool {
         let candidates = [to].into_iter().chain(self.accepting.iter().copied());
         self.zones.choose(&shard.brokers_beside(from), candidates) == Some(to)
+    }
+
+    /// Whether a drain or the balance may take a replica of this stream from a broker.
+    fn may_take(&self, stream: &str, from: u64) -> bool {
+        !hosts_coordinator(stream) || self.draining.contains(&from)
     }
 
     fn is_full(&self, class: StreamClass, broker: u64) -> bool {
@@ -219,7 +230,8 @@ impl Catalogue {
                     return None;
                 }
                 let is_free = |to: &u64| !brokers.is_full(class, *to) && self.is_free_of(*to, entry, number);
-                sources.sort_by_key(|node_id| Reverse(counts.of(*node_id)));
+                let coordinates = |node_id: u64| hosts_coordinator(name) && node_id == shard.broker;
+                sources.sort_by_key(|node_id| (coordinates(*node_id), Reverse(counts.of(*node_id))));
                 sources.into_iter().find_map(|from| {
                     // The source is the first candidate, so only a better zone wins.
                     let candidates = [from].into_iter().chain(targets.iter().copied().filter(is_free));
@@ -249,13 +261,12 @@ impl Catalogue {
         pairs.find(|&(from, to)| {
             let may_move =
                 |shard: &ShardEntry| shard.is_held_by(from) && brokers.is_best_zone(shard, from, to);
-            let fitting = self
-                .streams
-                .values()
-                .filter(|entry| entry.spec.class == class && fits(rooms, entry, to));
+            let fitting = self.streams.iter().filter(|(name, entry)| {
+                entry.spec.class == class && brokers.may_take(name, from) && fits(rooms, entry, to)
+            });
             counts.of(from) > counts.of(to) + 1
                 && !brokers.is_full(class, to)
-                && fitting.flat_map(|entry| &entry.shards).any(may_move)
+                && fitting.flat_map(|(_, entry)| &entry.shards).any(may_move)
         })
     }
 
@@ -277,10 +288,9 @@ impl Catalogue {
                 && shard.holders().all(is_there)
                 && brokers.is_best_zone(shard, from, to)
         };
-        let streams = self
-            .streams
-            .iter()
-            .filter(|(_, entry)| entry.spec.class == class && fits(rooms, entry, to));
+        let streams = self.streams.iter().filter(|(name, entry)| {
+            entry.spec.class == class && brokers.may_take(name, from) && fits(rooms, entry, to)
+        });
         let candidates = streams.filter_map(|(name, entry)| {
             let (number, _) = (0..)
                 .zip(&entry.shards)
@@ -316,7 +326,7 @@ impl Catalogue {
         for (name, entry) in self
             .streams
             .iter()
-            .filter(|(_, entry)| entry.spec.class == StreamClass::Quorum)
+            .filter(|(name, entry)| entry.spec.class == StreamClass::Quorum && !hosts_coordinator(name))
         {
             let of_stream = Counts::leaders(&entry.shards);
             for (number, shard) in (0..).zip(&entry.shards) {

@@ -2,6 +2,7 @@
 //! catalogue asks of them.
 #![allow(clippy::unwrap_used, clippy::panic, reason = "a test fails by panicking")]
 
+mod coordinator;
 mod file_store;
 mod losses;
 mod planning;

@@ -253,7 +253,7 @@ impl Cluster {
         if self.compaction.take().is_none() {
             return;
         }
-        self.shards[0].preferred_is_draining = true;
+        self.shards[0].leader_stays = true;
         for (id, broker) in self.shards[0].placed.clone() {
             let mut reader = TableReader::late_joiner();
             let end = self.shards[0].end();

@@ -50,7 +50,7 @@ pub(crate) struct Shard {
     /// The brokers of the wanted replicas, and of those that are leaving.
     pub(crate) placed: BTreeMap<ReplicaId, usize>,
     /// If so, no leader transfers the shard back to the preferred replica.
-    pub(crate) preferred_is_draining: bool,
+    pub(crate) leader_stays: bool,
     pub(crate) forced: Option<ReplicaId>,
     /// The replica that may have lost something, until it has read all again or another one votes in its place.
     pub(crate) damaged_replica: Option<ReplicaId>,
@@ -88,7 +88,7 @@ impl Shard {
             is_compacted: false,
             wanted: placed.keys().copied().collect(),
             placed,
-            preferred_is_draining: false,
+            leader_stays: false,
             forced: None,
             damaged_replica: None,
             damaged_broker: None,
@@ -134,7 +134,7 @@ impl Shard {
                 .collect(),
             wanted: self.wanted.clone(),
             preferred: *self.wanted.first()?,
-            preferred_is_draining: self.preferred_is_draining,
+            leader_stays: self.leader_stays,
             highest: ReplicaId(self.ids),
             forced: self.forced,
         })

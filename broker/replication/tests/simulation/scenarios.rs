@@ -335,11 +335,11 @@ fn a_leader_transfer_finishes_acks_and_stores_committed_offsets() {
 #[test]
 fn leadership_returns_to_the_preferred_replica_unless_its_broker_is_draining() {
     let mut cluster = three();
-    cluster.shards[0].preferred_is_draining = true;
+    cluster.shards[0].leader_stays = true;
     cluster.kill(0, None, 3 * SECOND);
     pass(&mut cluster, 20 * SECOND);
     assert_eq!(cluster.leader(0), Some(1));
-    cluster.shards[0].preferred_is_draining = false;
+    cluster.shards[0].leader_stays = false;
     cluster.run_until("the transfer", |cluster| cluster.shards[0].causes.len() == 3);
     assert_eq!(
         (cluster.leader(0), cluster.shards[0].causes[2]),

@@ -181,7 +181,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
         cluster.shards[0].use_short_retention();
     }
     for shard in &mut cluster.shards {
-        shard.preferred_is_draining = seed.is_multiple_of(3);
+        shard.leader_stays = seed.is_multiple_of(3);
         if streams == Streams::WithIds {
             shard.race_with_ids(seed.is_multiple_of(2));
         }

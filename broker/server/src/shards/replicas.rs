@@ -123,7 +123,7 @@ impl LocalReplicas {
                 continue;
             };
             for (number, shard) in (0..).zip(&stream.shards) {
-                let Some(assignment) = Assignment::of(catalogue, shard, broker) else {
+                let Some(assignment) = Assignment::of(catalogue, name, shard, broker) else {
                     continue;
                 };
                 let key = ShardKey {

@@ -156,6 +156,22 @@ async fn idle_offset_at(cluster: &mut TestCluster, asked: u8, [stopped, killed]:
 }
 
 #[tokio::test]
+async fn slow_test_the_coordinator_does_not_return_to_a_restarted_broker() {
+    let (mut cluster, first, mut member) = three_brokers_with_groups(TestCluster::new()).await;
+    cluster
+        .put_stream(0, "spread", json!({"class": "quorum", "shards": 3}))
+        .await;
+    assert!(cluster.stable_leaders("spread").await.contains(&first));
+    cluster.stop(first).await;
+    resume(&cluster, (first + 1) % 3, &mut member).await;
+    start(&mut cluster, first).await;
+    // Other shards have returned by then.
+    assert!(cluster.stable_leaders("spread").await.contains(&first));
+    assert_ne!(cluster.stable_leaders(HOME).await, [first]);
+    assert_eq!(member.commit(1).await, Ok(()));
+}
+
+#[tokio::test]
 async fn commits_move_to_a_new_broker() {
     let (mut cluster, first, mut member) = three_brokers_with_groups(TestCluster::new()).await;
     start(&mut cluster, 3).await;

@@ -7,6 +7,7 @@ use axum::{
     extract::{Path, State},
 };
 use felix_admin::{Placement, Shard, ShardList};
+use felix_catalogue::hosts_coordinator;
 
 use super::{Api, error::ApiError};
 use crate::{
@@ -23,6 +24,7 @@ fn placements(broker: &BrokerContext, stream: &Stream) -> Option<Vec<Placement>>
     let entry = catalogue.streams().get(stream.name().as_str())?;
     let contact = |key| catalogue.members().get(&key).map(|member| &member.contact);
     let id = |key| contact(key).map(|contact| contact.id.clone());
+    let leader_stays = hosts_coordinator(stream.name().as_str());
     let placements = entry
         .shards
         .iter()
@@ -30,7 +32,10 @@ fn placements(broker: &BrokerContext, stream: &Stream) -> Option<Vec<Placement>>
         .map(|(shard, leader)| Placement {
             leader: leader.and_then(id),
             leader_name: leader.and_then(contact).map(|contact| contact.name.clone()),
-            preferred_leader: shard.replicas.as_ref().and_then(|_| id(shard.broker)),
+            preferred_leader: shard
+                .replicas
+                .as_ref()
+                .and_then(|_| id(leader.filter(|_| leader_stays).unwrap_or(shard.broker))),
             replicas: shard.holders().filter_map(id).collect(),
             moving: shard.is_moving(),
             incarnation: stream.incarnation_of(shard.incarnation_version).to_string(),

@@ -1,6 +1,6 @@
 //! The catalogue's entry for a quorum shard, as far as it concerns this broker's replica.
 
-use felix_catalogue::{Catalogue, Replicas, ShardEntry};
+use felix_catalogue::{Catalogue, Replicas, ShardEntry, hosts_coordinator};
 use felix_replication::{Placement, ReplicaId};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -8,20 +8,21 @@ pub(crate) struct Assignment {
     pub(super) own: ReplicaId,
     pub(super) replicas: Replicas,
     preferred: ReplicaId,
-    preferred_is_draining: bool,
+    leader_stays: bool,
 }
 
 impl Assignment {
     /// `None` unless `shard` is a quorum shard with a replica on `broker`.
-    pub(crate) fn of(catalogue: &Catalogue, shard: &ShardEntry, broker: u64) -> Option<Self> {
+    pub(crate) fn of(catalogue: &Catalogue, stream: &str, shard: &ShardEntry, broker: u64) -> Option<Self> {
         let replicas = shard.replicas.as_ref()?;
         Some(Self {
             own: ReplicaId(replicas.on(broker)?.id),
             preferred: ReplicaId(replicas.on(shard.broker).unwrap_or(replicas.wanted[0]).id),
-            preferred_is_draining: catalogue
-                .members()
-                .get(&shard.broker)
-                .is_none_or(|member| member.draining),
+            leader_stays: hosts_coordinator(stream)
+                || catalogue
+                    .members()
+                    .get(&shard.broker)
+                    .is_none_or(|member| member.draining),
             replicas: replicas.clone(),
         })
     }
@@ -41,7 +42,7 @@ impl Assignment {
                 .map(|replica| ReplicaId(replica.id))
                 .collect(),
             preferred: self.preferred,
-            preferred_is_draining: self.preferred_is_draining,
+            leader_stays: self.leader_stays,
             highest: ReplicaId(
                 replicas
                     .all()
