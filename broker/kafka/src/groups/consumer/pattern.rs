@@ -1,5 +1,8 @@
 //! A member's regular expression, in the syntax of RE2. It has to match the whole name of a topic.
 
+mod classes;
+mod re2;
+
 use std::error::Error;
 
 use regex_automata::{meta::Regex, util::syntax};
@@ -24,27 +27,43 @@ impl Pattern {
         if pattern.len() > MAX_PATTERN_BYTES {
             return Err(invalid(format!("it must have at most {MAX_PATTERN_BYTES} bytes")));
         }
-        let pattern = without_quotations(pattern);
-        // In RE2, classes such as `\w` have only ASCII, as the names of topics do.
-        let ascii = syntax::Config::new().unicode(false).utf8(false);
-        // Within the anchors, a pattern such as `a)|(b` would be valid.
-        syntax::parse_with(&pattern, &ascii).map_err(|error| invalid(error.to_string()))?;
-        let limits = Regex::config()
-            .nfa_size_limit(Some(MAX_COMPILED_BYTES))
-            .hybrid_cache_capacity(MAX_COMPILED_BYTES);
-        let compiled = Regex::builder()
-            .syntax(ascii)
-            .configure(limits)
-            .build(&format!("^(?:{pattern})$"));
+        let translated = re2::translate(pattern).map_err(|error| error.to_string());
+        let compiled = translated.and_then(|translated| compile(&translated, syntax::Config::new()));
         compiled
+            .or_else(|reason| compile_as_in_0_6(pattern).ok_or(reason))
             .map(Self)
-            .map_err(|error| invalid(error.source().unwrap_or(&error).to_string()))
+            .map_err(invalid)
     }
 
     /// Whether it matches the whole name.
     pub fn matches(&self, topic: &str) -> bool {
         self.0.is_match(topic)
     }
+}
+
+/// Takes the library's syntax.
+fn compile(pattern: &str, syntax: syntax::Config) -> Result<Regex, String> {
+    let limits = Regex::config()
+        .nfa_size_limit(Some(MAX_COMPILED_BYTES))
+        .hybrid_cache_capacity(MAX_COMPILED_BYTES);
+    let compiled = Regex::builder()
+        .syntax(syntax.utf8(false))
+        .configure(limits)
+        .build(&format!("^(?:{pattern})$"));
+    compiled.map_err(|error| {
+        // The lines before the last one quote the translation, which the user has not written.
+        let message = error.source().unwrap_or(&error).to_string();
+        message.lines().last().unwrap_or_default().to_owned()
+    })
+}
+
+/// Release 0.6.0 took the library's own syntax, so a running member may have a pattern that RE2 refuses, such as `a++`.
+fn compile_as_in_0_6(pattern: &str) -> Option<Regex> {
+    let pattern = without_quotations(pattern);
+    let ascii = syntax::Config::new().unicode(false).utf8(false);
+    // Within the anchors, a pattern such as `a)|(b` would be valid.
+    syntax::parse_with(&pattern, &ascii).ok()?;
+    compile(&pattern, ascii).ok()
 }
 
 /// Escapes the text between `\Q` and `\E`. Java's `Pattern.quote` writes these, and the library does not know them.
@@ -74,6 +93,22 @@ mod tests {
             ),
             (r"(?i)\Qshop.\E.*", "Shop.orders", "shops"),
             ("[^.]{1,249}", "orders", "shop.orders"),
+            (r"[\w-.]+", "shop.new-orders", "a,b"),
+            (r"[\d-z]+", "1-z", "a"),
+            (r"\pL+\p{Pd}\PL\p{^Greek}", "Shop-1a", "Shop-aa"),
+            (r"[\p{Latin}\p{Han}ä]+", "shop", "shop1"),
+            (r"(?i:[^a]\p{Lu})b", "bab", "Aab"),
+            ("((?i)a)a", "Aa", "AA"),
+            ("[a&&b][+--][[a][]a]", "a-aa", "c-aa"),
+            ("[[:alpha:]-][[:^alpha:]]", "-1", "-a"),
+            ("a{,2}|${env}|b{01}|c", "c", "b"),
+            (r"\141\x62\x{63}\_", "abc_", "abc"),
+            (r"\<a|b", "b", "a"),
+            (r"\\Q|a", "a", "Q"),
+            ("(?P<1st>a)(?ii)(?)b", "aB", "Ab"),
+            ("z.hler-ä", "zähler-ä", "zähler-a"),
+            // RE2 refuses this one, but 0.6.0 took it.
+            ("(?x) a++", "aa", "b"),
         ] {
             let compiled = Pattern::new(pattern).unwrap();
             assert!(
@@ -85,7 +120,19 @@ mod tests {
 
     #[test]
     fn an_invalid_or_huge_pattern_is_refused() {
-        for pattern in ["[", "a)|(b", "(?!a).*", "(a{1000}){1000}", &"a".repeat(5000)] {
+        for pattern in [
+            "[",
+            "a)|(b",
+            "(?!a).*",
+            "*",
+            r"(a)\1",
+            r"\p{Alpha}",
+            "[b-a]",
+            "a{2,1}",
+            &("(".repeat(2000) + &")".repeat(2000)),
+            "(a{1000}){1000}",
+            &"a".repeat(5000),
+        ] {
             assert_eq!(
                 Pattern::new(pattern).unwrap_err().code,
                 ErrorCode::InvalidRegularExpression
