@@ -22,8 +22,11 @@ impl<W> Groups<W> {
         now: Now,
         room: u64,
     ) -> Result<(), ErrorCode> {
-        // Producers from before KIP-447 do not know the member for which they commit.
-        let names_member = membership.generation >= 0 || !membership.member.member_id.is_empty();
+        // Producers from before KIP-447 do not know the member for which they commit. A consumer that assigns its own partitions may
+        // have drawn an id without joining, so an id counts only in a group with members, as for other commits.
+        let has_members = self.get(&membership.group_id).is_some_and(Group::has_members);
+        let names_member =
+            membership.generation >= 0 || (has_members && !membership.member.member_id.is_empty());
         if !names_member {
             self.create(&membership.group_id, now, room)?;
         }
@@ -50,5 +53,54 @@ impl<W> Groups<W> {
         }
         group.set_used_at(now.wall_ms);
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::{
+        TopicId,
+        groups::tests::{GROUP, World, ids, membership},
+    };
+
+    struct NoTopics;
+
+    impl Topics for NoTopics {
+        fn version(&self) -> u64 {
+            0
+        }
+
+        fn find(&self, _: &str) -> Option<(TopicId, i32)> {
+            None
+        }
+    }
+
+    fn admit(world: &mut World, generation: i32, member_id: &str) -> Result<(), ErrorCode> {
+        let sender = membership(generation, ids(member_id, None));
+        world
+            .groups
+            .admit_transactional_commit(&sender, [("orders", 0)], &NoTopics, world.now, world.room)
+    }
+
+    #[test]
+    fn a_consumer_that_has_an_id_without_joining_commits_while_the_group_has_no_members() {
+        let mut world = World::new();
+        assert_eq!(admit(&mut world, 1, "drawn"), Err(ErrorCode::IllegalGeneration));
+        for group in ["missing", "empty"] {
+            assert_eq!(admit(&mut world, -1, "drawn"), Ok(()), "{group}");
+        }
+        world.stable([None]);
+        assert_eq!(admit(&mut world, -1, "drawn"), Err(ErrorCode::UnknownMemberId));
+        assert_eq!(admit(&mut world, -1, ""), Ok(()));
+        world
+            .groups
+            .admit_restore(GROUP, "orders", world.now, world.room)
+            .unwrap();
+        assert_eq!(
+            admit(&mut world, -1, "drawn"),
+            Err(ErrorCode::UnknownMemberId),
+            "it is fenced"
+        );
     }
 }
