@@ -5,9 +5,11 @@ use std::net::SocketAddr;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, MetadataRequest,
+        AlterPartitionReassignmentsRequest, BrokerId, CreateTopicsRequest, DeleteTopicsRequest,
+        MetadataRequest,
         alter_partition_reassignments_request::{ReassignablePartition, ReassignableTopic},
         create_topics_request::CreatableTopic,
+        delete_topics_request::DeleteTopicState,
         metadata_request::MetadataRequestTopic,
     },
     records::Record,
@@ -150,7 +152,15 @@ async fn a_broker_without_a_majority_does_not_call_the_id_of_a_topic_unknown() {
     until(&mut error, |code| *code == ResponseError::UnknownTopicId.code()).await;
     cluster.kill(1).await;
     cluster.kill(2).await;
-    until(error, |code| *code == ResponseError::LeaderNotAvailable.code()).await;
+    assert_eq!(error().await, ResponseError::LeaderNotAvailable.code());
+    let topic = DeleteTopicState::default().with_name(None).with_topic_id(id);
+    let deleted = kafka
+        .call(&DeleteTopicsRequest::default().with_topics(vec![topic]), 6)
+        .await;
+    assert_eq!(
+        deleted.responses[0].error_code,
+        ResponseError::NotController.code()
+    );
 }
 
 async fn reassign(kafka: &mut Kafka, replicas: &[BrokerId]) -> Option<ResponseError> {
