@@ -34,6 +34,30 @@ def has_committed(brokers: Brokers) -> bool:
 
 
 @pytest.mark.long
+def test_restored_groups_of_a_quorum_stream_have_their_true_lag(tmp_path: Path) -> None:
+    (tmp_path / "store").mkdir()
+    url = f"file://{tmp_path}/store"
+    with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
+
+        def lags() -> list[int]:
+            return [group["lag"] for group in brokers.call("GET", f"streams/{TOPIC}/groups")["groups"]]
+
+        brokers.create_stream(TOPIC, {"class": "quorum"})
+        felix(brokers, "publish", TOPIC, "first")
+        felix(brokers, "tail", TOPIC, "--group", "workers", "--from", "earliest", "--count", "1")
+        with closing(Consumer(librdkafka_settings(brokers) | {"group.id": TOPIC})) as outsider:
+            _, end = outsider.get_watermark_offsets(TopicPartition(TOPIC, 0))
+            outsider.commit(offsets=[TopicPartition(TOPIC, 0, end)], asynchronous=False)
+        felix(brokers, "backup", url)
+        felix(brokers, "streams", "delete", TOPIC, "--yes")
+        felix(brokers, "restore", url)
+        brokers.wait_for_preferred_leaders(TOPIC)
+        wait_for("no lag", lambda: lags() == [0, 0])
+        felix(brokers, "publish", TOPIC, "second")
+        wait_for("a lag of one record", lambda: lags() == [1, 1])
+
+
+@pytest.mark.long
 @pytest.mark.parametrize(
     ("client", "lost"),
     [("aiokafka", "topic"), ("kafka-python", "topic"), ("java-4", "topic"), ("franz-go", "topic"), ("aiokafka", "cluster")],

@@ -7,6 +7,7 @@ pub(crate) mod deletion;
 pub(crate) mod growth;
 pub(crate) mod leaders;
 pub(crate) mod log_health;
+pub(crate) mod near_jumps;
 pub(crate) mod partition;
 pub(crate) mod peers;
 pub(crate) mod publisher;

@@ -43,6 +43,7 @@ async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
+    crate::service::near_jumps::search(&source.context, None).await;
     let bounds = source.kafka.bounds_of_peers(None).await;
     let turn = RENDERING.lock().await;
     // It reads all offsets of Kafka's groups, which must not hold up probes and the other tasks of this thread.

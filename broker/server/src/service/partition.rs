@@ -87,25 +87,38 @@ impl Partition {
     pub(crate) async fn end_of_records(
         &self,
         context: &BrokerContext,
-        mut offsets: Range<Offset>,
+        offsets: Range<Offset>,
     ) -> Result<Offset, Refusal> {
         if offsets.start.distance_to(offsets.end) < OFFSET_JUMP {
             return Ok(offsets.end);
         }
-        // A bisection. Mostly the last offset has a record, so that is tried first.
+        self.search_end_of_records(context, offsets, u64::MAX).await
+    }
+
+    /// The end of the last record among `offsets`, or their start if they have none. The search goes back from their end in steps that
+    /// begin with `step` offsets and double, until it is a bisection.
+    pub(super) async fn search_end_of_records(
+        &self,
+        context: &BrokerContext,
+        mut offsets: Range<Offset>,
+        mut step: u64,
+    ) -> Result<Offset, Refusal> {
+        // Mostly the last offset has a record, so that is tried first.
         let mut tried = Offset(offsets.end.0.saturating_sub(1));
         while !offsets.is_empty() {
             match self.next_records(context, tried..offsets.end).await? {
                 Some(found) => offsets.start = found.end,
                 None => offsets.end = tried,
             }
-            tried = offsets.start.plus(offsets.start.distance_to(offsets.end) / 2);
+            let middle = offsets.start.plus(offsets.start.distance_to(offsets.end) / 2);
+            tried = middle.max(Offset(offsets.end.0.saturating_sub(step)));
+            step = step.saturating_mul(2);
         }
         Ok(offsets.end)
     }
 
     /// The [`records_from`] the start of `offsets` in the first batch that has records among them.
-    async fn next_records(
+    pub(super) async fn next_records(
         &self,
         context: &BrokerContext,
         offsets: Range<Offset>,
@@ -114,6 +127,9 @@ impl Partition {
         while position < offsets.end {
             let mut deliveries = Vec::new();
             let _source = cursor.poll(SEARCH_CREDIT, &mut deliveries).await?;
+            if deliveries.is_empty() {
+                return Err(awaits_repair().into());
+            }
             let Some(end) = deliveries.last().and_then(Delivery::end) else {
                 break;
             };

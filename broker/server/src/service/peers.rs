@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use felix_wire::{ErrorCode, ShardId, SubscriptionName};
 use serde_json::Value;
 
-use super::{deletion, log_health, shard_report};
+use super::{deletion, log_health, near_jumps, shard_report};
 use crate::{
     auth::report,
     base::request_error::RequestError,
@@ -88,6 +88,7 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
 
 impl Serve<BrokerContext> for ListNames {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        near_jumps::search(context, Some(&self.0)).await;
         Ok(committed_offsets::list_when_open(&*find(context, &self.0)?)?)
     }
 }
@@ -101,6 +102,7 @@ impl Serve<BrokerContext> for DeleteName {
 
 impl Serve<BrokerContext> for ListGroups {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        near_jumps::search(context, Some(&self.0)).await;
         group_admin::list_when_open(&*find(context, &self.0)?)
     }
 }

@@ -1,9 +1,12 @@
 //! [`Jumps`]: the offsets that a shard has skipped after a loss or a restore. Every count and lag leaves them out. Pure.
 
-use std::ops::Range;
+use std::{collections::BTreeMap, mem, ops::Range};
 
 use felix_log::is_offset_jump;
 use felix_wire::Offset;
+
+/// For the start of a jump, the end of the records before it. For the end of a jump, the first record after it.
+pub(crate) type RecordsNearJumps = BTreeMap<Offset, Offset>;
 
 /// The offset jumps among the records that a shard keeps.
 #[derive(Debug, Default)]
@@ -49,6 +52,23 @@ impl Jumps {
         }
         ranges.extend(self.ranges);
         Self::of_log(Offset::ZERO, ranges)
+    }
+
+    /// Widens each jump up to the nearest records. `last_controls` are the offsets of the control batches with which the log ends.
+    pub(crate) fn widened(mut self, nearest: &RecordsNearJumps, last_controls: Range<Offset>) -> Self {
+        let widen = |edge: Offset| *nearest.get(&edge).unwrap_or(&edge);
+        for jump in mem::take(&mut self.ranges) {
+            let start = widen(jump.start).max(self.first).max(self.deleted_below);
+            let mut end = widen(jump.end);
+            if last_controls.start <= end {
+                end = end.max(last_controls.end);
+            }
+            match self.ranges.last_mut() {
+                Some(last) if start <= last.end => last.end = last.end.max(end),
+                Some(_) | None => self.ranges.push(start..end),
+            }
+        }
+        self
     }
 
     pub(crate) fn ranges(&self) -> &[Range<Offset>] {
@@ -125,6 +145,17 @@ mod tests {
             )
         );
         assert_eq!(jumps.split(range(2, 10)), (Vec::new(), range(2, 10)));
+    }
+
+    #[test]
+    fn widened_jumps_without_a_record_between_them_are_one() {
+        let nearest = [(10, 7), (FAR, FAR + 5), (FAR + 5, FAR)].map(|(edge, at)| (Offset(edge), Offset(at)));
+        let tail = 2 * FAR + 3;
+        for (records_end, end) in [(2 * FAR, tail), (2 * FAR + 1, 2 * FAR)] {
+            let jumps = Jumps::of_log(Offset(2), vec![range(10, FAR), range(FAR + 5, 2 * FAR)]);
+            let widened = jumps.widened(&nearest.into(), range(records_end, tail));
+            assert_eq!(widened.ranges(), [range(7, end)]);
+        }
     }
 
     #[test]

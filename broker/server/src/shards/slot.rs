@@ -34,6 +34,7 @@ use crate::{
     shards::{
         backend::{Backend, memory::MemoryBackend, quorum::QuorumBackend},
         disk_reads::ReadState,
+        jumps::RecordsNearJumps,
         mailbox::{Mailbox, wake},
         memory_account::ShardMemory,
         searched::Searched,
@@ -97,6 +98,8 @@ pub(crate) struct ShardSlot {
     pub(super) memory: ShardMemory,
     /// It covers only committed records, so it holds in all terms.
     pub(super) timestamps: parking_lot::Mutex<Searched>,
+    /// It holds in all terms too.
+    pub(super) records_near_jumps: parking_lot::Mutex<RecordsNearJumps>,
     /// When the last batch was published, in nanoseconds since 1970.
     last_published: AtomicU64,
 }
@@ -154,6 +157,7 @@ impl ShardSlot {
             size_limit: ArcSwapOption::empty(),
             signals: Signals::default(),
             memory,
+            records_near_jumps: parking_lot::Mutex::default(),
             timestamps: parking_lot::Mutex::default(),
             last_published: AtomicU64::new(0),
         }

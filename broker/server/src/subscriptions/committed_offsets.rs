@@ -20,7 +20,7 @@ const SPACE_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
     let mut reports = BTreeMap::new();
     for (shard, handle) in stream.shards() {
-        let jumps = handle.jumps();
+        let jumps = handle.jumps_for_lags();
         handle.with_named_subscriptions(|names, tail| {
             for (name, position, lag) in names.list(tail) {
                 let report = reports.entry(name.clone()).or_insert_with(|| Subscription {

@@ -23,8 +23,10 @@ pub(crate) fn list(stream: &Stream) -> Vec<Group> {
         }
         let Ok(tail) = shard.tail() else { continue };
         let jumps = shard.jumps();
-        for report in reports {
-            parts.push(describe(number, &without_jumps(report, &jumps, tail)));
+        let widened = shard.jumps_for_lags();
+        for mut report in reports {
+            report.lag = report.lag.saturating_sub(widened.skipped_in(report.next..tail));
+            parts.push(describe(number, &without_dispatched_jumps(report, &jumps)));
         }
     }
     merge(parts)
@@ -37,16 +39,14 @@ pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Group>, RequestError
 }
 
 /// A group counts offsets, but those that a jump has skipped are no records.
-fn without_jumps(mut report: GroupReport, jumps: &Jumps, tail: Offset) -> GroupReport {
-    let mut skipped = jumps.skipped_in(report.next..tail);
+fn without_dispatched_jumps(mut report: GroupReport, jumps: &Jumps) -> GroupReport {
     // The gap of a jump is unacknowledged until it has been sent to a member.
     if report.unacknowledged >= MIN_OFFSET_JUMP {
         let dispatched = jumps.skipped_in(report.position..report.next);
         let in_gaps = dispatched.min(report.unacknowledged);
         report.unacknowledged -= in_gaps;
-        skipped += in_gaps;
+        report.lag = report.lag.saturating_sub(in_gaps);
     }
-    report.lag = report.lag.saturating_sub(skipped);
     report
 }
 

@@ -8,9 +8,12 @@ use felix_kafka::{is_of_former_incarnation, memory_base};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
-use super::client::{EARLIEST, Kafka, LATEST, batch, broker_with, plaintext};
+use super::{
+    client::{EARLIEST, Kafka, LATEST, batch, broker_with, plaintext},
+    member::Member,
+};
 use crate::{
-    authentication::setup::{put_stream, start, until},
+    authentication::setup::{get, put_stream, start, until},
     groups::workers::next_job,
     stored_logs_open::copy,
     support::{STREAM, client_of, metric, next, within},
@@ -144,6 +147,36 @@ async fn an_offset_jump_leaves_no_lag_and_is_counted_when_a_consumer_passes_it()
         assert_eq!(kafka.fetch(from).await.unwrap().numbers(), [(after, 3)]);
     }
     assert_eq!(gaps(&broker, "damaged"), Some(2));
+}
+
+#[tokio::test]
+async fn the_control_batches_around_offset_jumps_are_no_lag_of_a_group() {
+    let directory = tempfile::tempdir().unwrap();
+    let (mut broker, mut kafka) = broker_in(directory.path(), None).await;
+    put_stream(&broker, json!({"class": "durable"})).await;
+    kafka.produce(&batch(0..3, 8)).await.unwrap();
+    for restores in 1..=2 {
+        for name in ["a", "b", "c"] {
+            append_control_batch(&broker, name).await;
+        }
+        within(broker.shutdown()).await;
+        (broker, kafka) = broker_in(directory.path(), Some(restores)).await;
+    }
+    let mut member = Member::ready(Kafka::of(&broker).await, "billing").await;
+    let mut lag_at = async |offset| {
+        member.commit(offset).await.unwrap();
+        let listed = get(&broker, "streams/orders/groups").await["groups"][0]["lag"].as_u64();
+        let series = r#"felix_group_lag_records{stream="orders",group="kafka:billing"}"#;
+        assert_eq!(metric(&broker.metrics_text(), series), listed);
+        listed.unwrap()
+    };
+    append_control_batch(&broker, "a").await;
+    assert_eq!([lag_at(1).await, lag_at(3).await], [2, 0]);
+    let after = kafka.produce(&batch(3..5, 8)).await.unwrap();
+    assert_eq!(
+        [lag_at(1).await, lag_at(3).await, lag_at(after + 2).await],
+        [4, 2, 0]
+    );
 }
 
 #[tokio::test]

@@ -6,13 +6,17 @@ use super::{Coordinator, report};
 use crate::{
     base::request_error::RequestError,
     peers::requests::{KafkaRequest, ListTransactions, PeerRequest},
-    service::peers::{Serve, request_broker},
+    service::{
+        near_jumps,
+        peers::{Serve, request_broker},
+    },
 };
 
 impl Coordinator {
     pub(crate) async fn respond(&self, request: KafkaRequest) -> Result<Value, RequestError> {
         Ok(match request {
             KafkaRequest::Bounds(request) => {
+                near_jumps::search(&self.context, request.0.as_deref()).await;
                 request.encode(report::bounds(&self.context, request.0.as_deref()))
             }
             KafkaRequest::Entries(request) => request.encode(request.serve(self).await?),

@@ -16,7 +16,7 @@ use crate::{
         protocol::SHORT_TIMEOUT,
         requests::{Bounds, ListBounds, ListKafkaGroups},
     },
-    service::{partition::Partition, peers::Serve},
+    service::{near_jumps, partition::Partition, peers::Serve},
     shards::streams::Stream,
 };
 
@@ -38,7 +38,7 @@ pub(super) fn bounds(context: &BrokerContext, stream: Option<&str>) -> Vec<Bound
             partition.shard.check_log().ok()?;
         }
         let offsets = partition.offsets().ok()?;
-        let (earlier, last) = partition.shard.jumps().split(offsets);
+        let (earlier, last) = partition.shard.jumps_for_lags().split(offsets);
         let to_kafka = |range: Range<Offset>| partition.to_kafka(range.start)..partition.to_kafka(range.end);
         Some(Bounds {
             stream: partition.stream.name().to_string(),
@@ -134,6 +134,7 @@ impl Coordinator {
 impl Serve<Coordinator> for ListKafkaGroups {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
         let loaded = coordinator.loaded()?;
+        near_jumps::search(&coordinator.context, Some(&self.0)).await;
         let of_peers = coordinator.bounds_of_peers(Some(&self.0)).await;
         loaded.cover_added_partitions()?;
         let mut groups = coordinator.report(&loaded, Some(&self.0), of_peers)?;

@@ -7,7 +7,7 @@ use felix_log::{ShardLog, ShardState, Status, is_offset_jump};
 use felix_wire::{Batch, Gap, GapReason, Incarnation, Nanos, Offset, Start};
 
 use super::{Ended, ShardHandle};
-use crate::shards::jumps::Jumps;
+use crate::shards::jumps::{Jumps, RecordsNearJumps};
 
 impl ShardHandle {
     /// `None` for a memory stream.
@@ -90,6 +90,18 @@ impl ShardHandle {
         }
         let snapshot = self.snapshot().ok().flatten().unwrap_or_default();
         jumps.with_snapshot(snapshot.offsets_of_parts())
+    }
+
+    /// The same with the control batches on both sides of each jump, as far as those are known.
+    pub(crate) fn jumps_for_lags(&self) -> Jumps {
+        let jumps = self.jumps();
+        let last_controls = self.read_core(|core| core.records_end()..core.tail());
+        jumps.widened(&self.records_near_jumps(), last_controls)
+    }
+
+    /// What the searches have found so far.
+    pub(crate) fn records_near_jumps(&self) -> parking_lot::MutexGuard<'_, RecordsNearJumps> {
+        self.slot.records_near_jumps.lock()
     }
 
     /// See [`ShardLog::start_of_control_before`]. A memory shard has no control batches.
