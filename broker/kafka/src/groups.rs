@@ -8,6 +8,7 @@ mod classic;
 mod consumer;
 mod fence;
 mod group;
+mod guard;
 mod member;
 mod rebalance;
 mod shares;
@@ -31,6 +32,7 @@ use crate::{
 pub use classic::ClassicGroup;
 pub use consumer::{ConsumerGroup, Heartbeat, Pattern, Topics};
 pub use group::Group;
+pub use guard::LastUser;
 pub use member::{Client, subscribed_topics};
 use shares::Shares;
 pub use shares::Usage;

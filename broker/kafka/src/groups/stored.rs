@@ -20,18 +20,22 @@ const CLASSIC: i8 = 1;
 const COMMIT: i8 = 1;
 /// The first byte of the value that names a group's team.
 const TEAM: i8 = 4;
+/// The first byte of the value that names a group's last user.
+const USER: u8 = 6;
+/// Stands for a member's id in the key of the last user. It is no UTF-8, so no member has it, and older releases skip the entry.
+const USER_ID: &[u8] = &[0xff];
 
 /// A key with its new value. An empty value deletes the key.
 pub type Change = (Vec<u8>, Vec<u8>);
 
-/// Names an entry of a group: its own, or that of a committed offset, a member or its team.
+/// Names an entry of a group: its own, or that of a committed offset, a member, its team or its last user.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub struct Key<'a> {
     /// The group's id, of at most 255 bytes.
     pub group: &'a str,
     /// The topic, of at most 255 bytes, and the partition.
     pub partition: Option<(&'a str, i32)>,
-    /// The id of a member of the consumer protocol; empty in the key of the team.
+    /// The id of a member of the consumer protocol; empty in the keys of the team and the last user.
     pub(super) member: Option<&'a str>,
 }
 
@@ -61,6 +65,11 @@ impl<'a> Key<'a> {
         Self::of_member(group, "")
     }
 
+    /// The key of the group's [last user](super::LastUser).
+    pub fn of_user(group: &str) -> Vec<u8> {
+        [&Self::of_topic(group, "")[..], USER_ID].concat()
+    }
+
     /// Whether a key is that of a committed offset.
     pub fn is_offset(key: &[u8]) -> bool {
         Key::decode(key).is_some_and(|key| key.partition.is_some())
@@ -75,6 +84,7 @@ impl<'a> Key<'a> {
         };
         if !rest.is_empty() {
             match take_text(&mut rest)? {
+                "" if rest == USER_ID => key.member = Some(""),
                 "" => key.member = Some(str::from_utf8(rest).ok()?),
                 topic => key.partition = Some((topic, i32::from_be_bytes(rest.try_into().ok()?))),
             }
@@ -162,6 +172,10 @@ pub(super) fn encode_team(team: &str) -> Vec<u8> {
 
 pub(super) fn decode_team(value: &[u8]) -> Option<String> {
     reader(value, TEAM)?.string("team").ok()
+}
+
+pub(super) fn encode_user(identity: &str) -> Vec<u8> {
+    [&[USER], identity.as_bytes()].concat()
 }
 
 pub(crate) fn reader(value: &[u8], kind: i8) -> Option<Reader> {

@@ -116,7 +116,10 @@ pub(super) async fn join_group(client: &Client, request: JoinGroupRequest) -> Jo
             groups.join(request, sender(client), waiter, now, room);
         });
         match join.await? {
-            Answer::Joined(response) => Ok(response),
+            Answer::Joined(response) => {
+                rights::note_user(client, &loaded, &group_id, true);
+                Ok(response)
+            }
             Answer::Refused(error) => {
                 warn_of_other_protocol(client, &group_id, error);
                 Err(error)
@@ -173,7 +176,7 @@ pub(super) async fn leave_group(client: &Client, request: LeaveGroupRequest) -> 
     let LeaveGroupRequest { group_id, members } = request;
     let left = async {
         let loaded = loaded_for(client, &group_id)?;
-        rights::check_members(client, &loaded, &group_id)?;
+        rights::check_leave(client, &loaded, &group_id)?;
         let mut left = Vec::new();
         for member in members {
             let outcome = loaded.with_groups(|groups, now| groups.leave(&group_id, &member, now))?;

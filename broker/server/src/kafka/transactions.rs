@@ -240,12 +240,14 @@ pub(super) async fn commit_offsets(
     let membership = request.membership;
     let CheckedOffsets { outcomes, offsets } = check_offsets(client, &membership.group_id, request.topics);
     let stored = match loaded_for_commit(client, &membership, &offsets) {
-        Ok(_) if !offsets.is_empty() => {
+        Ok(loaded) if !offsets.is_empty() => {
             let caller = caller(client, request.transactional_id, request.producer);
             let team = client.session.team();
             let coordinator = &client.context.coordinator;
             let storing = coordinator.commit_in_transaction(&caller, &membership, team.as_deref(), &offsets);
-            answer(client, storing.await)?
+            answer(client, storing.await)?.inspect(|()| {
+                rights::note_user(client, &loaded, &membership.group_id, membership.generation < 0)
+            })
         }
         found => found.map(drop),
     };

@@ -226,6 +226,53 @@ async fn a_group_needs_the_right_to_subscribe_to_all_its_streams() {
 }
 
 #[tokio::test]
+async fn offsets_in_a_topic_that_a_group_has_left_do_not_lock_it_out() {
+    let broker = closed_broker().await;
+    let prices = json!({"owner": "test", "spec": {"access": [rule("shop/*", &["subscribe"])]}});
+    assert_eq!(put(&broker, "streams/prices", prices).await.0, 201);
+    let forbidden = Err(ResponseError::GroupAuthorizationFailed);
+    for group in ["classic", "consumer", "assigning"] {
+        let start = async |account: &str, topic: &'static str| {
+            let mut member = Member::new(client_as(&broker, account).await, group);
+            member.subscribes_to = topic;
+            member.kafka.topic = topic;
+            match group {
+                "classic" => member.enter().await.map(drop)?,
+                "consumer" => member.consume().await.map(drop)?,
+                _ => {}
+            }
+            member.commit(3).await.map(|()| member)
+        };
+        let stop = async |mut member: Member| {
+            if group != "assigning" {
+                member.leave().await.unwrap();
+            }
+        };
+        set_rules(&broker, &[rule("shop/*", &["subscribe"])]).await;
+        let mut tool = Member::ready(client_as(&broker, "shop/tool").await, group).await;
+        let former = start(CHECKOUT, STREAM).await.unwrap();
+        // The right goes before the group has any offset in its next topic.
+        set_rules(&broker, &[rule("other/reader", &["subscribe"])]).await;
+        stop(former).await;
+        assert_eq!(start("shop/next", "prices").await.map(drop), forbidden, "{group}");
+        stop(start(CHECKOUT, "prices").await.unwrap()).await;
+
+        assert_eq!(
+            start("other/reader", STREAM).await.map(drop),
+            forbidden,
+            "{group}"
+        );
+        stop(start("shop/next", "prices").await.unwrap()).await;
+        assert!(tool.is_listed().await && tool.describe().await.is_ok());
+        assert_eq!(
+            tool.committed().await,
+            Err(ResponseError::TopicAuthorizationFailed)
+        );
+        assert_eq!(tool.delete().await, forbidden);
+    }
+}
+
+#[tokio::test]
 async fn commits_stay_within_the_memory_budget_and_existing_groups_go_on() {
     let small = |settings: &mut felix_broker::settings::Settings| {
         settings.memory_budget = Some(felix_broker::settings::Bytes(64 << 20));

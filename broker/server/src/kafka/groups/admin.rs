@@ -89,7 +89,7 @@ pub(in crate::kafka) async fn delete_groups(
 async fn delete(client: &Client, group_id: &str) -> Result<(), ErrorCode> {
     let loaded = loaded_for(client, group_id)?;
     let all = [Key::of_group(group_id)];
-    rights::check_group(client, &loaded, group_id)?;
+    rights::check_deletion(client, &loaded, group_id)?;
     let deleted = loaded.delete(group_id, &all, |group, _| {
         if group.has_members() {
             return Err(ErrorCode::NonEmptyGroup);

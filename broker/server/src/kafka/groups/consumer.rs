@@ -75,6 +75,9 @@ async fn take_heartbeat(
         loaded.record_limit(&refusal.code);
         warn_of_other_protocol(client, group_id, refusal.code);
     })?;
+    if is_joining {
+        rights::note_user(client, &loaded, group_id, true);
+    }
     warn_of_unassigned_partitions(client, &loaded, group_id)?;
     // The update may repeat one whose sync has failed. Without changes, this writes nothing.
     loaded.sync().await?;
@@ -108,7 +111,9 @@ fn check_rights(
         let names = request.topic_names.clone().unwrap_or_default();
         return rights::check_subscription(client, loaded, &request.membership.group_id, &names);
     }
-    if is_matched_again {
+    let is_leaving = request.membership.generation < JOINING;
+    if is_matched_again || (is_leaving && rights::is_last_user(client, loaded, &request.membership.group_id)?)
+    {
         return Ok(());
     }
     rights::check_member(client, loaded, &request.membership)

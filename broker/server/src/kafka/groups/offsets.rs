@@ -109,7 +109,10 @@ pub(in crate::kafka) async fn offset_commit(
     let stored = match loaded_for_commit(client, &membership, &offsets) {
         Ok(loaded) if !offsets.is_empty() => {
             let team = client.session.team();
-            loaded.commit(&membership, team.as_deref(), &offsets).await
+            let stored = loaded.commit(&membership, team.as_deref(), &offsets).await;
+            stored.inspect(|()| {
+                rights::note_user(client, &loaded, &membership.group_id, membership.generation < 0)
+            })
         }
         found => found.map(drop),
     };

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use felix_access::{Mode, Right};
 use felix_kafka::{
     ErrorCode,
-    groups::{stored::Key, subscribed_topics},
+    groups::{LastUser, stored::Commit, subscribed_topics},
     messages::{join_group::JoinGroupRequest, member::Membership},
 };
 use felix_wire::StreamName;
@@ -111,8 +111,8 @@ pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
     Ok(())
 }
 
-/// A new member may become the leader and assign all partitions, so it needs the rights of the other members too. It also needs those for
-/// the topics of the committed offsets, so that it cannot take over an idle group.
+/// A new member may become the leader and assign all partitions, so it needs the rights of the other members too. Committed offsets keep
+/// it from taking over an idle group.
 pub(super) fn check_join(
     client: &Client,
     loaded: &LoadedGroups,
@@ -150,41 +150,92 @@ pub(super) fn check_member(
     )
 }
 
-/// Checks the topics of all members.
-pub(super) fn check_members(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+/// Checks the topics of all members, for a client that removes some of them.
+pub(super) fn check_leave(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+    if is_last_user(client, loaded, group_id)? {
+        return Ok(());
+    }
     check_all(client, group_id, &subscribed(client, loaded, group_id, None)?)
 }
 
-/// Checks the topics of all members and of all committed offsets.
+/// The last user may leave without the right to its topics. Otherwise its subscription would lock its successor out for a session.
+pub(super) fn is_last_user(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+) -> Result<bool, ErrorCode> {
+    match identity(client) {
+        Some(identity) => Ok(loaded.last_user(group_id, &identity)? == LastUser::Same),
+        None => Ok(false),
+    }
+}
+
+/// Makes a client the last user of a group that has admitted it. `is_entering` is false for the commit of a member, which replaces no other
+/// user, so that members with different identities do not take turns.
+pub(in crate::kafka) fn note_user(client: &Client, loaded: &LoadedGroups, group_id: &str, is_entering: bool) {
+    if let Some(identity) = identity(client)
+        && let Ok(last) = loaded.last_user(group_id, &identity)
+        && (last == LastUser::Unknown || (last == LastUser::Other && is_entering))
+    {
+        // It fails only if the coordinator has moved, and the client's request has succeeded all the same.
+        loaded.set_last_user(group_id, &identity).ok();
+    }
+}
+
+/// `None` unless rights are enforced.
+fn identity(client: &Client) -> Option<String> {
+    are_enforced(client).then(|| client.session.owner()).flatten()
+}
+
+/// Checks the topics that the group reads.
 pub(super) fn check_group(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
     check_all(client, group_id, &guarded_topics(client, loaded, group_id)?)
 }
 
-/// The topics whose rights [`check_group`] asks for.
+/// Checks the topics of all members and of all committed offsets, because those in topics that the group has left are deleted too.
+pub(super) fn check_deletion(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
+    let mut topics = subscribed(client, loaded, group_id, None)?;
+    topics.extend(
+        guarding_commits(client, loaded, group_id)?
+            .into_iter()
+            .map(|(topic, _)| topic),
+    );
+    check_all(client, group_id, &topics)
+}
+
+/// The topics whose rights [`check_group`] asks for: those of the members, or else some of those with committed offsets.
 pub(super) fn guarded_topics(
     client: &Client,
     loaded: &LoadedGroups,
     group_id: &str,
 ) -> Result<BTreeSet<String>, ErrorCode> {
-    let mut topics = subscribed(client, loaded, group_id, None)?;
-    if are_enforced(client) {
-        let catalogue = client.broker.catalogue.current();
-        let own_team = client
-            .session
-            .team()
-            .filter(|team| catalogue.team_of_name(group_id) == Some(team));
-        // A team must not lose its own group when another one stops sharing a topic.
-        let is_guarded =
-            |topic: &String| own_team.is_none() || catalogue.team_of_name(topic) == own_team.as_deref();
-        topics.extend(
-            loaded
-                .offsets(&Key::of_group(group_id))?
-                .into_iter()
-                .map(|(topic, ..)| topic)
-                .filter(is_guarded),
-        );
+    let topics = subscribed(client, loaded, group_id, None)?;
+    if !topics.is_empty() || !are_enforced(client) {
+        return Ok(topics);
     }
-    Ok(topics)
+    let last_user = loaded.last_user(group_id, &identity(client).unwrap_or_default())?;
+    let may_read = |topic: &str| may_list(client, group_id, &[topic.to_owned()].into());
+    Ok(last_user.guarded_topics(guarding_commits(client, loaded, group_id)?, may_read))
+}
+
+fn guarding_commits(
+    client: &Client,
+    loaded: &LoadedGroups,
+    group_id: &str,
+) -> Result<Vec<(String, Commit)>, ErrorCode> {
+    let catalogue = client.broker.catalogue.current();
+    let own_team = client
+        .session
+        .team()
+        .filter(|team| catalogue.team_of_name(group_id) == Some(team));
+    let mut commits = loaded.commits_of(group_id)?;
+    // A team must not lose its own group when another one stops sharing a topic.
+    commits.retain(|(topic, _)| own_team.is_none() || catalogue.team_of_name(topic) == own_team.as_deref());
+    Ok(commits)
 }
 
 /// The topics of one member, or of all. A deleted stream is left out: its rules are gone, and would lock everybody out.

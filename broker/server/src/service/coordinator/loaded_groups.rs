@@ -6,6 +6,7 @@
 mod capacity;
 mod storage;
 mod transactions;
+mod users;
 
 use std::{
     collections::BTreeSet,
@@ -218,7 +219,8 @@ impl LoadedGroups {
         let offsets = self.shard.with_table(|table| {
             let entries = table.with_prefix(prefix);
             entries
-                .filter_map(|(key, value)| live_offset(&catalogue, key, value))
+                .filter_map(|(key, value)| live_commit(&catalogue, key, value))
+                .map(|(topic, partition, commit)| (topic, partition, commit.committed))
                 .collect()
         });
         offsets.map_err(error_code)
@@ -313,7 +315,7 @@ impl LoadedGroups {
             self.change(&group_id, |_, _| {
                 let catalogue = self.context.catalogue.current();
                 let is_dead = |key: &[u8], value: &[u8]| {
-                    Key::is_offset(key) && live_offset(&catalogue, key, value).is_none()
+                    Key::is_offset(key) && live_commit(&catalogue, key, value).is_none()
                 };
                 Ok((self.keys(&own[0], is_dead).map_err(error_code)?, 0))
             })
@@ -430,14 +432,14 @@ fn commits(
     changes.ok_or(ErrorCode::UnknownTopicOrPartition)
 }
 
-fn live_offset(catalogue: &Catalogue, key: &[u8], value: &[u8]) -> Option<Offset> {
+fn live_commit(catalogue: &Catalogue, key: &[u8], value: &[u8]) -> Option<(String, i32, Commit)> {
     let (topic, partition) = Key::decode(key)?.partition?;
     let commit = Commit::decode(value)?;
     let created_at_ms = catalogue
         .stream_or_restore(topic)
         .map(|entry| entry.created_at_ms);
     let is_deleted = commit.stream.is_deleted(catalogue.version(), created_at_ms);
-    (!is_deleted).then(|| (topic.to_owned(), partition, commit.committed))
+    (!is_deleted).then(|| (topic.to_owned(), partition, commit))
 }
 
 async fn within_timeout(sync: impl Future<Output = Result<(), ControlStateError>>) -> Result<(), ErrorCode> {

@@ -1,0 +1,43 @@
+//! What the table says about whose a group is: its last user, and its commits with their times.
+
+use felix_kafka::{
+    ErrorCode,
+    groups::{
+        LastUser,
+        stored::{Commit, Key},
+    },
+};
+
+use super::{LoadedGroups, error_code, live_commit};
+
+impl LoadedGroups {
+    pub(crate) fn last_user(&self, group_id: &str, identity: &str) -> Result<LastUser, ErrorCode> {
+        let key = Key::of_user(group_id);
+        let found = self
+            .shard
+            .with_table(|table| LastUser::of(table.get(&key), identity));
+        found.map_err(error_code)
+    }
+
+    /// Nobody waits for its sync. If it is lost, the group is guarded as it was before.
+    pub(crate) fn set_last_user(&self, group_id: &str, identity: &str) -> Result<(), ErrorCode> {
+        self.with_groups(|groups, _| {
+            groups.set_last_user(group_id, identity);
+            // What the log does not take now is offered again.
+            self.store(groups).ok();
+        })
+    }
+
+    /// Each commit of a group with its topic, without those of deleted streams.
+    pub(crate) fn commits_of(&self, group_id: &str) -> Result<Vec<(String, Commit)>, ErrorCode> {
+        let catalogue = self.context.catalogue.current();
+        let prefix = Key::of_group(group_id);
+        let commits = self.shard.with_table(|table| {
+            let live = table
+                .with_prefix(&prefix)
+                .filter_map(|(key, value)| live_commit(&catalogue, key, value));
+            live.map(|(topic, _, commit)| (topic, commit)).collect()
+        });
+        commits.map_err(error_code)
+    }
+}
