@@ -11,6 +11,7 @@
 //! `grown-1` has grown from one shard to two, after the name `billing` and two records.
 //! `transactions-1` has 261 transactions of one record, and a page of aborted ones. 1 and 258 are committed, and the last is open.
 //! `transactions-2` has 74 such transactions, whose batches have the attribute for that, and the coordinator's entry for the open one.
+//! `cutoffs-1` has a transaction with the records 1 and 3. The name `billing` and the group `workers` began at `latest` after the plain record 2.
 //! `compressed-1` has three records with zstd, three with LZ4 and three plain ones. Each is a letter from `a` on, repeated 2,000 times.
 
 use std::{
@@ -236,6 +237,22 @@ async fn a_stored_open_transaction_ends_by_its_timeout() {
     let mut all = within(all.open()).await.unwrap();
     for number in [1, 258, 300] {
         assert_eq!(next_number(&mut all).await, number);
+    }
+}
+
+#[tokio::test]
+async fn stored_cutoffs_hide_the_plain_record_before_the_start() {
+    let directory = copy("cutoffs-1");
+    let broker = process::start(directory.path(), None).await;
+    let client = broker.client().await;
+    let latest = client.subscribe(STREAM);
+    let mut named = within(latest.clone().name("billing").open()).await.unwrap();
+    let member = within(latest.group("workers").open()).await.unwrap();
+    for number in [1, 3] {
+        assert_eq!(next_number(&mut named).await, number);
+        let job = next_job(&member).await;
+        assert_eq!(number_and_attempt(&job).0, number);
+        job.ack();
     }
 }
 
