@@ -220,7 +220,7 @@ impl Recovering {
                 brokers: [(id, 1)].into(),
                 wanted: [id].into(),
                 preferred: id,
-                preferred_is_draining: false,
+                leader_stays: false,
                 highest: id,
                 forced: None,
             },
