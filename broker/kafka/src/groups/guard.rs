@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 
 use super::{
     Groups,
-    stored::{Commit, Key, encode_user},
+    stored::{Key, encode_user},
 };
 
 /// Who has last joined a group, or committed in it without being a member.
@@ -31,28 +31,19 @@ impl LastUser {
         }
     }
 
-    /// The topics to which a client needs the right, if the idle group has these commits by topic.
+    /// The topics to which a client needs the right, if the idle group has offsets in these.
     pub fn guarded_topics(
         self,
-        commits: Vec<(String, Commit)>,
+        committed: BTreeSet<String>,
         may_read: impl Fn(&str) -> bool,
     ) -> BTreeSet<String> {
         let is_admitted = match self {
             Self::Same => true,
             Self::Other => false,
-            // The times of restored commits do not tell which topic the group has read last.
-            Self::Unknown => commits.iter().any(|(topic, _)| may_read(topic)),
+            // A restore must not lock an application out because of a topic that it has left.
+            Self::Unknown => committed.iter().any(|topic| may_read(topic)),
         };
-        if is_admitted {
-            return BTreeSet::new();
-        }
-        // The coordinator itself commits 0 in added partitions, also in a topic that the group has left.
-        let recency = |commit: &Commit| (commit.committed.offset != 0, commit.time_ms);
-        let newest = commits.iter().map(|(_, commit)| recency(commit)).max();
-        let last = commits
-            .into_iter()
-            .filter(|(_, commit)| Some(recency(commit)) == newest);
-        last.map(|(topic, _)| topic).collect()
+        if is_admitted { BTreeSet::new() } else { committed }
     }
 }
 
@@ -68,45 +59,18 @@ impl<W> Groups<W> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::{
-        groups::{
-            stored::StreamStamp,
-            tests::{GROUP, World},
-        },
-        messages::offset_commit::CommittedOffset,
-    };
-
-    fn commit((topic, offset, time_ms): (&str, i64, i64)) -> (String, Commit) {
-        let commit = Commit {
-            committed: CommittedOffset {
-                offset,
-                metadata: String::new(),
-            },
-            time_ms,
-            stream: StreamStamp {
-                created_at_ms: 0,
-                catalogue_version: 0,
-            },
-        };
-        (topic.to_owned(), commit)
-    }
+    use crate::groups::tests::{GROUP, World};
 
     #[test]
-    fn the_topics_of_the_last_commit_guard_a_group_against_others() {
-        let commits = [
-            ("left", 5, 10),
-            ("left", 0, 30),
-            ("orders", 7, 20),
-            ("prices", 1, 20),
-        ]
-        .map(commit);
+    fn the_right_to_a_shared_topic_admits_no_stranger() {
+        let committed = BTreeSet::from(["orders", "prices"].map(String::from));
         for (user, readable, expected) in [
-            (LastUser::Other, "left", &["orders", "prices"][..]),
+            (LastUser::Other, "prices", &["orders", "prices"][..]),
             (LastUser::Unknown, "own", &["orders", "prices"]),
-            (LastUser::Unknown, "left", &[]),
+            (LastUser::Unknown, "prices", &[]),
             (LastUser::Same, "own", &[]),
         ] {
-            let guarded = user.guarded_topics(commits.to_vec(), |topic| topic == readable);
+            let guarded = user.guarded_topics(committed.clone(), |topic| topic == readable);
             assert_eq!(Vec::from_iter(guarded), expected, "{user:?} {readable}");
         }
     }

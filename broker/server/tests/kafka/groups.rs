@@ -249,7 +249,7 @@ async fn offsets_in_a_topic_that_a_group_has_left_do_not_lock_it_out() {
             }
         };
         set_rules(&broker, &[rule("shop/*", &["subscribe"])]).await;
-        let mut tool = Member::ready(client_as(&broker, "shop/tool").await, group).await;
+        let mut tool = Member::ready(client_as(&broker, CHECKOUT).await, group).await;
         let former = start(CHECKOUT, STREAM).await.unwrap();
         // The right goes before the group has any offset in its next topic.
         set_rules(&broker, &[rule("other/reader", &["subscribe"])]).await;
@@ -262,7 +262,7 @@ async fn offsets_in_a_topic_that_a_group_has_left_do_not_lock_it_out() {
             forbidden,
             "{group}"
         );
-        stop(start("shop/next", "prices").await.unwrap()).await;
+        assert_eq!(start("shop/next", "prices").await.map(drop), forbidden, "{group}");
         assert!(tool.is_listed().await && tool.describe().await.is_ok());
         assert_eq!(
             tool.committed().await,

@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use felix_access::{Mode, Right};
 use felix_kafka::{
     ErrorCode,
-    groups::{LastUser, stored::Commit, subscribed_topics},
+    groups::{LastUser, subscribed_topics},
     messages::{join_group::JoinGroupRequest, member::Membership},
 };
 use felix_wire::StreamName;
@@ -189,7 +189,13 @@ fn identity(client: &Client) -> Option<String> {
 
 /// Checks the topics that the group reads.
 pub(super) fn check_group(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
-    check_all(client, group_id, &guarded_topics(client, loaded, group_id)?)
+    check_all(client, group_id, &guarded_topics(client, loaded, group_id)?).inspect_err(|_| {
+        let group = felix_access::printable(group_id);
+        let remedy = format_args!(
+            "a client lacks the right to a topic of the group {group}; if the group has left that topic, run `felix groups delete TOPIC kafka:{group}`"
+        );
+        client.context.warn("group_topics", remedy);
+    })
 }
 
 /// Checks the topics of all members and of all committed offsets, because those in topics that the group has left are deleted too.
@@ -199,15 +205,11 @@ pub(super) fn check_deletion(
     group_id: &str,
 ) -> Result<(), ErrorCode> {
     let mut topics = subscribed(client, loaded, group_id, None)?;
-    topics.extend(
-        guarding_commits(client, loaded, group_id)?
-            .into_iter()
-            .map(|(topic, _)| topic),
-    );
+    topics.extend(committed_topics(client, loaded, group_id)?);
     check_all(client, group_id, &topics)
 }
 
-/// The topics whose rights [`check_group`] asks for: those of the members, or else some of those with committed offsets.
+/// The topics whose rights [`check_group`] asks for: those of the members, or else those with committed offsets.
 pub(super) fn guarded_topics(
     client: &Client,
     loaded: &LoadedGroups,
@@ -219,23 +221,23 @@ pub(super) fn guarded_topics(
     }
     let last_user = loaded.last_user(group_id, &identity(client).unwrap_or_default())?;
     let may_read = |topic: &str| may_list(client, group_id, &[topic.to_owned()].into());
-    Ok(last_user.guarded_topics(guarding_commits(client, loaded, group_id)?, may_read))
+    Ok(last_user.guarded_topics(committed_topics(client, loaded, group_id)?, may_read))
 }
 
-fn guarding_commits(
+fn committed_topics(
     client: &Client,
     loaded: &LoadedGroups,
     group_id: &str,
-) -> Result<Vec<(String, Commit)>, ErrorCode> {
+) -> Result<BTreeSet<String>, ErrorCode> {
     let catalogue = client.broker.catalogue.current();
     let own_team = client
         .session
         .team()
         .filter(|team| catalogue.team_of_name(group_id) == Some(team));
-    let mut commits = loaded.commits_of(group_id)?;
+    let mut topics = loaded.committed_topics(group_id)?;
     // A team must not lose its own group when another one stops sharing a topic.
-    commits.retain(|(topic, _)| own_team.is_none() || catalogue.team_of_name(topic) == own_team.as_deref());
-    Ok(commits)
+    topics.retain(|topic| own_team.is_none() || catalogue.team_of_name(topic) == own_team.as_deref());
+    Ok(topics)
 }
 
 /// The topics of one member, or of all. A deleted stream is left out: its rules are gone, and would lock everybody out.

@@ -1,11 +1,10 @@
-//! What the table says about whose a group is: its last user, and its commits with their times.
+//! What the table says about whose a group is: its last user, and the topics of its offsets.
+
+use std::collections::BTreeSet;
 
 use felix_kafka::{
     ErrorCode,
-    groups::{
-        LastUser,
-        stored::{Commit, Key},
-    },
+    groups::{LastUser, stored::Key},
 };
 
 use super::{LoadedGroups, error_code, live_commit};
@@ -28,15 +27,15 @@ impl LoadedGroups {
         })
     }
 
-    /// Each commit of a group with its topic, without those of deleted streams.
-    pub(crate) fn commits_of(&self, group_id: &str) -> Result<Vec<(String, Commit)>, ErrorCode> {
+    /// The topics in which a group has offsets, without deleted streams.
+    pub(crate) fn committed_topics(&self, group_id: &str) -> Result<BTreeSet<String>, ErrorCode> {
         let catalogue = self.context.catalogue.current();
         let prefix = Key::of_group(group_id);
         let commits = self.shard.with_table(|table| {
             let live = table
                 .with_prefix(&prefix)
                 .filter_map(|(key, value)| live_commit(&catalogue, key, value));
-            live.map(|(topic, _, commit)| (topic, commit)).collect()
+            live.map(|(topic, _, _)| topic).collect()
         });
         commits.map_err(error_code)
     }
