@@ -149,10 +149,13 @@ impl TrackedShard {
         else {
             return None;
         };
-        Some(TransactionWait {
+        let told_age = Duration::from_millis(waiting.open_ms);
+        let passed = now.saturating_duration_since(told_at);
+        // The next notice is due at twice the age. A subscription that misses it is not read, so it would not see the wait's end either.
+        (passed < told_age + GRACE_PERIOD).then(|| TransactionWait {
             stream: self.stream.to_string(),
             shard: self.shard.0,
-            open_for: Duration::from_millis(waiting.open_ms) + now.saturating_duration_since(told_at),
+            open_for: told_age + passed,
         })
     }
 
