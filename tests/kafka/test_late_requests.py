@@ -90,8 +90,12 @@ def test_a_record_that_has_timed_out_does_not_join_the_next_transaction(client: 
         assert producer.attempt("send 1")
         producer.do("abort")
         scene.proxy.release_before(Api.PRODUCE)
-        producer.do("begin", "send 2", "commit")
-    scene.expect(2)
+        error = producer.attempt("begin", "send 2", "commit")
+    # A shard asks kafkajs for no retry, so it can only fail the transaction that the late batch has reached.
+    assert bool(error) == (client == "kafkajs"), error
+    with transactor(client, scene.proxy.bootstrap, scene.topic) as successor:
+        successor.do("begin", "send 3", "commit")
+    scene.expect(*([3] if error else [2, 3]))
 
 
 @pytest.mark.parametrize("client", [*CLIENTS, "kafkajs"])

@@ -68,6 +68,15 @@ def test_java_aborts_after_a_timeout_and_goes_on(
 
 
 @pytest.mark.long
+def test_kafkajs_stores_records_without_keys_once_after_an_abort(brokers: Brokers, topic: str) -> None:
+    """At a retry, it would send them to other partitions."""
+    with transactor("kafkajs", brokers.bootstrap(), topic, brokers.ca) as producer:
+        producer.do("begin", *sends(100), "abort", "begin", "queue 0", "queue 1", "queue 2", "commit")
+        producer.do("begin", "queue 3", "queue 4", "commit")
+    assert sorted(int(record["value"]) for record in tail(brokers, topic)) == list(range(5))
+
+
+@pytest.mark.long
 def test_kcat_reaches_the_end_behind_an_abort(brokers: Brokers, topic: str) -> None:
     with transactor("librdkafka", brokers.bootstrap(), topic, brokers.ca) as producer:
         # The last transaction begins only when the partitions know the end of the one before it.

@@ -5,7 +5,7 @@ transactional id and its group are named like the topic. It answers each line of
 
 - `begin`, `commit` and `abort`.
 - `send VALUE` makes the value the key too, and waits for the ack.
-- `queue VALUE` leaves that wait to the commit. In the clients for Go, it is the same as `send`.
+- `queue VALUE` leaves that wait to the commit. In the clients for Go, it is the same as `send`. kafkajs sends no key.
 - `offset NUMBER` adds the group's offset in partition 0 to the transaction.
 
 With the variable KAFKA_IMPATIENT, Java, librdkafka and kafkajs give up on a record within seconds.

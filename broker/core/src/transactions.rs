@@ -30,7 +30,7 @@ pub use wait_notices::{AwaitedTransaction, WaitNotices};
 /// Bytes of memory for an open transaction: its entries in three trees whose nodes may be half empty.
 pub const OPEN_TRANSACTION_BYTES: u64 = 384;
 /// The same for an ended one, with the binding of its producer.
-const ENDED_BYTES: u64 = 320;
+const ENDED_BYTES: u64 = 368;
 /// The shard remembers the last transaction of up to this many producers after its end, so that late markers have no effect.
 const MAX_ENDED: usize = 256;
 /// Maximum number of open transactions that one control batch repeats.

@@ -357,9 +357,12 @@ impl Transactions {
         !self.producers.contains_key(&caller.id) && !self.producers.values().any(is_caller)
     }
 
-    /// The caller's producer, if the coordinator has aborted its transaction and it has yet to learn of that.
+    /// The caller's producer, if the coordinator has aborted its transaction and it may go on after its own abort.
     fn awaiting_abort(&self, caller: &Caller) -> Option<&Producer> {
-        let producer = self.producers.get(&caller.id)?;
+        let producer = self
+            .producers
+            .get(&caller.id)
+            .filter(|_| caller.resumes_after_timeout)?;
         producer
             .entry
             .awaits_abort_by(caller.instance)

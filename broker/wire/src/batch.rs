@@ -32,6 +32,7 @@ pub struct IncomingBatch {
     /// It is boxed so that plain batches stay small.
     keys: Option<Box<Bytes>>,
     transaction_connection: Option<u64>,
+    has_unsafe_retries: bool,
 }
 
 /// What is known about the records of an [`IncomingBatch`] without reading them.
@@ -76,6 +77,7 @@ impl IncomingBatch {
             contents: Contents::Plain { may_have_headers },
             keys: None,
             transaction_connection: None,
+            has_unsafe_retries: false,
         })
     }
 
@@ -88,6 +90,7 @@ impl IncomingBatch {
             },
             keys: None,
             transaction_connection: None,
+            has_unsafe_retries: false,
         }
     }
 
@@ -107,6 +110,7 @@ impl IncomingBatch {
             },
             keys: None,
             transaction_connection: None,
+            has_unsafe_retries: false,
         }
     }
 
@@ -134,6 +138,18 @@ impl IncomingBatch {
             transaction_connection: Some(connection),
             ..self
         }
+    }
+
+    /// Notes that its client may put the records into other batches when it retries, and so store some twice.
+    #[must_use]
+    pub const fn with_unsafe_retries(mut self) -> Self {
+        self.has_unsafe_retries = true;
+        self
+    }
+
+    /// See [`Self::with_unsafe_retries`].
+    pub const fn has_unsafe_retries(&self) -> bool {
+        self.has_unsafe_retries
     }
 
     /// What [`Self::in_transaction`] was given; `None` unless the batch is transactional.

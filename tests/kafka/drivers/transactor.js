@@ -19,7 +19,7 @@ const queued = []
 const calls = {
   begin: async () => { transaction = await producer.transaction() },
   send: value => transaction.send({ topic, messages: [{ key: value, value }] }),
-  queue: async value => queued.push({ key: value, value }),
+  queue: async value => queued.push({ value }),
   offset: offset => transaction.sendOffsets({ consumerGroupId: topic, topics: [{ topic, partitions: [{ partition: 0, offset }] }] }),
   commit: async () => {
     if (queued.length > 0) await transaction.send({ topic, messages: queued.splice(0) })

@@ -12,10 +12,10 @@ class Difference(NamedTuple):
     manual: str
 
 
-ON_ABORTS = "After that timeout, a producer can abort and go on"
+ON_ABORTS = "After that timeout, Java's producer can abort and go on"
 ON_COMMITS = "a commit after the timeout gets `PRODUCER_FENCED` in place of `INVALID_TXN_STATE`"
 
-# Kafka allows that only with version 2 of the protocol of transactions, which these clients lack.
+# Kafka allows that only with version 2 of the protocol of transactions, which Java 3 lacks.
 GOES_ON = [
     Difference("abort", "abort: .*(ProducerFenced|newer producer).*", "ok", ON_ABORTS),
     Difference("next transaction", "begin: .*", "ok", ON_ABORTS),
@@ -31,8 +31,6 @@ def other_fatal_error(*steps: str) -> list[Difference]:
 # By "SCENARIO-CLIENT".
 DIFFERENCES: dict[str, list[Difference]] = {
     "timeout_before_send-java-3": GOES_ON,
-    "timeout_before_send-sarama": GOES_ON,
-    "timeout_before_send-kafkajs": GOES_ON,
     "timeout_before_commit-java-4": other_fatal_error("late call", "abort", "next transaction"),
     "timeout_before_commit-confluent-rust": other_fatal_error("late call", "abort", "next transaction"),
     "timeout_before_commit-franz-go": other_fatal_error("late call", "next transaction"),

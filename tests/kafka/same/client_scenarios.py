@@ -64,6 +64,15 @@ def timeout_before_commit(scene: Scene) -> None:
     outlast_timeout(scene, "commit")
 
 
+def timeout_before_last_record(scene: Scene) -> None:
+    """The program leaves it to the commit to wait for that record."""
+    with scene.producer() as producer:
+        producer.do(*begin(scene, 1))
+        scene.see_results("after the timeout")
+        scene.attempt("commit", producer, "queue 2", "commit")
+        scene.see_results()
+
+
 def outlast_timeout(scene: Scene, late_call: str) -> None:
     with scene.producer() as producer:
         producer.do(*begin(scene, 1))

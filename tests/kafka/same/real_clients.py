@@ -18,6 +18,7 @@ LATE_SENDERS = tuple(client for client in PRODUCERS if client != "kafka-python")
 CLIENTS: dict[Scenario, tuple[str, ...]] = {
     scenarios.timeout_before_send: LATE_SENDERS,
     scenarios.timeout_before_commit: PRODUCERS,
+    scenarios.timeout_before_last_record: ("java-4", "kafka-python"),
     scenarios.patterns: ("java", "librdkafka", "franz-go", RUST),
     scenarios.transactions: PRODUCERS,
     scenarios.fencing_before_send: LATE_SENDERS,

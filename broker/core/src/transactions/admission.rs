@@ -4,6 +4,11 @@
 //! the sequence that the next one begins with. But the client has given up that batch's connection. So [after an
 //! abort](super::Transaction::follows_abort), the shard refuses the producer's first batch on each connection. Only a client that still
 //! reads the responses there sends it again, which binds the producer to that connection.
+//!
+//! A client with [unsafe retries](IncomingBatch::with_unsafe_retries) is bound without that. If its first batch was the late one, its own
+//! comes on a newer connection with the same sequence, and the transaction fails. Only the leader that took the late batch notices that.
+
+use core::ops::Range;
 
 use felix_wire::{ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
 
@@ -23,27 +28,48 @@ pub enum TransactionRefusal {
 }
 
 /// What the leader has learnt about a producer's connections since its last abort.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 pub(super) struct Binding {
-    /// The connection on which the client has last retried a batch.
+    /// The connection whose batches are taken.
     connection: Option<u64>,
-    /// The connection on which a retry is awaited, and the lowest sequence that was refused there.
-    refused: Option<(u64, Sequence)>,
+    /// The connection on which the retry of the first refused batch is awaited.
+    awaited: Option<u64>,
+    /// The sequences at which the batches begin that were refused there.
+    refused: Range<u64>,
+    /// The number of the last transaction that has bound a connection without a retry.
+    unconfirmed: Option<u64>,
 }
 
 impl Binding {
-    /// Refuses a batch unless it was refused on this connection before.
-    fn require_retry(&mut self, connection: u64, sequence: Sequence) -> Result<(), TransactionRefusal> {
-        match self.refused {
-            Some(refused) if refused == (connection, sequence) => {
-                self.connection = Some(connection);
-                self.refused = None;
-                return Ok(());
-            }
-            Some((known, lowest)) if known == connection && lowest < sequence => {}
-            Some(_) | None => self.refused = Some((connection, sequence)),
+    /// Refuses a batch unless it is the first one that was refused on this connection before.
+    fn require_retry(
+        &mut self,
+        connection: u64,
+        Sequence(sequence): Sequence,
+    ) -> Result<(), TransactionRefusal> {
+        if self.awaited != Some(connection) || sequence < self.refused.start {
+            self.awaited = Some(connection);
+            self.refused = sequence..sequence;
+        } else if sequence == self.refused.start {
+            self.connection = self.awaited.take();
+            return Ok(());
         }
+        self.refused.end = self.refused.end.max(sequence.saturating_add(1));
         Err(TransactionRefusal::MayBeLate)
+    }
+
+    fn bind_without_retry(
+        &mut self,
+        connection: u64,
+        number: u64,
+        verdict: Verdict,
+    ) -> Result<(), TransactionRefusal> {
+        if self.unconfirmed == Some(number) && verdict != Verdict::Next {
+            return Err(TransactionRefusal::CannotCommit);
+        }
+        self.connection = Some(connection);
+        self.unconfirmed = Some(number);
+        Ok(())
     }
 }
 
@@ -92,10 +118,24 @@ impl Transactions {
             binding.require_retry(connection, origin.sequence)?;
             return Err(TransactionRefusal::CannotCommit);
         }
-        if follows_abort && binding.connection != Some(connection) {
+        if !follows_abort {
+            return Ok(verdict);
+        }
+        let is_newer = binding.connection.is_none_or(|bound| bound < connection);
+        if is_newer && batch.has_unsafe_retries() {
+            binding.bind_without_retry(connection, entry.transaction.number, verdict)?;
+        } else if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;
         }
-        Ok(verdict)
+        match verdict {
+            // The shard has caused this gap itself, and the missing batch will come again.
+            Verdict::Refuse(gap)
+                if gap.code == ErrorCode::SequenceGap && binding.refused.contains(&gap.detail) =>
+            {
+                Err(TransactionRefusal::MayBeLate)
+            }
+            Verdict::Refuse(_) | Verdict::Next | Verdict::Duplicate(_) | Verdict::KnownId(_) => Ok(verdict),
+        }
     }
 
     /// Whether only [`Self::check`] can tell that a batch of this producer is a duplicate.

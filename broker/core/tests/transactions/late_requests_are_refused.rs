@@ -7,6 +7,7 @@ use felix_core::{
 use felix_wire::{ErrorCode, ProducerEpoch, Reached};
 
 use super::leader::{ABORT, COMMIT, Leader, transaction};
+use crate::support::{batch, origin};
 
 const AFTER_ABORT: Transaction = Transaction {
     follows_abort: true,
@@ -62,6 +63,45 @@ fn only_after_an_abort_each_connection_and_leader_costs_a_retry() {
         leader.shard.open_publisher(open.producer, open.epoch, true);
         let acks = [2, 3, 3].map(|connection| leader.store(batch.clone().in_transaction(connection)));
         assert_eq!(acks, [first, first, Ok(1)]);
+    }
+}
+
+#[test]
+fn only_a_gap_that_the_shard_has_caused_is_retried() {
+    let mut leader = Leader::new(Reached::Synced);
+    leader.run(transaction(1, 1), ABORT);
+    leader.mark(AFTER_ABORT, Marker::Begin);
+    let numbered = |sequence| batch(origin(1, 0, sequence), 1, 1).in_transaction(1);
+    let acks = [1, 2, 1, 3, 2, 3].map(|sequence| leader.store(numbered(sequence)));
+    assert_eq!(
+        acks,
+        [
+            Err(MayBeLate),
+            Err(MayBeLate),
+            Ok(4),
+            Err(MayBeLate),
+            Ok(5),
+            Ok(6)
+        ]
+    );
+    assert_eq!(leader.offer(numbered(5)), None);
+    assert_eq!(
+        leader.acks.pop().unwrap().unwrap_err().code,
+        ErrorCode::SequenceGap
+    );
+}
+
+#[test]
+fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have_been_late() {
+    for (sequence, expected) in [(2, Ok(5)), (1, Err(CannotCommit))] {
+        let mut leader = Leader::new(Reached::Synced);
+        leader.run(transaction(1, 1), ABORT);
+        leader.mark(AFTER_ABORT, Marker::Begin);
+        let acks = [(2, 1), (1, 2), (3, sequence)].map(|(connection, sequence)| {
+            let batch = batch(origin(1, 0, sequence), 1, 1).in_transaction(connection);
+            leader.store(batch.with_unsafe_retries())
+        });
+        assert_eq!(acks, [Ok(4), Err(MayBeLate), expected]);
     }
 }
 

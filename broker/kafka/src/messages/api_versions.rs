@@ -16,6 +16,17 @@ impl ApiVersionsRequest {
         let minor = numbers.and_then(|numbers| numbers.split('.').next()?.parse::<u32>().ok());
         self.software_name == "kgo" && minor.is_some_and(|minor| minor >= 22)
     }
+
+    /// Whether Kafka 4 lets the client abort and go on after a transaction's timeout. Others expect to be fenced: aiokafka and
+    /// kafka-python would report commits that lack records.
+    pub fn resumes_after_timeout(&self) -> bool {
+        ["apache-kafka-java", "confluent-kafka-rust"].contains(&self.software_name.as_str())
+    }
+
+    /// False for clients that do not tell which they are.
+    pub const fn names_software(&self) -> bool {
+        !self.software_name.is_empty()
+    }
 }
 
 impl Decode for ApiVersionsRequest {

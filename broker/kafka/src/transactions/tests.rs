@@ -49,6 +49,7 @@ impl World {
             instance: self.transactions.init(&request, unused, self.now)?,
             id: request.id,
             connection: 1,
+            resumes_after_timeout: true,
         })
     }
 
@@ -209,6 +210,18 @@ fn after_a_timeout_a_producer_goes_on_once_it_has_aborted() {
         assert_eq!(begin.markers.follows_abort, !raises_epoch);
         world.end(&caller, Outcome::Commit);
     }
+}
+
+#[test]
+fn after_a_timeout_other_clients_need_a_new_epoch() {
+    let mut world = World::default();
+    let mut caller = world.timed_out();
+    caller.resumes_after_timeout = false;
+    let fenced = Refused::Code(ErrorCode::ProducerFenced);
+    assert_eq!(world.begin(&caller, 2), Err(fenced));
+    assert_eq!(world.transactions.end(&caller, Outcome::Abort), Err(fenced));
+    let next = world.init("", "a", Some(caller.instance)).unwrap();
+    assert!(!world.begin(&next, 1).unwrap().is_aborted);
 }
 
 #[test]

@@ -41,6 +41,8 @@ pub struct Caller {
     pub instance: ProducerIdAndEpoch,
     /// The number of its connection. The broker gives later connections higher numbers.
     pub connection: u64,
+    /// Whether it may abort and go on after a timeout. Otherwise it is fenced until it asks for a new epoch.
+    pub resumes_after_timeout: bool,
 }
 
 /// Whose share of the memory an id counts for.

@@ -152,6 +152,7 @@ impl Client {
         let caller = Caller {
             id: self.id.clone(),
             instance: self.instance,
+            resumes_after_timeout: self.recovery != Recovery::SkipSequences,
             connection: *self
                 .connections
                 .entry(route)

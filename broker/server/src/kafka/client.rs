@@ -49,6 +49,10 @@ pub(super) struct Peer {
     pub(super) external: Option<Arc<External>>,
     /// See [`super::topic_ids`].
     pub(super) gets_name_ids: bool,
+    /// Whether its ApiVersions has named the client.
+    pub(super) names_software: bool,
+    /// Whether its producer may abort and go on after a transaction's timeout.
+    pub(super) resumes_after_timeout: bool,
 }
 
 pub(super) struct Client {

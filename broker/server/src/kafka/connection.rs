@@ -169,6 +169,8 @@ async fn open_and_serve(
             connected_to: (host, local.port()),
             external: external.clone(),
             gets_name_ids: false,
+            names_software: false,
+            resumes_after_timeout: false,
         };
         Connection {
             context,

@@ -48,6 +48,9 @@ const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 /// How long a batch waits for the catalogue to allow packed headers. Without a majority that would take until the request's timeout.
 const FINALIZE_TIMEOUT: Duration = Duration::from_secs(1);
+/// kafkajs chooses the partitions of records without keys anew at each retry. It can be recognized only by this version of Produce,
+/// and by naming no software.
+const KAFKAJS_VERSION: i16 = 7;
 
 /// A request whose batches the shards have taken or refused.
 pub(super) struct PendingProduce {
@@ -81,6 +84,7 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
         for batch in batches {
             let offer = Offer {
                 client,
+                version: request.header.version,
                 topic: &name,
                 limits: &limits,
                 read_at,
@@ -145,6 +149,7 @@ enum Packing {
 #[derive(Clone, Copy)]
 struct Offer<'a> {
     client: &'a Client,
+    version: i16,
     topic: &'a str,
     /// The first batch that finds the topic looks them up for the others of its request.
     limits: &'a OnceLock<BatchLimits>,
@@ -182,6 +187,9 @@ impl Offer<'_> {
         let mut stored = batch_to_store(self.client, &publisher.partition, converted);
         if batch.is_transactional() {
             stored = stored.in_transaction(self.client.peer.connection);
+            if self.version == KAFKAJS_VERSION && !self.client.peer.names_software {
+                stored = stored.with_unsafe_retries();
+            }
         }
         let bytes = stored.len() as u64;
         Ok(self.wait_for(publisher.publish(stored), Some(bytes)).await?)
@@ -374,7 +382,10 @@ impl PendingProduce {
                 let (base_offset, log_start_offset) = match sent {
                     Ok(sent) => {
                         let outcome = sent.acknowledged(context, self.deadline).await;
-                        (outcome.map_err(BatchError::Refused), sent.log_start_offset())
+                        (
+                            outcome.map_err(|refusal| sent.classify(refusal)),
+                            sent.log_start_offset(),
+                        )
                     }
                     Err(error) => (Err(error), -1),
                 };

@@ -77,6 +77,8 @@ impl Login {
     /// It has no effect once the session has begun.
     pub(super) fn note_software(&mut self, request: &ApiVersionsRequest) {
         self.peer.gets_name_ids = request.refuses_changed_ids();
+        self.peer.names_software = request.names_software();
+        self.peer.resumes_after_timeout = request.resumes_after_timeout();
     }
 
     /// Counts a request of a client that has yet to log in, and fails if there are too many.

@@ -4,7 +4,7 @@ use std::mem;
 
 use felix_broker::EmbeddedBroker;
 use felix_client::Start;
-use kafka_protocol::ResponseError;
+use kafka_protocol::{ResponseError, messages::ApiVersionsRequest};
 use serde_json::json;
 
 use super::{
@@ -222,7 +222,7 @@ async fn a_former_member_cannot_commit_offsets() {
 
 #[tokio::test]
 async fn a_transaction_ends_at_its_timeout() {
-    let (_broker, mut producer, mut reader) = broker_with_producer().await;
+    let (broker, mut producer, mut reader) = broker_with_producer().await;
     producer.timeout_ms = 3_600_001;
     assert_eq!(
         producer.init().await,
@@ -241,6 +241,10 @@ async fn a_transaction_ends_at_its_timeout() {
         Err(ResponseError::InvalidProducerEpoch)
     );
     assert!(producer.end(COMMIT).await.is_err());
+    assert_eq!(producer.end(ABORT).await, Err(ResponseError::ProducerFenced));
+    reconnect(&broker, &mut producer).await;
+    let java = ApiVersionsRequest::default().with_client_software_name("apache-kafka-java".into());
+    producer.member.kafka.call(&java, 3).await;
     assert_eq!(producer.end(ABORT).await, Ok(()));
 }
 

@@ -380,6 +380,15 @@ impl Sent {
         }
     }
 
+    /// Takes the error of [`Self::acknowledged`].
+    pub(super) fn classify(&self, refusal: Refusal) -> BatchError {
+        if self.refused == Some(TransactionRefusal::MayBeLate) {
+            BatchError::MayBeLate(refusal)
+        } else {
+            BatchError::Refused(refusal)
+        }
+    }
+
     pub(super) fn log_start_offset(&self) -> i64 {
         let partition = &self.publisher.partition;
         partition.to_kafka(partition.shard.status().offsets.start)

@@ -15,6 +15,8 @@ pub(super) const IN_FLIGHT: Duration = Duration::from_secs(5);
 pub(super) enum BatchError {
     /// It may only be stored after one that was refused.
     BehindRefusedBatch,
+    /// Its shard asks for a retry after an abort, and itself has the batches behind it retried.
+    MayBeLate(Refusal),
     Refused(Refusal),
 }
 
@@ -33,8 +35,10 @@ impl Refusals {
     /// [`IN_FLIGHT`] has passed since the last refusal.
     pub(super) fn explain(&mut self, error: BatchError, read_at: Instant, now: Instant) -> Refusal {
         // A batch that only waits behind another one does not renew the time, or the other batch's real error would never be reported.
-        let BatchError::Refused(refusal) = error else {
-            return behind_refused_batch();
+        let refusal = match error {
+            BatchError::BehindRefusedBatch => return behind_refused_batch(),
+            BatchError::MayBeLate(refusal) => return refusal,
+            BatchError::Refused(refusal) => refusal,
         };
         let retried = [
             ErrorCode::KafkaStorageError,
@@ -81,6 +85,11 @@ mod tests {
         );
         let later = start + Duration::from_secs(7);
         refusals.explain(BatchError::BehindRefusedBatch, later, later);
+        refusals.explain(
+            BatchError::MayBeLate(Refusal::new(ErrorCode::RequestTimedOut, "")),
+            later,
+            later,
+        );
         assert_eq!(
             refusals.explain(Refusal::new(gap, "").into(), later, later).code,
             gap
