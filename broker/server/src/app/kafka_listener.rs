@@ -4,8 +4,10 @@ use std::{
     net::{SocketAddr, TcpListener},
     path::Path,
     sync::Arc,
+    time::Duration,
 };
 
+use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
@@ -181,6 +183,9 @@ async fn accept(
                     .await;
                 }
             });
+        } else if !broker.readiness.may_serve() {
+            // franz-go retries after a reset. It takes an orderly close before the first response for a wrong setting, and gives up.
+            SockRef::from(&stream).set_linger(Some(Duration::ZERO)).ok();
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Kafka's clients find the leaders of a cluster, and an idempotent producer stores nothing twice across a failover.
 
-use std::net::SocketAddr;
+use std::{io::ErrorKind, net::SocketAddr};
 
 use kafka_protocol::{
     ResponseError,
@@ -15,6 +15,7 @@ use kafka_protocol::{
     records::Record,
 };
 use serde_json::json;
+use tokio::net::TcpStream;
 
 use super::test_cluster::{TestCluster, until};
 use crate::{
@@ -225,4 +226,17 @@ async fn a_new_topic_has_the_declared_factor_and_takes_the_producers_of_a_former
     let partition = &producer.metadata().await.topics[0].partitions[0];
     assert_eq!(partition.replica_nodes.len(), 2);
     assert_eq!(partition.isr_nodes[0], partition.leader_id);
+}
+
+/// After an orderly close, a producer of franz-go would fail for good.
+#[tokio::test]
+async fn a_broker_that_does_not_serve_yet_resets_connections() {
+    let mut cluster = TestCluster::new();
+    cluster.flags.insert("kafka-plaintext", "true".to_owned());
+    start(&mut cluster, 0).await;
+    let address = cluster.address(0, KAFKA_PORT);
+    let first_read = async || TcpStream::connect(address).await?.peek(&mut [0]).await;
+    let error = async || first_read().await.err().map(|error| error.kind());
+    let error = until(error, |error| *error != Some(ErrorKind::ConnectionRefused)).await;
+    assert_eq!(error, Some(ErrorKind::ConnectionReset));
 }
