@@ -173,9 +173,12 @@ pub(super) fn is_last_user(
 /// Makes a client the last user of a group that has admitted it. `is_entering` is false for the commit of a member, which replaces no other
 /// user, so that members with different identities do not take turns.
 pub(in crate::kafka) fn note_user(client: &Client, loaded: &LoadedGroups, group_id: &str, is_entering: bool) {
+    // A group without a user admits a client with only some of the rights. That may be a stranger, who must not lock the owner out.
+    let has_all_rights =
+        || committed_topics(client, loaded, group_id).is_ok_and(|topics| may_list(client, group_id, &topics));
     if let Some(identity) = identity(client)
         && let Ok(last) = loaded.last_user(group_id, &identity)
-        && (last == LastUser::Unknown || (last == LastUser::Other && is_entering))
+        && ((last == LastUser::Unknown && has_all_rights()) || (last == LastUser::Other && is_entering))
     {
         // It fails only if the coordinator has moved, and the client's request has succeeded all the same.
         loaded.set_last_user(group_id, &identity).ok();
