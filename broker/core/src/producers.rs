@@ -157,7 +157,8 @@ impl Producers {
         }
     }
 
-    /// Lets a present producer go on at `origin` at the earliest. The sequences that it skips were those of duplicate ids.
+    /// Lets a present producer go on at `origin` at the earliest. The sequences that it skips were those of duplicate ids, or of an
+    /// aborted transaction.
     pub(crate) fn skip_to(&mut self, origin: Origin) {
         let present = self.present.get_mut(&origin.producer);
         let Some(producer) = present.and_then(|present| present.known.as_mut()) else {

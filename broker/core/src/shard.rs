@@ -240,8 +240,7 @@ impl Shard {
         let verdict = if self.log_failed {
             Verdict::Refuse(ErrorCode::LogFailed.into())
         } else {
-            let verdict = self.producers.check_sequence(origin, records);
-            match self.control.transactions.check(&batch, verdict) {
+            match self.control.transactions.check(&batch, &mut self.producers) {
                 Ok(verdict) => id.map_or(verdict, |id| self.check_id(id, verdict)),
                 Err(reason) => return self.refuse_in_transaction(publisher, batch, reason, now, effects),
             }

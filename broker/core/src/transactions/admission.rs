@@ -13,7 +13,7 @@ use core::ops::Range;
 use felix_wire::{ErrorCode, IncomingBatch, ProducerId, Refusal, Sequence};
 
 use super::{State, Transactions};
-use crate::producers::Verdict;
+use crate::producers::{Producers, Verdict};
 
 /// Why a batch is not stored in its producer's transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +36,7 @@ pub(super) struct Binding {
     awaited: Option<u64>,
     /// The sequences at which the batches begin that were refused there.
     refused: Range<u64>,
-    /// The number of the last transaction that has bound a connection without a retry.
+    /// The number of the transaction that has bound the first connection without a retry.
     unconfirmed: Option<u64>,
 }
 
@@ -54,8 +54,12 @@ impl Binding {
             self.connection = self.awaited.take();
             return Ok(());
         }
-        self.refused.end = self.refused.end.max(sequence.saturating_add(1));
-        Err(TransactionRefusal::MayBeLate)
+        Err(self.refuse(Sequence(sequence)))
+    }
+
+    fn refuse(&mut self, sequence: Sequence) -> TransactionRefusal {
+        self.refused.end = self.refused.end.max(sequence.0.saturating_add(1));
+        TransactionRefusal::MayBeLate
     }
 
     fn bind_without_retry(
@@ -67,20 +71,22 @@ impl Binding {
         if self.unconfirmed == Some(number) && verdict != Verdict::Next {
             return Err(TransactionRefusal::CannotCommit);
         }
-        self.connection = Some(connection);
-        self.unconfirmed = Some(number);
+        if self.connection.replace(connection).is_none() {
+            self.unconfirmed = Some(number);
+        }
         Ok(())
     }
 }
 
 impl Transactions {
-    /// The verdict for a batch whose sequence has got `verdict`.
+    /// Checks a batch's sequence and its transaction.
     pub(crate) fn check(
         &mut self,
         batch: &IncomingBatch,
-        verdict: Verdict,
+        producers: &mut Producers,
     ) -> Result<Verdict, TransactionRefusal> {
         let origin = batch.header().origin;
+        let verdict = producers.check_sequence(origin, batch.header().offsets());
         let Some(connection) = batch.transaction_connection() else {
             return match self.open_of(origin.producer) {
                 Some(_) if verdict == Verdict::Next => Err(TransactionRefusal::NotInTransaction),
@@ -126,13 +132,16 @@ impl Transactions {
             binding.bind_without_retry(connection, entry.transaction.number, verdict)?;
         } else if binding.connection != Some(connection) {
             binding.require_retry(connection, origin.sequence)?;
+            // A client retries its earliest batch first. librdkafka skips the sequences of records that an abort has left unsent.
+            producers.skip_to(origin);
+            return Ok(producers.check_sequence(origin, batch.header().offsets()));
         }
         match verdict {
             // The shard has caused this gap itself, and the missing batch will come again.
             Verdict::Refuse(gap)
                 if gap.code == ErrorCode::SequenceGap && binding.refused.contains(&gap.detail) =>
             {
-                Err(TransactionRefusal::MayBeLate)
+                Err(binding.refuse(origin.sequence))
             }
             Verdict::Refuse(_) | Verdict::Next | Verdict::Duplicate(_) | Verdict::KnownId(_) => Ok(verdict),
         }

@@ -72,19 +72,10 @@ fn only_a_gap_that_the_shard_has_caused_is_retried() {
     leader.run(transaction(1, 1), ABORT);
     leader.mark(AFTER_ABORT, Marker::Begin);
     let numbered = |sequence| batch(origin(1, 0, sequence), 1, 1).in_transaction(1);
-    let acks = [1, 2, 1, 3, 2, 3].map(|sequence| leader.store(numbered(sequence)));
-    assert_eq!(
-        acks,
-        [
-            Err(MayBeLate),
-            Err(MayBeLate),
-            Ok(4),
-            Err(MayBeLate),
-            Ok(5),
-            Ok(6)
-        ]
-    );
-    assert_eq!(leader.offer(numbered(5)), None);
+    let acks = [1, 2, 1, 3, 2, 4, 3, 4].map(|sequence| leader.store(numbered(sequence)));
+    let retry = Err(MayBeLate);
+    assert_eq!(acks, [retry, retry, Ok(4), retry, Ok(5), retry, Ok(6), Ok(7)]);
+    assert_eq!(leader.offer(numbered(6)), None);
     assert_eq!(
         leader.acks.pop().unwrap().unwrap_err().code,
         ErrorCode::SequenceGap
@@ -103,6 +94,19 @@ fn a_client_with_unsafe_retries_needs_none_and_fails_if_its_first_batch_may_have
         });
         assert_eq!(acks, [Ok(4), Err(MayBeLate), expected]);
     }
+}
+
+#[test]
+fn after_an_abort_a_retry_may_skip_sequences_which_are_then_never_acknowledged() {
+    let mut leader = Leader::new(Reached::Synced);
+    leader.run(transaction(1, 1), ABORT);
+    leader.mark(AFTER_ABORT, Marker::Begin);
+    let numbered = |sequence| batch(origin(1, 0, sequence), 1, 1).in_transaction(1);
+    let acks = [5, 5, 6, 4, 4].map(|sequence| leader.store(numbered(sequence)));
+    assert_eq!(
+        acks,
+        [Err(MayBeLate), Ok(4), Ok(5), Err(MayBeLate), Err(CannotCommit)]
+    );
 }
 
 #[test]

@@ -20,7 +20,7 @@ impl ApiVersionsRequest {
     /// Whether Kafka 4 lets the client abort and go on after a transaction's timeout. Others expect to be fenced: aiokafka and
     /// kafka-python would report commits that lack records.
     pub fn resumes_after_timeout(&self) -> bool {
-        ["apache-kafka-java", "confluent-kafka-rust"].contains(&self.software_name.as_str())
+        ["apache-kafka-java", "confluent-kafka-rust", "kgo"].contains(&self.software_name.as_str())
     }
 
     /// False for clients that do not tell which they are.
