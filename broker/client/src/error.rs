@@ -3,6 +3,7 @@
 
 mod group;
 mod table;
+mod wait;
 
 use std::time::Duration;
 
@@ -11,6 +12,7 @@ use thiserror::Error;
 
 pub use group::GroupError;
 pub use table::TableError;
+pub use wait::TransactionWait;
 
 /// Implements `Debug` as `Display`. Rust prints the `Debug` form of an error that `main` returns, and that should include the
 /// advice.

@@ -63,7 +63,9 @@ mod transport;
 pub use ack::{Ack, IdAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
 pub use config::Builder;
-pub use error::{ConnectError, GroupError, MetadataError, PublishError, SubscribeError, TableError};
+pub use error::{
+    ConnectError, GroupError, MetadataError, PublishError, SubscribeError, TableError, TransactionWait,
+};
 pub use felix_wire::{
     DEAD_LETTER_HEADER, DELIVER_AT_HEADER, ErrorCode, ErrorKind, FilterError, GapReason, Header, Headers,
     ID_HEADER, Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass,
@@ -75,7 +77,7 @@ pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendE
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
 pub use record::{Delivery, Gap, IdReceipt, Payload, Receipt, Received, ReceivedHeaders, Record};
 pub use requester::{Requester, RequesterBuilder};
-pub use state::{ClientState, Reachability, StateChanges, TransactionWait, TransactionWaits, WaitLog};
+pub use state::{ClientState, Reachability, StateChanges, TransactionWaits, WaitLog};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 pub use table::{Change, Changes, Table, TableBuilder};
 pub use transport::{ParseTransportError, Transport};

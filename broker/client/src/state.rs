@@ -14,7 +14,7 @@ use crate::link::Links;
 use crate::lock::lock;
 pub(crate) use observer::Observer;
 pub(crate) use shards::{Reopening, TrackedShard, TrackedShards};
-pub use waits::{TransactionWait, TransactionWaits, WaitLog};
+pub use waits::{TransactionWaits, WaitLog};
 
 /// How often [`StateChanges::next`] computes the state while it waits.
 const SAMPLE_INTERVAL: Duration = Duration::from_millis(200);

@@ -5,9 +5,8 @@ use std::time::Duration;
 use felix_wire::ErrorKind;
 use thiserror::Error;
 
-use super::{ConnectError, SubscribeError};
+use super::{ConnectError, SubscribeError, TransactionWait};
 use crate::record::Gap;
-use crate::state::TransactionWait;
 
 /// Why a [`Table`](crate::Table) could not be opened or has ended, or why its [`Changes`](crate::Changes) have ended.
 #[derive(Clone, Error)]

@@ -6,7 +6,8 @@ use std::time::{Duration, Instant};
 use felix_quic::{SendStream, WeakSendStream};
 use felix_wire::{ShardId, StreamName, Waiting};
 
-use super::waits::{TransactionWait, WaitLog};
+use super::waits::WaitLog;
+use crate::error::TransactionWait;
 use crate::lock::lock;
 
 /// How long a connected client may take to open a shard before that is unreachable. A leader transfer must not fail a health check.

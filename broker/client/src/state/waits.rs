@@ -1,11 +1,11 @@
-//! [`TransactionWait`]: why a reader gets no records although its shard is served.
+//! Lists the transactions that a client's readers wait for, and decides which waits are logged.
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use crate::error::TransactionWait;
 use crate::link::Links;
 
 /// A wait for a younger transaction is not worth a warning.
@@ -13,30 +13,6 @@ const LOGGED_FROM: Duration = Duration::from_secs(2);
 
 /// The least time between two warnings about one stream. Some producers always have a transaction open, in each shard.
 const LOG_INTERVAL: Duration = Duration::from_mins(1);
-
-/// A subscription, table or member waits for the end of a Kafka producer's transaction. It is displayed with the remedy.
-#[derive(Clone, Debug, Eq, PartialEq)]
-#[non_exhaustive]
-pub struct TransactionWait {
-    /// The stream's name.
-    pub stream: String,
-    /// The shard in which the transaction is open.
-    pub shard: u32,
-    /// For how long it has been open there.
-    pub open_for: Duration,
-}
-
-impl fmt::Display for TransactionWait {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "readers of shard {} of {} wait for a transaction that has been open for {:.1} s; `felix transactions` shows it, and can abort it",
-            self.shard,
-            self.stream,
-            self.open_for.as_secs_f64()
-        )
-    }
-}
 
 /// Tells which transactions the readers of a client wait for. It does not keep the client open.
 #[derive(Clone, Debug)]
