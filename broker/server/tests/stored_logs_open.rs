@@ -309,7 +309,12 @@ async fn a_restored_log_tells_its_gap_with_and_without_its_state_file() {
 
 #[tokio::test]
 async fn the_jump_of_a_restored_log_is_found_with_and_without_its_state_file() {
-    for (sample, has_state_file) in [("restored-1", true), ("restored-1", false), ("restored-2", true)] {
+    // The name in `restored-1` has had the only record.
+    for (sample, has_state_file, lags) in [
+        ("restored-1", true, 0..1),
+        ("restored-1", false, 0..1),
+        ("restored-2", true, 2..10),
+    ] {
         let directory = copy(sample);
         if !has_state_file {
             remove_state_file(directory.path());
@@ -322,9 +327,12 @@ async fn the_jump_of_a_restored_log_is_found_with_and_without_its_state_file() {
         let get = async |path| broker.api().call(Method::GET, path, None).await.1;
         let jumps = &get("/api/v1/streams/orders/shards").await["shards"][0]["jumps"];
         assert_eq!(jumps[0]["to"], json!(10_u64.pow(15)), "{sample}");
-        let names = get("/api/v1/streams/orders/subscriptions").await;
-        let lag = names["subscriptions"][0]["lag"].as_u64().unwrap();
-        assert!((1..10).contains(&lag), "{sample}: {names}");
+        let lag = async || {
+            get("/api/v1/streams/orders/subscriptions").await["subscriptions"][0]["lag"]
+                .as_u64()
+                .unwrap()
+        };
+        until(lag, |lag| lags.contains(lag)).await;
     }
 }
 
