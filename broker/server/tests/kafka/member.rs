@@ -53,6 +53,8 @@ impl Member {
     /// Waits until the one broker coordinates groups.
     pub(crate) async fn ready(kafka: Kafka, group: &str) -> Self {
         let mut member = Self::new(kafka, group);
+        // Another client's request may be creating the stream of the groups.
+        until(async || member.coordinator().await != Err(ResponseError::CoordinatorNotAvailable)).await;
         member.coordinator().await.unwrap();
         until(async || member.committed().await != Err(ResponseError::CoordinatorLoadInProgress)).await;
         member
