@@ -185,6 +185,12 @@ impl Transactions {
         self.producers.get(id).is_some_and(|known| known.awaits_offsets)
     }
 
+    /// Whether that holds for any unfinished transaction that a former coordinator has begun.
+    pub fn awaits_inherited_offsets(&self) -> bool {
+        let mut producers = self.unfinished.values().map(|id| &self.producers[id]);
+        producers.any(|producer| producer.awaits_offsets && producer.is_inherited())
+    }
+
     /// Takes a TxnOffsetCommit. `admit` asks the group, and returns the changes of the table that a commit will make.
     pub fn add_offsets(
         &mut self,

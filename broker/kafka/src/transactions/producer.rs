@@ -69,6 +69,11 @@ impl Producer {
         self.entry.number > self.first_number
     }
 
+    /// Whether a former coordinator has begun the last transaction.
+    pub(super) const fn is_inherited(&self) -> bool {
+        self.entry.number < self.first_number
+    }
+
     pub(super) fn has_timed_out(&self, now: Now) -> bool {
         self.entry.state == State::Ongoing && now.session >= self.deadline
     }

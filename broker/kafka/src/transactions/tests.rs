@@ -330,8 +330,9 @@ fn offsets_are_awaited_after_each_added_group() {
         .add_group(&caller, "billing", world.now)
         .unwrap();
     assert!(world.transactions.awaits_offsets(&caller.id));
+    assert!(!world.transactions.awaits_inherited_offsets());
     world.fail_over();
-    assert!(world.transactions.awaits_offsets(&caller.id));
+    assert!(world.transactions.awaits_inherited_offsets());
     world.end(&caller, Outcome::Abort);
     assert!(!world.transactions.awaits_offsets(&caller.id));
 }

@@ -177,6 +177,7 @@ async fn open_and_serve(
             admission: &admission,
             is_external,
             greet_by: Some(greet_by),
+            may_hang: true,
             own_memory: ConnectionMemory::new(),
             login: Login::new(Arc::clone(context), peer),
         }
@@ -250,6 +251,8 @@ struct Connection<'a> {
     is_external: bool,
     /// `None` once the client has greeted in time. Until then a newer connection may displace it.
     greet_by: Option<Instant>,
+    /// See [`awaited_offsets::is_sent_while_hanging`].
+    may_hang: bool,
     own_memory: ConnectionMemory,
     login: Login,
 }
@@ -347,6 +350,7 @@ impl Connection<'_> {
             biased;
             length = time::timeout(IDLE_TIMEOUT, input.length()) => length.map_err(|_| Closed::Ended)??,
             () = awaited_offsets::are_overdue(self.login.known_client()) => return Err(Closed::Ended),
+            () = awaited_offsets::are_overdue_after_failover(&self.context.coordinator), if self.may_hang => return Err(Closed::Ended),
         };
         self.respond(input, permits, length).await
     }
@@ -375,6 +379,7 @@ impl Connection<'_> {
             .requests
             .get_or_create(&[("api", api.name())])
             .inc();
+        self.may_hang &= awaited_offsets::is_sent_while_hanging(api);
         // A producer with acks=0 may disconnect at once, so the end of the connection must not cancel its request.
         if api == ApiKey::Produce {
             return dispatch(&mut self.login, api, request).await;

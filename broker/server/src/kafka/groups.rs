@@ -75,8 +75,6 @@ pub(super) async fn find_coordinator(
     let coordinator = coordinator(client, &request).await;
     if let Err(refusal) = &coordinator {
         client.context.count_error(ApiKey::FindCoordinator, refusal.code);
-    } else if !request.is_group {
-        transactions::awaited_offsets::note_lookup(client, &request.keys);
     }
     FindCoordinatorResponse {
         keys: request.keys,

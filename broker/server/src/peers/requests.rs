@@ -167,8 +167,6 @@ pub(crate) enum KafkaRequest {
     CheckTransactions(CheckTransactions),
     /// Has the coordinator abort a transaction that a shard cannot take. Brokers before 0.7.0 do not know it.
     FenceProducer(FenceProducer),
-    /// Asks the coordinator whether it waits for a producer's TxnOffsetCommit. Brokers before 0.7.0 do not know it.
-    AwaitsOffsets(AwaitsOffsets),
 }
 
 request!(ExportEntries { after: String } -> Vec<(String, String)>, KafkaRequest::Entries);
@@ -181,7 +179,6 @@ request!(DeleteOffsets { stream: String, group: String } -> (), KafkaRequest::De
 request!(ListTransactions -> Vec<felix_admin::Transaction>, KafkaRequest::ListTransactions);
 request!(AbortTransaction { id: String, client: String, number: u64 } -> bool, KafkaRequest::AbortTransaction);
 request!(FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
-request!(AwaitsOffsets { id: String, client: String } -> bool, KafkaRequest::AwaitsOffsets);
 request!(
     WriteMarkers { producer: String, kafka_id: i64, epoch: u16, number: u64, follows_abort: bool, kind: MarkerKind, shards: Vec<MarkedShard> }
     -> Vec<MarkerResult>, KafkaRequest::Markers

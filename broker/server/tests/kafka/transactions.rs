@@ -176,10 +176,6 @@ async fn a_producer_whose_offsets_do_not_come_is_disconnected_and_can_go_on() {
     let (broker, mut producer, _) = broker_with_producer().await;
     producer.add_group().await.unwrap();
     producer.add().await.unwrap();
-    // After a crash of the coordinator, only the connection of this request would be left.
-    let mut lookup = Transactor::new(Kafka::of(&broker).await, "bank");
-    lookup.coordinator().await.unwrap();
-    assert!(lookup.member.kafka.is_closed().await);
     assert!(producer.member.kafka.is_closed().await);
     reconnect(&broker, &mut producer).await;
     producer.send_offset(1).await.unwrap();

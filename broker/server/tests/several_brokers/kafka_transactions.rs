@@ -106,6 +106,9 @@ async fn an_open_transaction_commits_after_its_leader_and_its_coordinator_were_k
     let coordinator = cluster.leaders(first, "__kafka_groups").await[0];
     cluster.kill(coordinator).await;
     let seed = cluster.address((coordinator + 1) % 3, KAFKA_PORT);
+    // A producer of librdkafka that hangs leaves its new connection idle, and needs its end.
+    at_coordinator(seed, &mut producer, Transactor::add).await;
+    assert!(producer.member.kafka.is_closed().await);
     let commit = async |producer: &mut Transactor| {
         producer.end(COMMIT).await?;
         assert_eq!(producer.member.committed().await?, 7);

@@ -1,24 +1,23 @@
 //! Wakes a producer of librdkafka that hangs between AddOffsetsToTxn and TxnOffsetCommit.
 //!
 //! librdkafka keeps the coordinator of a group in its cache after that broker has left Metadata. It then waits for the broker until one of
-//! its connections changes state (<https://github.com/confluentinc/librdkafka/issues/5511>). So a broker closes one. Keeping stopped
+//! its connections changes state (<https://github.com/confluentinc/librdkafka/issues/5511>). So the coordinator closes one. Keeping stopped
 //! brokers in Metadata would stall the tools that ask every broker.
 //!
-//! That is the connection of the AddOffsetsToTxn. If its broker has crashed, it is the one on which the producer has found the next
-//! coordinator of transactions.
+//! That is the connection of the AddOffsetsToTxn. If its broker has crashed, it is the producer's new connection to the next coordinator.
+//! The producer needs its other connections for the lookup.
 
 use std::{future::pending, sync::Mutex, time::Duration};
 
-use felix_kafka::transactions::{MAX_ID_BYTES, TransactionalId};
+use felix_kafka::{ApiKey, transactions::TransactionalId};
 use tokio::time::sleep;
 
-use super::own_id;
-use crate::{base::fatal, kafka::client::Client};
+use crate::{base::fatal, kafka::client::Client, service::coordinator::Coordinator};
 
 /// librdkafka looks for the coordinator only if it has waited for more than a second.
 const TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The id of a connection's AddOffsetsToTxn or FindCoordinator, while the coordinator may await offsets of it.
+/// The id of a connection's AddOffsetsToTxn, until a TxnOffsetCommit or EndTxn follows there.
 #[derive(Default)]
 pub(in crate::kafka) struct AwaitedOffsets(Mutex<Option<TransactionalId>>);
 
@@ -32,28 +31,33 @@ impl AwaitedOffsets {
     }
 }
 
-/// The client has found the coordinator of these transactional ids. A producer asks for only one.
-pub(in crate::kafka) fn note_lookup(client: &Client, names: &[String]) {
-    if let [name] = names
-        && name.len() <= MAX_ID_BYTES
-    {
-        client.awaited_offsets.set(Some(own_id(client, name.clone())));
-    }
-}
-
 /// Completes if the client has announced offsets, and they do not come on any connection.
 pub(in crate::kafka) async fn are_overdue(client: Option<&Client>) {
-    while let Some(client) = client
+    if let Some(client) = client
         && let Some(id) = client.awaited_offsets.get()
     {
         sleep(TIMEOUT).await;
-        // Boxed, so that the task of each connection stays small.
-        match Box::pin(client.context.coordinator.awaits_offsets(id)).await {
-            Ok(true) => return,
-            Ok(false) => client.awaited_offsets.set(None),
-            // The client could not find a coordinator either.
-            Err(_) => {}
+        if client.context.coordinator.awaits_offsets(&id) != Ok(false) {
+            return;
         }
     }
     pending().await
+}
+
+/// Whether a producer that hangs may send this request on its connection to a new coordinator.
+pub(in crate::kafka) const fn is_sent_while_hanging(api: ApiKey) -> bool {
+    matches!(
+        api,
+        ApiKey::ApiVersions | ApiKey::SaslHandshake | ApiKey::SaslAuthenticate | ApiKey::AddPartitionsToTxn
+    )
+}
+
+/// Completes if offsets that a former coordinator has awaited do not come. A new connection does not say whose it is, so this ends
+/// each one that has had only the requests of [`is_sent_while_hanging`].
+pub(in crate::kafka) async fn are_overdue_after_failover(coordinator: &Coordinator) {
+    // Boxed, so that the task of each connection stays small.
+    Box::pin(sleep(TIMEOUT)).await;
+    if coordinator.awaits_inherited_offsets() != Ok(true) {
+        pending::<()>().await;
+    }
 }

@@ -29,7 +29,6 @@ impl Coordinator {
             KafkaRequest::Markers(request) => request.encode(request.serve(&self.context).await?),
             KafkaRequest::CheckTransactions(request) => request.encode(request.serve(self).await?),
             KafkaRequest::FenceProducer(request) => request.encode(request.serve(self).await?),
-            KafkaRequest::AwaitsOffsets(request) => request.encode(request.serve(self).await?),
             KafkaRequest::Delete(request) => request.encode(request.serve(self).await?),
         })
     }

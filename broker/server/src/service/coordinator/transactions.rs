@@ -18,7 +18,7 @@ use super::{Coordinator, home, loaded_groups::Offset, markers::parse_producer};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
-    peers::requests::{AwaitsOffsets, FenceProducer, MarkerKind},
+    peers::requests::{FenceProducer, MarkerKind},
     service::peers::Serve,
 };
 
@@ -116,13 +116,16 @@ impl Coordinator {
         .await
     }
 
-    /// Whether no offsets have followed the id's last AddOffsetsToTxn. Any broker may ask.
-    pub(crate) async fn awaits_offsets(&self, id: TransactionalId) -> Result<bool, RequestError> {
-        let request = AwaitsOffsets {
-            id: id.name,
-            client: id.owner,
-        };
-        self.request(home::leader(&self.context).await?, &request).await
+    /// Whether no offsets have followed the id's last AddOffsetsToTxn.
+    pub(crate) fn awaits_offsets(&self, id: &TransactionalId) -> Result<bool, ErrorCode> {
+        self.loaded()?
+            .with_transactions(|transactions| transactions.awaits_offsets(id))
+    }
+
+    /// Whether that holds for any transaction that a former coordinator has begun.
+    pub(crate) fn awaits_inherited_offsets(&self) -> Result<bool, ErrorCode> {
+        self.loaded()?
+            .with_transactions(|transactions| transactions.awaits_inherited_offsets())
     }
 
     /// Aborts the open transaction of a producer whose batch a shard of this broker will never take.
@@ -168,17 +171,6 @@ impl Coordinator {
         };
         let written = timeout(BEGIN_TIMEOUT, self.markers.write(&begin.markers, kind)).await;
         Ok(written.unwrap_or(Err(transactions::BUSY))?)
-    }
-}
-
-impl Serve<Coordinator> for AwaitsOffsets {
-    async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
-        let id = TransactionalId {
-            owner: self.client.clone(),
-            name: self.id.clone(),
-        };
-        let loaded = coordinator.loaded()?;
-        Ok(loaded.with_transactions(|transactions| transactions.awaits_offsets(&id))?)
     }
 }
 
