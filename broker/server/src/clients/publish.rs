@@ -20,21 +20,12 @@ use std::{
 };
 
 use bytes::BytesMut;
-use felix_core::RequestTime;
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, BatchHeader, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_PACING, FEATURE_PARTITIONER,
-    Frame, HEADER_LEN, OpenPublish, Origin, PublishOpened, Refusal,
+    AckEntry, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_PACING, FEATURE_PARTITIONER, Frame,
+    HEADER_LEN, OpenPublish, PublishOpened, Refusal,
 };
 use tokio::time;
-
-use acks::{PendingAcks, Sent};
-use lease::Lease;
-use pacing::Pacing;
-pub(super) use reading::read_body;
-use reading::{Incoming, Read};
-use replies::Requests;
-use throttling::RateWaits;
 
 use crate::{
     auth::{report::Detail, session::Grant},
@@ -54,6 +45,14 @@ use crate::{
     shards::{shard::Ended, streams::BeyondRetention},
     subscriptions::groups::check_requests_allowed,
 };
+use acks::{PendingAcks, Sent};
+use lease::Lease;
+use pacing::Pacing;
+use reading::{Incoming, Read};
+use replies::Requests;
+use throttling::RateWaits;
+
+pub(super) use reading::read_body;
 
 /// When the broker stops, it still accepts batches for this long, because some are under way.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
@@ -109,6 +108,7 @@ async fn open_and_serve(
             return refuse(context, send, reader.stream(), refused).await;
         }
     };
+    let incarnation = shard.incarnation;
     let (mut publisher, _permit) =
         match ShardPublisher::open(context, stream, shard, &open, caller.connection.lane.index) {
             Ok((inner, permit)) => (Publisher::new(inner, &open, caller, Arc::clone(lease)), permit),
@@ -120,7 +120,7 @@ async fn open_and_serve(
     }
     let unsealed = tokio::select! {
         biased;
-        unsealed = publisher.inner.shard.unsealed() => unsealed.map_err(RequestError::from),
+        unsealed = publisher.inner.unsealed() => unsealed.map_err(RequestError::from),
         () = context.stopping.reached(Phase::Leaving) => Err(RequestError::stopping()),
         _ = send.stopped() => return,
     };
@@ -128,15 +128,15 @@ async fn open_and_serve(
         return refuse(context, send, reader.stream(), refused).await;
     }
     let opened = Frame::PublishOpened(PublishOpened {
-        incarnation: publisher.inner.shard.incarnation,
+        incarnation,
         max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
         max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
         owner: context.as_owner(),
         knows_ids: true,
-        deduplication_window: publisher.inner.stream.spec().deduplication_window.unwrap_or(0),
+        deduplication_window: publisher.inner.stream().spec().deduplication_window.unwrap_or(0),
         retention_seconds: publisher.retention.map_or(0, |age| age.as_secs()),
         compression: publisher.compression,
-        is_compacted: publisher.inner.stream.is_compacted(),
+        is_compacted: publisher.inner.stream().is_compacted(),
     });
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
@@ -244,10 +244,9 @@ impl Publisher {
         }: Caller,
         lease: Arc<Lease>,
     ) -> Self {
-        let ShardPublisher { context, stream, .. } = &inner;
-        if inner.shard.disk_log().is_some() {
-            connection.wake_group().add(&inner.mailbox);
-        }
+        inner.wake_with(connection.wake_group());
+        let context = inner.context();
+        let stream = inner.stream();
         let max_batch_bytes = max_batch_bytes(context, stream);
         Self {
             connection,
@@ -288,11 +287,11 @@ impl Publisher {
         mut grant: Grant,
     ) -> Result<Ending, RequestError> {
         let leaving = async {
-            self.inner.context.stopping.reached(Phase::Leaving).await;
+            self.inner.context().stopping.reached(Phase::Leaving).await;
             time::sleep(SHUTDOWN_GRACE).await;
             Box::pin(self.replies_have_come()).await;
         };
-        let woken = self.inner.mailbox.woken.notified();
+        let woken = self.inner.woken();
         // These futures are made once for the QUIC stream, not for each batch.
         tokio::pin!(leaving, woken);
         let mut throttling = None;
@@ -310,7 +309,7 @@ impl Publisher {
                         () = &mut leaving => break Err(RequestError::stopping()),
                         incoming = &mut next, if pending.may_read_more() => break incoming,
                         () = &mut woken => {
-                            woken.set(self.inner.mailbox.woken.notified());
+                            woken.set(self.inner.woken());
                             self.handle_wake_up(send, pending).await?;
                             if let Some(refused) = self.reason_to_reopen() {
                                 break Err(refused);
@@ -342,7 +341,7 @@ impl Publisher {
                 Ok(None) => return Ok(Ok(())),
                 Err(refused) => return Ok(Err(refused)),
             }
-            if let Err(ended) = self.inner.shard.check_served() {
+            if let Err(ended) = self.inner.check_served() {
                 return Ok(Err(ended.into()));
             }
             tokio::task::consume_budget().await;
@@ -370,12 +369,13 @@ impl Publisher {
     /// batches again.
     fn reason_to_reopen(&self) -> Option<RequestError> {
         // If the incarnation has ended while a batch is arriving, that batch gets the refusal itself.
-        if let Err(ended) = self.inner.shard.check_served()
+        if let Err(ended) = self.inner.check_served()
             && (ended == Ended::Term || !self.begun.load(Relaxed))
         {
             return Some(ended.into());
         }
-        let ShardPublisher { context, stream, .. } = &self.inner;
+        let context = self.inner.context();
+        let stream = self.inner.stream();
         let stores_otherwise = stream.job_retention() != self.retention
             || (self.knows_codecs && stream.compression() != self.compression);
         // A requester would lose the replies that it waits for. Its requests stay plain, and are answered or given up soon.
@@ -405,7 +405,7 @@ impl Publisher {
                 }
             }
             Incoming::Refused(header, refusal) => {
-                self.refuse(header.as_ref(), refusal, &mut pending.gathered);
+                self.inner.refuse(header.as_ref(), refusal, &mut pending.gathered);
                 Sent::default()
             }
         };
@@ -418,22 +418,16 @@ impl Publisher {
 
     /// Validates a batch and offers it to the shard until that has decided.
     async fn store(&self, bytes: BytesMut, out: &mut Vec<AckEntry>) -> Added {
-        let ShardPublisher {
-            context,
-            shard,
-            mailbox,
-            ..
-        } = &self.inner;
         let batch = match self.validate(bytes).await {
             Ok(batch) => batch,
             Err((header, refusal)) => {
-                self.refuse(header.as_ref(), refusal, out);
+                self.inner.refuse(header.as_ref(), refusal, out);
                 return Added::default();
             }
         };
         let refusal = match self.inner.check(&batch, batch.needed_until()) {
             Err(Unfit::LacksKey) => {
-                shard.refuse(mailbox, ErrorCode::KeyRequired.into(), out);
+                self.inner.refuse(None, ErrorCode::KeyRequired.into(), out);
                 return Added::default();
             }
             _ if self.refuses_requests() => Some(ErrorCode::ShuttingDown.into()),
@@ -442,59 +436,24 @@ impl Publisher {
         };
         // An earlier attempt may have stored the batch before these reasons arose. The shard then acknowledges it instead.
         if let Some(refusal) = refusal {
-            shard.refuse_unread(mailbox, batch.header(), refusal, out);
+            self.inner.refuse(Some(batch.header()), refusal, out);
             return Added::default();
         }
-        if self.is_outdated() {
-            Box::pin(self.ensure_fence()).await;
-        }
-        let publish = |batch, wall| match &self.requests {
-            None => shard.publish_unless_fenced(mailbox, self.shards, batch, wall, out),
-            Some(requests) => {
-                let monotonic = context.session_clock.now();
-                let now = RequestTime { wall, monotonic };
-                shard.publish_requests(mailbox, &requests.requester, batch, now, out)
-            }
-        };
-        self.inner.offer(batch, publish).await
-    }
-
-    /// Refuses a batch. With its `header`, the shard acknowledges it instead if an earlier attempt has stored it.
-    fn refuse(&self, header: Option<&BatchHeader>, refusal: Refusal, out: &mut Vec<AckEntry>) {
-        let ShardPublisher { shard, mailbox, .. } = &self.inner;
-        match header.filter(|header| self.is_own(&header.origin)) {
-            Some(header) => shard.refuse_unread(mailbox, header, refusal, out),
-            None => shard.refuse(mailbox, refusal, out),
-        }
+        self.inner.offer(batch, self.shards, out).await
     }
 
     /// Logs the reason, because a refusal has no message, and older clients do not know its code.
     fn beyond_retention(&self, error: &BeyondRetention) -> Refusal {
         let code = ErrorCode::BeyondRetention;
-        let stream = self.inner.stream.name();
+        let stream = self.inner.stream().name();
         let message = format_args!(
             "a batch for stream {stream} is refused with {:#06x}: {error}",
             code.to_wire()
         );
-        self.inner.context.warnings.warn(code.name(), message);
+        self.inner.context().warnings.warn(code.name(), message);
         Refusal {
             code,
             detail: error.seconds,
         }
-    }
-
-    fn is_own(&self, origin: &Origin) -> bool {
-        origin.producer == self.inner.producer && origin.epoch == self.inner.epoch
-    }
-}
-
-impl Drop for Publisher {
-    fn drop(&mut self) {
-        if let Some(requests) = &self.requests {
-            let now = self.inner.context.session_clock.now();
-            self.inner.shard.close_requester(&requests.requester, now);
-        }
-        let reserved = self.pacing.as_ref().map_or(0, Pacing::reserved_bytes);
-        self.inner.refund(reserved);
     }
 }

@@ -163,7 +163,7 @@ impl Offer<'_> {
         let found = self.find_publisher(batch).await;
         let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal(self.topic, batch))?;
         publishers.adopt_if_unknown(&publisher, &batch)?;
-        self.wait_for(until_admitted(&publisher.partition), None).await?;
+        self.wait_for(until_admitted(&publisher), None).await?;
         let stream = &publisher.partition.stream;
         let mut limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));
         let mut converted = self.convert(&publisher, &batch, limits)?;
@@ -184,7 +184,7 @@ impl Offer<'_> {
             );
             self.client.context.warn("null_headers", message);
         }
-        let mut stored = batch_to_store(self.client, &publisher.partition, converted);
+        let mut stored = batch_to_store(self.client, &publisher.inner, converted);
         if batch.is_transactional() {
             stored = stored.in_transaction(self.client.peer.connection);
             if self.version == KAFKAJS_VERSION && !self.client.peer.names_software {
@@ -328,8 +328,8 @@ impl Offer<'_> {
 }
 
 /// Waits until subscriptions, the log and the memory budget admit a batch. It is not decompressed before that.
-async fn until_admitted(Partition { stream, shard, .. }: &Partition) -> Result<(), Refusal> {
-    if shard.until_admitted(stream.sheds()).await {
+async fn until_admitted(publisher: &Publisher) -> Result<(), Refusal> {
+    if publisher.inner.until_admitted().await {
         return Ok(());
     }
     Err(Refusal::new(

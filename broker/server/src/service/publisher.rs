@@ -1,20 +1,23 @@
 //! A publisher on one shard, whichever protocol it speaks. The front ends read its batches, and send its acks.
 
-use std::{
-    sync::{
-        Arc,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
-    time::Duration,
+mod producer;
+mod rate_limit;
+mod requests;
+mod sending;
+
+use std::sync::{
+    Arc,
+    atomic::{AtomicU32, AtomicU64, Ordering::Relaxed},
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{BATCH_OVERHEAD, Publish, PublisherId};
+use felix_core::{Admission, BATCH_OVERHEAD, Publish, PublisherId, RequestTime, Requester};
 use felix_wire::{
-    AckEntry, ErrorCode, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES, Nanos, OpenPublish, ProducerEpoch,
-    ProducerId,
+    AckEntry, BatchHeader, ErrorCode, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES, Nanos, OpenPublish,
+    ProducerEpoch, ProducerId, Refusal,
 };
-use tokio::time;
+use parking_lot::Mutex;
+use tokio::sync::futures::Notified;
 
 use crate::{
     base::{
@@ -24,28 +27,37 @@ use crate::{
     },
     context::BrokerContext,
     shards::{
-        shard::{Mailbox, ShardHandle},
+        shard::{Ended, Mailbox, ShardHandle, WakeGroup},
         streams::{BeyondRetention, Stream},
     },
 };
 
+pub(crate) use rate_limit::Charge;
+pub(crate) use sending::SentBatch;
+
 /// The maximum batch size that is announced to publishers, unless records may be larger. Throughput gains nothing from more.
 const USUAL_BATCH_BYTES: usize = 4 << 20;
-/// A waiting publisher asks the token bucket at least this often, because its wait shrinks when others have sent all they had.
-const RATE_RECHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// Dropping it closes it, and drops its remaining acks.
+/// Publishes one producer's batches to one shard. Dropping it closes it, and drops its remaining acks.
+///
+/// A front end that has a whole batch calls [`Self::send`] and [`Self::ack`]. One that can leave a batch unread while it waits calls
+/// [`Self::charge`], [`Self::offer`] and [`Self::take_acks`] instead. A publisher is used in only one of these ways.
 pub(crate) struct ShardPublisher {
-    pub(crate) context: Arc<BrokerContext>,
-    pub(crate) stream: Arc<Stream>,
-    pub(crate) shard: Arc<ShardHandle>,
-    pub(crate) id: PublisherId,
-    pub(crate) mailbox: Arc<Mailbox>,
-    pub(crate) producer: ProducerId,
-    pub(crate) epoch: ProducerEpoch,
+    context: Arc<BrokerContext>,
+    stream: Arc<Stream>,
+    shard: Arc<ShardHandle>,
+    id: PublisherId,
+    mailbox: Arc<Mailbox>,
+    producer: ProducerId,
+    epoch: ProducerEpoch,
     /// The stream is compacted.
     requires_keys: bool,
     counters: Arc<LaneCounters>,
+    /// Bytes that are charged to the rate limit already, for the next batches.
+    reserved: AtomicU32,
+    /// Set if the records are requests.
+    requester: Option<Box<Requester>>,
+    acks: Mutex<sending::Acks>,
 }
 
 /// Why a stream does not take a valid batch.
@@ -66,7 +78,7 @@ pub(crate) struct Added {
 impl ShardPublisher {
     /// Registers a publisher with its shard. It counts towards the broker's limit until the permit is dropped.
     ///
-    /// Its client must send nothing before [`ShardHandle::unsealed`]. The target of a move knows only the producers that were
+    /// Its client must send nothing before [`Self::unsealed`]. The target of a move knows only the producers that were
     /// registered before the log was sealed, and could not deduplicate the batches of any other.
     pub(crate) fn open(
         context: &Arc<BrokerContext>,
@@ -90,28 +102,53 @@ impl ShardPublisher {
             epoch: open.epoch,
             requires_keys: stream.is_compacted(),
             counters: stream.counters().of_lane(lane),
+            reserved: AtomicU32::new(0),
+            requester: None,
+            acks: Mutex::default(),
             stream,
             shard,
         };
         Ok((publisher, permit))
     }
 
-    /// Waits until the bytes are charged to the rate limit. A caller that gives up has to call [`Self::refund`].
-    pub(crate) async fn wait_for_rate(&self, bytes: u32) {
-        loop {
-            let changed = self.shard.publishers().notified();
-            let Err(estimate) = self.shard.charge_or_queue(self.id, bytes) else {
-                return;
-            };
-            time::timeout(estimate.min(RATE_RECHECK_INTERVAL), changed)
-                .await
-                .ok();
-        }
+    /// The broker that serves it.
+    pub(crate) fn context(&self) -> &BrokerContext {
+        &self.context
     }
 
-    /// Leaves the queue of the rate limit, and gives back bytes that were charged and not offered.
-    pub(crate) fn refund(&self, bytes: u32) {
-        self.shard.leave_rate_limit(self.id, bytes);
+    /// The stream of its shard.
+    pub(crate) fn stream(&self) -> &Stream {
+        &self.stream
+    }
+
+    /// Whether the broker is far enough from its limit of publishers to keep this one open while it is idle.
+    pub(crate) fn may_stay_open(&self) -> bool {
+        self.context.publishers.count() < self.context.publishers.limit() / 2
+    }
+
+    /// Fails once this broker no longer serves the shard.
+    pub(crate) fn check_served(&self) -> Result<(), Ended> {
+        self.shard.check_served()
+    }
+
+    /// Waits while a move sends the end of the log to another broker. Fails if the shard has moved.
+    pub(crate) async fn unsealed(&self) -> Result<(), Ended> {
+        self.shard.unsealed().await
+    }
+
+    /// Whether a subscription of the shard has a key filter. A compressed batch should then come with its keys.
+    pub(crate) fn has_filters(&self) -> bool {
+        self.shard.has_filters()
+    }
+
+    /// Whether subscriptions and the log admit a batch now.
+    pub(crate) fn admit(&self) -> Admission {
+        self.shard.admit()
+    }
+
+    /// Waits until subscriptions, the log and the memory budget admit a batch. Returns false if memory is full and the stream sheds.
+    pub(crate) fn until_admitted(&self) -> impl Future<Output = bool> {
+        self.shard.until_admitted(self.stream.sheds())
     }
 
     /// Checks the stream's rules. `needed_until` is the latest time for which a record of the batch is scheduled.
@@ -126,8 +163,34 @@ impl ShardPublisher {
         kept.map_err(Unfit::BeyondRetention)
     }
 
+    /// Offers a batch that was charged, until the shard has taken it. If the future is dropped, it has not. The acks that are due are added
+    /// to `out`. `shards` is the number of shards among which the client has placed its keys, or 0 if a growth does not concern it.
+    pub(crate) async fn offer(&self, batch: IncomingBatch, shards: u32, out: &mut Vec<AckEntry>) -> Added {
+        if shards > 0 && shards < self.stream.shard_count() {
+            Box::pin(self.ensure_fence()).await;
+        }
+        let Self { shard, mailbox, .. } = self;
+        let publish = |batch, wall| match &self.requester {
+            None => shard.publish_unless_fenced(mailbox, shards, batch, wall, out),
+            Some(requester) => {
+                let monotonic = self.context.session_clock.now();
+                let now = RequestTime { wall, monotonic };
+                shard.publish_requests(mailbox, requester, batch, now, out)
+            }
+        };
+        self.until_taken(batch, publish).await
+    }
+
+    /// Gives the log its fence. Nothing else does that after a growth without cuts, a restore, or the loss of a volume.
+    async fn ensure_fence(&self) {
+        if let Some(count) = self.stream.growths().last_count() {
+            // A log that cannot take the fence does not take the publisher's batch either, which then gets the error.
+            self.shard.fence(count, self.context.clock.now()).await.ok();
+        }
+    }
+
     /// Repeats `publish` until the shard has taken the batch. If the future is dropped, it has not.
-    pub(crate) async fn offer(
+    async fn until_taken(
         &self,
         mut batch: IncomingBatch,
         mut publish: impl FnMut(IncomingBatch, Nanos) -> Publish,
@@ -153,6 +216,31 @@ impl ShardPublisher {
         }
     }
 
+    /// Refuses a batch. With its `header`, the shard acknowledges it instead if an earlier attempt has stored it.
+    pub(crate) fn refuse(&self, header: Option<&BatchHeader>, refusal: Refusal, out: &mut Vec<AckEntry>) {
+        match header.filter(|header| self.is_own(&header.origin)) {
+            Some(header) => self.shard.refuse_unread(&self.mailbox, header, refusal, out),
+            None => self.shard.refuse(&self.mailbox, refusal, out),
+        }
+    }
+
+    /// Completes when there are acks or replies, when the stream's spec has changed, and when the shard has ended.
+    pub(crate) fn woken(&self) -> Notified<'_> {
+        self.mailbox.woken.notified()
+    }
+
+    /// Lets the syncs of a log wake this publisher together with the others of its connection.
+    pub(crate) fn wake_with(&self, group: &WakeGroup) {
+        if self.shard.disk_log().is_some() {
+            group.add(&self.mailbox);
+        }
+    }
+
+    /// Adds the acks that other threads have released to `out`.
+    pub(crate) fn take_acks(&self, out: &mut Vec<AckEntry>) {
+        self.mailbox.empty_into(out);
+    }
+
     /// Counts a batch's ack or refusal in the metrics.
     pub(crate) fn count(&self, ack: &AckEntry, added: Added) {
         match ack {
@@ -168,6 +256,11 @@ impl ShardPublisher {
 
 impl Drop for ShardPublisher {
     fn drop(&mut self) {
+        if let Some(requester) = &self.requester {
+            self.shard
+                .close_requester(requester, self.context.session_clock.now());
+        }
+        self.refund(self.reserved.load(Relaxed));
         self.shard
             .close_publisher(self.id, self.producer, self.context.clock.now());
     }

@@ -178,7 +178,7 @@ impl PendingAcks {
 impl Publisher {
     /// Takes the acks that other threads have released for this publisher.
     pub(super) fn empty_mailbox(&self, pending: &mut PendingAcks) {
-        self.inner.mailbox.empty_into(&mut pending.gathered);
+        self.inner.take_acks(&mut pending.gathered);
         pending.count(&self.inner);
     }
 
@@ -220,7 +220,7 @@ impl Publisher {
     /// Counts the time since the oldest batch with a gathered ack was read.
     pub(super) fn observe_ack_time(&self, pending: &mut PendingAcks) {
         if let Some(read_at) = pending.oldest_read_at.take() {
-            let context = &self.inner.context;
+            let context = self.inner.context();
             context
                 .metrics
                 .observe_ack(context.clock.now().0.saturating_sub(read_at));
@@ -237,7 +237,7 @@ impl Publisher {
         tokio::pin!(too_late);
         loop {
             // This is read first, so that the last acks of a former leader are in the mailbox.
-            let has_stepped_down = self.inner.shard.has_stepped_down();
+            let has_stepped_down = self.inner.check_served() == Err(Ended::Term);
             self.empty_mailbox(pending);
             self.write(send, pending).await?;
             if pending.expected.is_empty() {
@@ -247,7 +247,7 @@ impl Publisher {
                 return Err(Ended::Term.into());
             }
             tokio::select! {
-                () = self.inner.mailbox.woken.notified() => {}
+                () = self.inner.woken() => {}
                 () = &mut too_late => {
                     return Err(RequestError::new(ErrorCode::LogFailed, "the log did not answer in time"));
                 }
@@ -258,8 +258,8 @@ impl Publisher {
     /// Completes when a write has made no progress for [`BATCH_TIMEOUT`], or too little while others wait for its memory or the broker
     /// is stopping.
     async fn acks_block_others(&self, taken: &AtomicU64) {
-        let context = &self.inner.context;
-        let replies = self.inner.mailbox.replies();
+        let context = self.inner.context();
+        let replies = self.inner.replies();
         let mut stopped = StallTimeout::new(BATCH_TIMEOUT, 1);
         let mut for_publishers = StallTimeout::new(BATCH_GRACE, MIN_BATCH_THROUGHPUT);
         let mut for_responders = StallTimeout::new(REPLIES_GRACE, MIN_BLOCKING_THROUGHPUT);

@@ -1,12 +1,11 @@
-//! What a publisher does when its stream grows: it waits for an added shard, and meets the fence of a former one.
+//! What a publisher does when its stream grows: it says how many shards it knows, and waits for an added one.
 
 use std::time::Duration;
 
 use felix_wire::{ErrorCode, FEATURE_GROWTH, OpenPublish};
 use tokio::time;
 
-use super::Publisher;
-use crate::{base::request_error::RequestError, service::publisher::ShardPublisher, shards::streams::Stream};
+use crate::{base::request_error::RequestError, shards::streams::Stream};
 
 /// Timeout for the cut of a shard's parent. It usually takes milliseconds, and an error would make the client back off.
 const CUT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -38,24 +37,4 @@ pub(super) async fn wait_for_cut(stream: &Stream, open: &OpenPublish) -> Result<
         );
         RequestError::new(ErrorCode::NotLeader, message)
     })
-}
-
-impl Publisher {
-    pub(super) fn is_outdated(&self) -> bool {
-        self.shards > 0 && self.shards < self.inner.stream.shard_count()
-    }
-
-    /// Gives the log its fence. Nothing else does that after a growth without cuts, a restore, or the loss of a volume.
-    pub(super) async fn ensure_fence(&self) {
-        let ShardPublisher {
-            context,
-            stream,
-            shard,
-            ..
-        } = &self.inner;
-        if let Some(count) = stream.growths().last_count() {
-            // A log that cannot take the fence does not take the publisher's batch either, which then gets the error.
-            shard.fence(count, context.clock.now()).await.ok();
-        }
-    }
 }

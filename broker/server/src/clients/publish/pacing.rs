@@ -4,7 +4,7 @@
 //! Such a client sends freely until a batch reaches the limit. The broker skips that batch and all behind it. From then on the client
 //! reserves the bytes of its batches before it sends them.
 
-use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use felix_quic::SendStream;
 use felix_wire::{Frame, FrameHead, MAX_REQUEST_BYTES, RateLimit, Reserve, Skipped};
@@ -21,8 +21,6 @@ use crate::{
 pub(super) struct Pacing {
     /// The limit that the client was told last, in bytes a second; 0 for none.
     announced: AtomicU64,
-    /// Bytes that are charged to the rate limit already, for the next batches.
-    reserved: AtomicU32,
     is_skipping: AtomicBool,
 }
 
@@ -42,19 +40,6 @@ impl Pacing {
     pub(super) fn begin_skipping(&self) {
         self.is_skipping.store(true, Relaxed);
     }
-
-    /// Takes a batch from the reservation, if that covers it.
-    pub(super) fn use_reservation(&self, length: u32) -> bool {
-        let Some(left) = self.reserved_bytes().checked_sub(length) else {
-            return false;
-        };
-        self.reserved.store(left, Relaxed);
-        true
-    }
-
-    pub(super) fn reserved_bytes(&self) -> u32 {
-        self.reserved.load(Relaxed)
-    }
 }
 
 impl Publisher {
@@ -70,14 +55,11 @@ impl Publisher {
         };
         // A reservation replaces the former one and is as large as a batch at most, so no client can save up for a burst.
         let bytes = bytes.min(u32::try_from(self.max_batch_bytes).unwrap_or(u32::MAX));
-        let is_counted = pacing.is_skipping.swap(false, Relaxed);
-        if self.inner.shard.charge_or_queue(self.inner.id, bytes).is_err() {
-            if !is_counted {
-                self.inner.stream.record_throttled();
-            }
-            self.wait_for_rate(bytes).await;
-        }
-        pacing.reserved.store(bytes, Relaxed);
+        let follows_throttled = pacing.is_skipping.swap(false, Relaxed);
+        self.inner
+            .reserve(bytes, follows_throttled, || self.rate_waits.begin())
+            .await;
+        self.rate_waits.end();
         Ok(Notice::Reserved)
     }
 
@@ -101,10 +83,10 @@ impl Publisher {
 
     /// The stream's limit in bytes a second, unless it sheds. A client that is told of a limit keeps reserving, and is never shed.
     pub(super) fn pacing_limit(&self) -> Option<u64> {
-        if self.inner.stream.sheds() {
+        if self.inner.stream().sheds() {
             return None;
         }
-        self.inner.stream.spec().publish_bytes_per_second
+        self.inner.stream().spec().publish_bytes_per_second
     }
 
     /// The frame that tells the client the stream's limit, if it knows another one. The caller has to write it.

@@ -21,6 +21,7 @@ use crate::{
         connections::ConnectionState,
         frames::{FrameError, FrameReader},
     },
+    service::publisher::Charge,
 };
 
 /// While other publishers of the same connection wait for memory, a batch is abandoned if nothing of it arrives for this long. What
@@ -90,30 +91,21 @@ impl Publisher {
             let code = ErrorCode::BatchTooLarge;
             return refuse_batch(reader, length, Refusal { code, detail }).await;
         }
-        let pacing = self.pacing.as_ref();
-        let charged = if pacing.is_some_and(|pacing| pacing.use_reservation(bytes)) {
-            Ok(self.inner.shard.admit())
-        } else {
-            self.inner.shard.charge_and_admit(self.inner.id, bytes)
-        };
-        if charged.is_err() {
-            self.inner.stream.record_throttled();
-        }
-        let admission = match (charged, pacing) {
-            (Ok(admission), _) => admission,
-            (Err(limited), _) if self.inner.stream.sheds() => {
+        let admission = match (self.inner.charge(bytes), &self.pacing) {
+            (Charge::Charged(admission), _) => admission,
+            (Charge::Shed(limited), _) => {
                 let code = ErrorCode::RateLimited;
                 let detail = limited.bytes_per_second;
                 return refuse_batch(reader, length, Refusal { code, detail }).await;
             }
-            (Err(limited), Some(pacing)) => {
+            (Charge::Throttled(limited), Some(pacing)) => {
                 pacing.begin_skipping();
                 skip_batch(reader, length).await?;
                 return Ok(Read::Notice(Notice::Skipped(limited)));
             }
-            (Err(_), None) => {
+            (Charge::Throttled(_), None) => {
                 Box::pin(self.wait_for_rate(bytes)).await;
-                self.inner.shard.admit()
+                self.inner.admit()
             }
         };
         let Some(permit) = self.admit(bytes, admission).await? else {
@@ -123,7 +115,7 @@ impl Publisher {
         Ok(Read::Incoming(Incoming::Batch {
             bytes,
             permit,
-            read_at: self.inner.context.clock.now().0,
+            read_at: self.inner.context().clock.now().0,
         }))
     }
 
@@ -131,7 +123,7 @@ impl Publisher {
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
     /// connection. `admission` is what the shard has just said.
     async fn admit(&self, length: u32, admission: Admission) -> Result<Option<Permit>, RequestError> {
-        if !self.inner.context.memory.is_full()
+        if !self.inner.context().memory.is_full()
             && admission == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_acquire_many(length as usize)
         {
@@ -166,8 +158,8 @@ impl Publisher {
 
     /// Sets `is_admitted` once only the permit is missing.
     async fn wait_for_admission(&self, length: u32, is_admitted: &AtomicBool) -> Option<Permit> {
-        let sheds = self.inner.stream.sheds();
-        if !self.inner.shard.until_admitted(sheds).await {
+        let sheds = self.inner.stream().sheds();
+        if !self.inner.until_admitted().await {
             return None;
         }
         is_admitted.store(true, Relaxed);

@@ -2,9 +2,9 @@
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
-use felix_core::{Answer, Requester};
+use felix_core::Answer;
 use felix_quic::SendStream;
-use felix_wire::{Frame, ProducerId, RESPONDERS_GROUP, SubscriptionName};
+use felix_wire::{Frame, ProducerId};
 use futures::future::{BoxFuture, FutureExt as _, OptionFuture};
 use tokio::time;
 
@@ -31,7 +31,8 @@ const BACKLOG_CHECK: Duration = Duration::from_millis(10);
 
 /// The state of a publisher whose records are requests.
 pub(super) struct Requests {
-    pub(super) requester: Requester,
+    /// How long it waits for each reply.
+    timeout: Duration,
     /// The same in all shards of a client's requester.
     producer: ProducerId,
     /// Replies need a send window, as deliveries do.
@@ -41,14 +42,9 @@ pub(super) struct Requests {
 impl Publisher {
     /// Makes the publisher a requester that waits this long for each reply.
     pub(super) fn expect_replies(&mut self, producer: ProducerId, timeout: Duration) {
-        let group = SubscriptionName::new(RESPONDERS_GROUP).expect("the name is valid");
-        self.inner.shard.open_replies(&self.inner.mailbox);
+        self.inner.expect_replies(timeout);
         self.requests = Some(Box::new(Requests {
-            requester: Requester {
-                publisher: self.inner.id,
-                group,
-                timeout,
-            },
+            timeout,
             producer,
             _subscribes: self.connection.begin(Role::Subscribe),
         }));
@@ -67,10 +63,7 @@ impl Publisher {
                     .paused_requesters
                     .until(requests.producer, is_paused)
                     .await;
-                let now = self.inner.context.session_clock.now();
-                self.inner
-                    .shard
-                    .set_requester_paused(&requests.requester, is_paused, now);
+                self.inner.set_paused(is_paused);
             }
         };
         Some(following.boxed()).into()
@@ -78,20 +71,14 @@ impl Publisher {
 
     /// Whether this is a requester, and the broker only waits for the replies to its earlier requests.
     pub(super) fn refuses_requests(&self) -> bool {
-        self.requests.is_some() && self.inner.context.stopping.has_reached(Phase::Leaving)
+        self.requests.is_some() && self.inner.context().stopping.has_reached(Phase::Leaving)
     }
 
     /// Completes when no further reply can come. Those that have come may still have to be written.
     pub(super) async fn replies_have_come(&self) {
-        while self.is_owed_replies() {
+        while self.inner.is_owed_replies() {
             time::sleep(DRAIN_INTERVAL).await;
         }
-    }
-
-    fn is_owed_replies(&self) -> bool {
-        let now = self.inner.context.session_clock.now();
-        let requests = self.requests.as_ref();
-        requests.is_some_and(|requests| self.inner.shard.owes_replies(&requests.requester, now))
     }
 
     /// Writes the replies to a requester that sends no more requests, for as long as it reads them.
@@ -103,7 +90,7 @@ impl Publisher {
     ) -> Result<Ending, RequestError> {
         self.flush_acks(send, pending).await?;
         loop {
-            let is_last = !self.is_owed_replies();
+            let is_last = !self.inner.is_owed_replies();
             self.write_replies(send, pending).await?;
             if is_last {
                 return Ok(Ok(()));
@@ -124,11 +111,11 @@ impl Publisher {
         send: &mut SendStream,
         pending: &mut PendingAcks,
     ) -> Result<(), RequestError> {
-        let (Some(requests), Some(replies)) = (&self.requests, self.inner.mailbox.replies()) else {
+        let (Some(requests), Some(replies)) = (&self.requests, self.inner.replies()) else {
             return Ok(());
         };
         let mut pause = None;
-        let mut writing = pin!(self.drain_replies(send, pending, replies, requests.requester.timeout));
+        let mut writing = pin!(self.drain_replies(send, pending, replies, requests.timeout));
         loop {
             if let Ok(written) = time::timeout(BACKLOG_CHECK, &mut writing).await {
                 return written;
@@ -156,7 +143,7 @@ impl Publisher {
                     Answer::Reply(reply) => Frame::Reply(reply).encode(&mut bytes),
                     Answer::Shed(shed) => {
                         self.inner
-                            .context
+                            .context()
                             .metrics
                             .observe_shed(shed.from.distance_to(shed.to));
                         Frame::Shed(shed).encode(&mut bytes);

@@ -30,6 +30,17 @@ pub(super) struct RateWaits {
     has_waited: AtomicBool,
 }
 
+impl RateWaits {
+    pub(super) fn begin(&self) {
+        self.is_waiting.store(true, Relaxed);
+        self.has_waited.store(true, Relaxed);
+    }
+
+    pub(super) fn end(&self) {
+        self.is_waiting.store(false, Relaxed);
+    }
+}
+
 /// The state of a publisher that is throttled.
 pub(super) struct Throttling {
     /// Held across batches: although each of them waits only briefly, the QUIC stream's window stays full.
@@ -40,10 +51,9 @@ pub(super) struct Throttling {
 impl Publisher {
     /// Waits until the bytes are charged to the rate limit. Nothing is read meanwhile.
     pub(super) async fn wait_for_rate(&self, bytes: u32) {
-        self.rate_waits.is_waiting.store(true, Relaxed);
-        self.rate_waits.has_waited.store(true, Relaxed);
+        self.rate_waits.begin();
         self.inner.wait_for_rate(bytes).await;
-        self.rate_waits.is_waiting.store(false, Relaxed);
+        self.rate_waits.end();
     }
 
     /// Completes when [`Self::update_throttling`] has something to do. The first wait of a batch wakes no task, so this has to be

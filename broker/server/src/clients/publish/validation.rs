@@ -8,7 +8,6 @@ use felix_compression::Limits;
 use felix_wire::{BatchError, BatchHeader, ErrorCode, IncomingBatch, Received, Refusal, UncheckedBatch};
 
 use super::Publisher;
-use crate::service::publisher::ShardPublisher;
 
 /// Why a batch is refused. It has the batch's header if an earlier attempt may have been accepted.
 type Invalid = (Option<BatchHeader>, Refusal);
@@ -22,7 +21,7 @@ impl Publisher {
             Err(error) => return Err((None, error.into())),
         };
         // A request that is a duplicate would get no reply.
-        if !self.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
+        if !self.inner.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
             return Err((None, ErrorCode::InvalidBatch.into()));
         }
         if self.misplaces_keys && batch.has_keys() {
@@ -33,12 +32,8 @@ impl Publisher {
 
     /// The stream's present `compression` does not matter, because a retry repeats the bytes of its first attempt.
     async fn validate_compressed(&self, batch: UncheckedBatch) -> Result<IncomingBatch, Invalid> {
-        let ShardPublisher {
-            context,
-            stream,
-            shard,
-            ..
-        } = &self.inner;
+        let context = self.inner.context();
+        let stream = self.inner.stream();
         let header = *batch.header();
         let unsupported = |reason| {
             (
@@ -57,7 +52,11 @@ impl Publisher {
             batch_bytes: self.max_batch_bytes,
             record_bytes: self.max_record_bytes,
         };
-        match context.unpacker.check(batch, limits, shard.has_filters()).await {
+        match context
+            .unpacker
+            .check(batch, limits, self.inner.has_filters())
+            .await
+        {
             Ok(Ok(batch)) => Ok(batch),
             // The limit may have been higher.
             Ok(Err(error @ BatchError::TooLarge { .. })) => {
@@ -70,10 +69,10 @@ impl Publisher {
 
     /// Logs the reason, because a refusal has no message.
     fn logged(&self, refusal: Refusal, reason: impl Display) -> Refusal {
-        let stream = self.inner.stream.name();
+        let stream = self.inner.stream().name();
         let code = refusal.code.name();
         let message = format_args!("a compressed batch for stream {stream} is refused with {code}: {reason}");
-        self.inner.context.warnings.warn("compressed_batches", message);
+        self.inner.context().warnings.warn("compressed_batches", message);
         refusal
     }
 }

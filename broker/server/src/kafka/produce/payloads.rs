@@ -6,17 +6,21 @@ use felix_wire::IncomingBatch;
 
 use crate::{
     kafka::{client::Client, topics::compression},
-    service::partition::Partition,
+    service::publisher::ShardPublisher,
     shards::streams::Stream,
 };
 
 /// The batch for the shard.
-pub(super) fn batch_to_store(client: &Client, partition: &Partition, converted: Converted) -> IncomingBatch {
-    let Partition { stream, shard, .. } = partition;
+pub(super) fn batch_to_store(
+    client: &Client,
+    publisher: &ShardPublisher,
+    converted: Converted,
+) -> IncomingBatch {
+    let stream = publisher.stream();
     // Without an explanation, the reason is the stream's field.
     let (reason, explanation) = match converted.payload {
         Payload::Useless => return converted.batch,
-        Payload::Kept(kept) => return with_keys(kept, &converted.batch, shard.has_filters()),
+        Payload::Kept(kept) => return with_keys(kept, &converted.batch, publisher.has_filters()),
         Payload::Unwanted if stream.is_compacted() => ("compacted", None),
         Payload::Unwanted => ("compression_none", None),
         Payload::Scheduled => ("scheduled", Some("they have the header felix.deliver-at")),

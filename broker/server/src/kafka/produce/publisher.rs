@@ -5,15 +5,15 @@
 
 use std::sync::Arc;
 
-use felix_core::{Publish, TransactionRefusal};
+use felix_core::TransactionRefusal;
 use felix_kafka::{
     ErrorCode, Producer, RecordBatch, Refusal, messages::produce::ProducePartition, widen_sequence,
 };
 use felix_wire::{
-    AckEntry, Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
+    Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
 };
-use parking_lot::{Mutex, MutexGuard};
-use tokio::time::{self, Instant};
+use parking_lot::Mutex;
+use tokio::{time, time::Instant};
 
 use super::{
     adoption::{Order, PartitionKey, PendingAdoptions},
@@ -25,9 +25,8 @@ use crate::{
     service::{
         coordinator::shard_producer,
         partition::Partition,
-        publisher::{Added, ShardPublisher},
+        publisher::{SentBatch, ShardPublisher},
     },
-    shards::shard::ShardHandle,
 };
 
 /// The memory of a publisher, of which the shard's state of the producer takes up to 1.7 kB.
@@ -64,11 +63,11 @@ impl Publishers {
             return Ok(known);
         }
         let publisher = Arc::new(Publisher::open(client, partition, producer)?);
-        publisher.shard().unsealed().await.map_err(RequestError::from)?;
-        let broker = &client.broker;
-        if broker.publishers.count() < broker.publishers.limit() / 2 {
-            let is_alive = |known: &Publisher| !known.shard().has_ended();
-            self.open.offer(broker, key, Arc::clone(&publisher), is_alive);
+        publisher.inner.unsealed().await.map_err(RequestError::from)?;
+        if publisher.inner.may_stay_open() {
+            let is_alive = |known: &Publisher| known.inner.check_served().is_ok();
+            self.open
+                .offer(&client.broker, key, Arc::clone(&publisher), is_alive);
         }
         Ok(publisher)
     }
@@ -96,12 +95,10 @@ impl Publishers {
         let Some(producer) = batch.producer() else {
             return Ok(());
         };
-        let Partition { stream, id, shard } = &publisher.partition;
-        let expects_first_batch = match publisher.next_sequence() {
+        let Partition { stream, id, .. } = &publisher.partition;
+        let expects_first_batch = match publisher.inner.next_sequence() {
             None => false,
-            Some(Sequence(0)) if shard.is_new_producer(publisher.inner.producer, publisher.inner.epoch) => {
-                true
-            }
+            Some(Sequence(0)) if publisher.inner.is_new_producer() => true,
             Some(_) => return Ok(()),
         };
         let key = PartitionKey::new(stream.name().as_str(), id.0.cast_signed());
@@ -117,17 +114,14 @@ impl Publishers {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
             return Err(BatchError::BehindRefusedBatch);
         }
-        let now = publisher.inner.context.clock.now();
+        let now = publisher.inner.context().clock.now();
         let is_new = expects_first_batch
-            || shard
+            || publisher
+                .inner
                 .forgotten_until()
                 .is_none_or(|until| batch.is_newer_than(until, now));
         if is_new || publisher.partition.is_in_memory() {
-            shard.adopt_producer(Origin {
-                producer: publisher.inner.producer,
-                epoch: publisher.inner.epoch,
-                sequence: Sequence(producer.sequence.into()),
-            });
+            publisher.inner.adopt(Sequence(producer.sequence.into()));
         } else {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
         }
@@ -140,26 +134,13 @@ pub(super) struct Publisher {
     pub(super) inner: ShardPublisher,
     /// Kafka's id and epoch of an idempotent producer.
     named: Option<(u64, u16)>,
-    acks: Mutex<Acks>,
     _permit: Permit,
-}
-
-/// The shard acknowledges batches in their order, so each ack is known by the number of its batch.
-#[derive(Default)]
-struct Acks {
-    sent: u64,
-    /// The number of the first in `received`.
-    first: u64,
-    received: Vec<AckEntry>,
 }
 
 /// A batch that the shard has taken.
 pub(super) struct Sent {
     publisher: Arc<Publisher>,
-    number: u64,
-    added: Added,
-    /// See [`Publish::Refused`].
-    refused: Option<TransactionRefusal>,
+    batch: SentBatch,
 }
 
 impl Publisher {
@@ -183,123 +164,36 @@ impl Publisher {
             partition,
             inner,
             named: producer.map(|producer| (producer.id, producer.epoch)),
-            acks: Mutex::default(),
             _permit: permit,
         })
-    }
-
-    fn shard(&self) -> &ShardHandle {
-        &self.partition.shard
     }
 
     fn suits(&self, partition: &Partition, producer: Option<Producer>) -> bool {
         // A later batch may have opened the publisher, after the first one was refused. Only the first makes the producer known.
         let has_to_begin =
-            producer.is_some_and(|producer| producer.sequence == 0) && self.next_sequence().is_none();
+            producer.is_some_and(|producer| producer.sequence == 0) && self.inner.next_sequence().is_none();
         Arc::ptr_eq(&self.partition.shard, &partition.shard)
             && self.named == producer.map(|producer| (producer.id, producer.epoch))
             && !has_to_begin
     }
 
-    fn next_sequence(&self) -> Option<Sequence> {
-        self.shard().next_sequence(self.inner.producer, self.inner.epoch)
-    }
-
     /// The origin of the next batch. That of a producer without idempotence always has the sequence that the shard expects.
     pub(super) fn origin(&self, producer: Option<Producer>) -> Origin {
-        let expected = self.next_sequence().unwrap_or_default();
-        Origin {
-            producer: self.inner.producer,
-            epoch: self.inner.epoch,
-            sequence: producer.map_or(expected, |producer| widen_sequence(producer.sequence, expected)),
-        }
+        let expected = self.inner.next_sequence().unwrap_or_default();
+        self.inner
+            .origin(producer.map_or(expected, |producer| widen_sequence(producer.sequence, expected)))
     }
 
-    /// Charges the rate limit, and offers the batch until the shard has taken it. If the future is dropped, it has not.
+    /// See [`ShardPublisher::send`].
     pub(super) async fn publish(self: &Arc<Self>, batch: IncomingBatch) -> Result<Sent, Refusal> {
-        let ShardPublisher { shard, mailbox, .. } = &self.inner;
-        let mut charge = Charge {
-            publisher: &self.inner,
-            bytes: 0,
-        };
-        charge.bytes = self.charge(batch.len().try_into().unwrap_or(u32::MAX)).await?;
-        let mut number = 0;
-        let mut refused = None;
-        let publish = |batch, now| {
-            let mut acks = self.acks();
-            let published = shard.publish(mailbox, batch, now, &mut acks.received);
-            // The response to an earlier request may wait for an ack that this call has brought along.
-            if !acks.received.is_empty() {
-                mailbox.woken.notify_one();
-            }
-            if !matches!(published, Publish::Wait(_)) {
-                number = acks.sent;
-                acks.sent += 1;
-            }
-            if let Publish::Refused(reason) = published {
-                refused = Some(reason);
-            }
-            published
-        };
-        let added = self.inner.offer(batch, publish).await;
-        std::mem::forget(charge);
-        Ok(Sent {
-            publisher: Arc::clone(self),
-            number,
-            added,
-            refused,
-        })
-    }
-
-    /// Returns `bytes` once they are charged.
-    async fn charge(&self, bytes: u32) -> Result<u32, Refusal> {
-        let Partition { stream, shard, .. } = &self.partition;
-        if shard.charge_and_admit(self.inner.id, bytes).is_ok() {
-            return Ok(bytes);
-        }
-        stream.record_throttled();
-        if stream.sheds() {
+        let Ok(batch) = self.inner.send(batch).await else {
             let message = "the shard has reached its rate limit; slow down, or raise publishBytesPerSecond";
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
-        }
-        self.inner.wait_for_rate(bytes).await;
-        Ok(bytes)
-    }
-
-    fn acks(&self) -> MutexGuard<'_, Acks> {
-        self.acks.lock()
-    }
-
-    /// Waits for the ack of a batch. Those of earlier batches, for which nobody waits any more, are dropped.
-    async fn ack(&self, number: u64) -> Result<AckEntry, RequestError> {
-        loop {
-            // This is read first, so that the last acks of a former leader are in the mailbox.
-            let served = self.shard().check_served();
-            {
-                let mut acks = self.acks();
-                self.inner.mailbox.empty_into(&mut acks.received);
-                let index = (number - acks.first) as usize;
-                if let Some(&entry) = acks.received.get(index) {
-                    acks.received.drain(..=index);
-                    acks.first = number + 1;
-                    return Ok(entry);
-                }
-            }
-            served?;
-            self.inner.mailbox.woken.notified().await;
-        }
-    }
-}
-
-/// Returns a batch's place in the queue of the rate limit, or the bytes that it was charged, if the batch is given up.
-struct Charge<'a> {
-    publisher: &'a ShardPublisher,
-    bytes: u32,
-}
-
-impl Drop for Charge<'_> {
-    fn drop(&mut self) {
-        self.publisher.refund(self.bytes);
+        };
+        Ok(Sent {
+            publisher: Arc::clone(self),
+            batch,
+        })
     }
 }
 
@@ -311,18 +205,13 @@ impl Sent {
         deadline: Instant,
     ) -> Result<i64, Refusal> {
         let Publisher { partition, inner, .. } = &*self.publisher;
-        let entry = time::timeout_at(deadline, self.publisher.ack(self.number)).await;
+        let entry = time::timeout_at(deadline, inner.ack(&self.batch)).await;
         let too_late = |_| Refusal::new(ErrorCode::RequestTimedOut, "the log did not answer in time");
-        let entry = entry.map_err(too_late)??;
-        // The retry after an abort is routine, and must not raise an alert.
-        if self.refused != Some(TransactionRefusal::MayBeLate) {
-            inner.count(&entry, self.added);
-        }
-        match entry {
+        match entry.map_err(too_late)?? {
             Ok(ack) => Ok(partition.to_kafka(ack.base_offset)),
             Err(refusal) => {
                 if refusal.code == felix_wire::ErrorCode::Fenced
-                    && let Some(reason) = self.refused
+                    && let Some(reason) = self.batch.transaction_refusal()
                 {
                     return Err(self.refuse_in_transaction(context, reason).await);
                 }
@@ -333,9 +222,7 @@ impl Sent {
                 }
                 let code = ErrorCode::from(refusal.code);
                 // Clients take this error for an ack, but a batch from before its producer's adoption may never have been stored.
-                if code == ErrorCode::DuplicateSequenceNumber
-                    && partition.shard.remembers_all_batches(inner.producer)
-                {
+                if code == ErrorCode::DuplicateSequenceNumber && inner.remembers_all_batches() {
                     let message = "the shard has taken later batches of the producer";
                     return Err(Refusal::new(ErrorCode::OutOfOrderSequenceNumber, message));
                 }
@@ -360,19 +247,15 @@ impl Sent {
                 "the batch may belong to an aborted transaction; send it again",
             ),
             TransactionRefusal::CannotCommit => {
-                let ShardPublisher {
-                    producer,
-                    epoch,
-                    stream,
-                    ..
-                } = &self.publisher.inner;
+                let stream = self.publisher.inner.stream();
+                let Origin { producer, epoch, .. } = self.publisher.inner.origin(Sequence(0));
                 let message = format!(
                     "a transaction cannot commit in stream {}, because its producer has used a sequence number again or the log is damaged; create a new producer",
                     stream.name()
                 );
                 context.warn("failed transactions", &message);
                 // If this fails, the retry leads here again.
-                Box::pin(context.coordinator.fence_producer(*producer, *epoch))
+                Box::pin(context.coordinator.fence_producer(producer, epoch))
                     .await
                     .ok();
                 Refusal::new(retry, message)
@@ -382,7 +265,7 @@ impl Sent {
 
     /// Takes the error of [`Self::acknowledged`].
     pub(super) fn classify(&self, refusal: Refusal) -> BatchError {
-        if self.refused == Some(TransactionRefusal::MayBeLate) {
+        if self.batch.transaction_refusal() == Some(TransactionRefusal::MayBeLate) {
             BatchError::MayBeLate(refusal)
         } else {
             BatchError::Refused(refusal)
