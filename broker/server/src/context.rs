@@ -3,6 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use felix_wire::Nanos;
 
 use crate::{
     auth::sessions::Sessions,
@@ -11,7 +12,7 @@ use crate::{
         data_dir::Identity,
         limits::Limits,
         memory::{Budget, ConnectionShare},
-        metrics::Metrics,
+        metrics::{LaneCounters, Metrics},
         pool::Pool,
         session_clock::SessionClock,
         shutdown::Stopping,
@@ -42,7 +43,7 @@ pub(crate) struct BrokerContext {
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
     /// When this process has started, if it has started from a volume snapshot.
-    pub(crate) restored_at: Option<felix_wire::Nanos>,
+    pub(crate) restored_at: Option<Nanos>,
     pub(crate) session_clock: SessionClock,
     pub(crate) warnings: Warnings,
     pub(crate) stopping: Stopping,
@@ -69,6 +70,19 @@ pub(crate) struct ForwardLimits {
 }
 
 impl BrokerContext {
+    /// Counts deliveries for the broker and for their stream. Their latency counts from the append time `oldest`.
+    pub(crate) fn count_delivered(
+        &self,
+        of_stream: &LaneCounters,
+        records: u64,
+        bytes: u64,
+        oldest: Option<Nanos>,
+    ) {
+        let latency = oldest.map(|oldest| self.clock.now().0.saturating_sub(oldest.0));
+        self.metrics.observe_delivered(records, bytes, latency);
+        of_stream.observe_delivered(records, bytes);
+    }
+
     /// This broker's id and address, for the clients of the shards that it leads.
     pub(crate) fn as_owner(&self) -> Option<felix_wire::Owner> {
         self.cluster.as_ref().map(|cluster| as_owner(&cluster.contact))

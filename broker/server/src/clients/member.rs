@@ -17,12 +17,11 @@ use crate::{
     clients::{
         connections::Role,
         frames::ClientStream,
-        open::{Caller, Opened, open_name, open_shard},
+        open::{Caller, Opened, open_shard},
         subscribe::{Ending, end, no_permit},
     },
     context::BrokerContext,
-    shards::lookup::confirmed,
-    subscriptions::groups::{self, ancestors::AncestorWait},
+    service::{access::authorize_consumer, member::GroupMember},
 };
 use reading::Reading;
 use writing::MemberWriter;
@@ -62,22 +61,19 @@ async fn join_and_serve(
         Role::Subscribe,
     )
     .await?;
-    open_name(&grant, &stream, &shard, &request.group)?;
+    authorize_consumer(&grant, &stream, &shard, &request.group)?;
     grant.show(Detail::Member(request.group.clone()));
-    let membership = tokio::select! {
+    let lane = caller.connection.lane.index;
+    let member = tokio::select! {
         biased;
         refused = grant.revoked() => return Err(refused),
         // An abandoned join must not take the member's place away from its newer QUIC stream.
         () = send.stopped() => return Err(RequestError::stopping()),
         // Boxed, so that its state is freed once the member has joined.
-        joined = Box::pin(groups::join(context, &stream, &shard, request)) => joined?,
+        joined = Box::pin(GroupMember::join(context, &stream, &shard, request, lane)) => joined?,
     };
-    let ancestor_wait = AncestorWait::begin(context, &stream, request.subscribe.shard, &membership)?;
-    // Boxed, so that the tasks of other members stay small.
-    let ancestor_wait = ancestor_wait.map(|wait| Box::pin(wait.run()));
-    let counters = stream.counters().of_lane(caller.connection.lane.index);
+    let ancestor_wait = member.wait_for_ancestors(&stream)?;
     // A member keeps only its own shard in memory, not all shards of a deleted stream.
-    let weak_stream = Arc::downgrade(&stream);
     drop(stream);
     // Replies need a receive window, as batches do.
     let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
@@ -86,25 +82,17 @@ async fn join_and_serve(
         .max_record_bytes
         .min(in_budget.saturating_sub(Reply::FIXED_LEN));
     let response = Frame::GroupJoined(GroupJoined {
-        generation: membership.consumer.generation,
-        incarnation: shard.incarnation,
+        generation: member.generation(),
+        incarnation: shard.incarnation(),
         max_reply_bytes: u32::try_from(max_reply_bytes).unwrap_or(u32::MAX),
         owner: context.as_owner(),
     });
     let reading = Reading {
-        context,
         connection: &caller.connection,
-        membership: &membership,
+        member: &member,
         max_reply_bytes,
     };
-    let mut writing = MemberWriter::new(
-        context,
-        &caller.connection,
-        &membership,
-        &request.subscribe,
-        &counters,
-        weak_stream,
-    );
+    let mut writing = MemberWriter::new(context, &caller.connection, &member);
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         Some(Err(refused)) = OptionFuture::from(ancestor_wait) => Err(refused),
@@ -112,9 +100,9 @@ async fn join_and_serve(
         served = writing.run(&response, request.kind, send) => served,
     };
     let is_mid_frame = writing.is_mid_frame;
-    drop(membership);
+    drop(member);
     Ok(Ending {
-        served: confirmed(&shard, served).await,
+        served: shard.confirm(served).await,
         is_mid_frame,
         _role_guard: role_guard,
     })

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName, SubscriptionName};
+use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName};
 
 use crate::{
     auth::{
@@ -12,13 +12,8 @@ use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     clients::connections::{ConnectionState, Role, RoleGuard},
     context::BrokerContext,
-    service::access::find_allowed,
-    shards::{
-        lookup::find_shard,
-        shard::ShardHandle,
-        size_limit::is_above_charge,
-        streams::{KnownShards, Stream},
-    },
+    service::{access::find_allowed, local_shard::LocalShard},
+    shards::streams::{KnownShards, Stream},
 };
 
 /// The client behind a request.
@@ -33,7 +28,7 @@ pub(crate) struct Caller {
 /// A shard that this broker serves, and that a client uses.
 pub(crate) struct Opened {
     pub(crate) stream: Arc<Stream>,
-    pub(crate) shard: Arc<ShardHandle>,
+    pub(crate) shard: LocalShard,
     /// Counts the publisher or subscription for the client's connection until this is dropped.
     pub(crate) role_guard: RoleGuard,
     /// Whoever serves the client has to stop when this is revoked.
@@ -76,7 +71,7 @@ pub(crate) async fn open_shard(
         known @ (KnownShards::Fixed | KnownShards::Count(_) | KnownShards::Any) => known,
     };
     grant.bind_to_shards(&stream, known)?;
-    let shard = find_shard(&stream, shard)?;
+    let shard = LocalShard::find(&stream, shard)?;
     tokio::select! {
         biased;
         refused = grant.revoked() => return Err(refused),
@@ -91,25 +86,4 @@ pub(crate) async fn open_shard(
         role_guard: caller.connection.begin(role),
         grant,
     })
-}
-
-/// Checks that a client may join a group or claim a named subscription. Both add a control batch to the shard's log.
-pub(crate) fn open_name(
-    grant: &Grant,
-    stream: &Stream,
-    shard: &ShardHandle,
-    name: &SubscriptionName,
-) -> Result<(), RequestError> {
-    grant.bind_to_group(stream.name(), name)?;
-    if shard
-        .disk_log()
-        .is_some_and(|log| is_above_charge(&stream.spec(), log.size()))
-    {
-        let message = format!(
-            "a log of stream {} is larger than its team is charged; raise its maxBytes or retention.bytes, or shorten its retention",
-            stream.name()
-        );
-        return Err(RequestError::new(ErrorCode::StorageFull, message));
-    }
-    Ok(())
 }

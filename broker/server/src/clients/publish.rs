@@ -108,7 +108,7 @@ async fn open_and_serve(
             return refuse(context, send, reader.stream(), refused).await;
         }
     };
-    let incarnation = shard.incarnation;
+    let incarnation = shard.incarnation();
     let (mut publisher, _permit) =
         match ShardPublisher::open(context, stream, shard, &open, caller.connection.lane.index) {
             Ok((inner, permit)) => (Publisher::new(inner, &open, caller, Arc::clone(lease)), permit),

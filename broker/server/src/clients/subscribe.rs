@@ -2,7 +2,6 @@
 //!
 //! A broker may have tens of thousands of idle subscriptions. So every step but the wait is boxed, and takes memory only while it runs.
 
-mod aborted;
 mod blocking;
 mod filtered;
 mod unpacking;
@@ -22,17 +21,15 @@ use std::{
 
 use bytes::Bytes;
 use felix_core::Source;
-use felix_log::{Conversion, Unpacks};
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Offset, Subscribe, Subscribed, SubscribedNamed};
+use felix_wire::{ErrorCode, Frame, MAX_REQUEST_BYTES, Subscribe, SubscribedNamed};
 use futures::future::OptionFuture;
 use tokio::time;
 
 use crate::{
-    auth::report::{Detail, Progress},
     base::{
         memory::{NAME_BYTES, SUBSCRIPTION_BYTES},
-        metrics::{LaneCounters, Limit},
+        metrics::Limit,
         pool::Permit,
         request_error::{RequestError, close_code},
         shutdown::Phase,
@@ -41,24 +38,24 @@ use crate::{
     clients::{
         connections::{ConnectionState, Role, RoleGuard},
         frames::{ClientStream, FrameError, FrameReader},
-        open::{Caller, Opened, open_name, open_shard},
+        open::{Caller, Opened, open_shard},
         refusal::{encode, refuse, write_frame},
     },
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    shards::{memory_account::Batches, shard::ShardHandle, streams::Stream},
-    subscriptions::{
-        cursor::{Cursor, ReadCredit},
-        disasters::may_be_backup_of_0_4,
-        filter::Filter,
-        last_records::{self, Recount},
-        named::{self, Named},
+    service::{
+        access::authorize_consumer,
+        local_shard::LocalShard,
+        subscription::{ShardSubscription, Subscriber},
     },
+    shards::{memory_account::Batches, streams::Stream},
+    subscriptions::{cursor::ReadCredit, named::Named},
 };
-use filtered::{check_partitioner, open_filter};
+use filtered::check_partitioner;
 use unreported::Unreported;
-pub(super) use write::COPIED_BELOW;
 use write::{MAX_HEADS_BYTES, Write};
+
+pub(super) use write::COPIED_BELOW;
 
 /// Maximum plain bytes of batches in one write. While QUIC blocks the write, it holds them in addition to the subscription's window.
 const MAX_WRITE_BYTES: u64 = 256 << 10;
@@ -166,7 +163,7 @@ async fn open_and_serve(
     ))
     .await?;
     if let Some(named) = &named {
-        open_name(&grant, &stream, &shard, &named.name)?;
+        authorize_consumer(&grant, &stream, &shard, &named.name)?;
     }
     let (mut subscription, response) = Box::pin(open(
         context,
@@ -178,10 +175,10 @@ async fn open_and_serve(
         send,
     ))
     .await?;
-    grant.show(Detail::Subscription(Arc::clone(&subscription.progress)));
+    grant.show(subscription.inner.detail());
     subscription.record_report();
-    let may_block = subscription.cursor.blocking().is_some();
-    if !may_block && subscription.filter.is_none() {
+    let may_block = subscription.inner.blocking().is_some();
+    if !may_block && !subscription.inner.is_filtered() {
         let of_name = if named.is_some() { NAME_BYTES } else { 0 };
         caller
             .connection
@@ -191,7 +188,7 @@ async fn open_and_serve(
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
         served = subscription.begin(response, send, reader) => served,
-        refused = named::lost(named.as_deref(), &shard) => Err(refused),
+        refused = shard.until_superseded(named.as_deref()) => Err(refused),
         Some(()) = OptionFuture::from(stall_timeout) => Err(blocking::too_slow()),
     };
     Ok(Ending {
@@ -201,14 +198,13 @@ async fn open_and_serve(
     })
 }
 
-/// Opens the cursor and the filter, and makes the response to the request. The subscription keeps only its own shard in memory, not all
-/// shards of a deleted stream.
+/// Opens the subscription, and makes the response to the request.
 async fn open<'a>(
     context: &'a BrokerContext,
     caller: &'a Caller,
     stream: Arc<Stream>,
-    shard: &'a Arc<ShardHandle>,
-    mut request: Box<Subscribe>,
+    shard: &'a LocalShard,
+    request: Box<Subscribe>,
     mut named: Option<&mut Named>,
     send: &mut SendStream,
 ) -> Result<(Subscription<'a>, Box<Frame>), RequestError> {
@@ -216,40 +212,25 @@ async fn open<'a>(
         context.upgrade_gate.check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
-    let former_tail = shard.tail()?;
-    let searched_end = find_last_records(context, shard, &mut request, send).await?;
-    let (mut cursor, started) = Cursor::open(context, &stream, shard, &request, named.as_deref_mut()).await?;
-    if let Some(cursor) = cursor.in_log() {
-        cursor.set_conversion(Conversion {
-            unpacks: Unpacks::All,
-            ..Conversion::default()
-        });
-        if named.is_none() && may_be_backup_of_0_4(caller.session.agent()) {
-            cursor.report_jumps();
-        }
-    }
-    let filter = open_filter(context, shard, &cursor, started.from, &request, caller.features)?;
-    let counters = stream.counters().of_lane(caller.connection.lane.index);
-    let end = match searched_end {
-        Some(searched) => searched.max(former_tail),
-        // Like any subscription that begins with the next record, it has nothing to catch up with.
-        None if started.cutoff > started.from && started.cutoff >= former_tail => started.from,
-        None => shard.tail()?,
-    };
     let credit = (request.credit > 0).then_some(request.credit);
-    // A name has committed its start, so it leaves out nothing.
-    let recount =
-        Recount::of(request, shard, searched_end.unwrap_or(started.from)..end).filter(|_| named.is_none());
-    let subscribed = Subscribed {
-        incarnation: shard.incarnation,
-        from: started.from,
-        policy: started.policy,
-        window: started.window,
-        owner: context.as_owner(),
-        end: Some(end),
-        first_horizon: started.first_horizon,
-        cutoff: started.cutoff,
+    let subscriber = Subscriber {
+        features: caller.features,
+        agent: caller.session.agent(),
+        lane: caller.connection.lane.index,
     };
+    let (inner, subscribed) = ShardSubscription::open(
+        context,
+        &stream,
+        shard,
+        request,
+        named.as_deref_mut(),
+        subscriber,
+        send.stopped(),
+    )
+    .await?;
+    let has_caught_up = subscribed
+        .end
+        .is_some_and(|end| subscribed.from >= end.max(subscribed.cutoff));
     let response = match &named {
         Some(Named { generation, .. }) => Frame::SubscribedNamed(SubscribedNamed {
             generation: *generation,
@@ -260,54 +241,25 @@ async fn open<'a>(
     let subscription = Subscription {
         context,
         connection: &caller.connection,
-        shard,
-        counters,
-        cursor,
-        filter,
+        inner,
         features: caller.features,
-        progress: Progress::new(shard, started.from),
         taken: Arc::default(),
         credit,
         sent: 0,
         unreported: None,
-        aborts: named.map(|named| Box::new(aborted::TrailingAborts::new(named.name.clone()))),
-        recount: recount.map(Box::new),
         writing: false,
-        has_caught_up: started.from >= end.max(started.cutoff),
+        has_caught_up,
     };
     Ok((subscription, Box::new(response)))
-}
-
-/// Calls [`last_records::set_start`] if the request needs it, for as long as the subscriber waits.
-async fn find_last_records(
-    context: &BrokerContext,
-    shard: &ShardHandle,
-    request: &mut Subscribe,
-    send: &mut SendStream,
-) -> Result<Option<Offset>, RequestError> {
-    if request.last_records == 0 {
-        return Ok(None);
-    }
-    context.upgrade_gate.check(Feature::LastRecords)?;
-    tokio::select! {
-        // Boxed, so that the tasks of other subscriptions stay small.
-        end = Box::pin(last_records::set_start(context, shard, request)) => end.map(Some),
-        () = send.stopped() => Err(RequestError::new(ErrorCode::StreamEnded, "the subscriber has left")),
-    }
 }
 
 /// A subscription on one shard.
 struct Subscription<'a> {
     context: &'a BrokerContext,
     connection: &'a ConnectionState,
-    shard: &'a ShardHandle,
-    counters: Arc<LaneCounters>,
-    cursor: Cursor<'a>,
-    /// Boxed, so that the tasks of other subscriptions stay small.
-    filter: Option<Box<Filter<'a>>>,
+    inner: ShardSubscription<'a>,
     /// The client's feature bits, which say what it unpacks itself.
     features: u64,
-    progress: Arc<Progress>,
     /// Bytes that QUIC has taken from this subscription. Once a write is complete, its batches count with their plain size.
     taken: Arc<AtomicU64>,
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
@@ -315,10 +267,6 @@ struct Subscription<'a> {
     sent: u64,
     /// Only with the policy `block`, and a client that reports its progress.
     unreported: Option<Box<Unreported>>,
-    /// Only with a name.
-    aborts: Option<Box<aborted::TrailingAborts>>,
-    /// Nothing is delivered before it is done.
-    recount: Option<Box<Recount>>,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,
     /// It has once reached the end of the shard. Until then, the age of its records says nothing about latency.
@@ -357,20 +305,15 @@ impl Subscription<'_> {
             tokio::pin!(frame);
             let frame = loop {
                 // Made before the poll, so that no wake-up between polling and waiting is missed.
-                let woken = if self.credit_left() == 0 {
-                    // Without credit nothing can be sent, so a new batch need not wake this subscription. There may be thousands.
-                    self.cursor.ended()
-                } else {
-                    self.cursor.changed()
-                };
+                let woken = self.inner.watch(self.credit_left() > 0);
                 if self.deliver(send).await? {
                     continue;
                 }
                 // If there is more to deliver, it waits for credit.
-                if drains && !self.cursor.would_lose_records() {
+                if drains && !self.inner.would_lose_records() {
                     return Err(RequestError::stopping());
                 }
-                if wait.is_some() || self.cursor.has_met_transaction() {
+                if wait.is_some() || self.inner.has_met_transaction() {
                     Box::pin(self.report_wait(&mut wait, send)).await?;
                 }
                 let mut overdue = self.watch_reports();
@@ -382,15 +325,13 @@ impl Subscription<'_> {
                     (polled, _) => polled.map(Ok),
                 });
                 tokio::select! {
-                    () = self.changed(woken) => {}
+                    () = self.inner.changed(woken) => {}
                     () = waiting::notice_due(&mut wait) => {}
                     frame = next_frame => break frame?,
                     // The last records and the broker's shutdown may come at the same time. The records are sent first.
                     () = &mut draining, if !drains => {
                         drains = true;
-                        if let Some(filter) = &mut self.filter {
-                            filter.request_position();
-                        }
+                        self.inner.request_position();
                     }
                 }
             };
@@ -421,10 +362,10 @@ impl Subscription<'_> {
     async fn deliver(&mut self, send: &mut SendStream) -> Result<bool, RequestError> {
         let credit = self.credit_left();
         if credit == 0 {
-            self.shard.check_served()?;
+            self.inner.check_served()?;
             return Ok(false);
         }
-        if self.recount.is_some() && !Box::pin(self.try_recount()).await? {
+        if !self.inner.try_start().await? {
             return Ok(false);
         }
         let most = if self.context.memory.is_full() {
@@ -435,20 +376,15 @@ impl Subscription<'_> {
         // The frames' heads use up credit too. While there is any credit left, one frame may exceed it.
         let ring = credit.saturating_sub(MAX_HEADS_BYTES).clamp(1, most);
         let credit = ReadCredit { ring, log: credit };
-        if self.filter.is_some() {
+        if self.inner.is_filtered() {
             return Box::pin(self.deliver_filtered(send, credit)).await;
         }
         let mut deliveries = Vec::new();
-        let source = self.cursor.poll(credit, &mut deliveries).await?;
+        let source = self.inner.poll(credit, &mut deliveries).await?;
         if deliveries.is_empty() {
             // The log also has nothing while a damaged batch waits for its repair.
             self.has_caught_up |= source == Source::Ring;
             return Ok(false);
-        }
-        if let Some(aborts) = &mut self.aborts
-            && let Some(offsets) = aborts.observe(&deliveries)
-        {
-            self.shard.skip_aborted(&aborts.name, offsets)?;
         }
         let write = Write::of(&mut deliveries, source, self.features);
         drop(deliveries);
@@ -464,7 +400,7 @@ impl Subscription<'_> {
         mut write: Write,
         source: Source,
     ) -> Result<(), RequestError> {
-        if let Some(snapshot) = self.cursor.take_snapshot_frame() {
+        if let Some(snapshot) = self.inner.take_snapshot_frame() {
             write.prepend(encode(&Frame::Snapshot(snapshot)));
         }
         let own = write.own_bytes + WRITE_STATE_BYTES;
@@ -489,17 +425,9 @@ impl Subscription<'_> {
         if let Some(unreported) = &mut self.unreported {
             unreported.record_write(time::Instant::now(), self.sent);
         }
-        if let Some(next) = write.next {
-            self.progress.advance(next);
-        }
-        let latency = match write.oldest {
-            Some(oldest) if self.has_caught_up => Some(self.context.clock.now().0.saturating_sub(oldest.0)),
-            Some(_) | None => None,
-        };
-        self.context
-            .metrics
-            .observe_delivered(write.records, write.bytes, latency);
-        self.counters.observe_delivered(write.records, write.bytes);
+        let oldest = write.oldest.filter(|_| self.has_caught_up);
+        self.inner
+            .count_delivered(write.next, write.records, write.bytes, oldest);
         Ok(())
     }
 
@@ -522,7 +450,7 @@ impl Subscription<'_> {
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
-        held.share(self.shard.holder(), shared);
+        self.inner.share(&mut held, shared);
         let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
         let others_wait = || held.is_needed() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
@@ -532,7 +460,7 @@ impl Subscription<'_> {
     /// The error for a subscription that reads too slowly while memory is full. With the policy `block`, which loses nothing, its
     /// user has to learn that it was too slow. Other subscriptions reopen by themselves and get a gap for what they lost.
     fn too_slow_error(&self) -> RequestError {
-        let code = match self.cursor.blocking() {
+        let code = match self.inner.blocking() {
             Some(_) => ErrorCode::TooSlow,
             None => ErrorCode::Overloaded,
         };

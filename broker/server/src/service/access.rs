@@ -2,13 +2,17 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, StreamName};
+use felix_wire::{ErrorCode, StreamName, SubscriptionName};
 
 use crate::{
-    auth::{policy::Action, session::Session},
+    auth::{
+        policy::Action,
+        session::{Grant, Session},
+    },
     base::request_error::RequestError,
     context::BrokerContext,
-    shards::streams::Stream,
+    service::local_shard::LocalShard,
+    shards::{size_limit::is_above_charge, streams::Stream},
 };
 
 /// Authorizes a request that opens nothing, and finds its stream.
@@ -57,4 +61,26 @@ pub(crate) fn find_allowed<T>(
         RequestError::new(ErrorCode::UnknownStream, message)
     };
     Ok((stream.ok_or_else(unknown)?, allowed))
+}
+
+/// Checks that a client may join a group or claim a named subscription. Both add a control batch to the shard's log.
+pub(crate) fn authorize_consumer(
+    grant: &Grant,
+    stream: &Stream,
+    shard: &LocalShard,
+    name: &SubscriptionName,
+) -> Result<(), RequestError> {
+    grant.bind_to_group(stream.name(), name)?;
+    if shard
+        .0
+        .disk_log()
+        .is_some_and(|log| is_above_charge(&stream.spec(), log.size()))
+    {
+        let message = format!(
+            "a log of stream {} is larger than its team is charged; raise its maxBytes or retention.bytes, or shorten its retention",
+            stream.name()
+        );
+        return Err(RequestError::new(ErrorCode::StorageFull, message));
+    }
+    Ok(())
 }

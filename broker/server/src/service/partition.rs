@@ -10,6 +10,7 @@ use felix_wire::{Batch, ErrorCode, Incarnation, Offset, ShardId, SlowPolicy, Sta
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
+    service::local_shard::LocalShard,
     shards::{shard::ShardHandle, streams::Stream},
     subscriptions::cursor::{Cursor, ReadCredit},
 };
@@ -27,6 +28,10 @@ pub(crate) struct Partition {
 }
 
 impl Partition {
+    pub(crate) fn local_shard(&self) -> LocalShard {
+        LocalShard(Arc::clone(&self.shard))
+    }
+
     /// Identifies the partition. A former stream with the same name has another key.
     pub(crate) fn key(&self) -> (Incarnation, ShardId) {
         (self.stream.incarnation(), self.id)

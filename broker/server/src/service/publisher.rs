@@ -26,6 +26,7 @@ use crate::{
         request_error::RequestError,
     },
     context::BrokerContext,
+    service::local_shard::LocalShard,
     shards::{
         shard::{Ended, Mailbox, ShardHandle, WakeGroup},
         streams::{BeyondRetention, Stream},
@@ -83,7 +84,7 @@ impl ShardPublisher {
     pub(crate) fn open(
         context: &Arc<BrokerContext>,
         stream: Arc<Stream>,
-        shard: Arc<ShardHandle>,
+        LocalShard(shard): LocalShard,
         open: &OpenPublish,
         lane: u8,
     ) -> Result<(Self, Permit), RequestError> {

@@ -44,12 +44,12 @@ pub(crate) async fn set_start(
 
 /// A second search, for a subscription that stops at an end beyond the stable offset. Which records are the last ones before that end is
 /// known only when the transactions there have ended.
-pub(crate) struct Recount {
+pub(crate) struct DeferredSearch {
     request: Box<Subscribe>,
     end: Offset,
 }
 
-impl Recount {
+impl DeferredSearch {
     /// `uncounted` reaches from where [`set_start`] has counted, if it was called, to the end of the shard.
     pub(crate) fn of(request: Box<Subscribe>, shard: &ShardHandle, uncounted: Range<Offset>) -> Option<Self> {
         let end = request.cutoff.min(uncounted.end);

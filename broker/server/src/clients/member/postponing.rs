@@ -2,15 +2,9 @@
 
 use std::time::Duration;
 
-use felix_wire::{Frame, GroupKind, Outcome, Settlement};
+use felix_wire::{Frame, GroupKind};
 
-use crate::{
-    base::request_error::RequestError,
-    cluster::upgrade_gate::{Feature, UpgradeGate},
-    context::BrokerContext,
-    shards::shard::Membership,
-    subscriptions::groups::storage,
-};
+use crate::{context::BrokerContext, service::member::GroupMember};
 
 /// While an upgrade is unfinished, the gate is asked at this interval.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -32,20 +26,15 @@ impl Announcement {
     }
 
     /// Returns true once, when the first `may postpone` has to be sent.
-    pub(super) fn take_if_due(&mut self, context: &BrokerContext, membership: &Membership<'_>) -> bool {
-        if self.next_check.is_none_or(|time| membership.clock.now() < time) {
+    pub(super) fn take_if_due(&mut self, context: &BrokerContext, member: &GroupMember<'_>) -> bool {
+        if self
+            .next_check
+            .is_none_or(|time| context.session_clock.now() < time)
+        {
             return false;
         }
-        let gate = &context.upgrade_gate;
-        let is_allowed = match membership.shard.disk_log() {
-            // The group has to know at once that it may write the format that has postponements.
-            Some(_) => {
-                gate.is_finalized(Feature::Postponing) && storage::prepare(context, membership.shard).is_ok()
-            }
-            // Nothing is stored, and a rollback gives the shard another incarnation.
-            None => gate.check(Feature::Postponing).is_ok(),
-        };
-        self.next_check = (!is_allowed).then(|| membership.clock.now() + CHECK_INTERVAL);
+        let is_allowed = member.may_postpone();
+        self.next_check = (!is_allowed).then(|| context.session_clock.now() + CHECK_INTERVAL);
         self.is_at_limit = is_allowed.then_some(false);
         is_allowed
     }
@@ -60,12 +49,4 @@ impl Announcement {
             Frame::MayPostpone
         })
     }
-}
-
-/// Refuses the postponements of a member that has not waited for the announcement.
-pub(super) fn check(gate: &UpgradeGate, settlements: &[Settlement]) -> Result<(), RequestError> {
-    if settlements.iter().any(|one| one.outcome == Outcome::Postpone) {
-        return gate.check(Feature::Postponing);
-    }
-    Ok(())
 }

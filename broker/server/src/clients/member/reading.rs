@@ -13,7 +13,6 @@ use bytes::Buf as _;
 use felix_wire::{ErrorCode, Frame, FrameHead, FrameKind, MAX_REQUEST_BYTES, Offset, Reply};
 use tokio::time;
 
-use super::postponing;
 use crate::{
     base::request_error::RequestError,
     clients::{
@@ -21,8 +20,7 @@ use crate::{
         frames::{FrameError, FrameReader},
         publish::read_body,
     },
-    context::BrokerContext,
-    shards::shard::Membership,
+    service::member::GroupMember,
 };
 
 /// The interval at which a large reply that is still arriving counts as a heartbeat.
@@ -35,33 +33,24 @@ const MAX_UNPARKED_WAIT: Duration = Duration::from_secs(1);
 const AWAITS_PERMIT: u64 = u64::MAX;
 
 pub(super) struct Reading<'a> {
-    pub(super) context: &'a BrokerContext,
     pub(super) connection: &'a Arc<ConnectionState>,
-    pub(super) membership: &'a Membership<'a>,
+    pub(super) member: &'a GroupMember<'a>,
     pub(super) max_reply_bytes: usize,
 }
 
 impl Reading<'_> {
     /// Returns when the member ends its QUIC stream without leaving, or breaks the protocol.
     pub(super) async fn run(&self, reader: &mut FrameReader) -> Result<(), RequestError> {
-        let membership = self.membership;
+        let member = self.member;
         loop {
             match self.next(reader).await? {
                 None => return Ok(()),
-                Some(Frame::Settle(settle)) => {
-                    postponing::check(&self.context.upgrade_gate, &settle.settlements)?;
-                    membership.apply(|groups, own| groups.settle(own, &settle.settlements))?
-                }
-                Some(Frame::MemberCredit(credit)) => {
-                    membership.apply(|groups, own| groups.credit(own, credit))?
-                }
-                Some(Frame::Reply(reply)) => membership.apply(|groups, own| groups.reply(own, reply))?,
-                Some(Frame::FetchIsolated(fetch)) => {
-                    membership.apply(|groups, own| groups.fetch_isolated(own, fetch))?
-                }
+                Some(Frame::Settle(settle)) => member.settle(&settle.settlements)?,
+                Some(Frame::MemberCredit(credit)) => member.credit(credit)?,
+                Some(Frame::Reply(reply)) => member.reply(reply)?,
+                Some(Frame::FetchIsolated(fetch)) => member.fetch_isolated(fetch)?,
                 Some(Frame::LeaveGroup) => {
-                    membership.apply(|groups, own| groups.leave(own))?;
-                    membership.shard.store_groups(self.context.clock.now()).await?;
+                    member.leave().await?;
                     // The other half ends the QUIC stream after the last status.
                     return pending().await;
                 }
@@ -91,7 +80,7 @@ impl Reading<'_> {
             Err(error) => Err(error),
         };
         match read {
-            Ok(Frame::Reply(reply)) if self.membership.reply_has_to_wait(reply.offset)? => {
+            Ok(Frame::Reply(reply)) if self.member.reply_has_to_wait(reply.offset)? => {
                 Box::pin(self.wait_for_requester(reply.offset)).await?;
                 Ok(Some(Frame::Reply(reply)))
             }
@@ -110,7 +99,7 @@ impl Reading<'_> {
         let read = async {
             let _permit = loop {
                 let permit = self.connection.in_flight().acquire(length).await;
-                if !self.membership.reply_has_to_wait(offset)? {
+                if !self.member.reply_has_to_wait(offset)? {
                     break permit;
                 }
                 // Publishers must not wait for a slow requester.
@@ -131,7 +120,7 @@ impl Reading<'_> {
             let bytes = arrived.load(Relaxed);
             if bytes == AWAITS_PERMIT || bytes != counted {
                 counted = bytes;
-                self.membership.apply(|groups, own| groups.heartbeat(own))?;
+                self.member.heartbeat()?;
             }
         }
     }
@@ -141,20 +130,17 @@ impl Reading<'_> {
     async fn wait_for_requester(&self, offset: Offset) -> Result<(), RequestError> {
         let began = time::Instant::now();
         let mut parked = None;
-        while self.membership.reply_has_to_wait(offset)? {
+        while self.member.reply_has_to_wait(offset)? {
             parked = parked.or_else(|| self.connection.park());
             let blocks_connection = parked.is_none() && began.elapsed() > MAX_UNPARKED_WAIT;
-            let are_others_late = self
-                .membership
-                .apply(|groups, own| Ok(groups.are_others_late(own, offset)))?;
+            let are_others_late = self.member.are_others_late(offset)?;
             if blocks_connection || are_others_late {
                 tracing::debug!(offset = offset.0, "a reply to a slow requester is dropped");
-                self.membership
-                    .apply(|groups, own| groups.abandon_request(own, offset))?;
+                self.member.abandon_request(offset)?;
                 break;
             }
             // The member's heartbeats wait behind the reply.
-            self.membership.apply(|groups, own| groups.heartbeat(own))?;
+            self.member.heartbeat()?;
             time::sleep(ROOM_CHECK).await;
         }
         Ok(())

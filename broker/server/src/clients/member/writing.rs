@@ -2,24 +2,19 @@
 
 use std::{
     mem,
-    sync::{
-        Weak,
-        atomic::{AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
 use bytes::Bytes;
 use felix_core::{MemberOutput, WaitNotices};
-use felix_log::Read;
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{ErrorCode, Frame, Gap, GapReason, GroupKind, Retention, Subscribe};
-use tokio::time::{self, Instant};
+use felix_wire::{ErrorCode, Frame, GroupKind, Retention};
+use tokio::{time, time::Instant};
 
 use super::{poll_frames::PollFrames, postponing::Announcement};
 use crate::{
     base::{
-        metrics::LaneCounters,
         request_error::RequestError,
         shutdown::{DRAIN_INTERVAL, Phase},
         stall_timeout::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
@@ -30,8 +25,8 @@ use crate::{
         slices::{SliceWriter, write_failed},
     },
     context::BrokerContext,
-    shards::{shard::Membership, streams::Stream, unpacker::Unpacker},
-    subscriptions::groups,
+    service::member::GroupMember,
+    shards::unpacker::Unpacker,
 };
 
 /// The delay before the log is read again if it had nothing, as while damage is being repaired.
@@ -42,11 +37,8 @@ const SLICED_ABOVE: u64 = 16 << 10;
 pub(super) struct MemberWriter<'a> {
     context: &'a BrokerContext,
     connection: &'a ConnectionState,
-    membership: &'a Membership<'a>,
-    request: &'a Subscribe,
-    counters: &'a LaneCounters,
-    stream: Weak<Stream>,
-    /// The [`Stream::job_retention`] that the member was last told.
+    member: &'a GroupMember<'a>,
+    /// The [`GroupMember::job_retention`] that the member was last told.
     retention: Option<Duration>,
     /// Bytes of batches that have used up credit.
     sent_bytes: u64,
@@ -58,18 +50,12 @@ impl<'a> MemberWriter<'a> {
     pub(super) const fn new(
         context: &'a BrokerContext,
         connection: &'a ConnectionState,
-        membership: &'a Membership<'a>,
-        request: &'a Subscribe,
-        counters: &'a LaneCounters,
-        stream: Weak<Stream>,
+        member: &'a GroupMember<'a>,
     ) -> Self {
         Self {
             context,
             connection,
-            membership,
-            request,
-            counters,
-            stream,
+            member,
             retention: None,
             sent_bytes: 0,
             is_mid_frame: false,
@@ -85,7 +71,7 @@ impl<'a> MemberWriter<'a> {
     ) -> Result<(), RequestError> {
         self.write(send, &mut [encode(response)]).await?;
         let context = self.context;
-        let membership = self.membership;
+        let member = self.member;
         let draining = context.stopping.reached(Phase::Draining);
         let timer = time::sleep(Duration::ZERO);
         tokio::pin!(draining, timer);
@@ -100,14 +86,14 @@ impl<'a> MemberWriter<'a> {
             {
                 self.write(send, &mut [encode(&frame)]).await?;
             }
-            if postponing.take_if_due(context, membership) {
+            if postponing.take_if_due(context, member) {
                 self.write(send, &mut [encode(&Frame::MayPostpone)]).await?;
             }
             // A log keeps its records for the next process.
-            if drains && membership.shard.disk_log().is_some() {
+            if drains && member.has_log() {
                 return Err(RequestError::stopping());
             }
-            let mut output = membership.poll(self.sent_bytes)?;
+            let mut output = member.poll(self.sent_bytes)?;
             if mem::replace(&mut is_held_up, output.awaited.is_some()) || is_held_up {
                 Box::pin(self.report_wait(&mut notices, &mut output, send)).await?;
             }
@@ -125,9 +111,7 @@ impl<'a> MemberWriter<'a> {
                 continue;
             }
             if let Some(from) = output.read_from {
-                // Boxed, so that the tasks of members which never read the disk stay small.
-                let read = groups::read_log(context, membership, self.request, from);
-                if !Box::pin(read).await? {
+                if !member.read_log(from).await? {
                     time::sleep(READ_RETRY_DELAY).await;
                 }
                 continue;
@@ -137,13 +121,13 @@ impl<'a> MemberWriter<'a> {
                 return Err(RequestError::stopping());
             }
             if timer_at.replace(output.poll_at) != Some(output.poll_at) || drains {
-                let wait = output.poll_at.saturating_sub(membership.clock.now());
+                let wait = output.poll_at.saturating_sub(context.session_clock.now());
                 let wait = if drains { wait.min(DRAIN_INTERVAL) } else { wait };
                 timer.as_mut().reset(Instant::now() + wait);
             }
             tokio::select! {
                 biased;
-                () = membership.woken.notified() => {}
+                () = member.woken() => {}
                 () = &mut timer => timer_at = None,
                 () = &mut draining, if !drains => drains = true,
             }
@@ -162,7 +146,7 @@ impl<'a> MemberWriter<'a> {
             self.write(send, &mut [encode(&Frame::Waiting(waiting))]).await?;
         }
         if let Some(awaited) = output.awaited {
-            let due_at = self.membership.clock.now() + notices.due_in(awaited, now);
+            let due_at = self.context.session_clock.now() + notices.due_in(awaited, now);
             output.poll_at = output.poll_at.min(due_at);
         }
         Ok(())
@@ -170,21 +154,11 @@ impl<'a> MemberWriter<'a> {
 
     /// The frame that tells the member the stream's retention, if it knows another one. The caller has to write it.
     fn take_changed_retention(&mut self) -> Option<Frame> {
-        let age = self.stream.upgrade()?.job_retention()?;
+        let age = self.member.job_retention()?;
         let has_changed = self.retention.replace(age) != Some(age);
         has_changed.then_some(Frame::Retention(Retention {
             seconds: age.as_secs(),
         }))
-    }
-
-    /// A read of the log counts the gaps that it meets. The group makes those for deleted records without a read.
-    fn count_deleted(&self, gaps: &[Gap]) {
-        for &gap in gaps {
-            let deleted_below = self.membership.shard.deleted().below;
-            if gap.reason == GapReason::NotKept && gap.to.is_some_and(|to| to <= deleted_below) {
-                self.context.metrics.log.observe_read(&Read::Gap(gap));
-            }
-        }
     }
 
     /// Cuts the records and writes all frames.
@@ -199,16 +173,14 @@ impl<'a> MemberWriter<'a> {
             Box::pin(self.write_unpacking(send, output)).await?
         } else {
             let mut frames = PollFrames::of_plain(output);
-            self.count_deleted(&frames.gaps);
+            self.member.count_gaps(&frames.gaps);
             self.write(send, &mut frames.chunks).await?;
             frames
         };
         self.sent_bytes += frames.credited_bytes;
         let (records, bytes) = (frames.records, frames.bytes);
         if records > 0 {
-            // A job's age says nothing about the broker's latency, because it may have waited for credit.
-            self.context.metrics.observe_delivered(records, bytes, None);
-            self.counters.observe_delivered(records, bytes);
+            self.member.count_delivered(records, bytes);
         }
         Ok(())
     }
@@ -221,7 +193,7 @@ impl<'a> MemberWriter<'a> {
     ) -> Result<PollFrames, RequestError> {
         let context = self.context;
         let mut frames = PollFrames::unpack(&context.unpacker, &stored).await?;
-        self.count_deleted(&frames.gaps);
+        self.member.count_gaps(&frames.gaps);
         if frames.bytes <= SLICED_ABOVE || !context.memory.writes_hold_much() {
             drop(stored);
             self.write(send, &mut frames.chunks).await?;

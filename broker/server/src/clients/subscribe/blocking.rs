@@ -28,7 +28,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 impl Subscription<'_> {
     /// Completes when the subscription has blocked publishers for too long, which only the policy `block` can do.
     pub(super) fn stall_timeout(&self, connection: Connection) -> impl Future<Output = ()> + use<> {
-        let attached = self.cursor.blocking().cloned();
+        let attached = self.inner.blocking().cloned();
         let taken = Arc::clone(&self.taken);
         let timeout = self.context.block_timeout;
         let mut stall_timeout = StallTimeout::new(timeout, MIN_SEEN_THROUGHPUT);
@@ -59,7 +59,7 @@ impl Subscription<'_> {
     /// Records that the client has granted credit.
     pub(super) fn record_report(&mut self) {
         // Clients report their progress each second since the release that brought compression.
-        if self.cursor.blocking().is_some() && self.features & FEATURE_COMPRESSION != 0 {
+        if self.inner.blocking().is_some() && self.features & FEATURE_COMPRESSION != 0 {
             self.unreported = Some(Box::new(Unreported::new(
                 Instant::now(),
                 self.sent,
@@ -77,7 +77,7 @@ impl Subscription<'_> {
             .unreported
             .as_mut()?
             .record_exhaustion(Instant::now(), self.context.block_timeout);
-        let attached = Arc::clone(self.cursor.blocking()?);
+        let attached = Arc::clone(self.inner.blocking()?);
         Some(Box::pin(
             async move { until_blocking(&attached, hangs_from).await },
         ))

@@ -4,32 +4,11 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use felix_core::Source;
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, FEATURE_PARTITIONER, KeyFilter, KeyPattern, Offset, Subscribe};
-use tokio::{sync::futures::Notified, task};
+use felix_wire::{ErrorCode, FEATURE_PARTITIONER, KeyFilter, KeyPattern};
+use tokio::task;
 
 use super::{Subscription, write::Write};
-use crate::{
-    base::request_error::RequestError,
-    context::BrokerContext,
-    shards::{shard::ShardHandle, streams::Stream},
-    subscriptions::{
-        cursor::{Cursor, ReadCredit},
-        filter::Filter,
-    },
-};
-
-/// Opens the filter that a request asks for, if any; see [`Filter::open`].
-pub(super) fn open_filter<'a>(
-    context: &'a BrokerContext,
-    shard: &'a ShardHandle,
-    cursor: &Cursor<'_>,
-    from: Offset,
-    request: &Subscribe,
-    features: u64,
-) -> Result<Option<Box<Filter<'a>>>, RequestError> {
-    let open = |filter| Filter::open(context, shard, cursor, from, filter, features).map(Box::new);
-    request.filter.as_ref().map(open).transpose()
-}
+use crate::{base::request_error::RequestError, shards::streams::Stream, subscriptions::cursor::ReadCredit};
 
 impl Subscription<'_> {
     /// Reads once and sends what matches. Returns false if there was nothing to read or send.
@@ -38,21 +17,19 @@ impl Subscription<'_> {
         send: &mut SendStream,
         credit: ReadCredit,
     ) -> Result<bool, RequestError> {
-        let Some(filter) = &mut self.filter else {
-            return Ok(false);
-        };
         // Selections use credit too, and take less than half as many bytes as their batches.
         let credit = ReadCredit {
             ring: credit.ring.div_ceil(2),
             log: credit.log.div_ceil(2),
         };
-        let polled = filter.poll(&mut self.cursor, credit, &mut Vec::new()).await?;
+        let Some(polled) = self.inner.poll_filtered(credit).await? else {
+            return Ok(false);
+        };
         if polled.items.is_empty() && polled.read_bytes == 0 {
             self.has_caught_up |= polled.source == Source::Ring;
             return Ok(false);
         }
-        let is_parked = filter.is_parked();
-        self.progress.advance(filter.lags_from());
+        let is_parked = self.inner.is_parked();
         let mut write = Write::of_selected(polled.items, polled.source, self.features);
         // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
         self.taken
@@ -73,15 +50,6 @@ impl Subscription<'_> {
             task::yield_now().await;
         }
         Ok(true)
-    }
-
-    /// Completes when there may be more to deliver. A subscription that is not parked waits for `cursor_changed`.
-    pub(super) async fn changed(&mut self, cursor_changed: Notified<'_>) {
-        let Some(filter) = &mut self.filter else {
-            return cursor_changed.await;
-        };
-        self.progress.advance(filter.lags_from());
-        filter.changed(cursor_changed).await;
     }
 }
 

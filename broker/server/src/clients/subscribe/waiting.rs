@@ -34,7 +34,7 @@ impl Subscription<'_> {
         send: &mut SendStream,
     ) -> Result<(), RequestError> {
         let awaited = self
-            .shard
+            .inner
             .awaited_transaction()
             .filter(|_| self.credit_left() > 0);
         let now = self.context.clock.now();
@@ -56,16 +56,5 @@ impl Subscription<'_> {
             self.writing = false;
         }
         Ok(())
-    }
-
-    /// Returns false while a transaction keeps the last records from being counted.
-    pub(super) async fn try_recount(&mut self) -> Result<bool, RequestError> {
-        if let (Some(recount), Some(cursor)) = (&self.recount, self.cursor.in_log())
-            && !recount.try_apply(self.context, self.shard, cursor).await?
-        {
-            return Ok(false);
-        }
-        self.recount = None;
-        Ok(true)
     }
 }

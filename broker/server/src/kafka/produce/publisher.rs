@@ -157,7 +157,7 @@ impl Publisher {
             shards: 0,
         };
         let stream = Arc::clone(&partition.stream);
-        let shard = Arc::clone(&partition.shard);
+        let shard = partition.local_shard();
         let (inner, permit) = ShardPublisher::open(&client.broker, stream, shard, &open, client.peer.lane)
             .map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.message))?;
         Ok(Self {
