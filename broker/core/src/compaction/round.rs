@@ -122,7 +122,7 @@ pub struct Round {
     /// What a failed round has left, until noting is over.
     unfinished: Option<UnfinishedSnapshot>,
     /// The parts of an interrupted round that noting has met so far.
-    found: Option<UnfinishedSnapshot>,
+    recovered: Option<UnfinishedSnapshot>,
     /// False once the round has given up the parts of an earlier one.
     may_continue: bool,
     /// A failed round has written the parts below this offset.
@@ -165,7 +165,7 @@ impl Round {
             max_partial_bytes: None,
             partial: None,
             unfinished: None,
-            found: None,
+            recovered: None,
             may_continue: true,
             packs_from: Offset::ZERO,
             progress: ProgressMeter::new(old),
@@ -257,7 +257,9 @@ impl Round {
         let mut bytes = 0;
         for delivery in deliveries {
             match (delivery, self.phase) {
-                (Delivery::Batch { batch, .. }, Phase::Noting) if batch.is_control() => self.note_part(batch),
+                (Delivery::Batch { batch, .. }, Phase::Noting) if batch.is_control() => {
+                    self.recover_part(batch)
+                }
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
                 (Delivery::Batch { batch, .. }, Phase::Noting) => self.note_keys(batch),
                 (Delivery::Batch { batch, .. }, Phase::Marking) => self.mark_replaced(batch),

@@ -59,8 +59,8 @@ impl Round {
     pub(super) fn take_unfinished(&mut self) -> Option<UnfinishedSnapshot> {
         // The parts that the previous round has handed over come first. They include those that were not synced when this round
         // began.
-        let found = self.found.take();
-        let unfinished = self.unfinished.take().or(found);
+        let recovered = self.recovered.take();
+        let unfinished = self.unfinished.take().or(recovered);
         if self.has_marked || !self.may_continue {
             return None;
         }
