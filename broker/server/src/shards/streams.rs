@@ -176,7 +176,7 @@ impl LiveStreams {
         drop(live);
         if let Some((replicas, volume)) = self.replicas().zip(self.storage.volume()) {
             replicas.follow(catalogue, prepared, volume, credit_signals, |key| {
-                self.storage.floor(key)
+                self.storage.jump_target(key)
             });
         }
         abandoned

@@ -18,22 +18,24 @@ use crate::base::{
 pub(super) const FILE: &str = "restores";
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[serde(rename_all = "camelCase")]
 pub(crate) struct OffsetJumps {
-    /// The highest number that a person has given.
-    pub(crate) asked: u32,
-    /// The highest number for which the offset jump is stored.
-    pub(crate) done: u32,
+    /// The highest number of a restore that a person has given.
+    #[serde(rename = "asked")]
+    pub(crate) requested_restore: u32,
+    /// The highest number of a restore whose offset jump is stored.
+    #[serde(rename = "done")]
+    pub(crate) completed_restore: u32,
     /// For each replica, by the name of its folder: the offset that its log must pass before it serves as the leader.
-    pub(crate) floors: BTreeMap<String, u64>,
-    /// While an offset jump is pending, for each shard by the name of its folder: its losses in the volume snapshot.
-    #[serde(default)]
-    pub(crate) losses: BTreeMap<String, u32>,
+    #[serde(rename = "floors")]
+    pub(crate) jump_targets: BTreeMap<String, u64>,
+    /// While an offset jump is pending, for each shard by the name of its folder: its offset epoch in the volume snapshot.
+    #[serde(default, rename = "losses")]
+    pub(crate) snapshot_epochs: BTreeMap<String, u32>,
 }
 
 impl OffsetJumps {
-    /// Reads the file, which exists only after a start from a volume snapshot. `asked` is the setting `restores`.
-    pub(crate) fn read(data_dir: &Path, asked: Option<u32>) -> Result<Self, DataDirError> {
+    /// Reads the file, which exists only after a start from a volume snapshot. `requested` is the setting `restores`.
+    pub(crate) fn read(data_dir: &Path, requested: Option<u32>) -> Result<Self, DataDirError> {
         let path = data_dir.join(FILE);
         let mut jumps: Self = match fs::read(&path) {
             Ok(bytes) => serde_json::from_slice(&bytes).map_err(|_| DataDirError::Damaged {
@@ -43,13 +45,13 @@ impl OffsetJumps {
             Err(error) if error.kind() == io::ErrorKind::NotFound => Self::default(),
             Err(source) => return Err(unusable(&path, source)),
         };
-        jumps.asked = jumps.asked.max(asked.unwrap_or(0));
+        jumps.requested_restore = jumps.requested_restore.max(requested.unwrap_or(0));
         Ok(jumps)
     }
 
     /// The number of offset jumps that are still due.
     pub(crate) const fn pending(&self) -> u32 {
-        self.asked.saturating_sub(self.done)
+        self.requested_restore.saturating_sub(self.completed_restore)
     }
 
     pub(crate) fn write(&self, data_dir: &Path) -> io::Result<()> {
@@ -76,9 +78,9 @@ pub fn mark_restored(data_dir: &Path, number: u32) -> anyhow::Result<()> {
     let _no_broker_starts = lock(data_dir)?;
     let jumps = OffsetJumps::read(data_dir, Some(number))?;
     ensure!(
-        number > jumps.done,
+        number > jumps.completed_restore,
         "this backup was taken after restore number {}; give a higher number",
-        jumps.done
+        jumps.completed_restore
     );
     jumps
         .write(data_dir)

@@ -1,8 +1,17 @@
-//! Makes offsets jump when a broker starts from a volume snapshot, so that none of those that were assigned after it is used again.
+//! Makes offsets jump when a broker starts from a volume snapshot. Clients may have seen offsets that were assigned after that snapshot,
+//! and those must never be given to other records.
 //!
-//! A start calls [`Storage::begin_offset_jump`], [`Storage::count_offset_jumps`] and [`Storage::finish_offset_jump`], and only then opens
-//! logs. After a crash in between they are repeated with the same result. A repeated jump must not be longer, or it could overlap the jump
-//! of a later start from the same volume snapshot.
+//! A durable shard continues in a later *offset epoch*, a range of 10^15 offsets. The catalogue has the number of that epoch in the field
+//! `losses`. Only Raft may change the log of a quorum shard, so its replica gets a *jump target*, which it skips to when it leads.
+//!
+//! A start takes three steps before it opens any log:
+//!
+//! 1. [`Storage::begin_offset_jump`] saves the epochs that the shards have in the volume snapshot.
+//! 2. [`Storage::count_offset_jumps`] raises the epochs in the catalogue, counting from the saved ones.
+//! 3. [`Storage::finish_offset_jump`] moves the logs to those epochs, and saves the jump targets.
+//!
+//! The first step makes the others idempotent. A jump that is repeated after a crash must not be longer, or it could overlap the jump of a
+//! later start from the same volume snapshot.
 
 use std::{collections::BTreeMap, io, sync::Arc};
 
@@ -16,64 +25,70 @@ use super::{Storage, parse};
 use crate::base::data_dir::offset_jumps::OffsetJumps;
 
 impl Storage {
-    /// Stores how many losses each shard has in the volume snapshot, if an offset jump is pending and that is not done yet.
+    /// Saves the offset epoch that each shard has in the volume snapshot, if an offset jump is pending and that is not done yet.
     pub(crate) async fn begin_offset_jump(self: &Arc<Self>, catalogue: Arc<Catalogue>) -> io::Result<()> {
         let this = Arc::clone(self);
         let mut jumps = OffsetJumps::clone(&self.offset_jumps.load());
-        if jumps.pending() == 0 || !jumps.losses.is_empty() {
+        if jumps.pending() == 0 || !jumps.snapshot_epochs.is_empty() {
             return Ok(());
         }
         spawn_blocking(move || {
             for (at, shard) in catalogue.stored_shards() {
                 let key = key_of(&at)?;
+                let is_replicated = shard.replicas.is_some();
                 // At a start the catalogue may lack its last change, so the end of the log is consulted too.
-                let losses = match this.open()?.known_end(key)? {
-                    Some(end) if shard.replicas.is_none() => shard.losses.max(losses_before(end)),
+                let epoch = match this.open()?.known_end(key)? {
+                    Some(end) if !is_replicated => shard.losses.max(losses_before(end)),
                     Some(_) | None => shard.losses,
                 };
-                jumps.losses.insert(key.to_string(), losses);
+                jumps.snapshot_epochs.insert(key.to_string(), epoch);
             }
             this.store_offset_jumps(jumps)
         })
         .await?
     }
 
-    /// Has the catalogue count the pending offset jumps as losses of a broker's shards.
+    /// Raises the offset epochs of a broker's shards in the catalogue `next`, by one for each pending jump.
     pub(crate) fn count_offset_jumps(&self, next: &mut Catalogue, broker: u64) {
         let jumps = self.offset_jumps.load();
         next.record_offset_jumps(broker, jumps.pending(), |at| {
-            jumps.losses.get(&key_of(at).ok()?.to_string()).copied()
+            let folder = key_of(at).ok()?.to_string();
+            jumps.snapshot_epochs.get(&folder).copied()
         });
     }
 
-    /// The offset that a replica's log must pass before the replica serves.
-    pub(crate) fn floor(&self, key: ShardKey) -> Offset {
-        let floor = self.offset_jumps.load().floors.get(&key.to_string()).copied();
-        Offset(floor.unwrap_or(0))
+    /// The offset that a replica's log must pass before the replica serves; 0 if it needs no jump.
+    pub(crate) fn jump_target(&self, key: ShardKey) -> Offset {
+        let jumps = self.offset_jumps.load();
+        let target = jumps.jump_targets.get(&key.to_string()).copied();
+        Offset(target.unwrap_or(0))
     }
 
-    /// Stores the offset jumps of a broker's shards, if any are pending. Shards placed after the version `prepared` have no folders
-    /// yet.
+    /// Carries out the pending offset jumps of a broker's shards. `folders_version` is the last version of the catalogue for which the
+    /// broker has created the shards' folders. Shards that were placed later have no log yet.
     pub(crate) async fn finish_offset_jump(
         self: &Arc<Self>,
         catalogue: &Arc<Catalogue>,
         broker: u64,
-        prepared: u64,
+        folders_version: u64,
     ) -> io::Result<()> {
         if self.offset_jumps.load().pending() == 0 {
             return Ok(());
         }
         let this = Arc::clone(self);
         let catalogue = Arc::clone(catalogue);
-        spawn_blocking(move || this.jump_offsets(&catalogue, broker, prepared)).await?
+        spawn_blocking(move || this.jump_offsets(&catalogue, broker, folders_version)).await?
     }
 
-    fn jump_offsets(&self, catalogue: &Catalogue, broker: u64, prepared: u64) -> io::Result<()> {
-        let before = self.offset_jumps.load_full();
-        let mut floors = BTreeMap::new();
-        let mut shards = 0;
+    fn jump_offsets(&self, catalogue: &Catalogue, broker: u64, folders_version: u64) -> io::Result<()> {
+        let jumps = self.offset_jumps.load_full();
+        let mut jump_targets = BTreeMap::new();
+        let mut jumped_shards = 0;
         for (at, shard) in catalogue.stored_shards() {
-            if shard.placed_on(broker).is_none_or(|placed| placed > prepared) {
+            let has_folder = shard
+                .placed_on(broker)
+                .is_some_and(|version| version <= folders_version);
+            if !has_folder {
                 continue;
             }
             let key = key_of(&at)?;
@@ -83,22 +98,23 @@ impl Storage {
                 continue;
             };
             if shard.replicas.is_some() {
-                floors.insert(key.to_string(), floor_after_jumps(end, before.pending()).0);
+                let target = floor_after_jumps(end, jumps.pending());
+                jump_targets.insert(key.to_string(), target.0);
             } else {
                 volume.begin_offset_epoch(key, shard.losses)?;
             }
-            shards += 1;
+            jumped_shards += 1;
         }
         self.store_offset_jumps(OffsetJumps {
-            asked: before.asked,
-            done: before.asked,
-            floors,
-            losses: BTreeMap::new(),
+            requested_restore: jumps.requested_restore,
+            completed_restore: jumps.requested_restore,
+            jump_targets,
+            snapshot_epochs: BTreeMap::new(),
         })?;
-        if shards > 0 {
+        if jumped_shards > 0 {
             tracing::warn!(
-                shards,
-                restore = before.asked,
+                shards = jumped_shards,
+                restore = jumps.requested_restore,
                 "the volume comes from a volume snapshot; offsets jump, and subscribers get a gap"
             );
         }
