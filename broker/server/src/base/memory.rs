@@ -57,7 +57,7 @@ impl Budget {
             connections,
             handshakes: shares::HANDSHAKES.of(total),
             peers: 0,
-            bare_connections: shares::BARE_CONNECTIONS.of(connections),
+            bare_connections: shares::CONNECTIONS_OR_SHARDS.of(connections),
             sockets: SocketMemory::beside(total),
         }
     }

@@ -203,7 +203,7 @@ impl DiskReads {
     async fn wait_for_memory(&self) {
         self.memory.reclaim();
         // The last byte of the assured part has to be free.
-        let assured = shares::ASSURED_READS.of(self.memory.budget()) as usize - 1;
+        let assured = shares::ONE_READ.of(self.memory.budget()) as usize - 1;
         if !self.memory.is_full() || self.unsent.count() <= assured {
             return;
         }

@@ -35,7 +35,9 @@ impl ConnectionShare {
         let reserves = if serves_kafka { 2 } else { 0 };
         let idlers = Arc::default();
         let all = Pool::new(bytes - reserves * shares::KAFKA_RESERVE.of_usize(bytes)).reclaiming(&idlers);
-        let open_shards = all.part(shares::OPEN_SHARDS.of_usize(bytes)).reclaiming(&idlers);
+        let open_shards = all
+            .part(shares::CONNECTIONS_OR_SHARDS.of_usize(bytes))
+            .reclaiming(&idlers);
         Self {
             bytes,
             connections: all.part(shares::FULL_FOR_CONNECTIONS.of_usize(bytes)),

@@ -2,6 +2,8 @@
 //!
 //! A *share* is set aside, so the shares of a whole add up to it. A *ceiling* sets nothing aside: it stops one kind of user, so that the
 //! rest stays for others. The tests check the sums.
+//!
+//! **A new fraction replaces an old one**, because each one makes it harder to predict what an overload does. A test holds their number.
 
 /// A numerator and a denominator.
 #[derive(Clone, Copy, Debug)]
@@ -14,6 +16,11 @@ impl Fraction {
 
     pub(crate) const fn of_usize(self, whole: usize) -> usize {
         self.of(whole as u64) as usize
+    }
+
+    /// The fraction in the middle between this one and the whole.
+    pub(crate) const fn halfway_to_whole(self) -> Self {
+        Self(self.0 + self.1, 2 * self.1)
     }
 }
 
@@ -62,12 +69,11 @@ pub(crate) const MORE_CONNECTIONS: Fraction = Fraction(3, 5);
 
 // Ceilings within `CONNECTIONS`.
 
-/// Connections, so that they can still open shards. They may also take all of [`MORE_CONNECTIONS`].
-pub(crate) const BARE_CONNECTIONS: Fraction = Fraction(3, 4);
-/// Open shards of all kinds, so that a few clients with thousands of them cannot keep others from connecting.
-pub(crate) const OPEN_SHARDS: Fraction = Fraction(3, 4);
+/// The ceiling of bare connections, and also that of open shards, so that neither keeps the other out. Connections may also take all of
+/// [`MORE_CONNECTIONS`].
+pub(crate) const CONNECTIONS_OR_SHARDS: Fraction = Fraction(3, 4);
 /// The open shards of *readers*: subscriptions, members and requesters, which never give memory back. Publishers keep the rest of
-/// [`OPEN_SHARDS`].
+/// [`CONNECTIONS_OR_SHARDS`].
 pub(crate) const READERS: Fraction = Fraction(5, 8);
 /// Readers are refused once they and the connections take this much, so that a publisher can still connect.
 pub(crate) const FULL_FOR_READERS: Fraction = Fraction(7, 8);
@@ -138,9 +144,8 @@ pub(crate) const REPLICATION: Fraction = Fraction(1, 3);
 pub(crate) const LARGE_WRITES: Fraction = Fraction(1, 4);
 /// What was read from logs and waits for QUIC. These readers lose nothing by waiting, so they must not displace publishers.
 pub(crate) const UNSENT_READS: Fraction = Fraction(1, 2);
-/// Up to this much of such reads, logs are read even if memory is full. Whatever has filled it may need a read to finish.
-pub(crate) const ASSURED_READS: Fraction = Fraction(1, 32);
-/// One read of a log, so that several fit into a small budget.
+/// One read of a log, so that several fit into a small budget. This much is read even if memory is full, because whatever has filled it
+/// may need a read to finish.
 pub(crate) const ONE_READ: Fraction = Fraction(1, 32);
 /// Chunks that are read ahead, with all waiting writes. Reading ahead only gains speed, so it stops first.
 pub(crate) const READ_AHEAD: Fraction = Fraction(1, 8);
@@ -169,10 +174,13 @@ pub(crate) const FORMER_PRODUCERS: Fraction = Fraction(1, 16);
 pub(crate) const LED_CONTROL: Fraction = Fraction(1, 8);
 /// The windows of ids, on average over the brokers. One broker may have twice that, because it may lead more shards.
 pub(crate) const AVERAGE_IDS: Fraction = Fraction(1, 4);
-/// The most that ids take in one of three brokers: twice the average in durable shards, and the quorum shards that it takes over.
-pub(crate) const MOST_IDS: Fraction = Fraction(5, 8);
 /// The most of one stream that counts towards [`STATE_RESERVE`], so that large streams cannot use that up.
 pub(crate) const RESERVE_OF_ONE: Fraction = Fraction(1, 96);
+
+/// The most that ids take in one of three brokers: twice the average in durable shards, and half of the quorum shards of a lost broker.
+pub(crate) const fn most_ids(rings: u64) -> u64 {
+    AVERAGE_IDS.of(rings) / 2 * 5
+}
 
 // Of what ids leave of `STATE`. Groups and named subscriptions have the rest.
 
@@ -183,16 +191,13 @@ pub(crate) const POSTPONED: Fraction = Fraction(1, 3);
 /// Their ceiling, while groups leave the memory unused.
 pub(crate) const MOST_POSTPONED: Fraction = Fraction(1, 2);
 
-// The steps at which groups take fewer records at a time, so that memory is left for new members and names.
+// The steps at which groups take fewer records at a time, so that memory is left for new members and names. The second step lies
+// halfway between the first one and the limit.
 
 /// The first step, of [`LED_CONTROL`].
 pub(crate) const LED_CONTROL_SHORT: Fraction = Fraction(1, 2);
-/// The second step, of [`LED_CONTROL`].
-pub(crate) const LED_CONTROL_NEARLY_FULL: Fraction = Fraction(3, 4);
 /// The first step, of the limit for all shards.
 pub(crate) const CONTROL_SHORT: Fraction = Fraction(3, 4);
-/// The second step, of the limit for all shards.
-pub(crate) const CONTROL_NEARLY_FULL: Fraction = Fraction(7, 8);
 
 #[cfg(test)]
 mod tests {
@@ -203,6 +208,19 @@ mod tests {
 
     fn sum(fractions: &[Fraction]) -> u64 {
         fractions.iter().map(|fraction| fraction.of(WHOLE)).sum()
+    }
+
+    #[test]
+    fn a_new_fraction_replaces_an_old_one() {
+        let (table, _tests) = include_str!("shares.rs").split_once("mod tests").unwrap();
+        let fractions = table.matches(": Fraction =").count();
+        assert_eq!(fractions, 65, "this number may be lowered, but never raised");
+    }
+
+    #[test]
+    fn the_second_steps_lie_halfway_to_the_limit() {
+        assert_eq!(LED_CONTROL_SHORT.halfway_to_whole().of(WHOLE), WHOLE / 4 * 3);
+        assert_eq!(CONTROL_SHORT.halfway_to_whole().of(WHOLE), WHOLE / 8 * 7);
     }
 
     #[test]
@@ -226,11 +244,18 @@ mod tests {
 
     #[test]
     fn each_kind_of_client_leaves_room_for_the_others() {
-        assert!(sum(&[READERS]) < sum(&[OPEN_SHARDS]));
-        let replacements = REPLACEMENTS.of(sum(&[BARE_CONNECTIONS]));
+        assert!(sum(&[READERS]) < sum(&[CONNECTIONS_OR_SHARDS]));
+        let replacements = REPLACEMENTS.of(sum(&[CONNECTIONS_OR_SHARDS]));
         assert!(sum(&[FULL_FOR_READERS]) + replacements < sum(&[FULL_FOR_CONNECTIONS]));
         assert!(sum(&[FULL_FOR_CONNECTIONS, KAFKA_RESERVE, KAFKA_RESERVE]) < WHOLE);
-        assert!(sum(&[BARE_CONNECTIONS, KAFKA_REQUESTS, KAFKA_RESERVE, KAFKA_RESERVE]) < WHOLE);
+        assert!(
+            sum(&[
+                CONNECTIONS_OR_SHARDS,
+                KAFKA_REQUESTS,
+                KAFKA_RESERVE,
+                KAFKA_RESERVE
+            ]) < WHOLE
+        );
         assert!(sum(&[KAFKA_CACHES]) < sum(&[KAFKA_REQUESTS]));
     }
 
@@ -238,7 +263,7 @@ mod tests {
     fn what_cannot_be_reclaimed_leaves_room_for_records() {
         let cache = PLAIN_CACHE.of(WHOLE - sum(&[STATE]));
         assert!(sum(&[STATE, FORMER_PRODUCERS]) + cache < sum(&[AFTER_RECLAIM]));
-        assert!(sum(&[MOST_IDS]) < sum(&[STATE]));
+        assert!(most_ids(WHOLE) < sum(&[STATE]));
         assert!(sum(&[STATE_RESERVE, MOST_POSTPONED]) < WHOLE);
         assert!(sum(&[UNSENT_READS, UNSYNCED, KEPT_PLAIN]) < WHOLE);
     }

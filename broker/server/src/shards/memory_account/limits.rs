@@ -184,13 +184,14 @@ impl StateLimits {
 
     /// Decides how many records a group takes at a time. The last of the memory is left for new members and names.
     pub(crate) fn control_pressure(&self) -> MemoryPressure {
+        let nearly_full = shares::LED_CONTROL_SHORT.halfway_to_whole();
         if !self.is_short_for_groups() {
             MemoryPressure::Low
         } else if self.room_in_reserve() > 0 {
             MemoryPressure::High
         } else if self.lacks(Shortages::CONTROL_IS_FULL) {
             MemoryPressure::Exhausted
-        } else if self.state.led_control > shares::LED_CONTROL_NEARLY_FULL.of(self.led_control_limit())
+        } else if self.state.led_control > nearly_full.of(self.led_control_limit())
             || self.lacks(Shortages::CONTROL_IS_NEARLY_FULL)
         {
             MemoryPressure::Critical
@@ -238,7 +239,7 @@ impl StateLimits {
         if self.state.control > shares::CONTROL_SHORT.of(self.control_limit()) {
             bits |= Shortages::CONTROL_IS_SHORT;
         }
-        if self.state.control > shares::CONTROL_NEARLY_FULL.of(self.control_limit()) {
+        if self.state.control > shares::CONTROL_SHORT.halfway_to_whole().of(self.control_limit()) {
             bits |= Shortages::CONTROL_IS_NEARLY_FULL;
         }
         if self.state.control >= self.control_limit() {
@@ -300,7 +301,7 @@ impl StateLimits {
     }
 
     const fn most_for_ids(&self) -> u64 {
-        shares::MOST_IDS.of(self.budget)
+        shares::most_ids(self.budget)
     }
 }
 
