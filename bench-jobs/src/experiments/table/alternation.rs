@@ -29,8 +29,12 @@ pub(super) struct Table<'a> {
 impl Compared {
     /// The ways of the other side, the best first; none unless it has several.
     fn ways(&self, rounds: &[Round]) -> Vec<Way> {
-        if let (Sides::Best(_, first, names), Some(&(figure, _))) = (self.sides, self.figures.first()) {
-            ways::ranked(first, names, figure, rounds)
+        if let Sides::Best {
+            first_other, ways, ..
+        } = self.sides
+            && let Some(&(figure, _)) = self.figures.first()
+        {
+            ways::ranked(first_other, ways, figure, rounds)
         } else {
             Vec::new()
         }
@@ -67,16 +71,20 @@ impl<'a> Table<'a> {
         for one in &compared {
             let ways = one.ways(&done);
             let own = one.sides.indices()[0];
-            let sides = ways
-                .first()
-                .map_or(one.sides, |best| Sides::Runs(own, best.index));
+            let sides = ways.first().map_or(one.sides, |best| Sides::Runs {
+                own,
+                other: best.index,
+            });
             let runs = Runs {
                 pairs: self.keep_pairs(&one.names, sides, &done)?,
                 ways: ways.iter().map(|way| (way.name.into(), way.median())).collect(),
             };
             // The comparison fails if any way has failed, because that way may have been the best.
-            let all_ways = if let Sides::Best(_, first, names) = one.sides {
-                first..first + names.len()
+            let all_ways = if let Sides::Best {
+                first_other, ways, ..
+            } = one.sides
+            {
+                first_other..first_other + ways.len()
             } else {
                 0..0
             };

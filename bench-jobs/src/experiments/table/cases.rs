@@ -487,7 +487,7 @@ mod tests {
                     assert_eq!(args.check(), Ok(()), "{line}");
                 }
             }
-            let last = row.lines.iter().flat_map(|(_, sides, ..)| sides.indices()).max();
+            let last = row.lines.iter().flat_map(|ratio| ratio.sides.indices()).max();
             assert_eq!(last, Some(row.commands.len() - 1), "{}", row.name);
         }
     }

@@ -2,7 +2,7 @@
 
 use super::against::Against;
 use super::figure::Figure::{Bytes, P50};
-use super::row::Row;
+use super::row::{Ratio, Row};
 use super::sides::Sides::Runs;
 
 pub(super) const ROWS: &[Row] = &[
@@ -15,13 +15,18 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --payload 1024 --batch 64 --near-shard --cluster passed-on",
         ],
         lines: &[
-            (Against::plain("one broker"), Runs(0, 1), Bytes, Some(0.95)),
-            (
-                Against::named("through another broker", "a client that another broker forwards"),
-                Runs(0, 2),
-                Bytes,
-                None,
-            ),
+            Ratio {
+                against: Against::plain("one broker"),
+                sides: Runs { own: 0, other: 1 },
+                figure: Bytes,
+                bound: Some(0.95),
+            },
+            Ratio {
+                against: Against::named("through another broker", "a client that another broker forwards"),
+                sides: Runs { own: 0, other: 2 },
+                figure: Bytes,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -31,14 +36,14 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --payload 1024 --batch 64 --copies 3 --cluster direct",
             "case --target felix --payload 1024 --batch 64 --copies 3",
         ],
-        lines: &[(
-            Against::named("one broker", "one broker with all three streams").differs(
+        lines: &[Ratio {
+            against: Against::named("one broker", "one broker with all three streams").differs(
                 "The three brokers share this machine's processors, so they can gain only where one broker leaves some idle.",
             ),
-            Runs(0, 1),
-            Bytes,
-            None,
-        )],
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: None,
+        }],
     },
     Row {
         name: "cluster/acked",
@@ -49,13 +54,18 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --payload 256 --acked --near-shard --cluster passed-on",
         ],
         lines: &[
-            (Against::plain("one broker"), Runs(0, 1), P50, None),
-            (
-                Against::named("through another broker", "a client that another broker forwards"),
-                Runs(0, 2),
-                P50,
-                None,
-            ),
+            Ratio {
+                against: Against::plain("one broker"),
+                sides: Runs { own: 0, other: 1 },
+                figure: P50,
+                bound: None,
+            },
+            Ratio {
+                against: Against::named("through another broker", "a client that another broker forwards"),
+                sides: Runs { own: 0, other: 2 },
+                figure: P50,
+                bound: None,
+            },
         ],
     },
 ];

@@ -50,7 +50,7 @@ impl Group {
         names: Names,
         figures: Vec<(Figure, Option<f64>)>,
     ) -> Self {
-        let sides = Sides::Runs(0, 1);
+        let sides = Sides::Runs { own: 0, other: 1 };
         Self {
             contenders: contenders.into(),
             compared: vec![Compared {
@@ -126,8 +126,15 @@ impl Commands<'_> {
                 names: one.names(),
                 figures: one.figures.clone(),
                 sides: match ways {
-                    [] => Sides::Runs(own, others[0]),
-                    ways => Sides::Best(own, others[0], ways),
+                    [] => Sides::Runs {
+                        own,
+                        other: others[0],
+                    },
+                    ways => Sides::Best {
+                        own,
+                        first_other: others[0],
+                        ways,
+                    },
                 },
             }
         });
@@ -187,7 +194,7 @@ impl Commands<'_> {
             }
             Contender::new(command)
         };
-        let compared = row.lines.iter().map(|&(against, sides, figure, bound)| Compared {
+        let compared = row.lines.iter().map(|ratio| Compared {
             names: Names {
                 name: row.name.into(),
                 section,
@@ -195,10 +202,10 @@ impl Commands<'_> {
                 layout: 2,
                 mtu,
                 transport: row.transport(),
-                against,
+                against: ratio.against,
             },
-            figures: vec![(figure, bound)],
-            sides,
+            figures: vec![(ratio.figure, ratio.bound)],
+            sides: ratio.sides,
         });
         Group {
             contenders: row.commands.iter().map(contender).collect(),

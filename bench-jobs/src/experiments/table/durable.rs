@@ -3,7 +3,7 @@
 use super::against::Against;
 use super::figure::Figure::{AckP50, AckP99, Acks, AddedTime, Bytes, CaughtUp, Deliveries, Start};
 use super::fio;
-use super::row::Row;
+use super::row::{Ratio, Row};
 use super::sides::MEMORY;
 use super::sides::Sides::{AddedToAck, Appending, Best, Lower, LowerRun, Probe, Runs};
 
@@ -63,13 +63,21 @@ pub(super) const ROWS: &[Row] = &[
             "limits --json --probe disk --write 256",
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), AckP50, None),
-            (
-                Against::named("probe, for the time added to memory", "a bare write and sync"),
-                AddedToAck,
-                AddedTime,
-                None,
-            ),
+            Ratio {
+                against: MEMORY_STREAMS,
+                sides: Runs {
+                    own: 0,
+                    other: MEMORY,
+                },
+                figure: AckP50,
+                bound: None,
+            },
+            Ratio {
+                against: Against::named("probe, for the time added to memory", "a bare write and sync"),
+                sides: AddedToAck,
+                figure: AddedTime,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -81,9 +89,27 @@ pub(super) const ROWS: &[Row] = &[
             "limits --json --probe disk --write 16384",
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, Some(0.7)),
-            (PROBE, Probe(Acks, 64.0), Acks, None),
-            (THE_LOWER, Lower(Acks, 64.0), Acks, None),
+            Ratio {
+                against: MEMORY_STREAMS,
+                sides: Runs {
+                    own: 0,
+                    other: MEMORY,
+                },
+                figure: Acks,
+                bound: Some(0.7),
+            },
+            Ratio {
+                against: PROBE,
+                sides: Probe(Acks, 64.0),
+                figure: Acks,
+                bound: None,
+            },
+            Ratio {
+                against: THE_LOWER,
+                sides: Lower(Acks, 64.0),
+                figure: Acks,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -95,9 +121,27 @@ pub(super) const ROWS: &[Row] = &[
             "limits --json --probe disk --write 256000",
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), Acks, None),
-            (PROBE, Probe(Acks, 1000.0), Acks, None),
-            (THE_LOWER, Lower(Acks, 1000.0), Acks, None),
+            Ratio {
+                against: MEMORY_STREAMS,
+                sides: Runs {
+                    own: 0,
+                    other: MEMORY,
+                },
+                figure: Acks,
+                bound: None,
+            },
+            Ratio {
+                against: PROBE,
+                sides: Probe(Acks, 1000.0),
+                figure: Acks,
+                bound: None,
+            },
+            Ratio {
+                against: THE_LOWER,
+                sides: Lower(Acks, 1000.0),
+                figure: Acks,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -111,15 +155,33 @@ pub(super) const ROWS: &[Row] = &[
             "limits --json --probe disk-append --write 8388608",
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), Bytes, None),
-            (PROBE, Probe(Bytes, 8_388_608.0), Bytes, None),
-            (THE_LOWER, Lower(Bytes, 8_388_608.0), Bytes, None),
-            (
-                Against::named("probe that appends", "bare appends and syncs"),
-                Appending,
-                Bytes,
-                None,
-            ),
+            Ratio {
+                against: MEMORY_STREAMS,
+                sides: Runs {
+                    own: 0,
+                    other: MEMORY,
+                },
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: PROBE,
+                sides: Probe(Bytes, 8_388_608.0),
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: THE_LOWER,
+                sides: Lower(Bytes, 8_388_608.0),
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: Against::named("probe that appends", "bare appends and syncs"),
+                sides: Appending,
+                figure: Bytes,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -131,9 +193,27 @@ pub(super) const ROWS: &[Row] = &[
             fio::LARGE_COMMITS,
         ],
         lines: &[
-            (MEMORY_STREAMS, Runs(0, MEMORY), Bytes, None),
-            (FIO, Probe(Bytes, 8_388_608.0), Bytes, None),
-            (LOWER_WITH_FIO, Lower(Bytes, 8_388_608.0), Bytes, Some(0.95)),
+            Ratio {
+                against: MEMORY_STREAMS,
+                sides: Runs {
+                    own: 0,
+                    other: MEMORY,
+                },
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: FIO,
+                sides: Probe(Bytes, 8_388_608.0),
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: LOWER_WITH_FIO,
+                sides: Lower(Bytes, 8_388_608.0),
+                figure: Bytes,
+                bound: Some(0.95),
+            },
         ],
     },
     Row {
@@ -145,20 +225,30 @@ pub(super) const ROWS: &[Row] = &[
             fio::READS,
         ],
         lines: &[
-            (FIO, Runs(0, 2), Bytes, None),
-            (
-                Against::named("the lower of both", "the lower of reading the ring and fio"),
-                LowerRun(Bytes),
-                Bytes,
-                None,
-            ),
+            Ratio {
+                against: FIO,
+                sides: Runs { own: 0, other: 2 },
+                figure: Bytes,
+                bound: None,
+            },
+            Ratio {
+                against: Against::named("the lower of both", "the lower of reading the ring and fio"),
+                sides: LowerRun(Bytes),
+                figure: Bytes,
+                bound: None,
+            },
         ],
     },
     Row {
         name: "durable/64publishers",
         title: "64 publishers on one shard, each with one record of 256 B in flight",
         commands: &[MANY_PUBLISHERS, ONE_RECORD],
-        lines: &[(Against::plain("one publisher"), Runs(0, 1), Deliveries, Some(8.0))],
+        lines: &[Ratio {
+            against: Against::plain("one publisher"),
+            sides: Runs { own: 0, other: 1 },
+            figure: Deliveries,
+            bound: Some(8.0),
+        }],
     },
     Row {
         name: "durable/jetstream/acked",
@@ -167,12 +257,12 @@ pub(super) const ROWS: &[Row] = &[
             ONE_RECORD,
             "case --target jetstream --class durable --payload 256 --acked",
         ],
-        lines: &[(
-            SYNCING.differs("Both sync before each ack, and deliver to one subscriber."),
-            Runs(0, 1),
-            Acks,
-            Some(1.3),
-        )],
+        lines: &[Ratio {
+            against: SYNCING.differs("Both sync before each ack, and deliver to one subscriber."),
+            sides: Runs { own: 0, other: 1 },
+            figure: Acks,
+            bound: Some(1.3),
+        }],
     },
     Row {
         name: "durable/jetstream/64publishers",
@@ -183,12 +273,16 @@ pub(super) const ROWS: &[Row] = &[
             // A case has at least two batches in flight, which is twice what Felix has here.
             "case --target jetstream --class durable --payload 256 --batch 64 --in-flight 32768 --ingest atomic",
         ],
-        lines: &[(
-            JETSTREAM_PUBLISHERS,
-            Best(0, 1, WAYS_OF_PUBLISHERS),
-            Acks,
-            Some(3.0),
-        )],
+        lines: &[Ratio {
+            against: JETSTREAM_PUBLISHERS,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: WAYS_OF_PUBLISHERS,
+            },
+            figure: Acks,
+            bound: Some(3.0),
+        }],
     },
     Row {
         name: "durable/jetstream/batches",
@@ -201,7 +295,16 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 4096 --batch 64 --ingest atomic",
             "case --target jetstream --class durable --payload 4096 --batch 1000 --ingest atomic",
         ],
-        lines: &[(JETSTREAM_BATCHES, Best(0, 1, WAYS_OF_BATCHES), Acks, Some(3.0))],
+        lines: &[Ratio {
+            against: JETSTREAM_BATCHES,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: WAYS_OF_BATCHES,
+            },
+            figure: Acks,
+            bound: Some(3.0),
+        }],
     },
     Row {
         name: "durable/jetstream/64shards",
@@ -210,7 +313,12 @@ pub(super) const ROWS: &[Row] = &[
             "durable acks --shards 64",
             "durable acks --shards 64 --target jetstream",
         ],
-        lines: &[(JETSTREAM_STREAMS, Runs(0, 1), Acks, None)],
+        lines: &[Ratio {
+            against: JETSTREAM_STREAMS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Acks,
+            bound: None,
+        }],
     },
     Row {
         name: "durable/jetstream/join",
@@ -220,12 +328,16 @@ pub(super) const ROWS: &[Row] = &[
             "durable join --from jetstream-last",
             "durable join --from jetstream-all",
         ],
-        lines: &[(
-            JETSTREAM_TABLE,
-            Best(0, 1, &["the last message for each subject", "all messages"]),
-            CaughtUp,
-            Some(0.5),
-        )],
+        lines: &[Ratio {
+            against: JETSTREAM_TABLE,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: &["the last message for each subject", "all messages"],
+            },
+            figure: CaughtUp,
+            bound: Some(0.5),
+        }],
     },
     Row {
         name: "durable/read",
@@ -236,10 +348,30 @@ pub(super) const ROWS: &[Row] = &[
             "durable read --from ring",
         ],
         lines: &[
-            (FROM_CACHE, Runs(0, 2), Bytes, Some(0.8)),
-            (FROM_CACHE, Runs(0, 2), AckP99, Some(1.5)),
-            (FROM_DEVICE, Runs(1, 2), Bytes, Some(0.8)),
-            (FROM_DEVICE, Runs(1, 2), AckP99, Some(1.5)),
+            Ratio {
+                against: FROM_CACHE,
+                sides: Runs { own: 0, other: 2 },
+                figure: Bytes,
+                bound: Some(0.8),
+            },
+            Ratio {
+                against: FROM_CACHE,
+                sides: Runs { own: 0, other: 2 },
+                figure: AckP99,
+                bound: Some(1.5),
+            },
+            Ratio {
+                against: FROM_DEVICE,
+                sides: Runs { own: 1, other: 2 },
+                figure: Bytes,
+                bound: Some(0.8),
+            },
+            Ratio {
+                against: FROM_DEVICE,
+                sides: Runs { own: 1, other: 2 },
+                figure: AckP99,
+                bound: Some(1.5),
+            },
         ],
     },
     Row {
@@ -249,11 +381,11 @@ pub(super) const ROWS: &[Row] = &[
             "durable start --keep --log-mib 5120",
             "durable start --keep --log-mib 50",
         ],
-        lines: &[(
-            Against::named("50 MiB", "the same with 50 MiB"),
-            Runs(0, 1),
-            Start,
-            Some(1.5),
-        )],
+        lines: &[Ratio {
+            against: Against::named("50 MiB", "the same with 50 MiB"),
+            sides: Runs { own: 0, other: 1 },
+            figure: Start,
+            bound: Some(1.5),
+        }],
     },
 ];

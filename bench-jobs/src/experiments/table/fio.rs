@@ -8,7 +8,7 @@ use serde_json::{Value, json};
 
 use super::against::Against;
 use super::figure::Figure::{Bytes, Syncs};
-use super::row::Row;
+use super::row::{Ratio, Row};
 use super::sides::Sides::Runs;
 
 /// Like the probe, it overwrites a file of 4,096 writes again and again.
@@ -28,13 +28,23 @@ pub(super) const ROWS: &[Row] = &[
         name: "disk/fio",
         title: "the benchmark's disk probe: 16 KiB written and synced",
         commands: &["limits --json --probe disk --write 16384", SMALL_COMMITS],
-        lines: &[(Against::plain("fio"), Runs(0, 1), Syncs, Some(0.9))],
+        lines: &[Ratio {
+            against: Against::plain("fio"),
+            sides: Runs { own: 0, other: 1 },
+            figure: Syncs,
+            bound: Some(0.9),
+        }],
     },
     Row {
         name: "disk/fio/large",
         title: "the benchmark's disk probe: 8 MiB written and synced",
         commands: &["limits --json --probe disk --write 8388608", LARGE_COMMITS],
-        lines: &[(Against::plain("fio"), Runs(0, 1), Syncs, Some(0.9))],
+        lines: &[Ratio {
+            against: Against::plain("fio"),
+            sides: Runs { own: 0, other: 1 },
+            figure: Syncs,
+            bound: Some(0.9),
+        }],
     },
 ];
 

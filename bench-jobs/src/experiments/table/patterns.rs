@@ -2,31 +2,40 @@
 
 use super::against::{Against, JETSTREAM, NATS};
 use super::figure::Figure::{
-    self, Bytes, CostOfDelivered, CostOfPublished, Deliveries, Deviation, P50, P99, Replies,
+    Bytes, CostOfDelivered, CostOfPublished, Deliveries, Deviation, P50, P99, Replies,
 };
-use super::row::Row;
-use super::sides::Sides::{self, Best, Runs, Spread};
+use super::row::{Ratio, Row};
+use super::sides::Sides::{Best, Runs, Spread};
 
-const WORK: (Against, Sides, Figure, Option<f64>) = (
-    JETSTREAM.differs(
+const WORK: Ratio = Ratio {
+    against: JETSTREAM.differs(
         "Both are in memory, and workers acknowledge each record. The Felix client joins these acks, and JetStream gets a message for each.",
     ),
-    Best(0, 1, &["work queue", "work queue, fast ingest", "work queue, fast ingest, 1 MiB in flight", "pull consumer, fast ingest"]),
-    Deliveries,
-    Some(3.0),
-);
+    sides: Best {
+        own: 0,
+        first_other: 1,
+        ways: &[
+            "work queue",
+            "work queue, fast ingest",
+            "work queue, fast ingest, 1 MiB in flight",
+            "pull consumer, fast ingest",
+        ],
+    },
+    figure: Deliveries,
+    bound: Some(3.0),
+};
 
-const WORKERS: &[(Against, Sides, Figure, Option<f64>)] = &[
+const WORKERS: &[Ratio] = &[
     WORK,
-    (
-        Against::named(
+    Ratio {
+        against: Against::named(
             "the workers' mean count, for its standard deviation",
             "the workers' mean count",
         ),
-        Spread(0),
-        Deviation,
-        Some(0.1),
-    ),
+        sides: Spread(0),
+        figure: Deviation,
+        bound: Some(0.1),
+    },
 ];
 
 pub(super) const ROWS: &[Row] = &[
@@ -73,12 +82,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --pattern topics --topics 10 --fanout 10 --batch 64 --broker-arg=--memory-budget=4GiB --idle 10000",
             "case --target felix --pattern topics --topics 10 --fanout 10 --batch 64 --broker-arg=--memory-budget=4GiB",
         ],
-        lines: &[(
-            Against::named("no idle subscriptions", "the same without idle subscriptions"),
-            Runs(0, 1),
-            CostOfDelivered,
-            Some(1.1),
-        )],
+        lines: &[Ratio {
+            against: Against::named("no idle subscriptions", "the same without idle subscriptions"),
+            sides: Runs { own: 0, other: 1 },
+            figure: CostOfDelivered,
+            bound: Some(1.1),
+        }],
     },
     Row {
         name: "patterns/topics/100",
@@ -89,13 +98,18 @@ pub(super) const ROWS: &[Row] = &[
             "case --target nats --pattern topics --topics 100 --fanout 100 --rate 5000",
         ],
         lines: &[
-            (
-                Against::named("one topic", "the same with one key"),
-                Runs(0, 1),
-                CostOfPublished,
-                Some(0.15),
-            ),
-            (NATS, Runs(0, 2), CostOfPublished, None),
+            Ratio {
+                against: Against::named("one topic", "the same with one key"),
+                sides: Runs { own: 0, other: 1 },
+                figure: CostOfPublished,
+                bound: Some(0.15),
+            },
+            Ratio {
+                against: NATS,
+                sides: Runs { own: 0, other: 2 },
+                figure: CostOfPublished,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -107,8 +121,18 @@ pub(super) const ROWS: &[Row] = &[
             "case --target nats --pattern requests --payload 64",
         ],
         lines: &[
-            (Against::plain("a plain delivery"), Runs(0, 1), P50, Some(2.3)),
-            (NATS, Runs(0, 2), P50, None),
+            Ratio {
+                against: Against::plain("a plain delivery"),
+                sides: Runs { own: 0, other: 1 },
+                figure: P50,
+                bound: Some(2.3),
+            },
+            Ratio {
+                against: NATS,
+                sides: Runs { own: 0, other: 2 },
+                figure: P50,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -118,7 +142,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --pattern requests --payload 64 --publishers 50 --near-shard",
             "case --target nats --pattern requests --payload 64 --publishers 50",
         ],
-        lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+        lines: &[Ratio {
+            against: NATS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Replies,
+            bound: Some(1.0),
+        }],
     },
     Row {
         name: "patterns/requests/own-connections",
@@ -127,7 +156,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --pattern requests --payload 64 --publishers 20 --own-connections",
             "case --target nats --pattern requests --payload 64 --publishers 20 --own-connections",
         ],
-        lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+        lines: &[Ratio {
+            against: NATS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Replies,
+            bound: Some(1.0),
+        }],
     },
     Row {
         name: "patterns/crowd/requests",
@@ -136,7 +170,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --pattern requests --payload 64 --publishers 400 --own-connections",
             "case --target nats --pattern requests --payload 64 --publishers 400 --own-connections",
         ],
-        lines: &[(NATS, Runs(0, 1), Replies, Some(1.0))],
+        lines: &[Ratio {
+            against: NATS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Replies,
+            bound: Some(1.0),
+        }],
     },
     Row {
         name: "patterns/crowd/fanout",
@@ -145,12 +184,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --payload 256 --acked --fanout 10",
             "case --target felix --payload 256 --acked",
         ],
-        lines: &[(
-            Against::named("one subscriber", "the same with one subscriber"),
-            Runs(0, 1),
-            P99,
-            Some(2.0),
-        )],
+        lines: &[Ratio {
+            against: Against::named("one subscriber", "the same with one subscriber"),
+            sides: Runs { own: 0, other: 1 },
+            figure: P99,
+            bound: Some(2.0),
+        }],
     },
     Row {
         name: "patterns/crowd/idle",
@@ -159,11 +198,11 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --payload 1024 --batch 64 --idle-connections 2000",
             "case --target felix --payload 1024 --batch 64",
         ],
-        lines: &[(
-            Against::named("no idle connections", "the same without idle connections"),
-            Runs(0, 1),
-            Bytes,
-            Some(0.95),
-        )],
+        lines: &[Ratio {
+            against: Against::named("no idle connections", "the same without idle connections"),
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: Some(0.95),
+        }],
     },
 ];

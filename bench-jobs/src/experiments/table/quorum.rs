@@ -5,7 +5,7 @@ use super::durable::{
     JETSTREAM_BATCHES, JETSTREAM_PUBLISHERS, JETSTREAM_STREAMS, WAYS_OF_BATCHES, WAYS_OF_PUBLISHERS,
 };
 use super::figure::Figure::{AckP50, AckP99, AckedBytes, Acks};
-use super::row::Row;
+use super::row::{Ratio, Row};
 use super::sides::Sides::{Best, Runs};
 
 pub(super) const BATCHES: &str = "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32";
@@ -20,15 +20,30 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target felix --payload 4096 --batch 64 --batches-in-flight 32 --transport tcp --retention-mib 256",
             "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 32 --transport tcp --retention-mib 256",
         ],
-        lines: &[(SINK, Runs(0, 1), AckedBytes, Some(0.9))],
+        lines: &[Ratio {
+            against: SINK,
+            sides: Runs { own: 0, other: 1 },
+            figure: AckedBytes,
+            bound: Some(0.9),
+        }],
     },
     Row {
         name: "quorum/sink/ack",
         title: "one record of 256 B in flight",
         commands: &["quorum --target felix", "quorum --target sink"],
         lines: &[
-            (SINK, Runs(0, 1), AckP50, Some(1.4)),
-            (SINK, Runs(0, 1), AckP99, None),
+            Ratio {
+                against: SINK,
+                sides: Runs { own: 0, other: 1 },
+                figure: AckP50,
+                bound: Some(1.4),
+            },
+            Ratio {
+                against: SINK,
+                sides: Runs { own: 0, other: 1 },
+                figure: AckP99,
+                bound: None,
+            },
         ],
     },
     Row {
@@ -41,12 +56,16 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --ingest atomic",
             "quorum --target jetstream --payload 4096 --batch 1000 --batches-in-flight 2 --ingest atomic",
         ],
-        lines: &[(
-            JETSTREAM_BATCHES,
-            Best(0, 1, WAYS_OF_BATCHES),
-            AckedBytes,
-            Some(2.0),
-        )],
+        lines: &[Ratio {
+            against: JETSTREAM_BATCHES,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: WAYS_OF_BATCHES,
+            },
+            figure: AckedBytes,
+            bound: Some(2.0),
+        }],
     },
     Row {
         name: "quorum/jetstream/64publishers",
@@ -56,12 +75,16 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target jetstream --publishers 64",
             "quorum --target jetstream --batch 64 --ingest atomic",
         ],
-        lines: &[(
-            JETSTREAM_PUBLISHERS,
-            Best(0, 1, WAYS_OF_PUBLISHERS),
-            Acks,
-            Some(2.0),
-        )],
+        lines: &[Ratio {
+            against: JETSTREAM_PUBLISHERS,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: WAYS_OF_PUBLISHERS,
+            },
+            figure: Acks,
+            bound: Some(2.0),
+        }],
     },
     Row {
         name: "quorum/jetstream/64shards",
@@ -70,6 +93,11 @@ pub(super) const ROWS: &[Row] = &[
             "durable acks --class quorum --shards 64",
             "durable acks --class quorum --shards 64 --target jetstream",
         ],
-        lines: &[(JETSTREAM_STREAMS, Runs(0, 1), Acks, None)],
+        lines: &[Ratio {
+            against: JETSTREAM_STREAMS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Acks,
+            bound: None,
+        }],
     },
 ];

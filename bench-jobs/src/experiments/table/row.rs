@@ -12,8 +12,18 @@ pub(super) struct Row {
     pub(super) title: &'static str,
     /// Arguments of `felix-bench`.
     pub(super) commands: &'static [&'static str],
-    /// Against what, how, which figure, and the bound of the ratio if it has one.
-    pub(super) lines: &'static [(Against, Sides, Figure, Option<f64>)],
+    /// Each becomes a line of the table.
+    pub(super) lines: &'static [Ratio],
+}
+
+/// One figure of a row's command, divided by that of the other side.
+pub(super) struct Ratio {
+    pub(super) against: Against,
+    /// Which of the row's commands are divided.
+    pub(super) sides: Sides,
+    pub(super) figure: Figure,
+    /// What the ratio should be: at least this if more is better, otherwise at most this.
+    pub(super) bound: Option<f64>,
 }
 
 impl Row {

@@ -18,10 +18,16 @@ const APPENDING: usize = 3;
 /// What is divided by what.
 #[derive(Clone, Copy)]
 pub(super) enum Sides {
-    /// The commands at these two indices, as they are.
-    Runs(usize, usize),
-    /// The command at the first index divided by the best of these ways, whose commands begin at the second. The figure must be a rate.
-    Best(usize, usize, &'static [&'static str]),
+    /// The command at the index `own` divided by the one at `other`.
+    Runs { own: usize, other: usize },
+    /// The command at the index `own` divided by the best of several ways to use the other system. The figure must be a rate.
+    Best {
+        own: usize,
+        /// The index of the first way's command. Those of the other ways follow it.
+        first_other: usize,
+        /// The names of the ways, in the order of their commands.
+        ways: &'static [&'static str],
+    },
     /// Felix divided by the probe's syncs per second, each multiplied by this amount of the figure.
     Probe(Figure, f64),
     /// Felix divided by the lower of that and the memory stream.
@@ -40,8 +46,14 @@ impl Sides {
     /// The indices of the commands that it needs.
     pub(super) fn indices(self) -> Vec<usize> {
         match self {
-            Self::Runs(a, b) => vec![a, b],
-            Self::Best(own, first, ways) => std::iter::once(own).chain(first..first + ways.len()).collect(),
+            Self::Runs { own, other } => vec![own, other],
+            Self::Best {
+                own,
+                first_other,
+                ways,
+            } => std::iter::once(own)
+                .chain(first_other..first_other + ways.len())
+                .collect(),
             Self::Spread(index) => vec![index, index],
             Self::Probe(..) => vec![0, PROBE],
             Self::Appending => vec![0, APPENDING],
@@ -56,8 +68,8 @@ impl Sides {
         let object = |figure: Figure, value: f64| json!({figure.path(): value});
         let syncs = || number(PROBE, "syncsPerSecond");
         Ok(match self {
-            Self::Runs(a, b) => (run(a)?, run(b)?),
-            Self::Best(..) => anyhow::bail!("none of the ways could be measured"),
+            Self::Runs { own, other } => (run(own)?, run(other)?),
+            Self::Best { .. } => anyhow::bail!("none of the ways could be measured"),
             Self::Probe(figure, each) => (run(0)?, object(figure, syncs()? * each)),
             Self::Lower(figure, each) => {
                 let lower = number(MEMORY, figure.path())?.min(syncs()? * each);

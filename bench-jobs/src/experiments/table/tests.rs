@@ -78,7 +78,10 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     let mut table = Table::new(&args, 1);
     let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
     let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
-    let compared = [("x", Sides::Runs(0, 1)), ("y", Sides::Runs(0, 2))];
+    let compared = [
+        ("x", Sides::Runs { own: 0, other: 1 }),
+        ("y", Sides::Runs { own: 0, other: 2 }),
+    ];
     table
         .measure(group(&[own, relay, "exit 1"], &compared), 3)
         .await
@@ -114,7 +117,14 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
             log.display()
         )
     };
-    let best = [("x", Sides::Best(0, 1, &["slow", "fast"]))];
+    let best = [(
+        "x",
+        Sides::Best {
+            own: 0,
+            first_other: 1,
+            ways: &["slow", "fast"],
+        },
+    )];
     let ways = |second: &str| group(&[&rate(8), &rate(1), second], &best);
     table.measure(ways(&rate(4)), 3).await.unwrap();
     let line = &result_lines(&args.json)[0];
@@ -184,7 +194,7 @@ async fn a_missed_bound_is_an_error() {
     let args = args(directory.path());
     let mut table = Table::new(&args, 1);
     let rate = |rate: u32| format!("echo '{{\"deliveredBytesPerSecond\": {rate}}}'");
-    let group = group(&[&rate(7), &rate(10)], &[("x", Sides::Runs(0, 1))]);
+    let group = group(&[&rate(7), &rate(10)], &[("x", Sides::Runs { own: 0, other: 1 })]);
     table.measure(group, 3).await.unwrap();
     let text = std::fs::read_to_string(&args.output).unwrap();
     assert!(text.contains("| ≥ 0.80 | no |"), "{text}");

@@ -3,7 +3,7 @@
 
 use super::against::Against;
 use super::figure::Figure::{Bytes, P50, P99};
-use super::row::Row;
+use super::row::{Ratio, Row};
 use super::sides::Sides::Runs;
 
 const UDP: Against = Against::named("udp", "Felix over UDP").differs(
@@ -29,7 +29,12 @@ pub(super) const ROWS: &[Row] = &[
         name: "transports/loss/throughput",
         title: "1 % of packets lost, batches of 64 records of 1 KiB",
         commands: both!("--packet-loss 1 --payload 1024 --batch 64"),
-        lines: &[(UDP, Runs(0, 1), Bytes, None)],
+        lines: &[Ratio {
+            against: UDP,
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: None,
+        }],
     },
     Row {
         name: "transports/loss/nats/udp",
@@ -38,7 +43,12 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --transport udp --packet-loss 1 --payload 1024 --batch 64",
             "case --target nats --packet-loss 1 --payload 1024 --batch 64",
         ],
-        lines: &[(NATS, Runs(0, 1), Bytes, None)],
+        lines: &[Ratio {
+            against: NATS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: None,
+        }],
     },
     Row {
         name: "transports/loss/nats/auto",
@@ -47,27 +57,55 @@ pub(super) const ROWS: &[Row] = &[
             "case --target felix --transport auto --packet-loss 1 --payload 1024 --batch 64 --warmup 0.8",
             "case --target nats --packet-loss 1 --payload 1024 --batch 64",
         ],
-        lines: &[(NATS, Runs(0, 1), Bytes, None)],
+        lines: &[Ratio {
+            against: NATS,
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: None,
+        }],
     },
     Row {
         name: "transports/loss/latency",
         title: "1 % of packets lost, one record of 256 B in flight",
         // At a fixed rate, the forwarder delays the generator on a small machine, and the run is invalid.
         commands: both!("--packet-loss 1 --acked --warmup 0.2"),
-        lines: &[(UDP, Runs(0, 1), P50, None), (UDP, Runs(0, 1), P99, None)],
+        lines: &[
+            Ratio {
+                against: UDP,
+                sides: Runs { own: 0, other: 1 },
+                figure: P50,
+                bound: None,
+            },
+            Ratio {
+                against: UDP,
+                sides: Runs { own: 0, other: 1 },
+                figure: P99,
+                bound: None,
+            },
+        ],
     },
     Row {
         name: "transports/delay/throughput",
         title: "20 ms of delay in each direction, batches of 64 records of 1 KiB",
         // The windows need many round trips to grow.
         commands: both!("--packet-delay 20 --payload 1024 --batch 64 --warmup 3"),
-        lines: &[(UDP, Runs(0, 1), Bytes, None)],
+        lines: &[Ratio {
+            against: UDP,
+            sides: Runs { own: 0, other: 1 },
+            figure: Bytes,
+            bound: None,
+        }],
     },
     Row {
         name: "transports/delay/latency",
         title: "20 ms of delay in each direction, 500 records of 256 B a second",
         // Each record is a batch of its own, and only 64 batches may be in flight.
         commands: both!("--packet-delay 20 --rate 500 --warmup 1"),
-        lines: &[(UDP, Runs(0, 1), P99, None)],
+        lines: &[Ratio {
+            against: UDP,
+            sides: Runs { own: 0, other: 1 },
+            figure: P99,
+            bound: None,
+        }],
     },
 ];

@@ -1,32 +1,33 @@
 //! Felix against a NATS that promises less. Where Felix meets the bound with its stronger promise, it needs no mode with the weaker
 //! one. Pure.
+//!
+//! The first command of each row measures Felix. The others measure NATS, and the fastest of them counts.
 
 use super::against::{Against, NATS};
 use super::durable::{BATCHES, MANY_PUBLISHERS, ONE_RECORD};
-use super::figure::Figure::{self, AckedBytes, Acks, Bytes};
+use super::figure::Figure::{AckedBytes, Acks, Bytes};
 use super::quorum;
-use super::row::Row;
-use super::sides::Sides::{self, Best, Runs};
+use super::row::{Ratio, Row};
+use super::sides::Sides::{Best, Runs};
 
 /// The share of NATS's rate that Felix has to reach.
 const BOUND: Option<f64> = Some(0.8);
 
-const PERIODIC: Against = Against::named("jetstream-periodic", "JetStream that syncs every two minutes").differs(
+const PERIODIC_SYNC: Against = Against::named("jetstream-periodic", "JetStream that syncs every two minutes").differs(
     "JetStream acknowledges before it syncs, so a power failure can lose acknowledged messages. With async writes, a crash of the server \
      can too. Felix syncs first.",
 );
 
-const WITHOUT_ACKS: &[(Against, Sides, Figure, Option<f64>)] = &[(
-    Against {
-        words: "core NATS, which has no acks",
-        ..NATS.differs(
-            "The Felix publisher does not wait for its acks, but the broker still sends them. Both encrypt.",
-        )
-    },
-    Runs(0, 1),
-    Bytes,
-    BOUND,
-)];
+const CORE_NATS: Against = Against::named(NATS.id, "core NATS, which has no acks").differs(
+    "The Felix publisher does not wait for its acks, but the broker still sends them. Both encrypt.",
+);
+
+const WITHOUT_ACKS: &[Ratio] = &[Ratio {
+    against: CORE_NATS,
+    sides: Runs { own: 0, other: 1 },
+    figure: Bytes,
+    bound: BOUND,
+}];
 
 pub(super) const ROWS: &[Row] = &[
     Row {
@@ -57,21 +58,21 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 4096 --batch 64 --sync async --ingest fast",
             "case --target jetstream --class durable --payload 4096 --batch 64 --sync periodic --ingest atomic",
         ],
-        lines: &[(
-            PERIODIC,
-            Best(
-                0,
-                1,
-                &[
+        lines: &[Ratio {
+            against: PERIODIC_SYNC,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: &[
                     "single messages",
                     "fast ingest",
                     "fast ingest, async writes",
                     "atomic batches",
                 ],
-            ),
-            Acks,
-            BOUND,
-        )],
+            },
+            figure: Acks,
+            bound: BOUND,
+        }],
     },
     Row {
         name: "weaker/periodic/64publishers",
@@ -82,20 +83,20 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 256 --publishers 64 --sync async",
             "case --target jetstream --class durable --payload 256 --batch 64 --in-flight 32768 --sync async --ingest fast",
         ],
-        lines: &[(
-            PERIODIC,
-            Best(
-                0,
-                1,
-                &[
+        lines: &[Ratio {
+            against: PERIODIC_SYNC,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: &[
                     "single messages",
                     "async writes",
                     "all publishers joined, fast ingest, async writes",
                 ],
-            ),
-            Acks,
-            BOUND,
-        )],
+            },
+            figure: Acks,
+            bound: BOUND,
+        }],
     },
     Row {
         name: "weaker/periodic/acked",
@@ -105,12 +106,16 @@ pub(super) const ROWS: &[Row] = &[
             "case --target jetstream --class durable --payload 256 --acked --sync periodic",
             "case --target jetstream --class durable --payload 256 --acked --sync async",
         ],
-        lines: &[(
-            PERIODIC.differs("Felix waits for the disk here, and JetStream does not."),
-            Best(0, 1, &["single messages", "async writes"]),
-            Acks,
-            None,
-        )],
+        lines: &[Ratio {
+            against: PERIODIC_SYNC.differs("Felix waits for the disk here, and JetStream does not."),
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: &["single messages", "async writes"],
+            },
+            figure: Acks,
+            bound: None,
+        }],
     },
     Row {
         name: "weaker/periodic/replicas",
@@ -121,11 +126,15 @@ pub(super) const ROWS: &[Row] = &[
             "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest fast",
             "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest atomic",
         ],
-        lines: &[(
-            PERIODIC,
-            Best(0, 1, &["single messages", "fast ingest", "atomic batches"]),
-            AckedBytes,
-            BOUND,
-        )],
+        lines: &[Ratio {
+            against: PERIODIC_SYNC,
+            sides: Best {
+                own: 0,
+                first_other: 1,
+                ways: &["single messages", "fast ingest", "atomic batches"],
+            },
+            figure: AckedBytes,
+            bound: BOUND,
+        }],
     },
 ];

@@ -3,7 +3,38 @@
 use crate::report::figure::Unit;
 use crate::report::model::Block;
 use crate::report::runs::grouped;
-use crate::results::comparison::{ComparisonLine, Section};
+use crate::results::comparison::{ComparisonLine, Measured, Section};
+
+/// A workload that was measured, and has a bound.
+struct Workload<'a> {
+    title: &'a str,
+    /// Felix's throughput divided by that of NATS, with its confidence interval.
+    measured: &'a Measured,
+    /// The lowest ratio that is good enough.
+    bound: f64,
+}
+
+impl<'a> Workload<'a> {
+    fn of(line: &'a ComparisonLine) -> Option<Self> {
+        Some(Self {
+            title: &line.workload,
+            measured: line.measured.as_ref()?,
+            bound: line.bound?,
+        })
+    }
+
+    fn meets_bound(&self) -> bool {
+        self.measured.ratio >= self.bound
+    }
+
+    fn surely_meets_bound(&self) -> bool {
+        self.measured.low >= self.bound
+    }
+
+    fn surely_misses_bound(&self) -> bool {
+        self.measured.high < self.bound
+    }
+}
 
 /// A verdict for each weaker promise among these lines. Only lines with a bound count.
 pub(super) fn verdicts<'a>(lines: impl Iterator<Item = &'a ComparisonLine>) -> Vec<Block> {
@@ -18,38 +49,35 @@ pub(super) fn verdicts<'a>(lines: impl Iterator<Item = &'a ComparisonLine>) -> V
 /// The workload with the lowest ratio decides.
 fn verdict(lines: &[&ComparisonLine]) -> String {
     let against = &lines[0].against;
-    let measured: Vec<_> = lines
+    let workloads: Vec<_> = lines.iter().copied().filter_map(Workload::of).collect();
+    let are_all_measured = workloads.len() == lines.len();
+    let worst = workloads
         .iter()
-        .filter_map(|line| Some((line, line.measured.as_ref()?, line.bound?)))
-        .collect();
-    let lowest = measured.iter().min_by(|a, b| a.1.ratio.total_cmp(&b.1.ratio));
-    // One missed bound decides even if another workload has failed.
-    let decisive =
-        lowest.filter(|(_, figures, bound)| figures.ratio < *bound || measured.len() == lines.len());
-    let Some(&(line, figures, bound)) = decisive else {
+        .min_by(|a, b| a.measured.ratio.total_cmp(&b.measured.ratio));
+    // One missed bound decides even if another workload could not be measured.
+    let Some(worst) = worst.filter(|worst| are_all_measured || !worst.meets_bound()) else {
         return format!("Against {against}, not all workloads could be measured, so there is no verdict.");
     };
-    let ratio = Unit::Ratio.text(figures.ratio);
-    let needed = Unit::Ratio.tick(bound);
-    let (mut text, is_open) = if figures.ratio >= bound {
-        (
-            format!(
-                "Against {against}, Felix keeps {ratio} of the throughput or more with its stronger promise. The bound is {needed}, so \
-                 Felix needs no mode with that weaker promise."
-            ),
-            measured.iter().any(|(_, figures, bound)| figures.low < *bound),
+    let ratio = Unit::Ratio.text(worst.measured.ratio);
+    let bound = Unit::Ratio.tick(worst.bound);
+    let mut text = if worst.meets_bound() {
+        format!(
+            "Against {against}, Felix keeps {ratio} of the throughput or more with its stronger promise. The bound is {bound}, so \
+             Felix needs no mode with that weaker promise."
         )
     } else {
-        (
-            format!(
-                "Against {against}, Felix keeps only {ratio} of the throughput ({}). The bound is {needed}, so Felix needs more speed \
-                 there, or a mode with that weaker promise. It has none.",
-                line.workload
-            ),
-            measured.iter().all(|(_, figures, bound)| figures.high >= *bound),
+        format!(
+            "Against {against}, Felix keeps only {ratio} of the throughput ({}). The bound is {bound}, so Felix needs more speed \
+             there, or a mode with that weaker promise. It has none.",
+            worst.title
         )
     };
-    if is_open {
+    let is_certain = if worst.meets_bound() {
+        workloads.iter().all(Workload::surely_meets_bound)
+    } else {
+        workloads.iter().any(Workload::surely_misses_bound)
+    };
+    if !is_certain {
         text.push_str(" A confidence interval includes the bound, so this is not certain.");
     }
     text
