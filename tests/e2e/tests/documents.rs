@@ -1,5 +1,5 @@
-//! Everything that the documents refer to exists: the targets of links, the paths in ARCHITECTURE.md, and the chapters of the
-//! book. The book's manifests can be applied one after the other.
+//! Everything that the documents refer to exists: the targets of links, the paths in ARCHITECTURE.md and PROMISES.md, and the
+//! chapters of the book. The book's manifests can be applied one after the other.
 
 use std::{
     collections::BTreeMap,
@@ -17,7 +17,7 @@ fn root() -> PathBuf {
 
 fn pages() -> Result<Vec<PathBuf>> {
     let mut pages = Vec::new();
-    for folder in [root(), root().join("docs/src")] {
+    for folder in [root(), root().join("tests"), root().join("docs/src")] {
         for entry in fs::read_dir(&folder)? {
             let path = entry?.path();
             if path.extension().is_some_and(|extension| extension == "md") {
@@ -81,7 +81,16 @@ fn every_page_of_the_book_is_in_its_summary() {
 
 #[test]
 fn the_paths_that_architecture_names_exist() {
-    let text = fs::read_to_string(root().join("ARCHITECTURE.md")).unwrap();
+    assert_named_paths_exist("ARCHITECTURE.md").unwrap();
+}
+
+#[test]
+fn the_tests_of_the_promises_exist() {
+    assert_named_paths_exist("tests/PROMISES.md").unwrap();
+}
+
+fn assert_named_paths_exist(page: &str) -> Result<()> {
+    let text = fs::read_to_string(root().join(page))?;
     let tops = [
         "broker/",
         "crds",
@@ -103,9 +112,10 @@ fn the_paths_that_architecture_names_exist() {
     for name in named {
         assert!(
             Path::new(&root().join(name)).exists(),
-            "ARCHITECTURE.md names {name}, which does not exist"
+            "{page} names {name}, which does not exist"
         );
     }
+    Ok(())
 }
 
 #[test]
