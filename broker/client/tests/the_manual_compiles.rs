@@ -143,6 +143,15 @@ where
 }
 
 #[test]
+fn the_readme_shows_the_first_program() {
+    let program = include_str!("../../../examples/hello/src/main.rs");
+    assert!(
+        include_str!("../README.md").contains(program),
+        "copy examples/hello/src/main.rs to broker/client/README.md"
+    );
+}
+
+#[test]
 fn the_programs_are_those_of_the_manual() {
     let words = |text: &str| text.split_whitespace().collect::<String>();
     let blocks = PAGES.iter().flat_map(|page| page.split("```rust,ignore").skip(1));
