@@ -36,8 +36,8 @@ test-long: ## explores new states within 90 minutes (PART=log runs one part, and
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt, go vet, helm lint, the book and its links
 	@dev/lint
 
-check: ## the short loop: clippy and the tests that start no process, for the crates that you have changed
-	@dev/check/changed $(BASE)
+check: ## the short loop: clippy and quick tests of the changed crates and their dependents (ARGS=--suites runs more, ARGS=--list only prints)
+	@dev/check/changed $(ARGS) $(BASE)
 
 unit: ## the Rust tests of make test
 	@dev/unit
