@@ -5,15 +5,12 @@ use std::sync::{Arc, Weak};
 use felix_access::Credential;
 use felix_kafka::{ErrorCode, Refusal};
 use felix_wire::{Incarnation, ShardId, StreamName};
-use tokio::time::{self, Instant};
+use tokio::{time, time::Instant};
 
 use super::{
     cache::Cache,
     context::KafkaContext,
-    external::{
-        External,
-        wrong_broker::{self, WrongBrokerRequests},
-    },
+    external::{External, wrong_broker, wrong_broker::WrongBrokerRequests},
     fetch::{CaughtUpPartitions, FetchHints},
     groups::former_member::FormerMember,
     produce::Publishers,
@@ -27,8 +24,8 @@ use crate::{
     },
     base::{metrics::Limit, request_error::RequestError},
     context::BrokerContext,
-    service::{access::find_allowed, partition::Partition},
-    shards::{lookup::find_shard, streams::Stream},
+    service::{access::find_allowed, local_shard::LocalShard, partition::Partition, reader::ShardReader},
+    shards::streams::Stream,
 };
 
 /// The memory of a connection covers this many grants.
@@ -144,7 +141,7 @@ impl Client {
     ) -> Result<Partition, Refusal> {
         let stream = self.stream(topic, action)?;
         let id = ShardId(index.cast_unsigned());
-        let shard = find_shard(&stream, id).inspect_err(|refused| {
+        let shard = LocalShard::find(&stream, id).inspect_err(|refused| {
             if refused.refusal.code == felix_wire::ErrorCode::NotLeader {
                 wrong_broker::note(self);
             }
@@ -158,7 +155,9 @@ impl Client {
                 )
             })?
             .map_err(|reason| Refusal::new(ErrorCode::KafkaStorageError, reason))?;
-        Ok(Partition { stream, id, shard })
+        Ok(Partition {
+            reader: ShardReader::new(stream, id, shard),
+        })
     }
 }
 

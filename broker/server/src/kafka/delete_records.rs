@@ -82,15 +82,18 @@ async fn delete(
     may_manage(client, &stream_name(topic)?)?;
     let partition = client.partition(topic, index, Action::Metadata, deadline).await?;
     check_owner(client, topic)?;
-    deletion::check(&partition.stream)
+    deletion::check(partition.reader.stream())
         .map_err(|message| Refusal::new(ErrorCode::PolicyViolation, message))?;
     let below = if offset == HIGH_WATERMARK {
-        partition.end_of_records(context, partition.offsets()?).await?
+        partition
+            .reader
+            .end_of_records(context, partition.reader.offsets()?)
+            .await?
     } else {
         let below = partition.to_felix(offset);
         let below =
             below.ok_or_else(|| Refusal::new(ErrorCode::OffsetOutOfRange, "the offset is negative"))?;
-        deletion::check_within(&partition.shard, below, partition.offsets()?.end).await?;
+        deletion::check_within(&partition.reader, below, partition.reader.offsets()?.end).await?;
         below
     };
     let who = client.session.owner();
@@ -98,7 +101,7 @@ async fn delete(
         who: who.as_deref(),
         agent: &format!("kafka/{}", client.id),
     };
-    let deleted = deletion::delete(context, &partition, below, deleter).await;
+    let deleted = deletion::delete(context, &partition.reader, below, deleter).await;
     deleted.map_err(|error| {
         if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {
             Refusal::new(ErrorCode::PolicyViolation, error.message)
@@ -107,7 +110,7 @@ async fn delete(
         }
     })?;
     // The first offset is lower if the offsets just before `below` have no record.
-    Ok(partition.to_kafka(partition.offsets()?.start.max(below)))
+    Ok(partition.to_kafka(partition.reader.offsets()?.start.max(below)))
 }
 
 /// Refuses a stream that Kafka's clients have not created.

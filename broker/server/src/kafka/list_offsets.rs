@@ -75,19 +75,19 @@ async fn find(
             (timestamp.0 / NANOS_PER_MILLI).cast_signed(),
         )
     };
-    let mut offsets = partition.offsets()?;
+    let mut offsets = partition.reader.offsets()?;
     if isolation == IsolationLevel::ReadCommitted {
-        offsets.end = partition.stable_end(&offsets);
+        offsets.end = partition.reader.stable_end(&offsets);
     }
     match (query.timestamp, u64::try_from(query.timestamp)) {
         (EARLIEST, _) => Ok((partition.to_kafka(offsets.start), NONE)),
         (LATEST, _) => Ok((
-            partition.to_kafka(partition.end_of_records(context, offsets).await?),
+            partition.to_kafka(partition.reader.end_of_records(context, offsets).await?),
             NONE,
         )),
         (MAX_TIMESTAMP, _) => {
-            let end = partition.end_of_records(context, offsets).await?;
-            let found = timestamp_search::find_highest(context, &partition, end).await?;
+            let end = partition.reader.end_of_records(context, offsets).await?;
+            let found = timestamp_search::find_highest(context, &partition.reader, end).await?;
             Ok(found.map_or((NONE, NONE), to_kafka))
         }
         (_, Ok(millis)) => {
@@ -95,7 +95,7 @@ async fn find(
             let Some(wanted) = millis.checked_mul(NANOS_PER_MILLI) else {
                 return Ok((NONE, NONE));
             };
-            let found = timestamp_search::find(context, &partition, Nanos(wanted)).await?;
+            let found = timestamp_search::find(context, &partition.reader, Nanos(wanted)).await?;
             let found = found.filter(|(offset, _)| *offset < offsets.end);
             Ok(found.map_or((NONE, NONE), to_kafka))
         }

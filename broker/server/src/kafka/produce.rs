@@ -164,7 +164,7 @@ impl Offer<'_> {
         let (publisher, batch) = found.inspect_err(|_| publishers.record_refusal(self.topic, batch))?;
         publishers.adopt_if_unknown(&publisher, &batch)?;
         self.wait_for(until_admitted(&publisher), None).await?;
-        let stream = &publisher.partition.stream;
+        let stream = publisher.partition.reader.stream();
         let mut limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));
         let mut converted = self.convert(&publisher, &batch, limits)?;
         if converted.is_packed
@@ -350,7 +350,7 @@ fn invalid_record(unfit: Unfit) -> Refusal {
 
 /// Kafka's clients place keys by other hashes than Felix's, so a subscription by key would miss their records.
 fn check_partitioner(client: &Client, partition: &Partition) -> Result<(), Refusal> {
-    let stream = &partition.stream;
+    let stream = partition.reader.stream();
     if stream.spec().partitioner == Partitioner::Kafka {
         return Ok(());
     }

@@ -29,10 +29,12 @@ use tokio::{
 
 use crate::{
     context::BrokerContext,
-    shards::{shard::ShardHandle, streams::Stream},
+    service::{local_shard::LocalShard, table::ShardTable},
+    shards::streams::Stream,
 };
-pub(crate) use loaded_groups::LoadedGroups;
 use markers::MarkerSender;
+
+pub(crate) use loaded_groups::LoadedGroups;
 pub(crate) use topics::CatalogueTopics;
 pub(crate) use transactions::shard_producer;
 
@@ -74,8 +76,8 @@ impl Coordinator {
             .await
             .is_ok()
         {
-            if let Some((stream, shard)) = self.led_here() {
-                self.serve(stream, shard).await;
+            if let Some((stream, table)) = self.led_here() {
+                self.serve(stream, table).await;
             }
             sleep(TICK).await;
         }
@@ -91,15 +93,15 @@ impl Coordinator {
         }
     }
 
-    fn led_here(&self) -> Option<(Arc<Stream>, Arc<ShardHandle>)> {
+    fn led_here(&self) -> Option<(Arc<Stream>, ShardTable)> {
         let stream = home::stream(&self.context.catalogue)?;
-        let shard = stream.location(ShardId(0))?.shard?;
-        (!shard.has_ended()).then_some((stream, shard))
+        let table = ShardTable::new(&self.context, LocalShard::find(&stream, ShardId(0)).ok()?);
+        (!table.has_ended()).then_some((stream, table))
     }
 
     /// Coordinates the groups for as long as this broker leads their shard. It returns early if the groups cannot be loaded yet.
-    async fn serve(&self, stream: Arc<Stream>, shard: Arc<ShardHandle>) {
-        if let Err(error) = growth::import(self, &stream, &shard).await {
+    async fn serve(&self, stream: Arc<Stream>, table: ShardTable) {
+        if let Err(error) = growth::import(self, &stream, &table).await {
             return tracing::debug!(
                 error.message,
                 "Kafka's groups are not copied to their quorum stream yet"
@@ -109,7 +111,7 @@ impl Coordinator {
         // A large table would hold up the other tasks of this thread for so long that the shard gets another leader.
         let context = Arc::clone(&self.context);
         let Ok(Ok(loaded)) =
-            spawn_blocking(move || LoadedGroups::load(&context, &stream, shard, next_connection)).await
+            spawn_blocking(move || LoadedGroups::load(&context, &stream, table, next_connection)).await
         else {
             return;
         };

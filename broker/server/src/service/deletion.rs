@@ -6,7 +6,7 @@ use felix_admin::FirstOffset;
 use felix_core::{AttachError, Deleted, Delivery, Isolation, SnapshotCursor};
 use felix_wire::{ErrorCode, GapReason, Nanos, Offset, ShardId, Start, StreamClass};
 
-use super::partition::{Partition, SEARCH_CREDIT, awaits_repair};
+use super::reader::{SEARCH_CREDIT, ShardReader, awaits_repair};
 use crate::{
     auth::audit,
     base::request_error::RequestError,
@@ -49,7 +49,7 @@ pub(crate) fn check(stream: &Stream) -> Result<(), &'static str> {
 
 /// Refuses an offset that lies after `end`.
 pub(crate) async fn check_within(
-    shard: &ShardHandle,
+    reader: &ShardReader,
     offset: Offset,
     end: Offset,
 ) -> Result<(), RequestError> {
@@ -58,7 +58,7 @@ pub(crate) async fn check_within(
     }
     let mut refused = RequestError::from(AttachError::StartBeyondEnd { end });
     refused.message = format!("the shard ends at offset {end}; give that offset or a lower one");
-    confirmed(shard, Err(refused)).await
+    confirmed(&reader.shard, Err(refused)).await
 }
 
 /// Serves a request of the admin API.
@@ -73,14 +73,14 @@ pub(super) async fn delete_for_admin(
     let shard = find_shard(&stream, id)?;
     let recovered = shard.recovered().await;
     recovered.map_err(|reason| RequestError::new(ErrorCode::LogFailed, reason))?;
-    let partition = Partition { stream, id, shard };
-    let shard = &partition.shard;
+    let reader = ShardReader { stream, id, shard };
+    let shard = &reader.shard;
     let below = match before {
         DeleteBefore::Offset(offset) => {
-            check_within(shard, Offset(offset), shard.tail()?).await?;
+            check_within(&reader, Offset(offset), shard.tail()?).await?;
             Offset(offset)
         }
-        DeleteBefore::Time(time) => partition.cursor(context, Start::Time(Nanos(time))).await?.1,
+        DeleteBefore::Time(time) => reader.cursor(context, Start::Time(Nanos(time))).await?.1,
         DeleteBefore::End => shard.tail()?,
     };
     let former = shard.status().offsets.start;
@@ -88,7 +88,7 @@ pub(super) async fn delete_for_admin(
         who: None,
         agent: "admin API",
     };
-    delete(context, &partition, below, deleter).await?;
+    delete(context, &reader, below, deleter).await?;
     let first = shard.status().offsets.start;
     shard.check_served()?;
     Ok(FirstOffset {
@@ -102,15 +102,15 @@ pub(super) async fn delete_for_admin(
 /// record. If there are no such records, it writes nothing.
 pub(crate) async fn delete(
     context: &BrokerContext,
-    partition: &Partition,
+    reader: &ShardReader,
     below: Offset,
     deleter: Deleter<'_>,
 ) -> Result<(), RequestError> {
-    let shard = &partition.shard;
+    let shard = &reader.shard;
     shard.check_log()?;
-    let Range { mut start, end } = partition.offsets()?;
+    let Range { mut start, end } = reader.offsets()?;
     // Other replicas may still have records that retention has removed from this one.
-    if partition.stream.class() == StreamClass::Quorum {
+    if reader.stream.class() == StreamClass::Quorum {
         start = shard.deleted().below;
     }
     let Some(deleted) = last_record(context, shard, start..below.min(end)).await? else {
@@ -122,7 +122,7 @@ pub(crate) async fn delete(
         .await?;
     shard.delete_records(deleted, context.clock.now()).await?;
     let Deleter { who, agent } = deleter;
-    audit::log_deletion(who, agent, partition.stream.name(), partition.id, deleted.below);
+    audit::log_deletion(who, agent, reader.stream.name(), reader.id, deleted.below);
     Ok(())
 }
 

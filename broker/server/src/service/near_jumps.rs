@@ -2,13 +2,12 @@
 //!
 //! A Kafka consumer commits the offset after its last record, so it would never pass them.
 
-use std::{sync::Arc, time::Duration};
+use std::time::Duration;
 
-use felix_kafka::Refusal;
-use felix_wire::{Offset, ShardId};
+use felix_wire::Offset;
 use tokio::time::timeout;
 
-use super::partition::Partition;
+use super::reader::ShardReader;
 use crate::{base::request_error::RequestError, context::BrokerContext};
 
 /// Half of what the coordinator waits for a peer. The next search goes on with the remaining shards, whose lags are higher until then.
@@ -22,27 +21,22 @@ pub(crate) async fn search(context: &BrokerContext, stream: Option<&str>) {
     streams.retain(|stream| !stream.name().is_internal());
     let searching = async {
         for stream in streams {
-            for (number, shard) in stream.shards() {
-                let partition = Partition {
-                    stream: Arc::clone(&stream),
-                    id: ShardId(number as u32),
-                    shard,
-                };
+            for reader in ShardReader::all_of(&stream) {
                 // After a failure the next search tries again.
-                search_shard(context, &partition).await.ok();
+                search_shard(context, &reader).await.ok();
             }
         }
     };
     timeout(SEARCH_TIMEOUT, Box::pin(searching)).await.ok();
 }
 
-async fn search_shard(context: &BrokerContext, partition: &Partition) -> Result<(), Refusal> {
-    let shard = &partition.shard;
+async fn search_shard(context: &BrokerContext, reader: &ShardReader) -> Result<(), RequestError> {
+    let shard = &reader.shard;
     let jumps = shard.jumps();
     if jumps.ranges().is_empty() {
         return Ok(());
     }
-    shard.check_log().map_err(RequestError::from)?;
+    shard.check_log()?;
     let is_edge = |offset: Offset| {
         jumps
             .ranges()
@@ -51,17 +45,17 @@ async fn search_shard(context: &BrokerContext, partition: &Partition) -> Result<
     };
     let is_due = |offset: Offset| is_edge(offset) && !shard.records_near_jumps().contains_key(&offset);
     shard.records_near_jumps().retain(|edge, _| is_edge(*edge));
-    let (mut parts, last) = jumps.split(partition.offsets()?);
+    let (mut parts, last) = jumps.split(reader.offsets()?);
     if !last.is_empty() {
         parts.push(last);
     }
     for part in parts {
         if is_due(part.end) {
-            let end = partition.search_end_of_records(context, part.clone(), 1).await?;
+            let end = reader.search_end_of_records(context, part.clone(), 1).await?;
             shard.records_near_jumps().insert(part.end, end);
         }
         if is_due(part.start) {
-            let first = partition.next_records(context, part.clone()).await?;
+            let first = reader.next_records(context, part.clone()).await?;
             let start = first.map_or(part.end, |records| records.start);
             shard.records_near_jumps().insert(part.start, start);
         }

@@ -7,7 +7,7 @@ use felix_core::Delivery;
 use felix_kafka::NANOS_PER_MILLI;
 use felix_wire::{Nanos, Offset, Start};
 
-use super::partition::{Partition, awaits_repair};
+use super::reader::{ShardReader, awaits_repair};
 use crate::{
     base::request_error::RequestError, context::BrokerContext, shards::unpacker::may_wait,
     subscriptions::cursor::ReadCredit,
@@ -33,51 +33,51 @@ pub(crate) const fn is_too_far_ahead(timestamp: Nanos, now: Nanos) -> bool {
 /// search that has timed out in a large log goes on from there when it is repeated.
 pub(crate) async fn find(
     context: &BrokerContext,
-    partition: &Partition,
+    reader: &ShardReader,
     wanted: Nanos,
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
-    let offsets = begin(context, partition, wanted).await?;
-    scan(context, partition, offsets, wanted).await
+    let offsets = begin(context, reader, wanted).await?;
+    scan(context, reader, offsets, wanted).await
 }
 
 /// The first record whose timestamp is the highest in whole milliseconds. `end` is the offset after the last record.
 pub(crate) async fn find_highest(
     context: &BrokerContext,
-    partition: &Partition,
+    reader: &ShardReader,
     end: Offset,
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
     let millis = |found: Option<(Offset, Nanos)>| found.map(|(_, timestamp)| timestamp.0 / NANOS_PER_MILLI);
     let nanos = |millis: u64| Nanos(millis * NANOS_PER_MILLI);
-    let last = Offset(end.0.saturating_sub(1)).max(partition.offsets()?.start);
-    let mut lowest = millis(scan(context, partition, last..end, Nanos(0)).await?).unwrap_or(0);
-    let start = begin(context, partition, nanos(lowest)).await?.start.min(last);
+    let last = Offset(end.0.saturating_sub(1)).max(reader.offsets()?.start);
+    let mut lowest = millis(scan(context, reader, last..end, Nanos(0)).await?).unwrap_or(0);
+    let start = begin(context, reader, nanos(lowest)).await?.start.min(last);
     // A bisection over the time. The first step fills the index, so later ones read little, and mostly nothing.
     let mut highest = u64::MAX / NANOS_PER_MILLI;
     while lowest < highest {
         let tried = lowest + (highest - lowest).div_ceil(2);
-        match millis(scan(context, partition, start..end, nanos(tried)).await?) {
+        match millis(scan(context, reader, start..end, nanos(tried)).await?) {
             Some(found) => lowest = found,
             None => highest = tried - 1,
         }
     }
-    scan(context, partition, start..end, nanos(lowest)).await
+    scan(context, reader, start..end, nanos(lowest)).await
 }
 
 /// The offsets that can have the timestamp `wanted` or a later one. The index is made ready for them.
 async fn begin(
     context: &BrokerContext,
-    partition: &Partition,
+    reader: &ShardReader,
     wanted: Nanos,
 ) -> Result<Range<Offset>, RequestError> {
-    let shard = &partition.shard;
-    let offsets = partition.offsets()?;
+    let shard = &reader.shard;
+    let offsets = reader.offsets()?;
     let mut start = offsets.start;
     if shard
         .disk_log()
         .is_some_and(|log| log.status().bytes > SMALL_LOG_BYTES)
     {
         let appended = Nanos(wanted.0.saturating_sub(MAX_NANOS_AHEAD));
-        start = start.max(partition.cursor(context, Start::Time(appended)).await?.1);
+        start = start.max(reader.cursor(context, Start::Time(appended)).await?.1);
     }
     shard.with_timestamps(|index| index.begin(offsets.start, start));
     Ok(start..offsets.end)
@@ -85,15 +85,15 @@ async fn begin(
 
 async fn scan(
     context: &BrokerContext,
-    partition: &Partition,
+    reader: &ShardReader,
     offsets: Range<Offset>,
     wanted: Nanos,
 ) -> Result<Option<(Offset, Nanos)>, RequestError> {
-    let shard = &partition.shard;
+    let shard = &reader.shard;
     let candidate_from = |from| shard.with_timestamps(|index| index.first_candidate(from, wanted));
     let mut next = candidate_from(offsets.start);
     while next < offsets.end {
-        let (mut cursor, mut position) = partition.cursor(context, Start::Offset(next)).await?;
+        let (mut cursor, mut position) = reader.cursor(context, Start::Offset(next)).await?;
         while position == next && next < offsets.end {
             let mut deliveries = Vec::new();
             let _source = cursor.poll(CREDIT, &mut deliveries).await?;

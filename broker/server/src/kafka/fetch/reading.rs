@@ -19,7 +19,7 @@ use crate::{
     auth::policy::Action,
     base::{pool::Permit, request_error::RequestError},
     kafka::{client::Client, topics::settings::only_codec},
-    service::partition::{Partition, records_from},
+    service::{partition::Partition, reader::records_from},
     shards::{memory_account::HeldByWrite, unpacker::may_wait},
     subscriptions::cursor::ReadCredit,
 };
@@ -140,7 +140,7 @@ impl<'a> Reading<'a> {
 
     /// Completes when a read may have a new result.
     pub(super) fn changed(&self) -> Option<Notified<'a>> {
-        Some(self.partition.ok()?.shard.readers().notified())
+        Some(self.partition.ok()?.reader.changed())
     }
 
     /// Adds the records that there are now. If the future is dropped, those that were added stay.
@@ -172,13 +172,13 @@ impl<'a> Reading<'a> {
         }
         // The right may have been revoked while the request waited.
         self.client
-            .stream(partition.stream.name().as_str(), Action::Subscribe)?;
-        let (mut cursor, mut position) = partition.cursor(context, start).await?;
+            .stream(partition.reader.stream().name().as_str(), Action::Subscribe)?;
+        let (mut cursor, mut position) = partition.reader.cursor(context, start).await?;
         let is_restarted = start == Start::Earliest && partition.had_former_offset(context, self.next);
         let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
         let mut deliveries = Vec::new();
         let mut least_credit = 1;
-        self.only_codec = only_codec(self.client, &partition.stream);
+        self.only_codec = only_codec(self.client, partition.reader.stream());
         let unpacks = self.unpacks();
         while position < offsets.end {
             let left = limit.saturating_sub(self.bytes());
@@ -230,9 +230,10 @@ impl<'a> Reading<'a> {
                     }
                     // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
                     Delivery::Gap(skipped)
-                        if skipped.reason == GapReason::NotKept && partition.shard.is_compacted() => {}
+                        if skipped.reason == GapReason::NotKept
+                            && partition.reader.stream().is_compacted() => {}
                     Delivery::Gap(skipped) => {
-                        if !partition.is_in_memory() {
+                        if !partition.reader.is_in_memory() {
                             context.metrics.log.observe_read(&Read::Gap(skipped));
                         }
                         return Err(out_of_range());
@@ -257,8 +258,8 @@ impl<'a> Reading<'a> {
     /// Returns the offsets that this consumer may read.
     fn look_up_offsets(&mut self, partition: &Partition) -> Result<Range<Offset>, RequestError> {
         let to_kafka = |range: Range<Offset>| partition.to_kafka(range.start)..partition.to_kafka(range.end);
-        let mut offsets = partition.offsets()?;
-        let stable_end = partition.stable_end(&offsets);
+        let mut offsets = partition.reader.offsets()?;
+        let stable_end = partition.reader.stable_end(&offsets);
         self.unstable = (stable_end < offsets.end).then(|| to_kafka(stable_end..offsets.end));
         if self.isolation == Isolation::Committed {
             offsets.end = stable_end;
@@ -272,7 +273,7 @@ impl<'a> Reading<'a> {
     fn lacks_last_records(&self, partition: &Partition, end: Offset) -> bool {
         let next = partition.to_felix(self.next);
         next.is_some_and(|next| next < end && !is_offset_jump(next, end))
-            && partition.shard.last_marker_end() > Offset::ZERO
+            && partition.reader.has_had_transactions()
     }
 
     /// Moves the consumer over aborted records. `gap` lies before them.
@@ -301,7 +302,7 @@ impl<'a> Reading<'a> {
         Ok(match partition.to_felix(self.next) {
             _ if self.next < 0 => return Err(out_of_range()),
             None => Some(Start::Earliest),
-            Some(next) if end <= next && next <= partition.shard.tail().map_err(RequestError::from)? => None,
+            Some(next) if end <= next && next <= partition.reader.tail().map_err(RequestError::from)? => None,
             Some(next) => Some(Start::Offset(next)),
         })
     }
@@ -387,8 +388,8 @@ impl<'a> Reading<'a> {
     /// Kafka's protocol cannot tell the consumer, so the broker's log and metrics have to.
     fn report_gap(&self, partition: &Partition, reason: GapReason, to: i64) {
         let context = &self.client.context;
-        let stream = partition.stream.name();
-        let shard = partition.id;
+        let stream = partition.reader.stream().name();
+        let shard = partition.reader.id();
         let reason = if reason == GapReason::Damaged {
             "damaged"
         } else {
@@ -421,7 +422,7 @@ impl<'a> Reading<'a> {
         let ahead = partition.to_felix(self.next).zip(partition.to_felix(end));
         let skipped = ahead
             .filter(|(next, end)| next < end && is_offset_jump(*next, *end))
-            .map_or(0, |(next, end)| partition.shard.jumps().skipped_in(next..end));
+            .map_or(0, |(next, end)| partition.reader.skipped_in(next..end));
         end.saturating_sub_unsigned(skipped).max(self.offsets.start)
     }
 
@@ -437,15 +438,9 @@ impl<'a> Reading<'a> {
             let records = self.record_count;
             let bytes = self.bytes() as u64;
             let broker = &self.client.broker;
-            let latency = self
-                .oldest
-                .map(|oldest| broker.clock.now().0.saturating_sub(oldest.0));
-            broker.metrics.observe_delivered(records, bytes, latency);
             partition
-                .stream
-                .counters()
-                .of_lane(self.client.peer.lane)
-                .observe_delivered(records, bytes);
+                .reader
+                .count_delivered(broker, self.client.peer.lane, records, bytes, self.oldest);
         }
         if self.needs_marker {
             append_marker(&mut self.records, self.next - 1, self.client.broker.clock.now());

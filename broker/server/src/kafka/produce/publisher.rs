@@ -95,13 +95,13 @@ impl Publishers {
         let Some(producer) = batch.producer() else {
             return Ok(());
         };
-        let Partition { stream, id, .. } = &publisher.partition;
+        let reader = &publisher.partition.reader;
         let expects_first_batch = match publisher.inner.next_sequence() {
             None => false,
             Some(Sequence(0)) if publisher.inner.is_new_producer() => true,
             Some(_) => return Ok(()),
         };
-        let key = PartitionKey::new(stream.name().as_str(), id.0.cast_signed());
+        let key = PartitionKey::new(reader.stream().name().as_str(), reader.id().0.cast_signed());
         let read_at = Instant::now();
         let order = self.adoptions.lock().take_order(key, producer, read_at);
         let is_earliest = match order {
@@ -120,7 +120,7 @@ impl Publishers {
                 .inner
                 .forgotten_until()
                 .is_none_or(|until| batch.is_newer_than(until, now));
-        if is_new || publisher.partition.is_in_memory() {
+        if is_new || publisher.partition.reader.is_in_memory() {
             publisher.inner.adopt(Sequence(producer.sequence.into()));
         } else {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
@@ -146,8 +146,8 @@ pub(super) struct Sent {
 impl Publisher {
     fn open(client: &Client, partition: Partition, producer: Option<Producer>) -> Result<Self, Refusal> {
         let open = OpenPublish {
-            stream: partition.stream.name().clone(),
-            shard: partition.id,
+            stream: partition.reader.stream().name().clone(),
+            shard: partition.reader.id(),
             producer: producer.map_or(client.publishers.unnamed, |producer| {
                 shard_producer(producer.id, &client.session.owner().unwrap_or_default())
             }),
@@ -156,8 +156,8 @@ impl Publisher {
             answered: Sequence(0),
             shards: 0,
         };
-        let stream = Arc::clone(&partition.stream);
-        let shard = partition.local_shard();
+        let stream = Arc::clone(partition.reader.stream());
+        let shard = partition.reader.shard();
         let (inner, permit) = ShardPublisher::open(&client.broker, stream, shard, &open, client.peer.lane)
             .map_err(|error| Refusal::new(ErrorCode::RequestTimedOut, error.message))?;
         Ok(Self {
@@ -172,7 +172,7 @@ impl Publisher {
         // A later batch may have opened the publisher, after the first one was refused. Only the first makes the producer known.
         let has_to_begin =
             producer.is_some_and(|producer| producer.sequence == 0) && self.inner.next_sequence().is_none();
-        Arc::ptr_eq(&self.partition.shard, &partition.shard)
+        self.partition.reader.is_same(&partition.reader)
             && self.named == producer.map(|producer| (producer.id, producer.epoch))
             && !has_to_begin
     }
@@ -274,6 +274,6 @@ impl Sent {
 
     pub(super) fn log_start_offset(&self) -> i64 {
         let partition = &self.publisher.partition;
-        partition.to_kafka(partition.shard.status().offsets.start)
+        partition.to_kafka(partition.reader.first_offset())
     }
 }

@@ -32,6 +32,7 @@ use crate::{
     service::{
         coordinator::{home, shard_producer},
         partition::Partition,
+        transactions::ShardTransactions,
     },
 };
 
@@ -188,9 +189,9 @@ pub(in crate::kafka) async fn describe_producers(
 
 /// A shard knows Kafka's id of a producer only while that has an open transaction.
 fn producers(client: &Client, partition: &Partition) -> Result<Vec<ActiveProducer>, Refusal> {
-    let mut open = partition.shard.open_transactions();
-    partition.shard.check_served().map_err(RequestError::from)?;
-    if !sees_others(client, partition.stream.name().as_str()) {
+    let transactions = ShardTransactions::new(partition.reader.shard());
+    let mut open = transactions.open().map_err(RequestError::from)?;
+    if !sees_others(client, partition.reader.stream().name().as_str()) {
         let owner = client.session.owner().unwrap_or_default();
         open.retain(|OpenTransaction { transaction, .. }| {
             transaction.producer == shard_producer(transaction.kafka_id.cast_unsigned(), &owner)
@@ -198,9 +199,7 @@ fn producers(client: &Client, partition: &Partition) -> Result<Vec<ActiveProduce
     }
     let describe = |open: OpenTransaction| {
         let transaction = open.transaction;
-        let next = partition
-            .shard
-            .next_sequence(transaction.producer, transaction.epoch);
+        let next = transactions.next_sequence(&transaction);
         let last = next.and_then(|next| next.0.checked_sub(1));
         ActiveProducer {
             producer: ProducerIdAndEpoch {

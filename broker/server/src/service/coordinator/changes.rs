@@ -74,22 +74,21 @@ impl Serve<Coordinator> for FindOffsets {
         let stream = coordinator.context.catalogue.streams().get(&self.stream);
         let mut found = ShardOffsets::new();
         for partition in Vec::from_iter(stream.iter().flat_map(partitions)) {
-            if partition.shard.disk_log().is_some() {
-                partition.shard.check_log()?;
-            }
-            let offsets = partition.offsets()?;
+            partition.reader.check_log()?;
+            let offsets = partition.reader.offsets()?;
             let offset = match self.to {
                 ResetTo::Earliest => offsets.start,
-                ResetTo::Latest => partition.shard.last_boundary()?,
+                ResetTo::Latest => partition.reader.last_boundary()?,
                 ResetTo::Time(time) => {
                     partition
+                        .reader
                         .cursor(&coordinator.context, Start::Time(Nanos(time)))
                         .await?
                         .1
                 }
             };
             let offset = offset.clamp(offsets.start, offsets.end);
-            found.push((partition.id.0.cast_signed(), partition.to_kafka(offset)));
+            found.push((partition.reader.id().0.cast_signed(), partition.to_kafka(offset)));
         }
         Ok(found)
     }

@@ -12,23 +12,15 @@ use felix_wire::{ErrorCode, ShardId};
 use tokio::time::sleep;
 
 use super::{
-    Coordinator,
-    home::{self, DURABLE, OWNER, QUORUM},
+    Coordinator, home,
+    home::{DURABLE, OWNER, QUORUM},
 };
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::ExportEntries,
-    service::{
-        peers::Serve,
-        streams::{self, Unowned},
-    },
-    shards::{
-        catalogue::CatalogueError,
-        lookup::{find_location, find_shard},
-        shard::ShardHandle,
-        streams::Stream,
-    },
+    service::{local_shard::LocalShard, peers::Serve, streams, streams::Unowned, table::ShardTable},
+    shards::{catalogue::CatalogueError, lookup::find_location, streams::Stream},
 };
 
 /// A response ends at about this many bytes of entries.
@@ -60,7 +52,7 @@ pub(super) async fn begin_when_possible(context: &BrokerContext) {
 pub(super) async fn import(
     coordinator: &Coordinator,
     stream: &Stream,
-    shard: &ShardHandle,
+    table: &ShardTable,
 ) -> Result<(), RequestError> {
     let context = &coordinator.context;
     if stream.name().as_str() != QUORUM || !context.catalogue.current().streams().contains_key(DURABLE) {
@@ -83,8 +75,8 @@ pub(super) async fn import(
             .map(decode)
             .collect::<Result<Vec<TableChange>, RequestError>>()?;
         // The memory budget has admitted these entries before.
-        let append = || shard.try_change_table(&changes, u64::MAX, context.clock.now());
-        shard.sync_table(append).await?;
+        let append = || table.try_change(&changes, u64::MAX);
+        table.sync(append).await?;
     }
     match streams::delete(context, DURABLE, OWNER, None, Unowned::Delete).await {
         Ok(_) | Err(CatalogueError::Change(ChangeError::NotFound)) => {}
@@ -114,7 +106,8 @@ impl Serve<Coordinator> for ExportEntries {
             .ok_or_else(|| retry("the copy is finished"))?;
         let after = decode(&self.after)?;
         let mut bytes = 0;
-        Ok(find_shard(&source, ShardId(0))?.with_table(|table| {
+        let table = ShardTable::new(&coordinator.context, LocalShard::find(&source, ShardId(0))?);
+        Ok(table.read(|table| {
             let page = table.after(&after).take_while(|(key, value)| {
                 let has_room = bytes < PAGE_BYTES;
                 bytes += key.len() + value.len();

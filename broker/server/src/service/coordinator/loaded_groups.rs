@@ -19,9 +19,9 @@ use felix_admin::Restore;
 use felix_catalogue::Catalogue;
 use felix_core::{Table, TableChange};
 use felix_kafka::{
-    ErrorCode, NANOS_PER_MILLI,
+    ErrorCode, NANOS_PER_MILLI, groups,
     groups::{
-        self, Answer, Now,
+        Answer, Now,
         stored::{Commit, Key, StreamStamp},
     },
     messages::{member::Membership, offset_commit::CommittedOffset},
@@ -34,10 +34,8 @@ use super::{CatalogueTopics, home};
 use crate::{
     base::{fatal, metrics::Limit},
     context::BrokerContext,
-    shards::{
-        shard::{ControlStateError, ShardHandle},
-        streams::Stream,
-    },
+    service::table::ShardTable,
+    shards::{shard::ControlStateError, streams::Stream},
 };
 use transactions::LoadedTransactions;
 
@@ -53,7 +51,7 @@ pub(crate) type Offset = (String, i32, CommittedOffset);
 pub(crate) struct LoadedGroups {
     context: Arc<BrokerContext>,
     stream: String,
-    shard: Arc<ShardHandle>,
+    table: ShardTable,
     /// `None` after [`Self::close`].
     groups: Mutex<Option<Groups>>,
     /// The last version of the catalogue whose [added partitions](super::added_partitions) have their commits. It is locked after `groups`.
@@ -66,28 +64,28 @@ impl LoadedGroups {
     pub(super) fn load(
         context: &Arc<BrokerContext>,
         stream: &Stream,
-        shard: Arc<ShardHandle>,
+        table: ShardTable,
         next_connection: u64,
     ) -> Result<Self, ControlStateError> {
         // The clone is decoded without the shard's lock.
-        let table = shard.with_table(Clone::clone)?;
-        let mut groups = Groups::load(table.with_prefix(&[]), now(context));
-        for (key, value) in table.with_prefix(&[]) {
+        let entries = table.read(Clone::clone)?;
+        let mut groups = Groups::load(entries.with_prefix(&[]), now(context));
+        for (key, value) in entries.with_prefix(&[]) {
             if let Some(decoded) = Key::decode(key) {
                 groups.count_entries(decoded.group, 0, Table::entry_bytes(key, value));
             }
         }
-        let mut transactions = Transactions::load(table.with_prefix(&[]), next_connection, now(context));
+        let mut transactions = Transactions::load(entries.with_prefix(&[]), next_connection, now(context));
         if let Some(time) = context.restored_at {
             transactions.fence_restored((time.0 / NANOS_PER_MILLI).cast_signed());
         }
         groups.load_pending(transactions.pending_offsets(&[]), now(context));
-        shard.count_members(0, groups.bytes() + transactions.bytes());
+        table.count_loaded(0, groups.bytes() + transactions.bytes());
         tracing::info!(groups = groups.count(), "this broker coordinates Kafka's groups");
         Ok(Self {
             context: Arc::clone(context),
             stream: stream.name().to_string(),
-            shard,
+            table,
             groups: Mutex::new(Some(groups)),
             handled_version: Mutex::new(None),
             transactions: LoadedTransactions::new(transactions),
@@ -96,13 +94,13 @@ impl LoadedGroups {
 
     /// Whether this broker still leads the stream that stores the groups.
     pub(super) fn is_current(&self) -> bool {
-        !self.shard.has_ended() && home::name(&self.context.catalogue.current()) == Some(&self.stream)
+        !self.table.has_ended() && home::name(&self.context.catalogue.current()) == Some(&self.stream)
     }
 
     /// Frees the groups. Members that wait are told to look for the coordinator.
     pub(super) fn close(&self) {
         if let Some(groups) = self.groups.lock().unwrap_or_else(fatal::poisoned).take() {
-            self.shard.count_members(groups.bytes(), 0);
+            self.table.count_loaded(groups.bytes(), 0);
             self.close_transactions();
             self.context.metrics.kafka.groups_used.store(Arc::default());
         }
@@ -117,7 +115,7 @@ impl LoadedGroups {
         let groups = groups.as_mut().ok_or(ErrorCode::NotCoordinator)?;
         let before = groups.bytes();
         let outcome = change(groups, now(&self.context));
-        self.shard.count_members(before, groups.bytes());
+        self.table.count_loaded(before, groups.bytes());
         for (waiter, answer) in groups.take_answers() {
             // Sending fails if the member's connection is closed. The member then stays until its session ends.
             waiter.send(answer).ok();
@@ -216,7 +214,7 @@ impl LoadedGroups {
     /// another coordinator may have later ones, until [`Self::confirm`] has succeeded.
     pub(crate) fn offsets(&self, prefix: &[u8]) -> Result<Vec<Offset>, ErrorCode> {
         let catalogue = self.context.catalogue.current();
-        let offsets = self.shard.with_table(|table| {
+        let offsets = self.table.read(|table| {
             let entries = table.with_prefix(prefix);
             entries
                 .filter_map(|(key, value)| live_commit(&catalogue, key, value))
@@ -251,7 +249,7 @@ impl LoadedGroups {
 
     /// Makes sure that what was read before is synced, and was the latest.
     pub(crate) async fn confirm(&self) -> Result<(), ErrorCode> {
-        within_timeout(self.shard.confirm_table(self.context.clock.now())).await?;
+        within_timeout(self.table.confirm()).await?;
         self.with_groups(|_, _| ())
     }
 
@@ -375,7 +373,7 @@ impl LoadedGroups {
             self.with_groups(&mut attempt)
                 .unwrap_or(Err(ControlStateError::NotLeader))
         };
-        within_timeout(self.shard.sync_table(locked)).await
+        within_timeout(self.table.sync(locked)).await
     }
 
     /// Counts and logs a refusal at a limit, because Kafka's responses have no place for a reason.

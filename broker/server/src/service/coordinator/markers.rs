@@ -2,12 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use felix_core::{Marker, Transaction};
 use felix_kafka::{
     ErrorCode,
     transactions::{Cause, Decision, Markers, Outcome, Partition},
 };
-use felix_wire::{ProducerEpoch, ProducerId, ShardId};
+use felix_wire::ShardId;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
@@ -18,12 +17,11 @@ use tokio::{
 
 use super::LoadedGroups;
 use crate::{
-    base::request_error::RequestError,
     cluster::shard_leader::ShardLeader,
     context::BrokerContext,
     peers::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers},
     service::peers::{PEER_TIMEOUT, Serve, request_leader},
-    shards::{lookup::find_shard, shard::ControlStateError, streams::Stream},
+    shards::streams::Stream,
 };
 
 /// So many shards fit into a request, also with the longest names.
@@ -183,57 +181,4 @@ async fn leader_of(context: &BrokerContext, partition: &Partition) -> Option<u64
     let shard = ShardId(partition.index.cast_unsigned());
     let leader = ShardLeader::find(context.cluster.as_deref(), &stream, shard, Instant::now()).await;
     leader.ok().map(|leader| leader.broker)
-}
-
-pub(super) fn parse_producer(text: &str) -> Result<ProducerId, RequestError> {
-    let parsed = text.parse::<ProducerId>();
-    parsed.map_err(|error| RequestError::new(felix_wire::ErrorCode::ProtocolViolation, error.to_string()))
-}
-
-impl Serve<BrokerContext> for WriteMarkers {
-    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
-        let transaction = Transaction {
-            producer: parse_producer(&self.producer)?,
-            kafka_id: self.kafka_id,
-            epoch: ProducerEpoch(self.epoch.into()),
-            number: self.number,
-            follows_abort: self.follows_abort,
-        };
-        let marker = match self.kind {
-            MarkerKind::Begin => Marker::Begin,
-            MarkerKind::Commit => Marker::End(felix_core::Outcome::Commit),
-            MarkerKind::Abort => Marker::End(felix_core::Outcome::Abort),
-        };
-        let writes = self
-            .shards
-            .iter()
-            .map(|shard| write_here(context, shard, transaction, marker));
-        Ok(join_all(writes).await)
-    }
-}
-
-async fn write_here(
-    context: &BrokerContext,
-    marked: &MarkedShard,
-    transaction: Transaction,
-    marker: Marker,
-) -> MarkerResult {
-    let stream = context
-        .catalogue
-        .streams()
-        .get_incarnation(&marked.stream, &marked.incarnation);
-    let Some(shard) = stream.and_then(|stream| find_shard(&stream, ShardId(marked.shard)).ok()) else {
-        return MarkerResult::Retry;
-    };
-    match timeout(
-        PEER_TIMEOUT,
-        shard.write_marker(transaction, marker, context.clock.now()),
-    )
-    .await
-    {
-        // A memory stream may have replaced the one that the client has named. No transaction is ever open in it.
-        Ok(Ok(()) | Err(ControlStateError::NotDurable)) => MarkerResult::Synced,
-        Ok(Err(ControlStateError::Full | ControlStateError::Failed)) => MarkerResult::CannotStore,
-        Ok(Err(_)) | Err(_) => MarkerResult::Retry,
-    }
 }

@@ -3,17 +3,21 @@
 
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
-use felix_core::{Marker, Outcome, Transaction};
+use felix_core::Transaction;
 use felix_kafka::transactions::Transactions;
 use futures::future::join_all;
-use tokio::time::{sleep, timeout};
+use tokio::time::sleep;
 
-use super::{Coordinator, home, markers::parse_producer};
+use super::{Coordinator, home};
 use crate::{
     base::request_error::RequestError,
     peers::requests::{CheckTransactions, TransactionStatus},
-    service::peers::{PEER_TIMEOUT, Serve},
-    shards::{shard::ShardHandle, streams::Stream},
+    service::{
+        peers::Serve,
+        reader::ShardReader,
+        transactions::{ShardTransactions, parse_producer},
+    },
+    shards::streams::Stream,
 };
 
 /// The coordinator is asked about the transactions that have stayed open for such an interval.
@@ -23,8 +27,8 @@ const PER_REQUEST: usize = 512;
 
 struct Open {
     stream: Arc<Stream>,
-    shard_number: usize,
-    shard: Arc<ShardHandle>,
+    shard_number: u32,
+    shard: ShardTransactions,
     transaction: Transaction,
 }
 
@@ -56,11 +60,12 @@ impl Coordinator {
     fn open_here(&self) -> Vec<Open> {
         let mut open = Vec::new();
         for stream in self.context.catalogue.streams().durable() {
-            for (shard_number, shard) in stream.shards() {
-                open.extend(shard.open_transactions().into_iter().map(|found| Open {
+            for reader in ShardReader::all_of(&stream) {
+                let shard = ShardTransactions::new(reader.shard());
+                open.extend(shard.open().unwrap_or_default().into_iter().map(|found| Open {
                     stream: Arc::clone(&stream),
-                    shard_number,
-                    shard: Arc::clone(&shard),
+                    shard_number: reader.id().0,
+                    shard: shard.clone(),
                     transaction: found.transaction,
                 }));
             }
@@ -85,17 +90,10 @@ impl Coordinator {
         let Open {
             shard, transaction, ..
         } = open;
-        let current = shard.open_transaction(transaction.producer);
-        let is_open = current.is_some_and(|current| current.transaction.number == transaction.number);
-        if status == TransactionStatus::Unfinished || !is_open {
+        if status == TransactionStatus::Unfinished {
             return;
         }
-        let abort = shard.write_marker(
-            *transaction,
-            Marker::End(Outcome::Abort),
-            self.context.clock.now(),
-        );
-        let is_aborted = matches!(timeout(PEER_TIMEOUT, abort).await, Ok(Ok(())));
+        let is_aborted = shard.abort(*transaction, self.context.clock.now()).await;
         if is_aborted && status == TransactionStatus::Lost {
             self.context.metrics.kafka.count_transaction("lost");
             tracing::warn!(

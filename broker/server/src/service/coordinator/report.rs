@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
 use felix_kafka::{ErrorCode, groups::stored::Key, transactions::State};
-use felix_wire::{Offset, ShardId};
+use felix_wire::Offset;
 
 use super::{Coordinator, LoadedGroups, home};
 use crate::{
@@ -16,17 +16,13 @@ use crate::{
         protocol::SHORT_TIMEOUT,
         requests::{Bounds, ListBounds, ListKafkaGroups},
     },
-    service::{near_jumps, partition::Partition, peers::Serve},
+    service::{near_jumps, partition::Partition, peers::Serve, reader::ShardReader},
     shards::streams::Stream,
 };
 
 /// The shards that this broker leads, as partitions.
 pub(super) fn partitions(stream: &Arc<Stream>) -> impl Iterator<Item = Partition> {
-    stream.shards().into_iter().map(|(number, shard)| Partition {
-        stream: Arc::clone(stream),
-        id: ShardId(number as u32),
-        shard,
-    })
+    ShardReader::all_of(stream).map(|reader| Partition { reader })
 }
 
 /// The bounds of this broker's shards of one stream, or of all.
@@ -34,15 +30,13 @@ pub(super) fn bounds(context: &BrokerContext, stream: Option<&str>) -> Vec<Bound
     let live = context.catalogue.streams();
     let streams = stream.map_or_else(|| live.all(), |name| Vec::from_iter(live.get(name)));
     let of = |partition: Partition| {
-        if !partition.is_in_memory() {
-            partition.shard.check_log().ok()?;
-        }
-        let offsets = partition.offsets().ok()?;
-        let (earlier, last) = partition.shard.jumps_for_lags().split(offsets);
+        partition.reader.check_log().ok()?;
+        let offsets = partition.reader.offsets().ok()?;
+        let (earlier, last) = partition.reader.split_at_jumps(offsets);
         let to_kafka = |range: Range<Offset>| partition.to_kafka(range.start)..partition.to_kafka(range.end);
         Some(Bounds {
-            stream: partition.stream.name().to_string(),
-            shard: partition.id.0 as usize,
+            stream: partition.reader.stream().name().to_string(),
+            shard: partition.reader.id().0 as usize,
             offsets: to_kafka(last),
             earlier: earlier.into_iter().map(to_kafka).collect(),
         })
@@ -157,25 +151,4 @@ fn describe(shard: usize, committed: i64, bounds: Option<&Bounds>) -> Option<Gro
         lag: bounds.map_or(0, lag),
         ..GroupShard::default()
     })
-}
-
-/// Converts an error for the admin API, whose client tries again unless the group is missing or has members.
-impl From<ErrorCode> for RequestError {
-    #[expect(
-        clippy::wildcard_enum_match_arm,
-        reason = "all other errors of a coordinator may pass"
-    )]
-    fn from(error: ErrorCode) -> Self {
-        let code = match error {
-            ErrorCode::GroupIdNotFound | ErrorCode::InvalidGroupId => felix_wire::ErrorCode::UnknownGroup,
-            ErrorCode::UnknownMemberId | ErrorCode::GroupSubscribedToTopic => {
-                felix_wire::ErrorCode::TooManyMembers
-            }
-            _ => felix_wire::ErrorCode::NotLeader,
-        };
-        Self::new(
-            code,
-            format!("the coordinator of Kafka's groups answers {}", error.name()),
-        )
-    }
 }

@@ -5,21 +5,21 @@ use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 use felix_kafka::{
     ErrorCode,
     messages::member::Membership,
+    transactions,
     transactions::{
-        self, Begin, Caller, Init, Outcome, Partition, ProducerIdAndEpoch, ProducerIds, Refused,
-        TransactionalId,
+        Begin, Caller, Init, Outcome, Partition, ProducerIdAndEpoch, ProducerIds, Refused, TransactionalId,
     },
 };
 use felix_wire::{ProducerEpoch, ProducerId};
 use ring::digest;
 use tokio::time::timeout;
 
-use super::{Coordinator, home, loaded_groups::Offset, markers::parse_producer};
+use super::{Coordinator, home, loaded_groups::Offset};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,
     peers::requests::{FenceProducer, MarkerKind},
-    service::peers::Serve,
+    service::{peers::Serve, transactions::parse_producer},
 };
 
 /// Timeout for the markers that open a transaction. The client then repeats its request.

@@ -25,7 +25,7 @@ impl LoadedGroups {
     /// The bytes of memory by which all groups may grow.
     pub(super) fn free_bytes(&self, groups: &Groups) -> u64 {
         let below_limit = MAX_MEMORY_BYTES.saturating_sub(self.used_bytes(groups));
-        below_limit.min(self.shard.control_state_room())
+        below_limit.min(self.table.room())
     }
 
     /// Maximum size of the table in a summary.
@@ -39,7 +39,7 @@ impl LoadedGroups {
 
     /// Lifts the limit of older releases when the table comes near it.
     pub(super) async fn allow_large_table(&self) {
-        let stored = self.shard.with_table(Table::stored_bytes);
+        let stored = self.table.read(Table::stored_bytes);
         if stored.is_ok_and(|bytes| bytes > FINALIZING_BYTES)
             && let Err(error) = self
                 .context
@@ -55,7 +55,7 @@ impl LoadedGroups {
 
     /// Sets the gauges, warns of a table or a team's share that is nearly full, and fits the stream's retention to the table.
     pub(in crate::service::coordinator) async fn watch_capacity(&self) -> Result<(), ErrorCode> {
-        let stored = self.shard.with_table(Table::stored_bytes).map_err(error_code)?;
+        let stored = self.table.read(Table::stored_bytes).map_err(error_code)?;
         self.with_groups(|groups, _| self.report_usage(groups, stored))?;
         home::fit_retention(&self.context, stored).await;
         Ok(())
@@ -91,6 +91,6 @@ impl LoadedGroups {
 
     fn used_bytes(&self, groups: &Groups) -> u64 {
         // A table that cannot be read takes no change either.
-        groups.bytes() + self.shard.with_table(Table::memory_bytes).unwrap_or(0)
+        groups.bytes() + self.table.read(Table::memory_bytes).unwrap_or(0)
     }
 }

@@ -66,7 +66,7 @@ impl LoadedGroups {
         // With the time of its last use, an idle group expires as before.
         let time_ms = group.used_at_ms();
         let prefix = Key::of_group(group_id);
-        let topics = self.shard.with_table(|table| {
+        let topics = self.table.read(|table| {
             added_partitions::without_commit(catalogue, handled_version, group, table.with_prefix(&prefix))
         })?;
         for (topic, partitions) in topics {
@@ -102,13 +102,11 @@ impl LoadedGroups {
             return Ok(true);
         }
         let (before, stored) = self
-            .shard
-            .with_table(|table| (table.memory_bytes(), table.stored_bytes()))?;
+            .table
+            .read(|table| (table.memory_bytes(), table.stored_bytes()))?;
         let room = room.min(self.max_stored_bytes().saturating_sub(stored));
-        let is_appended = self
-            .shard
-            .try_change_table(changes, room, self.context.clock.now())?;
-        groups.count_entries(group_id, before, self.shard.with_table(Table::memory_bytes)?);
+        let is_appended = self.table.try_change(changes, room)?;
+        groups.count_entries(group_id, before, self.table.read(Table::memory_bytes)?);
         Ok(is_appended)
     }
 
@@ -118,7 +116,7 @@ impl LoadedGroups {
         prefix: &[u8],
         choose: impl Fn(&[u8], &[u8]) -> bool,
     ) -> Result<Vec<TableChange>, ControlStateError> {
-        self.shard.with_table(|table| {
+        self.table.read(|table| {
             let chosen = table
                 .with_prefix(prefix)
                 .filter(|(key, value)| choose(key, value));

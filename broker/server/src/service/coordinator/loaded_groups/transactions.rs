@@ -207,7 +207,7 @@ impl LoadedGroups {
         let before = transactions.bytes();
         let outcome = change(&mut transactions);
         if transactions.bytes() != before {
-            self.shard.count_members(before, transactions.bytes());
+            self.table.count_loaded(before, transactions.bytes());
         }
         if transactions.has_decisions() {
             self.transactions.decided.notify_one();
@@ -228,10 +228,7 @@ impl LoadedGroups {
         self.change_transactions(|transactions| {
             while let Some(changes) = transactions.next_unstored() {
                 let sizes = self.entry_sizes(changes)?;
-                if !self
-                    .shard
-                    .try_change_table(changes, u64::MAX, self.context.clock.now())?
-                {
+                if !self.table.try_change(changes, u64::MAX)? {
                     return Ok(false);
                 }
                 for ((key, _), (before, after)) in changes.iter().zip(sizes) {
@@ -268,7 +265,7 @@ impl LoadedGroups {
 
     /// The memory of each entry before and after its change.
     fn entry_sizes(&self, changes: &[TableChange]) -> Result<Vec<(u64, u64)>, ControlStateError> {
-        self.shard.with_table(|table| {
+        self.table.read(|table| {
             let sizes = |(key, value): &TableChange| {
                 let before = table.get(key).map_or(0, |former| Table::entry_bytes(key, former));
                 (before, Table::entry_bytes(key, value))

@@ -12,9 +12,7 @@ use super::{LoadedGroups, error_code, live_commit};
 impl LoadedGroups {
     pub(crate) fn last_user(&self, group_id: &str, identity: &str) -> Result<LastUser, ErrorCode> {
         let key = Key::of_user(group_id);
-        let found = self
-            .shard
-            .with_table(|table| LastUser::of(table.get(&key), identity));
+        let found = self.table.read(|table| LastUser::of(table.get(&key), identity));
         found.map_err(error_code)
     }
 
@@ -31,7 +29,7 @@ impl LoadedGroups {
     pub(crate) fn committed_topics(&self, group_id: &str) -> Result<BTreeSet<String>, ErrorCode> {
         let catalogue = self.context.catalogue.current();
         let prefix = Key::of_group(group_id);
-        let commits = self.shard.with_table(|table| {
+        let commits = self.table.read(|table| {
             let live = table
                 .with_prefix(&prefix)
                 .filter_map(|(key, value)| live_commit(&catalogue, key, value));
