@@ -21,9 +21,10 @@ use crate::{
     },
     base::settings::{Millis, Settings},
     net::lanes,
-    service::streams::{self, NewStream, PutMode, Unowned},
+    service::streams::{NewStream, PutMode, StreamManager, Unowned},
     shards::catalogue::CatalogueError,
 };
+
 pub use spec::{FullStreamSpec, StreamSpec};
 
 /// The owner of the streams that are created through [`EmbeddedBroker`].
@@ -188,7 +189,7 @@ impl EmbeddedBroker {
                 discards_records: false,
             },
         };
-        let put = streams::put(&self.server.broker().context, new);
+        let put = StreamManager::new(&self.server.broker().context).put(new);
         put.await.map_err(|failed| failed.error)?;
         Ok(())
     }
@@ -198,7 +199,9 @@ impl EmbeddedBroker {
     /// # Errors
     /// [`EmbeddedError::Catalogue`].
     pub async fn delete_stream(&self, name: &str) -> Result<(), EmbeddedError> {
-        streams::delete(&self.server.broker().context, name, OWNER, None, Unowned::Delete).await?;
+        StreamManager::new(&self.server.broker().context)
+            .delete(name, OWNER, None, Unowned::Delete)
+            .await?;
         Ok(())
     }
 

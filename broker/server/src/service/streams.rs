@@ -3,7 +3,7 @@
 
 mod growth;
 mod id_memory;
-pub(crate) mod max_bytes;
+mod max_bytes;
 
 use std::{
     hash::{DefaultHasher, Hasher},
@@ -11,8 +11,8 @@ use std::{
 };
 
 use felix_catalogue::{
-    BeginRestore, Catalogue, ChangeError, PutOutcome, PutStream, StreamClass, StreamEntry, StreamSpec,
-    TopicExtras,
+    BeginRestore, Catalogue, ChangeError, PutOutcome, PutStream, SpecError, StreamClass, StreamEntry,
+    StreamSpec, TopicExtras,
 };
 
 use crate::{
@@ -107,87 +107,193 @@ impl<'a> NewStream<'a> {
     }
 }
 
-/// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
-pub(crate) async fn put(
-    context: &BrokerContext,
-    new: NewStream<'_>,
-) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
-    id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
-    let mode = new.mode;
-    let incarnation = new_incarnation();
-    let seen = if mode.may_change() {
-        growth::newest_catalogue(context).await?
-    } else {
-        context.catalogue.current()
-    };
-    if mode.may_change() {
-        max_bytes::check(context, &seen, new.name, &new.spec)
-            .await
-            .map_err(ChangeError::Invalid)?;
-    }
-    let requested = new.to_put(context, &incarnation);
-    let grows = growth::is_requested(&seen, &requested, mode);
-    if grows {
-        growth::check(context, &seen, &requested, mode).await?;
-    }
-    let adds_shards = grows || !seen.streams().contains_key(new.name);
-    let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
-    let seen_version = seen.version();
-    let change = |expected_version: Option<u64>| {
-        let put = PutStream {
-            expected_version,
-            ..new.to_put(context, &incarnation)
-        };
-        context.catalogue.change(move |next| {
-            // Another request has created the stream meanwhile, so this growth was not checked.
-            if !grows && growth::is_requested(next, &put, mode) {
-                return Err(ChangeError::VersionConflict {
-                    expected: seen_version,
-                    actual: next.version(),
-                });
-            }
-            apply(next, put.clone(), mode, away)
-        })
-    };
-    let expected_version = mode.expected_version();
-    match context
-        .upgrade_gate
-        .change_with_upgrade(expected_version, change)
-        .await
-    {
-        Ok(changed) => Ok(changed?),
-        // The catalogue says which field has to wait for the upgrade.
-        Err(refusal) => change(expected_version).await.map_err(|error| PutError {
-            error,
-            upgrade: Some(refusal),
-        }),
-    }
+/// Creates, changes and deletes streams, for the whole cluster.
+#[derive(Clone, Copy)]
+pub(crate) struct StreamManager<'a> {
+    context: &'a BrokerContext,
 }
 
-/// Raises a stream's number of shards, and keeps its other fields. With `validate_only`, it only makes the checks.
-pub(crate) async fn grow(
-    context: &BrokerContext,
-    name: &str,
-    owner: &str,
-    shards: u16,
-    validate_only: bool,
-) -> Result<(), PutError> {
-    let catalogue = growth::newest_catalogue(context).await?;
-    let entry = catalogue.streams().get(name).ok_or(ChangeError::NotFound)?;
-    let new = NewStream {
-        name,
-        owner,
-        spec: StreamSpec {
-            shards,
-            ..entry.requested_spec()
-        },
-        mode: PutMode::Grow,
-    };
-    if validate_only {
-        let put = new.to_put(context, &entry.incarnation);
-        return growth::check(context, &catalogue, &put, new.mode).await;
+impl<'a> StreamManager<'a> {
+    /// It has no state, so each request makes its own.
+    pub(crate) const fn new(context: &'a BrokerContext) -> Self {
+        Self { context }
     }
-    put(context, new).await.map(drop)
+
+    /// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
+    pub(crate) async fn put(self, new: NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
+        let context = self.context;
+        id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
+        let mode = new.mode;
+        let incarnation = new_incarnation();
+        let seen = if mode.may_change() {
+            growth::newest_catalogue(context).await?
+        } else {
+            context.catalogue.current()
+        };
+        if mode.may_change() {
+            max_bytes::check(context, &seen, new.name, &new.spec)
+                .await
+                .map_err(ChangeError::Invalid)?;
+        }
+        let requested = new.to_put(context, &incarnation);
+        let grows = growth::is_requested(&seen, &requested, mode);
+        if grows {
+            growth::check(context, &seen, &requested, mode).await?;
+        }
+        let adds_shards = grows || !seen.streams().contains_key(new.name);
+        let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
+        let seen_version = seen.version();
+        let change = |expected_version: Option<u64>| {
+            let put = PutStream {
+                expected_version,
+                ..new.to_put(context, &incarnation)
+            };
+            context.catalogue.change(move |next| {
+                // Another request has created the stream meanwhile, so this growth was not checked.
+                if !grows && growth::is_requested(next, &put, mode) {
+                    return Err(ChangeError::VersionConflict {
+                        expected: seen_version,
+                        actual: next.version(),
+                    });
+                }
+                apply(next, put.clone(), mode, away)
+            })
+        };
+        let expected_version = mode.expected_version();
+        match context
+            .upgrade_gate
+            .change_with_upgrade(expected_version, change)
+            .await
+        {
+            Ok(changed) => Ok(changed?),
+            // The catalogue says which field has to wait for the upgrade.
+            Err(refusal) => change(expected_version).await.map_err(|error| PutError {
+                error,
+                upgrade: Some(refusal),
+            }),
+        }
+    }
+
+    /// Raises a stream's number of shards, and keeps its other fields. With `validate_only`, it only makes the checks.
+    pub(crate) async fn grow(
+        self,
+        name: &str,
+        owner: &str,
+        shards: u16,
+        validate_only: bool,
+    ) -> Result<(), PutError> {
+        let context = self.context;
+        let catalogue = growth::newest_catalogue(context).await?;
+        let entry = catalogue.streams().get(name).ok_or(ChangeError::NotFound)?;
+        let new = NewStream {
+            name,
+            owner,
+            spec: StreamSpec {
+                shards,
+                ..entry.requested_spec()
+            },
+            mode: PutMode::Grow,
+        };
+        if validate_only {
+            let put = new.to_put(context, &entry.incarnation);
+            return growth::check(context, &catalogue, &put, new.mode).await;
+        }
+        self.put(new).await.map(drop)
+    }
+
+    /// Checks that a topic could get this spec within its team's budget, and changes nothing.
+    pub(crate) fn check_budget(
+        self,
+        name: &str,
+        spec: &StreamSpec,
+        extras: &TopicExtras,
+    ) -> Result<(), CatalogueError> {
+        if spec.team.is_none() {
+            return Ok(());
+        }
+        let put = PutStream {
+            name,
+            owner: felix_admin::KAFKA_OWNER,
+            expected_version: None,
+            spec: spec.clone(),
+            incarnation: "",
+            now_ms: 0,
+        };
+        Catalogue::clone(&self.context.catalogue.current()).put_topic(put, extras, &[])?;
+        Ok(())
+    }
+
+    /// Changes the stream of a topic to what `decide` makes of its newest entry, so that concurrent changes keep each other. With `None`,
+    /// the stream stays as it is. The inner error is that of `decide`.
+    pub(crate) async fn change_topic<E>(
+        self,
+        name: &str,
+        owner: &str,
+        decide: impl Fn(&StreamEntry) -> Result<Option<(StreamSpec, TopicExtras)>, E>,
+    ) -> Result<Result<PutOutcome, E>, CatalogueError> {
+        let changed = self.context.catalogue.change(|next| {
+            let entry = next.streams().get(name).ok_or(ChangeError::NotFound)?;
+            let (spec, extras) = match decide(entry) {
+                Ok(Some(change)) => change,
+                Ok(None) => return Ok(Ok(PutOutcome::Same)),
+                Err(refusal) => return Ok(Err(refusal)),
+            };
+            let incarnation = entry.incarnation.clone();
+            let put = PutStream {
+                name,
+                owner,
+                expected_version: None,
+                spec,
+                incarnation: &incarnation,
+                now_ms: entry.created_at_ms,
+            };
+            next.put_topic(put, &extras, &[]).map(Ok)
+        });
+        Ok(changed.await?.0)
+    }
+
+    /// Removes a stream, and ends its publishers and subscriptions.
+    pub(crate) async fn delete(
+        self,
+        name: &str,
+        owner: &str,
+        expected_version: Option<u64>,
+        unowned: Unowned,
+    ) -> Result<Arc<Catalogue>, CatalogueError> {
+        let deleted = self.context.catalogue.change(|next| {
+            let has_no_owner = next
+                .streams()
+                .get(name)
+                .is_some_and(|entry| entry.owner.is_none());
+            if has_no_owner && unowned == Unowned::Keep {
+                let owner = "nobody".to_owned();
+                return Err(ChangeError::OwnedByAnother { owner });
+            }
+            next.delete_stream(name, owner, expected_version)
+        });
+        Ok(deleted.await?.1)
+    }
+
+    /// Removes the owner of a stream, and keeps the stream.
+    pub(crate) async fn release(
+        self,
+        name: &str,
+        owner: &str,
+        expected_version: Option<u64>,
+    ) -> Result<Arc<Catalogue>, CatalogueError> {
+        let release = |next: &mut Catalogue| next.release_owner(name, owner, expected_version);
+        Ok(self.context.catalogue.change(release).await?.1)
+    }
+
+    /// Refuses to lower the `maxBytes` of a team's stream below what a shard holds.
+    pub(crate) async fn check_max_bytes(
+        self,
+        catalogue: &Catalogue,
+        name: &str,
+        spec: &StreamSpec,
+    ) -> Result<(), SpecError> {
+        max_bytes::check(self.context, catalogue, name, spec).await
+    }
 }
 
 /// Makes the change in `next`. The brokers that are `away` get no new shards.
@@ -259,95 +365,11 @@ fn apply<'a>(
     }
 }
 
-/// Checks that a topic could get this spec within its team's budget, and changes nothing.
-pub(crate) fn check_budget(
-    context: &BrokerContext,
-    name: &str,
-    spec: &StreamSpec,
-    extras: &TopicExtras,
-) -> Result<(), CatalogueError> {
-    if spec.team.is_none() {
-        return Ok(());
-    }
-    let put = PutStream {
-        name,
-        owner: felix_admin::KAFKA_OWNER,
-        expected_version: None,
-        spec: spec.clone(),
-        incarnation: "",
-        now_ms: 0,
-    };
-    Catalogue::clone(&context.catalogue.current()).put_topic(put, extras, &[])?;
-    Ok(())
-}
-
-/// Changes the stream of a topic to what `decide` makes of its newest entry, so that concurrent changes keep each other. With `None`,
-/// the stream stays as it is. The inner error is that of `decide`.
-pub(crate) async fn change_topic<E>(
-    context: &BrokerContext,
-    name: &str,
-    owner: &str,
-    decide: impl Fn(&StreamEntry) -> Result<Option<(StreamSpec, TopicExtras)>, E>,
-) -> Result<Result<PutOutcome, E>, CatalogueError> {
-    let changed = context.catalogue.change(|next| {
-        let entry = next.streams().get(name).ok_or(ChangeError::NotFound)?;
-        let (spec, extras) = match decide(entry) {
-            Ok(Some(change)) => change,
-            Ok(None) => return Ok(Ok(PutOutcome::Same)),
-            Err(refusal) => return Ok(Err(refusal)),
-        };
-        let incarnation = entry.incarnation.clone();
-        let put = PutStream {
-            name,
-            owner,
-            expected_version: None,
-            spec,
-            incarnation: &incarnation,
-            now_ms: entry.created_at_ms,
-        };
-        next.put_topic(put, &extras, &[]).map(Ok)
-    });
-    Ok(changed.await?.0)
-}
-
-/// What [`delete`] does with a stream that has no owner. Such a stream was kept on purpose when its FelixStream was deleted.
+/// What [`StreamManager::delete`] does with a stream that has no owner. Such a stream was kept on purpose when its FelixStream was deleted.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Unowned {
     Delete,
     Keep,
-}
-
-/// Removes a stream, and ends its publishers and subscriptions.
-pub(crate) async fn delete(
-    context: &BrokerContext,
-    name: &str,
-    owner: &str,
-    expected_version: Option<u64>,
-    unowned: Unowned,
-) -> Result<Arc<Catalogue>, CatalogueError> {
-    let deleted = context.catalogue.change(|next| {
-        let has_no_owner = next
-            .streams()
-            .get(name)
-            .is_some_and(|entry| entry.owner.is_none());
-        if has_no_owner && unowned == Unowned::Keep {
-            let owner = "nobody".to_owned();
-            return Err(ChangeError::OwnedByAnother { owner });
-        }
-        next.delete_stream(name, owner, expected_version)
-    });
-    Ok(deleted.await?.1)
-}
-
-/// Removes the owner of a stream, and keeps the stream.
-pub(crate) async fn release(
-    context: &BrokerContext,
-    name: &str,
-    owner: &str,
-    expected_version: Option<u64>,
-) -> Result<Arc<Catalogue>, CatalogueError> {
-    let release = |next: &mut Catalogue| next.release_owner(name, owner, expected_version);
-    Ok(context.catalogue.change(release).await?.1)
 }
 
 /// A text that changes when the stream is created, deleted, or gets another owner or spec. It is not stored, so another release may

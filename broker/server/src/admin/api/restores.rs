@@ -19,13 +19,14 @@ use tokio::time::timeout;
 
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
-    cluster::{self, upgrade_gate::Feature},
+    cluster,
+    cluster::upgrade_gate::Feature,
     peers::requests::RestoreOffsets,
     service::{
-        streams::{self, NewStream, PutMode},
+        streams::{NewStream, PutMode, StreamManager},
         topics,
     },
-    shards::upload::{self, UploadError},
+    shards::{upload, upload::UploadError},
 };
 
 /// Maximum number of uploads through one broker. Each may hold a batch of the largest size.
@@ -127,7 +128,7 @@ pub(super) async fn begin(
             growths: &growths,
         },
     };
-    streams::put(&api.broker, new).await?;
+    StreamManager::new(&api.broker).put(new).await?;
     // The restore also works if the upgrade cannot be finalized. It then counts as a loss, as in release 0.4.0.
     api.broker
         .upgrade_gate

@@ -16,7 +16,7 @@ use crate::{
     peers::requests::UnhealthyLogs,
     service::{
         log_health,
-        streams::{self, NewStream, PutMode, Unowned, revision},
+        streams::{NewStream, PutMode, StreamManager, Unowned, revision},
         topics,
     },
 };
@@ -99,7 +99,7 @@ pub(super) async fn put(
             discards_records: query.discard_records,
         },
     };
-    let (outcome, catalogue) = streams::put(&api.broker, new).await?;
+    let (outcome, catalogue) = StreamManager::new(&api.broker).put(new).await?;
     let status = match outcome {
         PutOutcome::Created => StatusCode::CREATED,
         PutOutcome::Changed | PutOutcome::Same => StatusCode::OK,
@@ -124,14 +124,9 @@ pub(super) async fn delete(
     query: Result<Query<DeleteQuery>, QueryRejection>,
 ) -> Result<Json<CatalogueVersion>, ApiError> {
     let Query(query) = query?;
-    let catalogue = streams::delete(
-        &api.broker,
-        &name,
-        &query.owner,
-        query.catalogue_version,
-        Unowned::Delete,
-    )
-    .await?;
+    let catalogue = StreamManager::new(&api.broker)
+        .delete(&name, &query.owner, query.catalogue_version, Unowned::Delete)
+        .await?;
     Ok(Json(CatalogueVersion {
         catalogue_version: catalogue.version(),
     }))
@@ -143,7 +138,9 @@ pub(super) async fn release_owner(
     query: Result<Query<DeleteQuery>, QueryRejection>,
 ) -> Result<Json<OneStream>, ApiError> {
     let Query(query) = query?;
-    let catalogue = streams::release(&api.broker, &name, &query.owner, query.catalogue_version).await?;
+    let catalogue = StreamManager::new(&api.broker)
+        .release(&name, &query.owner, query.catalogue_version)
+        .await?;
     response(&api.broker, &catalogue, &name)
         .await
         .map(Json)

@@ -20,7 +20,7 @@ use super::{
 };
 use crate::{
     kafka::client::{Client, stream_name},
-    service::{streams, topics::storable},
+    service::{streams::StreamManager, topics::storable},
 };
 
 pub(in crate::kafka) async fn alter_configs(
@@ -82,11 +82,14 @@ async fn alter(
     };
     let invalid = |error| refusal(ChangeError::Invalid(error).into());
     spec.check().map_err(invalid)?;
-    streams::max_bytes::check(broker, &catalogue, name.as_str(), &spec)
+    StreamManager::new(broker)
+        .check_max_bytes(&catalogue, name.as_str(), &spec)
         .await
         .map_err(invalid)?;
     if validate_only {
-        streams::check_budget(&client.broker, name.as_str(), &spec, &extras).map_err(refusal)?;
+        StreamManager::new(&client.broker)
+            .check_budget(name.as_str(), &spec, &extras)
+            .map_err(refusal)?;
         return check_extras(client, &extras);
     }
     allow_extras(client, &extras).await?;
@@ -98,7 +101,9 @@ async fn alter(
         let extras = storable(broker, name.as_str(), &spec, extras);
         Ok(Some((spec, extras)))
     };
-    let changed = streams::change_topic(broker, name.as_str(), KAFKA_OWNER, decide).await;
+    let changed = StreamManager::new(broker)
+        .change_topic(name.as_str(), KAFKA_OWNER, decide)
+        .await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
         client.session.log_managed(&name, "changed");
     }

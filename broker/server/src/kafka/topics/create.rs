@@ -27,7 +27,7 @@ use crate::{
         topic_ids,
     },
     service::{
-        streams::{self, NewStream, PutMode},
+        streams::{NewStream, PutMode, StreamManager},
         topics::storable,
     },
 };
@@ -169,7 +169,9 @@ async fn create(
         gate.check(requirement).map_err(upgrade_refusal)?;
     }
     if validate_only {
-        streams::check_budget(&client.broker, name.as_str(), &spec, &extras).map_err(refusal)?;
+        StreamManager::new(&client.broker)
+            .check_budget(name.as_str(), &spec, &extras)
+            .map_err(refusal)?;
         return check_extras(client, &extras).map(|()| created);
     }
     allow_extras(client, &extras).await?;
@@ -188,7 +190,10 @@ async fn create(
         spec,
         mode: PutMode::CreateTopic(&extras),
     };
-    let (outcome, catalogue) = streams::put(&client.broker, new).await.map_err(put_refusal)?;
+    let (outcome, catalogue) = StreamManager::new(&client.broker)
+        .put(new)
+        .await
+        .map_err(put_refusal)?;
     if outcome != PutOutcome::Created {
         return Err(already_exists(name));
     }

@@ -13,7 +13,7 @@ use crate::{
         client::{Client, stream_name},
         topic_ids,
     },
-    service::streams::{self, Unowned},
+    service::streams::{StreamManager, Unowned},
     shards::catalogue::CatalogueError,
 };
 
@@ -83,8 +83,7 @@ async fn delete(client: &Client, topic: &str, id: TopicId) -> Result<(), Refusal
         }
         expected_version = Some(catalogue.version());
     }
-    let deleted = streams::delete(
-        &client.broker,
+    let deleted = StreamManager::new(&client.broker).delete(
         name.as_str(),
         KAFKA_OWNER,
         expected_version,

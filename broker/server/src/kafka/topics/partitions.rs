@@ -15,7 +15,7 @@ use super::{manual_assignment, may_manage, owned_by_another, put_refusal, refusa
 use crate::{
     auth::policy::Action,
     kafka::client::{Client, stream_name},
-    service::streams,
+    service::streams::StreamManager,
     shards::catalogue::CatalogueError,
 };
 
@@ -76,7 +76,9 @@ async fn grow(
     timeout_at(deadline, catalogues.wait_for(|catalogue| !is_growing(catalogue)))
         .await
         .ok();
-    let grown = streams::grow(&client.broker, name.as_str(), KAFKA_OWNER, shards, validate_only).await;
+    let grown = StreamManager::new(&client.broker)
+        .grow(name.as_str(), KAFKA_OWNER, shards, validate_only)
+        .await;
     grown.map_err(|failed| {
         // Another request has been faster.
         if let CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Fewer { .. })) = failed.error {

@@ -23,7 +23,7 @@ use super::{may_manage, owned_by_another, refusal, report, upgrade_refusal};
 use crate::{
     cluster::upgrade_gate::Feature,
     kafka::client::{Client, stream_name},
-    service::streams,
+    service::streams::StreamManager,
 };
 
 /// A partition's number and its new replicas.
@@ -80,7 +80,9 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
         .finalize_upgrade(Feature::DeclaredTopics)
         .await
         .map_err(upgrade_refusal)?;
-    let changed = streams::change_topic(broker, topic, KAFKA_OWNER, decide).await;
+    let changed = StreamManager::new(broker)
+        .change_topic(topic, KAFKA_OWNER, decide)
+        .await;
     if changed.map_err(refusal)?? == PutOutcome::Changed {
         client.session.log_managed(&name, "changed");
     }

@@ -19,7 +19,12 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::ExportEntries,
-    service::{local_shard::LocalShard, peers::Serve, streams, streams::Unowned, table::ShardTable},
+    service::{
+        local_shard::LocalShard,
+        peers::Serve,
+        streams::{StreamManager, Unowned},
+        table::ShardTable,
+    },
     shards::{catalogue::CatalogueError, lookup::find_location, streams::Stream},
 };
 
@@ -78,7 +83,10 @@ pub(super) async fn import(
         let append = || table.try_change(&changes, u64::MAX);
         table.sync(append).await?;
     }
-    match streams::delete(context, DURABLE, OWNER, None, Unowned::Delete).await {
+    match StreamManager::new(context)
+        .delete(DURABLE, OWNER, None, Unowned::Delete)
+        .await
+    {
         Ok(_) | Err(CatalogueError::Change(ChangeError::NotFound)) => {}
         Err(error) => return Err(retry(error)),
     }

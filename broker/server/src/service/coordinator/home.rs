@@ -15,7 +15,7 @@ use crate::{
         upgrade_gate::Feature,
     },
     context::BrokerContext,
-    service::streams::{self, NewStream, PutMode},
+    service::streams::{NewStream, PutMode, StreamManager},
     shards::{catalogue::CatalogueService, streams::Stream},
 };
 
@@ -72,10 +72,14 @@ pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> 
         },
         mode: PutMode::CreateOrDurable(DURABLE),
     };
-    streams::put(context, new).await.map(drop).map_err(|failed| {
-        let message = format!("the stream of Kafka's groups cannot be created: {}", failed.error);
-        RequestError::new(ErrorCode::NotLeader, message)
-    })
+    StreamManager::new(context)
+        .put(new)
+        .await
+        .map(drop)
+        .map_err(|failed| {
+            let message = format!("the stream of Kafka's groups cannot be created: {}", failed.error);
+            RequestError::new(ErrorCode::NotLeader, message)
+        })
 }
 
 /// Keeps the stream's retention above the size of its table in a summary. A durable shard repeats the entries that retention would
@@ -109,7 +113,7 @@ pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
         spec,
         mode,
     };
-    if let Err(failed) = streams::put(context, larger).await {
+    if let Err(failed) = StreamManager::new(context).put(larger).await {
         tracing::debug!(error = %failed.error, "the retention of Kafka's groups is not raised yet");
     }
 }
