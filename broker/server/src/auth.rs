@@ -1,6 +1,7 @@
 //! Authentication and authorization of clients. `felix-access` makes the decisions. This folder applies them to connections, and fetches
 //! the keys of identity providers.
 
+pub(crate) mod admin_token;
 pub(crate) mod audit;
 mod identities;
 pub(crate) mod link;

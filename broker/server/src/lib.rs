@@ -13,24 +13,19 @@ mod compaction;
 mod context;
 mod kafka;
 mod net;
+mod node;
 mod peers;
 mod service;
 mod shards;
 mod subscriptions;
 
-pub use admin::api::TokenError;
 #[doc(hidden)]
 pub use app::allocator::tune_allocator;
-#[cfg(any(test, feature = "fuzzer"))]
-#[doc(hidden)]
-pub use app::fuzz::FUZZ_TARGETS;
 pub use app::{
-    check::check,
     embedded::{EmbeddedBroker, EmbeddedConfig, EmbeddedError, FullStreamSpec, StreamSpec, embedded},
-    reference,
     server::{Addresses, Server},
-    start_error::StartError,
 };
+pub use auth::admin_token::TokenError;
 pub use base::{
     data_dir::{DataDirError, offset_jumps::mark_restored},
     logging, settings,
@@ -42,4 +37,8 @@ pub use felix_catalogue::{
     SlowSubscriberSpec, StreamClass,
 };
 pub use net::{lanes::LaneThreads, transport::ConfigError, udp::BindError};
+#[cfg(any(test, feature = "fuzzer"))]
+#[doc(hidden)]
+pub use node::fuzz::FUZZ_TARGETS;
+pub use node::{check::check, reference, start_error::StartError};
 pub use shards::catalogue::CatalogueError;

@@ -2,7 +2,6 @@
 //! request, call this layer, and encode the response.
 
 pub(crate) mod access;
-pub(crate) mod coordinator;
 pub(crate) mod deletion;
 pub(crate) mod growth;
 mod kafka_errors;
@@ -11,7 +10,6 @@ pub(crate) mod local_shard;
 pub(crate) mod log_health;
 pub(crate) mod member;
 pub(crate) mod near_jumps;
-pub(crate) mod partition;
 pub(crate) mod peers;
 pub(crate) mod publisher;
 pub(crate) mod reader;

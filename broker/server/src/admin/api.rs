@@ -15,7 +15,6 @@ mod shards;
 mod streams;
 mod subscriptions;
 mod teams;
-mod token;
 mod transactions;
 
 use std::sync::Arc;
@@ -23,17 +22,18 @@ use std::sync::Arc;
 use axum::{
     Router,
     extract::{DefaultBodyLimit, Request, State},
-    middleware::{self, Next},
+    middleware,
+    middleware::Next,
     response::{IntoResponse, Response},
     routing::{delete, get, post, put},
 };
 use tokio::sync::Semaphore;
 
+use crate::{
+    auth::admin_token::AdminToken, context::BrokerContext, kafka::coordinator::Coordinator,
+    shards::streams::Stream,
+};
 use error::ApiError;
-pub(crate) use token::AdminToken;
-pub use token::TokenError;
-
-use crate::{context::BrokerContext, service::coordinator::Coordinator, shards::streams::Stream};
 
 /// Maximum size of a request's body in bytes. A spec has a few hundred.
 const MAX_BODY_BYTES: usize = 64 << 10;

@@ -11,7 +11,7 @@ use axum::{
 };
 use tokio::{sync::Mutex, task::spawn_blocking};
 
-use crate::admin::metrics::MetricsSource;
+use crate::node::metrics::MetricsSource;
 
 /// Scrapes take turns, which bounds their threads and memory.
 static RENDERING: Mutex<()> = Mutex::const_new(());

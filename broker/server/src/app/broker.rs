@@ -9,20 +9,13 @@ use tokio::{runtime::Handle, sync::watch};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::{
-        metrics::{ConnectionUsage, GroupMetrics, MetricsSource, StreamMetrics},
-        readiness::Readiness,
-    },
-    app::{
-        kafka_listener::KafkaPort,
-        prepare::{Prepared, StoredCatalogue},
-        start_error::StartError,
-    },
+    app::kafka_listener::KafkaPort,
     auth::{metrics::AccessMetrics, sessions::Sessions, unauthenticated::UnauthenticatedConnections},
     base::{
         clock::Clock,
         limits::Limits,
-        memory::{self, Budget, ConnectionShare, shares},
+        memory,
+        memory::{Budget, ConnectionShare, shares},
         metrics::Metrics,
         pool::Pool,
         session_clock::SessionClock,
@@ -32,16 +25,23 @@ use crate::{
         warnings::Warnings,
     },
     clients::connections::{ConnectionPermits, Connections},
-    cluster::{self, Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
+    cluster,
+    cluster::{Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
     context::{BrokerContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
+    kafka::coordinator::Coordinator,
     net::{
         lanes,
         reset_table::ResetTable,
         tcp_buffers::TcpBuffers,
         udp::{BufferHandle, Buffers},
     },
+    node::{
+        metrics::{ConnectionUsage, GroupMetrics, MetricsSource, StreamMetrics},
+        prepare::{Prepared, StoredCatalogue},
+        readiness::Readiness,
+        start_error::StartError,
+    },
     peers::port::PeerPort,
-    service::coordinator::Coordinator,
     shards::{
         catalogue::{Applied, CatalogueService, ClusterMember, Follower},
         disk_reads::DiskReads,
@@ -55,37 +55,37 @@ use crate::{
 };
 
 /// The parts of a running broker. No folder but `app` sees this list.
-pub(super) struct Broker {
-    pub(super) context: Arc<BrokerContext>,
-    pub(super) coordinator: Arc<Coordinator>,
-    pub(super) metrics_source: Arc<MetricsSource>,
-    pub(super) readiness: Arc<Readiness>,
-    pub(super) connections: Arc<Connections>,
-    pub(super) unauthenticated: UnauthenticatedConnections,
-    pub(super) handshakes: Pool,
-    pub(super) reset_table: Arc<ResetTable>,
+pub(crate) struct Broker {
+    pub(crate) context: Arc<BrokerContext>,
+    pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) metrics_source: Arc<MetricsSource>,
+    pub(crate) readiness: Arc<Readiness>,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) unauthenticated: UnauthenticatedConnections,
+    pub(crate) handshakes: Pool,
+    pub(crate) reset_table: Arc<ResetTable>,
     /// The runtime of each lane, in their order.
-    pub(super) lanes: Vec<Handle>,
-    pub(super) certificates: Arc<Certificates>,
-    pub(super) pace: Arc<RateLimiter>,
+    pub(crate) lanes: Vec<Handle>,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) pace: Arc<RateLimiter>,
     /// Cancelled when a lane accepts no more clients, for whatever reason.
-    pub(super) lane_lost: CancellationToken,
+    pub(crate) lane_lost: CancellationToken,
 }
 
 /// What the process has before its broker is assembled.
 #[derive(Clone, Copy)]
-pub(super) struct Startup<'a> {
-    pub(super) settings: &'a Settings,
-    pub(super) prepared: &'a Prepared,
+pub(crate) struct Startup<'a> {
+    pub(crate) settings: &'a Settings,
+    pub(crate) prepared: &'a Prepared,
     /// The UDP sockets of the port for clients.
-    pub(super) sockets: &'a Arc<BufferHandle>,
+    pub(crate) sockets: &'a Arc<BufferHandle>,
     /// The runtime of each lane, in their order.
-    pub(super) lanes: &'a [Handle],
-    pub(super) background: &'a Handle,
+    pub(crate) lanes: &'a [Handle],
+    pub(crate) background: &'a Handle,
 }
 
 /// The parts that differ between a broker with peers and one without.
-pub(super) struct Basis {
+pub(crate) struct Basis {
     budget: Budget,
     metrics: Arc<Metrics>,
     store: Arc<dyn Store>,
@@ -96,7 +96,7 @@ pub(super) struct Basis {
 
 impl Basis {
     /// `udp_buffers` is the most memory that the sockets of all lanes take, in bytes.
-    pub(super) fn new(
+    pub(crate) fn new(
         settings: &Settings,
         prepared: &Prepared,
         stored_catalogue: StoredCatalogue,
@@ -212,7 +212,7 @@ fn budget(settings: &Settings, divide: fn(u64) -> Budget, udp_buffers: u64) -> B
 impl Broker {
     /// Makes all parts from the bottom up. Without peers, the streams of the catalogue are served when this returns. The caller
     /// has to run the follower.
-    pub(super) async fn assemble(
+    pub(crate) async fn assemble(
         startup: Startup<'_>,
         basis: Basis,
         buffers: Buffers,
@@ -339,7 +339,7 @@ impl Broker {
 }
 
 /// How near the broker is to any of its limits of connections and open shards, from 0 to 1.
-pub(super) fn used_ratio(connections: &Connections, context: &BrokerContext) -> f64 {
+pub(crate) fn used_ratio(connections: &Connections, context: &BrokerContext) -> f64 {
     let numbers = [&context.subscriptions, &context.publishers].map(|pool| (pool.count(), pool.limit()));
     let of_shards = context
         .connection_share

@@ -15,12 +15,10 @@ use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
 use crate::{
-    app::{
-        server::{Addresses, Server},
-        start_error::StartError,
-    },
+    app::server::{Addresses, Server},
     base::settings::{Millis, Settings},
     net::lanes,
+    node::start_error::StartError,
     service::streams::{NewStream, PutMode, StreamManager, Unowned},
     shards::catalogue::CatalogueError,
 };

@@ -12,20 +12,17 @@ use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
 use crate::{
-    app::{broker::Broker, start_error::StartError, tcp_listener::admit_socket},
+    app::{broker::Broker, tcp_listener::admit_socket},
     auth::unauthenticated::UnauthenticatedConnections,
-    base::{
-        memory::SocketKind,
-        settings::Settings,
-        shutdown::Phase,
-        tls::{self, Certificates},
-    },
+    base::{memory::SocketKind, settings::Settings, shutdown::Phase, tls, tls::Certificates},
     kafka::{
-        connection::{self, Accepted},
+        connection,
+        connection::Accepted,
         context::{KafkaContext, RequestMemory, TopicSwitches},
         external::External,
     },
     net::{tcp, tcp_buffers, transport::ConfigError, udp::BindError},
+    node::start_error::StartError,
     peers::protocol::KafkaExternal,
 };
 

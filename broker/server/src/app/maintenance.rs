@@ -9,15 +9,12 @@ use std::{
 
 use felix_core::StallLimit;
 use felix_wire::ErrorCode;
-use tokio::{
-    task::spawn_blocking,
-    time::{self, MissedTickBehavior},
-};
+use tokio::{task::spawn_blocking, time, time::MissedTickBehavior};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::api::AdminToken,
-    app::{broker::Broker, direct_segments},
+    app::broker::Broker,
+    auth::admin_token::AdminToken,
     base::{
         fatal::essential_blocking,
         memory::{ControlGroups, MemoryPressure},
@@ -31,6 +28,7 @@ use crate::{
     clients::connections::POLLS_PER_ROUND,
     compaction,
     net::{udp::BufferHandle, udp_buffers},
+    node::direct_segments,
     service::{growth, volume_size},
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},

@@ -14,21 +14,14 @@ use tokio_rustls::TlsAcceptor;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    admin::{
-        api::{self, AdminToken},
-        probes,
-        serve::HttpPort,
-    },
+    admin::{api, probes, serve::HttpPort},
     app::{
         broker::{Basis, Broker, Startup},
         client_port::QuicPort,
-        cluster_tasks,
         kafka_listener::KafkaPort,
         maintenance, open_access,
-        prepare::{Prepared, prepare},
-        start_error::StartError,
     },
-    auth::providers,
+    auth::{admin_token::AdminToken, providers},
     base::{
         data_dir::{DataDir, QuicKeys},
         fatal::essential,
@@ -39,11 +32,17 @@ use crate::{
     },
     cluster::replica_status,
     net::{
-        lanes,
-        reset_table::{self, ResetSender, ResetTableFile},
-        tcp,
-        transport::{self, ConfigError, ServerConfigs},
-        udp::{self, BufferHandle},
+        lanes, reset_table,
+        reset_table::{ResetSender, ResetTableFile},
+        tcp, transport,
+        transport::{ConfigError, ServerConfigs},
+        udp,
+        udp::BufferHandle,
+    },
+    node::{
+        cluster_tasks,
+        prepare::{Prepared, prepare},
+        start_error::StartError,
     },
     shards::catalogue::Follower,
     subscriptions::{committed_offsets, groups},

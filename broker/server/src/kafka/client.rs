@@ -24,7 +24,8 @@ use crate::{
     },
     base::{metrics::Limit, request_error::RequestError},
     context::BrokerContext,
-    service::{access::find_allowed, local_shard::LocalShard, partition::Partition, reader::ShardReader},
+    kafka::partition::Partition,
+    service::{access::find_allowed, local_shard::LocalShard, reader::ShardReader},
     shards::streams::Stream,
 };
 

@@ -10,7 +10,8 @@ use crate::{
     auth::passwords::Passwords,
     base::{memory::shares, metrics::KafkaMetrics, pool::Pool},
     context::BrokerContext,
-    service::{coordinator::Coordinator, publisher::batch_limit},
+    kafka::coordinator::Coordinator,
+    service::publisher::batch_limit,
 };
 
 pub(crate) struct KafkaContext {

@@ -15,12 +15,13 @@ use felix_kafka::{
 };
 use felix_wire::{Incarnation, ShardId};
 use parking_lot::Mutex;
-use tokio::time::{self, Instant};
+use tokio::{time, time::Instant};
 
 use super::client::Client;
-use crate::{auth::policy::Action, base::memory::shares, service::partition::Partition};
-pub(super) use caught_up::CaughtUpPartitions;
+use crate::{auth::policy::Action, base::memory::shares, kafka::partition::Partition};
 use reading::{Reading, Room};
+
+pub(super) use caught_up::CaughtUpPartitions;
 
 /// The longest wait for records, whatever the client asks for.
 const MAX_WAIT: Duration = Duration::from_secs(30);

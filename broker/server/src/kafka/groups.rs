@@ -9,8 +9,8 @@ pub(super) mod rights;
 use std::sync::Arc;
 
 use felix_kafka::{
-    ApiKey, ErrorCode, Refusal,
-    groups::{self, Answer},
+    ApiKey, ErrorCode, Refusal, groups,
+    groups::Answer,
     messages::{
         find_coordinator::{FindCoordinatorRequest, FindCoordinatorResponse},
         heartbeat::{HeartbeatRequest, HeartbeatResponse},
@@ -24,7 +24,7 @@ use felix_kafka::{
 use super::{brokers, client::Client, external::wrong_broker, transactions};
 use crate::{
     base::request_error::RequestError,
-    service::coordinator::{LoadedGroups, home},
+    kafka::coordinator::{LoadedGroups, home},
 };
 
 /// The groups, if this broker coordinates them and the id is valid.

@@ -20,7 +20,7 @@ use felix_kafka::{
         produce::{FIRST_SERVED_VERSION, ProducePartition, ProduceRequest, ProduceResponse, Produced},
     },
 };
-use tokio::time::{self, Instant};
+use tokio::{time, time::Instant};
 use tokio_util::task::task_tracker::TaskTrackerToken;
 
 use super::{
@@ -31,12 +31,14 @@ use crate::{
     auth::policy::Action,
     base::{request_error::RequestError, shutdown::Phase},
     cluster::upgrade_gate::Feature,
-    service::{partition::Partition, publisher::Unfit, timestamp_search::is_too_far_ahead},
+    kafka::partition::Partition,
+    service::{publisher::Unfit, timestamp_search::is_too_far_ahead},
 };
 use payloads::batch_to_store;
-pub(super) use publisher::Publishers;
 use publisher::{PUBLISHER_BYTES, Publisher, Sent};
 use refusals::BatchError;
+
+pub(super) use publisher::Publishers;
 pub(super) use refusals::Refusals;
 
 /// The bounds of the timeout that a request asks for.

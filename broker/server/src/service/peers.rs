@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
-pub(super) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request that a broker may also send to itself. `By` is the part of the broker that serves it.
 pub(crate) trait Serve<By>: PeerRequest {
@@ -27,7 +27,7 @@ pub(crate) trait Serve<By>: PeerRequest {
 }
 
 /// The response of a broker. If that is this one, `by` serves the request. The error for a broker that is down says that it has `what`.
-pub(super) async fn request_broker<By, R: Serve<By>>(
+pub(crate) async fn request_broker<By, R: Serve<By>>(
     context: &BrokerContext,
     by: &By,
     broker: u64,
@@ -147,7 +147,7 @@ impl Serve<BrokerContext> for DeleteRecords {
     }
 }
 
-pub(super) fn find(context: &BrokerContext, stream: &str) -> Result<Arc<Stream>, RequestError> {
+pub(crate) fn find(context: &BrokerContext, stream: &str) -> Result<Arc<Stream>, RequestError> {
     let message = "a broker does not know the stream; try again";
     let stream = context.catalogue.streams().get(stream);
     stream.ok_or_else(|| RequestError::new(ErrorCode::NotLeader, message))

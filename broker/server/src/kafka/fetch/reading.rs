@@ -18,8 +18,8 @@ use super::{Key, order::Outcome};
 use crate::{
     auth::policy::Action,
     base::{pool::Permit, request_error::RequestError},
-    kafka::{client::Client, topics::settings::only_codec},
-    service::{partition::Partition, reader::records_from},
+    kafka::{client::Client, partition::Partition, topics::settings::only_codec},
+    service::reader::records_from,
     shards::{memory_account::HeldByWrite, unpacker::may_wait},
     subscriptions::cursor::ReadCredit,
 };

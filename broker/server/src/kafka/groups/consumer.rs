@@ -21,8 +21,11 @@ use tokio::task::{consume_budget, yield_now};
 use super::{counted, loaded_for, rights, sender, warn_of_other_protocol};
 use crate::{
     cluster::upgrade_gate::Feature,
-    kafka::{client::Client, topic_ids},
-    service::coordinator::{CatalogueTopics, LoadedGroups},
+    kafka::{
+        client::Client,
+        coordinator::{CatalogueTopics, LoadedGroups},
+        topic_ids,
+    },
 };
 
 pub(in crate::kafka) async fn heartbeat(

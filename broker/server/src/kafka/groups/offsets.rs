@@ -6,7 +6,8 @@ use felix_kafka::{
     ApiKey, ErrorCode,
     groups::{MAX_METADATA_BYTES, stored::Key},
     messages::{
-        by_topic::{self, ByTopic},
+        by_topic,
+        by_topic::ByTopic,
         member::Membership,
         offset_commit::{CommittedOffset, OffsetCommitRequest, OffsetCommitResponse},
         offset_delete::{OffsetDeleteRequest, OffsetDeleteResponse},
@@ -15,9 +16,9 @@ use felix_kafka::{
 };
 
 use super::{counted, loaded_for, rights};
-use crate::{
-    kafka::client::{Client, stream_name},
-    service::coordinator::LoadedGroups,
+use crate::kafka::{
+    client::{Client, stream_name},
+    coordinator::LoadedGroups,
 };
 
 /// Refuses the partitions that the client has no right to, or that do not exist.

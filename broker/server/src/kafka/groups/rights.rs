@@ -11,7 +11,10 @@ use felix_kafka::{
 };
 use felix_wire::StreamName;
 
-use crate::{auth::policy::Action, kafka::client::Client, service::coordinator::LoadedGroups};
+use crate::{
+    auth::policy::Action,
+    kafka::{client::Client, coordinator::LoadedGroups},
+};
 
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
 /// the client's fetches.

@@ -21,12 +21,11 @@ use super::{
 };
 use crate::{
     base::{pool::Permit, request_error::RequestError},
-    kafka::{cache::Cache, client::Client, context::KafkaContext},
-    service::{
-        coordinator::shard_producer,
+    kafka::{
+        cache::Cache, client::Client, context::KafkaContext, coordinator::shard_producer,
         partition::Partition,
-        publisher::{SentBatch, ShardPublisher},
     },
+    service::publisher::{SentBatch, ShardPublisher},
 };
 
 /// The memory of a publisher, of which the shard's state of the producer takes up to 1.7 kB.

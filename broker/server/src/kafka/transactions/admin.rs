@@ -28,12 +28,13 @@ use super::may;
 use crate::{
     auth::policy::Action,
     base::request_error::RequestError,
-    kafka::{client::Client, groups::counted},
-    service::{
+    kafka::{
+        client::Client,
         coordinator::{home, shard_producer},
+        groups::counted,
         partition::Partition,
-        transactions::ShardTransactions,
     },
+    service::transactions::ShardTransactions,
 };
 
 /// How long DescribeProducers waits for logs that are being recovered.

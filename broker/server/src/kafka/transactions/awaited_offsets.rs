@@ -12,7 +12,10 @@ use std::{future::pending, sync::Mutex, time::Duration};
 use felix_kafka::{ApiKey, transactions::TransactionalId};
 use tokio::time::sleep;
 
-use crate::{base::fatal, kafka::client::Client, service::coordinator::Coordinator};
+use crate::{
+    base::fatal,
+    kafka::{client::Client, coordinator::Coordinator},
+};
 
 /// librdkafka looks for the coordinator only if it has waited for more than a second.
 const TIMEOUT: Duration = Duration::from_secs(3);

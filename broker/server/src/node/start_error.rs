@@ -3,7 +3,7 @@
 use std::io;
 
 use crate::{
-    admin::api::TokenError,
+    auth::admin_token::TokenError,
     base::{data_dir::DataDirError, tls::TlsError},
     cluster::disk::DiskError,
     net::{transport::ConfigError, udp::BindError},

@@ -4,7 +4,7 @@ use felix_core::{MAX_TABLE_BYTES, Table};
 use felix_kafka::{ErrorCode, groups::Usage};
 
 use super::{Groups, LoadedGroups, error_code};
-use crate::{cluster::upgrade_gate::Feature, service::coordinator::home};
+use crate::{cluster::upgrade_gate::Feature, kafka::coordinator::home};
 
 /// Maximum memory of the members and the table, however large the budget is. An entry is smaller in a summary than in memory. The rest of
 /// the summary's limit is left for members that were admitted and are not stored yet.
@@ -54,7 +54,7 @@ impl LoadedGroups {
     }
 
     /// Sets the gauges, warns of a table or a team's share that is nearly full, and fits the stream's retention to the table.
-    pub(in crate::service::coordinator) async fn watch_capacity(&self) -> Result<(), ErrorCode> {
+    pub(in crate::kafka::coordinator) async fn watch_capacity(&self) -> Result<(), ErrorCode> {
         let stored = self.table.read(Table::stored_bytes).map_err(error_code)?;
         self.with_groups(|groups, _| self.report_usage(groups, stored))?;
         home::fit_retention(&self.context, stored).await;

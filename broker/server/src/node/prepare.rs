@@ -5,40 +5,41 @@ use std::{path::PathBuf, sync::Arc};
 use felix_catalogue::{FileStore, with_reserve};
 
 use crate::{
-    admin::api::AdminToken,
-    app::start_error::StartError,
+    auth::admin_token::AdminToken,
     base::{
         clock::Clock,
         data_dir::{DataDir, LOGS, QuicKeys, damage, offset_jumps::OffsetJumps},
         settings::Settings,
-        tls::{self, CA_FILE, Certificate, CertificateFiles, Certificates},
+        tls,
+        tls::{CA_FILE, Certificate, CertificateFiles, Certificates},
     },
     cluster::disk::{Disk, StoredState},
     net::mtu::{DatagramSizes, Interfaces},
+    node::start_error::StartError,
     peers::tls::PeerTls,
 };
 
 /// What is read from files and learned about the machine before any port is opened.
-pub(super) struct Prepared {
-    pub(super) data_dir: DataDir,
-    pub(super) offset_jumps: OffsetJumps,
+pub(crate) struct Prepared {
+    pub(crate) data_dir: DataDir,
+    pub(crate) offset_jumps: OffsetJumps,
     /// Whether this is the first start from a volume snapshot.
-    pub(super) is_restored: bool,
-    pub(super) keys: QuicKeys,
-    pub(super) certificates: Arc<Certificates>,
-    pub(super) ca_file: Option<PathBuf>,
-    pub(super) token: Arc<AdminToken>,
-    pub(super) sizes: DatagramSizes,
+    pub(crate) is_restored: bool,
+    pub(crate) keys: QuicKeys,
+    pub(crate) certificates: Arc<Certificates>,
+    pub(crate) ca_file: Option<PathBuf>,
+    pub(crate) token: Arc<AdminToken>,
+    pub(crate) sizes: DatagramSizes,
 }
 
 /// The catalogue as it was read from the data directory.
-pub(super) enum StoredCatalogue {
+pub(crate) enum StoredCatalogue {
     Alone(FileStore),
     WithPeers(Box<StoredState>, Arc<PeerTls>),
 }
 
 /// Reads and makes files. Blocks.
-pub(super) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue), StartError> {
+pub(crate) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue), StartError> {
     let mut data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
     // Without `join`, a renewed broker would bootstrap a second cluster.
     if settings.peers_to_join().next().is_some() {

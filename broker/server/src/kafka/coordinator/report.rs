@@ -12,11 +12,12 @@ use super::{Coordinator, LoadedGroups, home};
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
+    kafka::partition::Partition,
     peers::{
         protocol::SHORT_TIMEOUT,
         requests::{Bounds, ListBounds, ListKafkaGroups},
     },
-    service::{near_jumps, partition::Partition, peers::Serve, reader::ShardReader},
+    service::{near_jumps, peers::Serve, reader::ShardReader},
     shards::streams::Stream,
 };
 

@@ -2,12 +2,12 @@
 
 use felix_catalogue::Catalogue;
 use felix_core::{Table, TableChange};
-use felix_kafka::groups::stored::{self, Key};
+use felix_kafka::groups::{stored, stored::Key};
 
 use super::{Groups, LoadedGroups, commits, without_metadata};
 use crate::{
     base::{fatal, metrics::Limit},
-    service::coordinator::added_partitions,
+    kafka::coordinator::added_partitions,
     shards::shard::ControlStateError,
 };
 

@@ -10,7 +10,7 @@ use crate::{base::memory::shares, cluster::upgrade_gate::Feature, context::Broke
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Never completes.
-pub(super) async fn manage(context: &BrokerContext) {
+pub(crate) async fn manage(context: &BrokerContext) {
     loop {
         if let Some(volume) = context.catalogue.streams().storage().volume() {
             allow_if_possible(context, volume).await;

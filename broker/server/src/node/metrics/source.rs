@@ -12,7 +12,6 @@ use super::{
     transactions::TransactionSeries,
 };
 use crate::{
-    admin::readiness::Readiness,
     auth::{metrics::AccessMetrics, providers},
     base::{
         memory::Budget,
@@ -22,9 +21,10 @@ use crate::{
     },
     cluster::report::ClusterGauges,
     context::BrokerContext,
+    kafka::coordinator::Coordinator,
     net::{mtu::DatagramSizes, udp::BufferHandle},
+    node::readiness::Readiness,
     peers::requests::Bounds,
-    service::coordinator::Coordinator,
     shards::{
         memory_report,
         storage_report::StorageReport,

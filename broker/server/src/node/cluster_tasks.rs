@@ -6,15 +6,16 @@ use felix_wire::ErrorCode;
 use tokio_util::sync::CancellationToken;
 
 use crate::{
-    app::{broker::Broker, peer_listener},
+    app::broker::Broker,
     base::{fatal, request_error::close_code},
     cluster::{Cluster, dial, membership, moves, own_zone, rebalancer, repair},
+    node::peer_listener,
     peers::{protocol::SHORT_TIMEOUT, rejection::PeerRejection, requests::Ping},
     shards::catalogue::Follower,
 };
 
 /// Takes part in the cluster until `stop`, or until this broker is refused.
-pub(super) async fn run(
+pub(crate) async fn run(
     cluster: Arc<Cluster>,
     broker: Arc<Broker>,
     follower: Follower,

@@ -12,7 +12,8 @@ use felix_kafka::{
     ErrorCode,
     groups::{Now, stored::Key},
     messages::member::Membership,
-    transactions::{self, Caller, Decision, Description, Refused, State, TransactionalId, Transactions},
+    transactions,
+    transactions::{Caller, Decision, Description, Refused, State, TransactionalId, Transactions},
 };
 use tokio::{
     sync::Notify,
@@ -22,7 +23,7 @@ use tokio::{
 use super::{Groups, LoadedGroups, Offset, SYNC_TIMEOUT, commits, error_code};
 use crate::{
     base::{fatal, metrics::Limit},
-    service::coordinator::CatalogueTopics,
+    kafka::coordinator::CatalogueTopics,
     shards::shard::ControlStateError,
 };
 
@@ -53,8 +54,8 @@ impl LoadedTransactions {
 }
 
 /// What has become of a request. Its client must not learn that before [`LoadedGroups::settle`].
-pub(in crate::service::coordinator) struct PendingResponse<T> {
-    pub(in crate::service::coordinator) outcome: Result<T, Refused>,
+pub(in crate::kafka::coordinator) struct PendingResponse<T> {
+    pub(in crate::kafka::coordinator) outcome: Result<T, Refused>,
     has_batch: bool,
 }
 
@@ -95,7 +96,7 @@ impl LoadedGroups {
     }
 
     /// Takes a TxnOffsetCommit. The group needs room for the offsets now, because the commit cannot fail.
-    pub(in crate::service::coordinator) async fn add_pending_offsets(
+    pub(in crate::kafka::coordinator) async fn add_pending_offsets(
         &self,
         caller: &Caller,
         membership: &Membership,
@@ -133,7 +134,7 @@ impl LoadedGroups {
 
     /// Passes a request to the transactions, and appends their changes. While the id's last transaction lacks markers, the request
     /// waits here, because its client would back off for longer.
-    pub(in crate::service::coordinator) async fn pass<T>(
+    pub(in crate::kafka::coordinator) async fn pass<T>(
         &self,
         id: &TransactionalId,
         mut request: impl FnMut(&mut Transactions, &mut Groups, Now) -> Result<T, Refused>,
@@ -162,7 +163,7 @@ impl LoadedGroups {
     }
 
     /// Waits until the outcome of a request holds, whichever broker coordinates next. Clients take most errors as final too.
-    pub(in crate::service::coordinator) async fn settle<T>(
+    pub(in crate::kafka::coordinator) async fn settle<T>(
         &self,
         passed: PendingResponse<T>,
     ) -> Result<T, Refused> {
@@ -175,7 +176,7 @@ impl LoadedGroups {
     }
 
     /// Waits for transactions that have got their outcome. That may not be synced yet.
-    pub(in crate::service::coordinator) async fn next_decisions(&self) -> Result<Vec<Decision>, ErrorCode> {
+    pub(in crate::kafka::coordinator) async fn next_decisions(&self) -> Result<Vec<Decision>, ErrorCode> {
         loop {
             let decisions = self.with_transactions(Transactions::take_decisions)?;
             if !decisions.is_empty() {
@@ -186,7 +187,7 @@ impl LoadedGroups {
     }
 
     /// Notes that all shards have synced the markers of a decision.
-    pub(in crate::service::coordinator) fn finish_transaction(&self, decision: &Decision) {
+    pub(in crate::kafka::coordinator) fn finish_transaction(&self, decision: &Decision) {
         // If this fails, the next coordinator sends the markers again.
         self.with_transactions(|transactions| transactions.finish(decision))
             .ok();
@@ -194,7 +195,7 @@ impl LoadedGroups {
     }
 
     /// Reads or changes the transactions. Fails once this broker is no longer the coordinator.
-    pub(in crate::service::coordinator) fn with_transactions<T>(
+    pub(in crate::kafka::coordinator) fn with_transactions<T>(
         &self,
         change: impl FnOnce(&mut Transactions) -> T,
     ) -> Result<T, ErrorCode> {
