@@ -11,7 +11,7 @@ use crate::{
         clock::Clock,
         data_dir::Identity,
         limits::Limits,
-        memory::{Budget, ConnectionShare},
+        memory::{Budget, ConnectionShare, fullest},
         metrics::{LaneCounters, Metrics},
         pool::Pool,
         session_clock::SessionClock,
@@ -70,6 +70,12 @@ pub(crate) struct ForwardLimits {
 }
 
 impl BrokerContext {
+    /// How near the broker is to any of its limits of publishers, subscriptions and their memory, from 0 to 1.
+    pub(crate) fn open_shards_ratio(&self) -> f64 {
+        let numbers = [&self.subscriptions, &self.publishers].map(|pool| (pool.count(), pool.limit()));
+        self.connection_share.used_ratio().max(fullest(numbers))
+    }
+
     /// Counts deliveries for the broker and for their stream. Their latency counts from the append time `oldest`.
     pub(crate) fn count_delivered(
         &self,

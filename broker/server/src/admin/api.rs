@@ -29,10 +29,7 @@ use axum::{
 };
 use tokio::sync::Semaphore;
 
-use crate::{
-    auth::admin_token::AdminToken, context::BrokerContext, kafka::coordinator::Coordinator,
-    shards::streams::Stream,
-};
+use crate::{context::BrokerContext, kafka::coordinator::Coordinator, node::Node, shards::streams::Stream};
 use error::ApiError;
 
 /// Maximum size of a request's body in bytes. A spec has a few hundred.
@@ -43,7 +40,7 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 struct Api {
     broker: Arc<BrokerContext>,
     coordinator: Arc<Coordinator>,
-    token: Arc<AdminToken>,
+    node: Arc<Node>,
     uploads: Arc<Semaphore>,
 }
 
@@ -55,16 +52,12 @@ impl Api {
 }
 
 /// The routes above `route_layer` need a broker that serves. Those below it also work before it has joined its cluster.
-pub(crate) fn router(
-    broker: Arc<BrokerContext>,
-    coordinator: Arc<Coordinator>,
-    token: Arc<AdminToken>,
-) -> Router {
+pub(crate) fn router(node: Arc<Node>, coordinator: Arc<Coordinator>) -> Router {
     let uploads = Arc::new(Semaphore::new(restores::MAX_UPLOADS));
     let api = Api {
-        broker,
+        broker: Arc::clone(node.context()),
         coordinator,
-        token,
+        node,
         uploads,
     };
     Router::new()
@@ -158,7 +151,7 @@ fn restore_routes() -> Router<Api> {
 }
 
 async fn authenticate(State(api): State<Api>, request: Request, next: Next) -> Response {
-    if api.token.is_carried_by(request.headers()) {
+    if api.node.admin_token().is_carried_by(request.headers()) {
         next.run(request).await
     } else {
         ApiError::unauthenticated().into_response()

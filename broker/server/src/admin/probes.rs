@@ -11,12 +11,32 @@ use axum::{
 };
 use tokio::{sync::Mutex, task::spawn_blocking};
 
-use crate::node::metrics::MetricsSource;
+use crate::{
+    clients::connections::Connections, kafka::coordinator::Coordinator, node::Node, peers::requests::Bounds,
+    service::near_jumps,
+};
 
 /// Scrapes take turns, which bounds their threads and memory.
 static RENDERING: Mutex<()> = Mutex::const_new(());
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
+
+/// The parts of the broker whose state the probes and the metrics show.
+pub(crate) struct MetricsSource {
+    pub(crate) node: Arc<Node>,
+    pub(crate) connections: Arc<Connections>,
+    pub(crate) coordinator: Arc<Coordinator>,
+}
+
+impl MetricsSource {
+    /// The text of `/metrics`. The lag of Kafka's groups needs the `bounds` of other brokers' shards.
+    pub(crate) fn render(&self, bounds: Vec<Bounds>) -> String {
+        let connections = self.connections.usage(self.node.context());
+        let groups = self.coordinator.groups_for_metrics(bounds);
+        let transactions = self.coordinator.local_transactions().unwrap_or_default();
+        self.node.render_metrics(connections, groups, &transactions)
+    }
+}
 
 /// `/livez`, `/readyz` and `/metrics`.
 pub(crate) fn router(source: Arc<MetricsSource>) -> Router {
@@ -30,9 +50,9 @@ pub(crate) fn router(source: Arc<MetricsSource>) -> Router {
 /// Succeeds during the drain, too: kube-proxy and load balancers drop the UDP flows to a backend that fails, and subscribers would lose
 /// what is stored for them. A new client is refused in its handshake, and tries again from another port.
 async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
-    if source.readiness.is_ready() {
+    if source.node.readiness().is_ready() {
         (StatusCode::OK, "ok\n")
-    } else if source.readiness.is_serving() {
+    } else if source.node.readiness().is_serving() {
         (StatusCode::OK, "draining\n")
     } else {
         (
@@ -43,8 +63,8 @@ async fn ready(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
 }
 
 async fn metrics(State(source): State<Arc<MetricsSource>>) -> impl IntoResponse {
-    crate::service::near_jumps::search(&source.context, None).await;
-    let bounds = source.kafka.bounds_of_peers(None).await;
+    near_jumps::search(source.node.context(), None).await;
+    let bounds = source.coordinator.bounds_of_peers(None).await;
     let turn = RENDERING.lock().await;
     // It reads all offsets of Kafka's groups, which must not hold up probes and the other tasks of this thread.
     let rendered = spawn_blocking(move || {

@@ -6,22 +6,17 @@ use std::{sync::Arc, time::Duration};
 use felix_access::Mode;
 use felix_quic::{Endpoint, Incoming, Purpose};
 use futures::FutureExt as _;
-use tokio::{
-    task,
-    time::{self, Instant},
-};
+use tokio::{task, time, time::Instant};
 use tracing::{Instrument as _, debug_span};
 
 use crate::{
-    app::{
-        broker::{Broker, used_ratio},
-        handshake_queue::HandshakeQueue,
-    },
+    app::{broker::Broker, handshake_queue::HandshakeQueue},
     auth::unauthenticated::Admission,
     base::{memory::shares, metrics::Limit, pool::Permit, shutdown::Phase},
     clients::connection,
     net::{
-        lanes::{self, Lane},
+        lanes,
+        lanes::Lane,
         reset_table::Entry,
         transport::{PathConfig, ServerConfigs},
     },
@@ -80,7 +75,7 @@ impl Listener {
         if !takes_clients(&self.broker) {
             return incoming.refuse();
         }
-        let handshakes = &self.broker.handshakes;
+        let handshakes = &self.broker.node.pools().handshakes;
         let are_many = handshakes.count() >= shares::UNVALIDATED_HANDSHAKES.of_usize(handshakes.limit());
         if are_many && !incoming.remote_address_validated() {
             return self.retry(incoming);
@@ -145,7 +140,7 @@ impl Listener {
 
 /// Whether the broker takes new clients. If not, this counts a refusal.
 pub(super) fn takes_clients(broker: &Broker) -> bool {
-    if broker.context.stopping.has_reached(Phase::Leaving) || !broker.readiness.may_serve() {
+    if broker.context.stopping.has_reached(Phase::Leaving) || !broker.node.readiness().may_serve() {
         broker.context.metrics.observe_connection_refused();
         return false;
     }
@@ -172,7 +167,7 @@ pub(super) async fn handshake_and_serve(
 ) {
     let peer = incoming.remote_address();
     let purpose = incoming.purpose();
-    let used = used_ratio(&broker.connections, &broker.context);
+    let used = broker.connections.used_ratio(&broker.context);
     let Some(_bulk_permit) = broker.connections.try_admit(purpose, used) else {
         tracing::debug!(%peer, ?purpose, "there is no room for another connection for bulk");
         return incoming.refuse();

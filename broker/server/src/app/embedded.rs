@@ -209,18 +209,7 @@ impl EmbeddedBroker {
             spec,
             ..PutAuthentication::default()
         };
-        let broker = self.server.broker();
-        let change = |_: Option<u64>| {
-            broker
-                .context
-                .sessions
-                .put_authentication(&broker.context.catalogue, put.clone())
-        };
-        let changed = broker
-            .context
-            .upgrade_gate
-            .change_with_upgrade(None, change)
-            .await;
+        let changed = self.server.broker().node.put_authentication(put).await;
         changed.unwrap_or_else(|_| Err(ChangeError::NotFinalized(Requirement::USERS).into()))?;
         Ok(())
     }
@@ -229,13 +218,12 @@ impl EmbeddedBroker {
     #[cfg(feature = "test-clock")]
     #[doc(hidden)]
     pub fn set_time(&self, now: u64) {
-        let time = &self.server.broker().context.sessions.policies.fixed_time;
-        time.store(now, std::sync::atomic::Ordering::Relaxed);
+        self.server.broker().node.set_token_time(now);
     }
 
     /// The metrics, as `/metrics` answers them.
     pub fn metrics_text(&self) -> String {
-        self.server.broker().metrics_source.render(Vec::new())
+        self.server.broker().metrics_source().render(Vec::new())
     }
 
     /// Stops the broker. It first delivers the stored records, and then closes all connections with the code `ShuttingDown`.

@@ -14,15 +14,15 @@ use tokio_rustls::TlsAcceptor;
 use crate::{
     app::{broker::Broker, tcp_listener::admit_socket},
     auth::unauthenticated::UnauthenticatedConnections,
-    base::{memory::SocketKind, settings::Settings, shutdown::Phase, tls, tls::Certificates},
+    base::{memory::SocketKind, settings::Settings, shutdown::Phase},
     kafka::{
         connection,
         connection::Accepted,
         context::{KafkaContext, RequestMemory, TopicSwitches},
         external::External,
     },
-    net::{tcp, tcp_buffers, transport::ConfigError, udp::BindError},
-    node::start_error::StartError,
+    net::{tcp, tcp_buffers, udp::BindError},
+    node::{prepare::Prepared, start_error::StartError},
     peers::protocol::KafkaExternal,
 };
 
@@ -41,17 +41,14 @@ pub(super) struct KafkaPort {
 
 impl KafkaPort {
     /// `None` unless the settings ask for the port.
-    pub(super) fn bind(
-        settings: &Settings,
-        certificates: &Arc<Certificates>,
-    ) -> Result<Option<Self>, StartError> {
+    pub(super) fn bind(settings: &Settings, prepared: &Prepared) -> Result<Option<Self>, StartError> {
         let Some(asked) = settings.kafka_bind else {
             return Ok(None);
         };
         let listener =
             tcp::listen_for_clients(asked).map_err(|error| BindError::new("kafka_bind", asked, error))?;
         let address = listener.local_addr()?;
-        let config = tls::kafka_config(certificates.clone()).map_err(ConfigError::from)?;
+        let config = prepared.kafka_tls()?;
         let advertised = settings.kafka_address(address.port());
         if advertised.is_none() && CONTAINER_FILES.iter().any(|file| Path::new(file).exists()) {
             tracing::warn!(
@@ -73,8 +70,8 @@ impl KafkaPort {
     }
 
     /// The external port, as the peers are told.
-    pub(super) fn external(&self) -> Option<KafkaExternal> {
-        self.external.as_ref().map(|(_, port)| port.clone())
+    pub(super) fn external(&self) -> Option<&KafkaExternal> {
+        self.external.as_ref().map(|(_, port)| port)
     }
 
     /// Accepts clients until the broker begins to stop.
@@ -84,14 +81,14 @@ impl KafkaPort {
             None => SocketKind::KafkaPlaintext,
         };
         let memory = RequestMemory {
-            batches: broker.metrics_source.in_flight.clone(),
-            others: broker.metrics_source.kafka_requests.clone(),
+            batches: broker.node.pools().in_flight.clone(),
+            others: broker.node.pools().kafka_requests.clone(),
         };
         let context = Arc::new(KafkaContext::new(
             Arc::clone(&broker.context),
             Arc::clone(&broker.coordinator),
             memory,
-            broker.handshakes.clone(),
+            broker.node.pools().handshakes.clone(),
             self.tls,
             self.advertised,
             self.topics,
@@ -153,7 +150,7 @@ async fn accept(
             return broker.lane_lost.cancel();
         }
     };
-    for (lane, runtime) in (0..=u8::MAX).zip(&broker.lanes).cycle() {
+    for (lane, runtime) in (0..=u8::MAX).zip(broker.node.lanes()).cycle() {
         let log = |error| tracing::debug!(%error, "a connection of a Kafka client was not accepted");
         let (stream, address) = tcp::accept(&listener, log).await;
         let Ok(stream) = stream.into_std().map_err(log) else {
@@ -180,7 +177,7 @@ async fn accept(
                     .await;
                 }
             });
-        } else if !broker.readiness.may_serve() {
+        } else if !broker.node.readiness().may_serve() {
             // franz-go retries after a reset. It takes an orderly close before the first response for a wrong setting, and gives up.
             SockRef::from(&stream).set_linger(Some(Duration::ZERO)).ok();
         }

@@ -1,39 +1,36 @@
 //! Warns while other machines can reach the broker, and it asks nobody for a token.
 
-use std::{net::SocketAddr, sync::Arc, time::Duration};
+use std::{net::SocketAddr, time::Duration};
 
 use felix_access::Mode;
 use tokio::time;
-use tokio_util::sync::CancellationToken;
 
 use super::broker::Broker;
 
 /// How often the authentication is checked.
 const INTERVAL: Duration = Duration::from_secs(1);
 
-/// Warns once at the start, and again whenever the broker stops asking for tokens. `ports` are those for clients.
-pub(super) async fn warn(broker: Arc<Broker>, ports: Vec<SocketAddr>, stop: CancellationToken) {
-    let Some(address) = first_beyond_loopback(&ports) else {
+/// Warns once at the start, and again whenever the broker stops asking for tokens.
+pub(super) async fn warn(broker: &Broker) {
+    let Some(address) = first_beyond_loopback(&broker.client_ports) else {
         return;
     };
     let mut was_open = false;
-    let checks = async {
-        loop {
-            // A broker that has not joined its cluster yet does not know the authentication.
-            if broker.readiness.may_serve() {
-                let is_open = broker.context.catalogue.current().mode() != Mode::Token;
-                if is_open && !was_open {
-                    tracing::warn!(
-                        %address,
-                        "everybody who can reach this address may use every stream without a token; set the type of authentication to token, or bind quic_bind and kafka_bind to 127.0.0.1"
-                    );
-                }
-                was_open = is_open;
+
+    loop {
+        // A broker that has not joined its cluster yet does not know the authentication.
+        if broker.node.readiness().may_serve() {
+            let is_open = broker.context.catalogue.current().mode() != Mode::Token;
+            if is_open && !was_open {
+                tracing::warn!(
+                    %address,
+                    "everybody who can reach this address may use every stream without a token; set the type of authentication to token, or bind quic_bind and kafka_bind to 127.0.0.1"
+                );
             }
-            time::sleep(INTERVAL).await;
+            was_open = is_open;
         }
-    };
-    stop.run_until_cancelled(checks).await;
+        time::sleep(INTERVAL).await;
+    }
 }
 
 fn first_beyond_loopback(ports: &[SocketAddr]) -> Option<SocketAddr> {

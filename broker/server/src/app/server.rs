@@ -9,50 +9,26 @@ use std::{
 };
 
 use felix_wire::ErrorCode;
-use tokio::{runtime::Handle, task::JoinHandle, time};
-use tokio_rustls::TlsAcceptor;
+use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{api, probes, serve::HttpPort},
-    app::{
-        broker::{Basis, Broker, Startup},
-        client_port::QuicPort,
-        kafka_listener::KafkaPort,
-        maintenance, open_access,
-    },
-    auth::{admin_token::AdminToken, providers},
+    app::{broker::Broker, client_port::QuicPort, kafka_listener::KafkaPort, tasks},
     base::{
         data_dir::{DataDir, QuicKeys},
         fatal::essential,
         request_error::close_code,
         settings::Settings,
-        shutdown::Phase,
-        tls,
     },
-    cluster::replica_status,
     net::{
         lanes, reset_table,
         reset_table::{ResetSender, ResetTableFile},
-        tcp, transport,
-        transport::{ConfigError, ServerConfigs},
-        udp,
+        tcp, transport, udp,
         udp::BufferHandle,
     },
-    node::{
-        cluster_tasks,
-        prepare::{Prepared, prepare},
-        start_error::StartError,
-    },
-    shards::catalogue::Follower,
-    subscriptions::{committed_offsets, groups},
+    node::{Node, assembly::Startup, prepare::prepare, start_error::StartError},
 };
-
-/// The ALPN name of the admin API's protocol.
-const HTTP_1_1: &[u8] = b"http/1.1";
-
-/// Timeout for the work with which a broker that stops prepares its logs for a quick start.
-const LOGS_STOP_TIME: Duration = Duration::from_secs(3);
 
 /// A running broker.
 pub struct Server {
@@ -105,14 +81,14 @@ impl Server {
         let sockets = udp::bind(settings.quic_bind, lanes::bounded(lanes.len()))?;
         let metrics_port = HttpPort::bind("metrics_bind", settings.metrics_bind).await?;
         let admin_port = HttpPort::bind("admin_bind", settings.admin_bind).await?;
-        let kafka = KafkaPort::bind(&settings, &prepared.certificates)?;
+        let kafka = KafkaPort::bind(&settings, &prepared)?;
         // This comes last, because an HTTP port may have the same number.
         let (sockets, tcp) = tcp::bind_beside(sockets, &settings)?;
         let handle = BufferHandle::new(&sockets, settings.udp_recv_buffer.0, settings.udp_send_buffer.0)?;
         let buffers = handle.ask()?;
         let handle = Arc::new(handle);
-        let configs = server_configs(&settings, &prepared)?;
-        let acceptor = Some(admin_acceptor(&prepared)?);
+        let configs = prepared.quic_configs(&settings)?;
+        let acceptor = Some(Arc::new(prepared.admin_tls()?).into());
         let reset_sender = reset_sender(&sockets, &prepared.keys)?;
         let mut port = QuicPort::open(sockets, tcp, lanes, configs, &prepared.keys)?;
         let addresses = Addresses {
@@ -120,14 +96,6 @@ impl Server {
             metrics: metrics_port.address(),
             admin: admin_port.address(),
         };
-        let basis = Basis::new(
-            &settings,
-            &prepared,
-            stored_catalogue,
-            addresses.quic.port(),
-            kafka.as_ref(),
-            lanes::buffer_memory(port.lanes(), buffers),
-        )?;
         let lanes = &lanes[..port.lanes()];
         let startup = Startup {
             settings: &settings,
@@ -135,18 +103,19 @@ impl Server {
             sockets: &handle,
             lanes,
             background,
+            buffers,
+            client_port: addresses.quic.port(),
+            kafka_address: kafka.as_ref().and_then(|kafka| kafka.advertised.as_deref()),
+            kafka_external: kafka.as_ref().and_then(KafkaPort::external),
         };
-        let (broker, follower) = Broker::assemble(startup, basis, buffers).await?;
-        let broker = Arc::new(broker);
-        let stop_serving = CancellationToken::new();
-        let admin = api::router(
-            Arc::clone(&broker.context),
-            Arc::clone(&broker.coordinator),
-            Arc::clone(&prepared.token),
-        );
-        let plain = probes::router(Arc::clone(&broker.metrics_source));
-        let mut tasks = port.listen(&broker);
+        let (node, follower) = Node::assemble(startup, stored_catalogue).await?;
         let kafka_address = kafka.as_ref().map(|kafka| kafka.address);
+        let client_ports = Vec::from_iter([addresses.quic].into_iter().chain(kafka_address));
+        let broker = Arc::new(Broker::new(node, &settings, client_ports));
+        let stop_serving = CancellationToken::new();
+        let admin = api::router(Arc::clone(&broker.node), Arc::clone(&broker.coordinator));
+        let plain = probes::router(Arc::new(broker.metrics_source()));
+        let mut tasks = port.listen(&broker);
         let serve_kafka = kafka.map(|kafka| essential("Kafka listener", kafka.listen(Arc::clone(&broker))));
         tasks.extend(serve_kafka.map(|task| lanes[0].spawn(task)));
         let table_file = ResetTableFile::new(prepared.data_dir.reset_table_file(), &prepared.keys.reset);
@@ -154,19 +123,17 @@ impl Server {
         let keep_table = reset_table::keep(table, table_file, reset_sender, stop_serving.clone());
         let serve_metrics = metrics_port.serve(None, plain, stop_serving.clone());
         let serve_admin = admin_port.serve(acceptor, admin, stop_serving.clone());
-        let client_ports = Vec::from_iter([addresses.quic].into_iter().chain(kafka_address));
-        let warn_if_open = open_access::warn(Arc::clone(&broker), client_ports, stop_serving.clone());
         tasks.extend([
-            background.spawn(warn_if_open),
             background.spawn(essential("stateless-reset table", keep_table)),
             background.spawn(essential("metrics port", serve_metrics)),
             background.spawn(essential("admin port", serve_admin)),
         ]);
-        let maintenance = spawn_maintenance(&broker, prepared.token, &handle, background, &stop_serving);
-        tasks.extend(maintenance);
-        broker.readiness.set_started();
+        tasks.extend(tasks::spawn_all(&broker, background, &stop_serving));
+        broker.node.readiness().set_started();
+        let leave = CancellationToken::new();
+        let member = Arc::clone(&broker.node).run(follower, broker.clone(), leave.clone());
         Ok(Self {
-            member: spawn_member(&broker, follower, background),
+            member: (background.spawn(member), leave),
             broker,
             port,
             _sockets: handle,
@@ -213,10 +180,7 @@ impl Server {
     /// Waits until the broker learns that its cluster has removed it while it was down. It has no records, and joins as a new broker
     /// if it is shut down and started again.
     pub async fn needs_new_start(&self) {
-        match &self.broker.context.cluster {
-            Some(cluster) if cluster.until_removed().await => {}
-            Some(_) | None => std::future::pending().await,
-        }
+        self.broker.node.needs_new_start().await;
     }
 
     pub(super) fn broker(&self) -> &Arc<Broker> {
@@ -227,30 +191,7 @@ impl Server {
     /// connections. HTTP stops next, and the logs last. This takes at most a little longer than the drain timeout.
     pub async fn shutdown(self) {
         let broker = &self.broker;
-        let context = &self.broker.context;
-        if let Some(cluster) = &context.cluster {
-            replica_status::begin_to_stop(cluster).await;
-        }
-        let deadline = time::Instant::now() + self.drain_timeout;
-        context.stopping.enter(Phase::TransferringLeadership);
-        if let Some(replicas) = context.catalogue.streams().replicas()
-            && broker.readiness.may_serve()
-        {
-            time::timeout_at(deadline, replicas.retire()).await.ok();
-        }
-        context.stopping.enter(Phase::Leaving);
-        context.stopping.publisher_tasks.close();
-        time::timeout_at(deadline, context.stopping.publisher_tasks.wait())
-            .await
-            .ok();
-        context.stopping.enter(Phase::Draining);
-        context.stopping.subscription_tasks.close();
-        if time::timeout_at(deadline, context.stopping.subscription_tasks.wait())
-            .await
-            .is_err()
-        {
-            tracing::warn!("subscriptions did not take all that was stored within the drain time-out");
-        }
+        broker.node.drain(self.drain_timeout).await;
         let code = close_code(ErrorCode::ShuttingDown);
         let reason = "the broker stops";
         broker.connections.close_all(code, reason);
@@ -260,100 +201,11 @@ impl Server {
             // A task that panicked has already logged that.
             task.await.ok();
         }
-        groups::storage::flush_failures(context);
-        // The connections are closed, so this writes every offset commit that was acknowledged.
-        committed_offsets::write_control_state(context.catalogue.streams(), context.clock.now()).await;
-        context.catalogue.stop(LOGS_STOP_TIME).await;
+        broker.node.close_logs().await;
         let (task, leave) = self.member;
         leave.cancel();
         task.await.ok();
     }
-}
-
-fn admin_acceptor(prepared: &Prepared) -> Result<TlsAcceptor, ConfigError> {
-    let config = tls::server_config(prepared.certificates.main.clone(), HTTP_1_1)?;
-    Ok(Arc::new(config).into())
-}
-
-fn server_configs(settings: &Settings, prepared: &Prepared) -> Result<ServerConfigs, StartError> {
-    Ok(ServerConfigs::new(
-        Arc::clone(&prepared.certificates),
-        &prepared.keys,
-        prepared.sizes,
-        settings.ack_eliciting_threshold,
-    )?)
-}
-
-/// Starts the follower of the catalogue, and the loops of the cluster if there is one.
-fn spawn_member(
-    broker: &Arc<Broker>,
-    follower: Follower,
-    background: &Handle,
-) -> (JoinHandle<()>, CancellationToken) {
-    let leave = CancellationToken::new();
-    let broker = Arc::clone(broker);
-    let stop = leave.clone();
-    let task = match broker.context.cluster.clone() {
-        Some(cluster) => background.spawn(essential(
-            "cluster",
-            cluster_tasks::run(cluster, broker, follower, stop),
-        )),
-        None => background.spawn(essential("catalogue follower", async move {
-            stop.run_until_cancelled(follower.run()).await;
-        })),
-    };
-    (task, leave)
-}
-
-fn spawn_maintenance(
-    broker: &Arc<Broker>,
-    token: Arc<AdminToken>,
-    buffers: &Arc<BufferHandle>,
-    background: &Handle,
-    stop: &CancellationToken,
-) -> [JoinHandle<()>; 9] {
-    [
-        background.spawn(essential(
-            "UDP buffers",
-            maintenance::buffers(Arc::clone(broker), Arc::clone(buffers), stop.clone()),
-        )),
-        background.spawn(essential(
-            "TCP buffers",
-            maintenance::tcp_buffers(Arc::clone(broker), stop.clone()),
-        )),
-        background.spawn(essential(
-            "memory limit",
-            maintenance::memory_limit(Arc::clone(broker), stop.clone()),
-        )),
-        background.spawn(essential(
-            "lost clients",
-            maintenance::unused_connections(Arc::clone(broker), stop.clone()),
-        )),
-        background.spawn(essential(
-            "logs",
-            maintenance::logs(Arc::clone(broker), stop.clone()),
-        )),
-        background.spawn(essential(
-            "groups",
-            maintenance::groups(Arc::clone(broker), stop.clone()),
-        )),
-        background.spawn(essential(
-            "access review",
-            Arc::clone(&broker.context.sessions).review(stop.clone()),
-        )),
-        background.spawn(essential(
-            "identity providers",
-            providers::follow(
-                Arc::clone(&broker.context.sessions),
-                Arc::clone(&broker.context.catalogue),
-                stop.clone(),
-            ),
-        )),
-        background.spawn(essential(
-            "certificates",
-            maintenance::files(Arc::clone(broker), token, stop.clone()),
-        )),
-    ]
 }
 
 /// Stateless resets for the clients of a former process leave through the first socket. Any would do, since all have the same address.

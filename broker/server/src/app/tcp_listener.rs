@@ -163,9 +163,12 @@ impl TcpClient {
         let Some(greeting) = self.before_handshake(Greeting::read(stream)).await else {
             return;
         };
-        let lane = Lane::requested(greeting.first_id_byte(), lanes::bounded(self.broker.lanes.len()));
+        let lane = Lane::requested(
+            greeting.first_id_byte(),
+            lanes::bounded(self.broker.node.lanes().len()),
+        );
         let tasks = self.all.tasks.clone();
-        let runtime = self.broker.lanes[usize::from(lane.index)].clone();
+        let runtime = self.broker.node.lanes()[usize::from(lane.index)].clone();
         tasks.spawn_on(self.run(greeting, lane), &runtime);
     }
 
@@ -206,7 +209,7 @@ impl TcpClient {
         let Some(incoming) = self.before_handshake(first_datagram).await else {
             return;
         };
-        let Some(handshake) = self.broker.handshakes.try_acquire() else {
+        let Some(handshake) = self.broker.node.pools().handshakes.try_acquire() else {
             self.broker.context.limits.record_refusal(Limit::Handshakes);
             return incoming.refuse();
         };

@@ -13,11 +13,12 @@ use felix_access::{
 use felix_catalogue::Catalogue;
 use parking_lot::Mutex;
 use tokio::{sync::watch, time};
-use tokio_util::{sync::CancellationToken, task::AbortOnDropHandle};
+use tokio_util::task::AbortOnDropHandle;
 
 use super::sessions::{Sessions, TICK};
 use crate::{base::fatal::essential, shards::catalogue::CatalogueService};
 use https::Https;
+
 pub(super) use https::roots_in;
 
 /// For each provider by its name, whether a token has named a key that the broker does not know.
@@ -33,7 +34,7 @@ impl UnknownKeys {
 }
 
 /// Runs a task for each provider that the catalogue names.
-pub(crate) async fn follow(sessions: Arc<Sessions>, service: Arc<CatalogueService>, stop: CancellationToken) {
+pub(crate) async fn follow(sessions: &Arc<Sessions>, service: &Arc<CatalogueService>) {
     let mut catalogue = sessions.policies.watch();
     let mut tasks: Vec<(Issuer, AbortOnDropHandle<()>)> = Vec::new();
     let flags = &sessions.unknown_keys;
@@ -49,17 +50,12 @@ pub(crate) async fn follow(sessions: Arc<Sessions>, service: Arc<CatalogueServic
                 flags.0.lock().insert(provider.name.clone(), flag.clone());
                 let task = tokio::spawn(essential(
                     "provider keys",
-                    keep_fresh(
-                        Arc::clone(&sessions),
-                        Arc::clone(&service),
-                        provider.clone(),
-                        flag,
-                    ),
+                    keep_fresh(Arc::clone(sessions), Arc::clone(service), provider.clone(), flag),
                 ));
                 tasks.push((provider.clone(), AbortOnDropHandle::new(task)));
             }
         }
-        if !matches!(stop.run_until_cancelled(catalogue.changed()).await, Some(Ok(()))) {
+        if catalogue.changed().await.is_err() {
             return;
         }
     }

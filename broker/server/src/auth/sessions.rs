@@ -10,13 +10,9 @@ use felix_access::{Invalid, Mode};
 use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
 use parking_lot::Mutex;
 use tokio::{sync::watch, task, time};
-use tokio_util::sync::CancellationToken;
 
 use super::{
-    audit::Audit,
-    identities::ConnectionsByIdentity,
-    policy::Policies,
-    providers::{self, UnknownKeys},
+    audit::Audit, identities::ConnectionsByIdentity, policy::Policies, providers, providers::UnknownKeys,
     session::Session,
 };
 use crate::{
@@ -73,22 +69,20 @@ impl Sessions {
     }
 
     /// Ends the connections whose tokens are no longer valid, and the publishers and subscriptions that have lost their right.
-    pub(crate) async fn review(self: Arc<Self>, stop: CancellationToken) {
+    pub(crate) async fn review(&self) {
         let mut catalogue = self.policies.watch();
-        let reviews = async {
-            loop {
-                time::timeout(TICK, catalogue.changed()).await.ok();
-                if self.policies.current().mode() != Mode::None {
-                    for session in self.all() {
-                        session.review();
-                        task::consume_budget().await;
-                    }
+
+        loop {
+            time::timeout(TICK, catalogue.changed()).await.ok();
+            if self.policies.current().mode() != Mode::None {
+                for session in self.all() {
+                    session.review();
+                    task::consume_budget().await;
                 }
-                self.audit.flush();
-                time::sleep(REVIEW_PAUSE).await;
             }
-        };
-        stop.run_until_cancelled(reviews).await;
+            self.audit.flush();
+            time::sleep(REVIEW_PAUSE).await;
+        }
     }
 }
 

@@ -21,7 +21,7 @@ pub(crate) use histogram::LatencyHistogram;
 pub(crate) use kafka::KafkaMetrics;
 pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
-pub(crate) use totals::{Dropped, LaneTotals, QuicTotals};
+pub(crate) use totals::{ConnectionUsage, Dropped, LaneTotals, QuicTotals};
 pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 
 /// All counters and histograms.

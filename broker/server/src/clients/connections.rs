@@ -5,6 +5,7 @@ mod bulk;
 mod liveness;
 mod paused_requesters;
 mod permits;
+mod usage;
 mod windows;
 
 use std::{

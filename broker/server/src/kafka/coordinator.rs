@@ -63,13 +63,8 @@ impl Coordinator {
         }
     }
 
-    /// Never completes.
-    pub(crate) async fn run(&self) {
-        tokio::join!(self.coordinate(), Box::pin(self.abort_orphans()));
-    }
-
     /// Coordinates the groups whenever this broker leads their shard. It sleeps until the first group, and never completes.
-    async fn coordinate(&self) {
+    pub(crate) async fn coordinate(&self) {
         let mut catalogues = self.context.catalogue.watch();
         while catalogues
             .wait_for(|catalogue| home::name(catalogue).is_some())

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use felix_wire::ErrorCode;
 use tokio_util::sync::CancellationToken;
 
+use super::{FrontEnds, Node};
 use crate::{
-    app::broker::Broker,
     base::{fatal, request_error::close_code},
     cluster::{Cluster, dial, membership, moves, own_zone, rebalancer, repair},
     node::peer_listener,
@@ -17,16 +17,17 @@ use crate::{
 /// Takes part in the cluster until `stop`, or until this broker is refused.
 pub(crate) async fn run(
     cluster: Arc<Cluster>,
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    front_ends: Arc<dyn FrontEnds>,
     follower: Follower,
     stop: CancellationToken,
 ) {
-    let service = &broker.context.catalogue;
-    let metrics = &broker.context.metrics.cluster;
+    let service = &node.context.catalogue;
+    let metrics = &node.context.metrics.cluster;
     let work = async {
         tokio::join!(
             async {
-                peer_listener::run(&cluster, &broker).await;
+                peer_listener::run(&cluster, &node, &front_ends).await;
                 fatal::abort("its endpoint for peers has ended")
             },
             dial::run(&cluster),
@@ -35,11 +36,11 @@ pub(crate) async fn run(
                 Arc::clone(&cluster.replication).run_heartbeats()
             )),
             follower.run(),
-            moves::run(&cluster, service, &broker.pace),
+            moves::run(&cluster, service, &node.pace),
             repair::run(&cluster, service, metrics),
             membership::keep_registered(&cluster, service),
             membership::watch_peers(&cluster, service),
-            own_zone::store(&cluster, &broker.context.upgrade_gate),
+            own_zone::store(&cluster, &node.context.upgrade_gate),
             rebalancer::run(&cluster, service),
         )
     };
@@ -54,7 +55,7 @@ pub(crate) async fn run(
             cluster.peers.request_all(&Ping, SHORT_TIMEOUT).await;
         } => {}
     }
-    broker.connections.close_all(
+    front_ends.close_connections(
         close_code(ErrorCode::ShuttingDown),
         "the broker has left its cluster",
     );

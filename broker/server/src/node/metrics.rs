@@ -22,7 +22,6 @@ use prometheus_client::{
 };
 
 pub(crate) use groups::GroupMetrics;
-pub(crate) use source::{ConnectionUsage, MetricsSource};
 pub(crate) use streams::StreamMetrics;
 
 use crate::{

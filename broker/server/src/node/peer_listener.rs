@@ -11,25 +11,23 @@ use felix_wire::ErrorCode;
 use serde_json::Value;
 use tokio::{task::JoinSet, time};
 
+use super::{FrontEnds, Node};
 use crate::{
-    app::broker::Broker,
     base::{
-        metrics::Limit,
         pool::{Permit, Pool},
         request_error::RequestError,
     },
-    clients::connection,
     cluster::{
-        Cluster, MemberState,
-        bulk::{self, BulkContext, MAX_TRANSFERS},
+        Cluster, MemberState, bulk,
+        bulk::{BulkContext, MAX_TRANSFERS},
         replica_status::own_status,
     },
-    net::lanes::Lane,
     peers::{
         port::LINK_WINDOW,
+        protocol,
         protocol::{
-            self, BulkOpening, CatalogueMessage, MAX_LINK_REQUEST_BYTES, MAX_REQUEST_BYTES, Opening,
-            PeerHello, PeerStream, Response, SHORT_TIMEOUT,
+            BulkOpening, CatalogueMessage, MAX_LINK_REQUEST_BYTES, MAX_REQUEST_BYTES, Opening, PeerHello,
+            PeerStream, Response, SHORT_TIMEOUT,
         },
         replication::LinkReader,
         requests::{CountFullyReplicated, PeerRequest, Request},
@@ -47,10 +45,11 @@ const MAX_LINKS: usize = 32;
 /// Maximum number of requests of one peer that are served at once.
 const MAX_REQUESTS: usize = 64;
 
-pub(super) async fn run(cluster: &Arc<Cluster>, broker: &Arc<Broker>) {
+pub(super) async fn run(cluster: &Arc<Cluster>, node: &Arc<Node>, front_ends: &Arc<dyn FrontEnds>) {
     let router = Router {
         cluster: Arc::clone(cluster),
-        broker: Arc::clone(broker),
+        node: Arc::clone(node),
+        front_ends: Arc::clone(front_ends),
         links: Pool::new(MAX_LINKS),
         transfers: Pool::new(MAX_TRANSFERS),
     };
@@ -90,14 +89,15 @@ async fn read_opening(connection: &Connection) -> anyhow::Result<(Opening, PeerS
 #[derive(Clone)]
 struct Router {
     cluster: Arc<Cluster>,
-    broker: Arc<Broker>,
+    node: Arc<Node>,
+    front_ends: Arc<dyn FrontEnds>,
     links: Pool,
     transfers: Pool,
 }
 
 impl Router {
     fn count_refusal(&self, peer: SocketAddr, error: &anyhow::Error) {
-        self.broker.context.metrics.cluster.peers_refused.inc();
+        self.node.context.metrics.cluster.peers_refused.inc();
         tracing::debug!(%peer, %error, "a peer is refused");
     }
 
@@ -161,48 +161,22 @@ impl Router {
         };
         let context = BulkContext {
             cluster: &self.cluster,
-            service: &self.broker.context.catalogue,
-            pace: &self.broker.pace,
+            service: &self.node.context.catalogue,
+            pace: &self.node.pace,
         };
         bulk::serve_bulk(context, connection, opening, stream).await
     }
 
-    /// Serves a client that another broker forwards. Like any other, it needs a connection permit and has to show its own token.
     fn serve_client(
         &self,
         connection: &Connection,
         address: SocketAddr,
         owner: u64,
     ) -> Result<(), RequestError> {
-        let broker = &self.broker;
-        if owner != self.cluster.node_id || !broker.readiness.is_ready() {
+        if owner != self.cluster.node_id || !self.node.readiness.is_ready() {
             return Err(not_serving());
         }
-        let Some(permit) = broker.connections.permits.try_acquire() else {
-            broker.context.limits.record_refusal(Limit::Connections);
-            return Err(RequestError::new(
-                ErrorCode::Overloaded,
-                "the shard's broker has as many connections as it may; raise max_connections and memory_budget",
-            ));
-        };
-        let admission = broker.unauthenticated.exempt(address.ip(), permit);
-        let of = u8::try_from(broker.lanes.len()).unwrap_or(u8::MAX);
-        let lane = Lane {
-            index: rand::random_range(0..of),
-            of,
-        };
-        let entered = broker.connections.enter(
-            connection,
-            lane,
-            felix_quic::Purpose::Ordinary,
-            admission.permit(),
-        );
-        let context = Arc::clone(&broker.context);
-        let connection = connection.clone();
-        broker.lanes[usize::from(lane.index)].spawn(async move {
-            connection::serve(context, connection, entered, &admission, Some(address)).await;
-        });
-        Ok(())
+        self.front_ends.serve_forwarded(connection, address)
     }
 
     async fn serve_link(&self, connection: &Connection, node_id: u64, other: &PeerHello, recv: RecvStream) {
@@ -317,7 +291,7 @@ impl Router {
         other: &PeerHello,
         request: Request,
     ) -> Result<Value, RequestError> {
-        let context = &self.broker.context;
+        let context = &self.node.context;
         let cluster = &self.cluster;
         let catalogue = &context.catalogue;
         Ok(match request {
@@ -354,7 +328,7 @@ impl Router {
             Request::Traces(request) => request.encode(name_recovery::traces(context, &request)),
             Request::Group(request) => request.encode(groups::lookup::for_peer(context, &request).await?),
             Request::Cut(request) => request.encode(groups::ancestors::confirm_cut(context, &request).await?),
-            Request::Kafka(request) => self.broker.coordinator.respond(request).await?,
+            Request::Kafka(request) => self.front_ends.respond_for_kafka(request).await?,
             Request::Admin(request) => service::peers::respond(context, request).await?,
             Request::AdminForShards(expected, request) => {
                 let serving = Box::pin(service::peers::respond(context, request));

@@ -3,6 +3,7 @@
 use std::{path::PathBuf, sync::Arc};
 
 use felix_catalogue::{FileStore, with_reserve};
+use rustls::ServerConfig;
 
 use crate::{
     auth::admin_token::AdminToken,
@@ -14,7 +15,10 @@ use crate::{
         tls::{CA_FILE, Certificate, CertificateFiles, Certificates},
     },
     cluster::disk::{Disk, StoredState},
-    net::mtu::{DatagramSizes, Interfaces},
+    net::{
+        mtu::{DatagramSizes, Interfaces},
+        transport::{ConfigError, ServerConfigs},
+    },
     node::start_error::StartError,
     peers::tls::PeerTls,
 };
@@ -33,7 +37,9 @@ pub(crate) struct Prepared {
 }
 
 /// The catalogue as it was read from the data directory.
-pub(crate) enum StoredCatalogue {
+pub(crate) struct StoredCatalogue(pub(super) CatalogueFiles);
+
+pub(super) enum CatalogueFiles {
     Alone(FileStore),
     WithPeers(Box<StoredState>, Arc<PeerTls>),
 }
@@ -72,8 +78,8 @@ pub(crate) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue)
     let peer_tls = PeerTls::load(settings, cluster_id)?;
     damage::catalogue(data_dir.path(), peer_tls.is_none())?;
     let stored_catalogue = match peer_tls {
-        Some(tls) => StoredCatalogue::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
-        None => StoredCatalogue::Alone(FileStore::open(data_dir.path(), cluster_id)?),
+        Some(tls) => CatalogueFiles::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
+        None => CatalogueFiles::Alone(FileStore::open(data_dir.path(), cluster_id)?),
     };
     let extra = settings
         .extra_tls_cert
@@ -96,5 +102,30 @@ pub(crate) fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue)
         sizes: DatagramSizes::new(settings, Interfaces::of_this_machine()).tested(settings.quic_bind.ip()),
         data_dir,
     };
-    Ok((prepared, stored_catalogue))
+    Ok((prepared, StoredCatalogue(stored_catalogue)))
+}
+
+/// The ALPN name of the admin API's protocol.
+const HTTP_1_1: &[u8] = b"http/1.1";
+
+impl Prepared {
+    /// TLS for the admin API.
+    pub(crate) fn admin_tls(&self) -> Result<ServerConfig, ConfigError> {
+        Ok(tls::server_config(self.certificates.main.clone(), HTTP_1_1)?)
+    }
+
+    /// TLS for Kafka's clients.
+    pub(crate) fn kafka_tls(&self) -> Result<ServerConfig, ConfigError> {
+        Ok(tls::kafka_config(self.certificates.clone())?)
+    }
+
+    /// QUIC for Felix's clients.
+    pub(crate) fn quic_configs(&self, settings: &Settings) -> Result<ServerConfigs, ConfigError> {
+        ServerConfigs::new(
+            Arc::clone(&self.certificates),
+            &self.keys,
+            self.sizes,
+            settings.ack_eliciting_threshold,
+        )
+    }
 }

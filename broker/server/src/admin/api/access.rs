@@ -9,7 +9,6 @@ use felix_catalogue::{Catalogue, PutAuthentication};
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{auth::report, peers::requests::ListClients, service::peers::request_all_peers};
 
 /// Maximum size of the body of a `PUT`, which may hold the rules of all streams.
 pub(super) const MAX_BODY_BYTES: usize = 8 << 20;
@@ -45,23 +44,10 @@ pub(super) async fn put(
         spec: body.spec,
         streams: body.streams.unwrap_or_default(),
     };
-    let broker = &api.broker;
-    let change = |expected_version: Option<u64>| {
-        let put = PutAuthentication {
-            expected_version,
-            ..put.clone()
-        };
-        broker.sessions.put_authentication(&broker.catalogue, put)
-    };
-    let gate = &broker.upgrade_gate;
-    let catalogue = gate.change_with_upgrade(put.expected_version, change).await??;
+    let catalogue = api.node.put_authentication(put).await??;
     Ok(view(&catalogue))
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientList> {
-    let others = request_all_peers(&api.broker, &ListClients).await;
-    Json(others.into_iter().fold(
-        report::list_clients(&api.broker.sessions, api.broker.cluster.as_deref()).await,
-        report::merge,
-    ))
+    Json(api.node.list_clients().await)
 }

@@ -1,7 +1,5 @@
 //! The routes that show, bootstrap, shrink and recover a cluster.
 
-use std::time::Duration;
-
 use axum::{
     Json,
     extract::{Path, Query, Request, State, rejection::QueryRejection},
@@ -16,23 +14,21 @@ use tokio::time;
 
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
-    cluster::{Cluster, rebalancer, replica_status, report, trust, upgrade_gate::Feature},
+    cluster::upgrade_gate::Feature,
+    node::cluster_admin::ClusterAdmin,
     peers::protocol::{SHORT_TIMEOUT, node_id_of},
 };
 
-/// How long the response to a bootstrap waits for the broker to serve. The operator's requests time out after 5 s.
-const BOOTSTRAP_WAIT: Duration = Duration::from_secs(2);
-
 impl Api {
-    fn cluster(&self) -> Result<&Cluster, ApiError> {
-        self.broker.cluster.as_deref().ok_or_else(ApiError::no_peers)
+    fn cluster(&self) -> Result<ClusterAdmin<'_>, ApiError> {
+        self.node.cluster_admin().ok_or_else(ApiError::no_peers)
     }
 }
 
 /// Rejects requests while this broker does not serve, because its catalogue may be empty or stale. Before a read it catches up with the
 /// catalogue's leader, so that the read sees all earlier changes.
 pub(super) async fn require_serving(State(api): State<Api>, request: Request, next: Next) -> Response {
-    if let Some(cluster) = &api.broker.cluster {
+    if let Some(cluster) = api.node.cluster_admin() {
         if let Some(problem) = cluster.problem() {
             return ApiError::not_serving(problem).into_response();
         }
@@ -47,7 +43,7 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
-    Ok(Json(report::status(api.cluster()?, &api.broker.catalogue).await))
+    Ok(Json(api.cluster()?.status().await))
 }
 
 pub(super) async fn bootstrap(api: State<Api>) -> Result<Json<ClusterStatus>, ApiError> {
@@ -55,10 +51,6 @@ pub(super) async fn bootstrap(api: State<Api>) -> Result<Json<ClusterStatus>, Ap
         .bootstrap()
         .await
         .map_err(|reason| ApiError::conflict("AlreadyFounded", reason))?;
-    // The first member is its own majority, and serves in a moment. Until then the response would show a problem.
-    time::timeout(BOOTSTRAP_WAIT, api.cluster()?.status.until_serving())
-        .await
-        .ok();
     show(api).await
 }
 
@@ -71,7 +63,8 @@ pub(super) async fn recover(api: State<Api>) -> Result<Json<ClusterStatus>, ApiE
 }
 
 pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiError> {
-    trust::trust_volume(api.cluster()?)
+    api.cluster()?
+        .trust_volume()
         .await
         .map_err(|reason| ApiError::conflict("NotTrusted", reason))?;
     Ok(Json(
@@ -80,7 +73,7 @@ pub(super) async fn trust_volume(api: State<Api>) -> Result<Json<Value>, ApiErro
 }
 
 pub(super) async fn may_stop(api: State<Api>) -> Result<Json<MayStop>, ApiError> {
-    let reason = replica_status::reason_not_to_stop(api.cluster()?, &api.broker.catalogue).await;
+    let reason = api.cluster()?.reason_not_to_stop().await;
     Ok(Json(MayStop {
         may_stop: reason.is_none(),
         reason,
@@ -91,7 +84,7 @@ pub(super) async fn member_may_stop(
     api: State<Api>,
     Path(id): Path<String>,
 ) -> Result<Json<MayStop>, ApiError> {
-    let reason = replica_status::reason_to_keep(api.cluster()?, &api.broker.catalogue, node_id_of(&id)).await;
+    let reason = api.cluster()?.reason_to_keep(&id).await;
     Ok(Json(MayStop {
         may_stop: reason.is_none(),
         reason,
@@ -105,9 +98,8 @@ pub(super) async fn drain(
     Path(id): Path<String>,
 ) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?;
-    api.broker
-        .catalogue
-        .change(|next| next.set_draining(node_id_of(&id), method == Method::PUT))
+    api.node
+        .change_catalogue(|next| next.set_draining(node_id_of(&id), method == Method::PUT))
         .await?;
     show(api).await
 }
@@ -118,14 +110,15 @@ pub(super) async fn put_zone(
     JsonBody(body): JsonBody<PutZone>,
 ) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?;
-    let service = &api.broker.catalogue;
     let key = node_id_of(&id);
     let zone = Some(body.zone.as_str());
     // The check runs as a change, because a read might not see a broker that has only just joined.
-    service.change(|next| next.check_zone(key, zone)).await?;
+    api.node
+        .change_catalogue(|next| next.check_zone(key, zone))
+        .await?;
     let gate = &api.broker.upgrade_gate;
     gate.finalize_upgrade(Feature::Zones).await?;
-    service.change(|next| next.set_zone(key, zone)).await?;
+    api.node.change_catalogue(|next| next.set_zone(key, zone)).await?;
     show(api).await
 }
 
@@ -134,9 +127,8 @@ pub(super) async fn delete_zone(
     Path(id): Path<String>,
 ) -> Result<Json<ClusterStatus>, ApiError> {
     api.cluster()?;
-    let service = &api.broker.catalogue;
-    service
-        .change(|next| next.set_zone(node_id_of(&id), None))
+    api.node
+        .change_catalogue(|next| next.set_zone(node_id_of(&id), None))
         .await?;
     show(api).await
 }
@@ -154,26 +146,7 @@ pub(super) async fn remove_broker(
     query: Result<Query<RemoveQuery>, QueryRejection>,
 ) -> Result<Json<ClusterStatus>, ApiError> {
     let Query(query) = query?;
-    let cluster = api.cluster()?;
-    let key = node_id_of(&id);
-    let statuses = if query.volume_lost {
-        Some(replica_status::broker_statuses(cluster, &api.broker.catalogue, &cluster.catalogue()).await)
-    } else {
-        None
-    };
-    let removed = api.broker.catalogue.change(|next| {
-        if let Some(statuses) = &statuses {
-            rebalancer::raise_level(cluster, next, &[key]);
-            next.remove_lost_broker(key, statuses)
-        } else {
-            next.remove_broker(key, cluster.voters().contains(&key))
-        }
-    });
-    tokio::select! {
-        removed = removed => drop(removed?),
-        // A broker that removes itself gets no confirmation, because it is no longer a member.
-        _ = cluster.until_removed(), if key == cluster.node_id => {}
-    }
+    api.cluster()?.remove_broker(&id, query.volume_lost).await?;
     show(api).await
 }
 
@@ -187,7 +160,6 @@ pub(super) async fn recover_shards(
     api: State<Api>,
     JsonBody(body): JsonBody<RecoverBody>,
 ) -> Result<Json<Value>, ApiError> {
-    let lost: Vec<_> = body.lost_brokers.iter().map(|id| node_id_of(id)).collect();
-    let shards = replica_status::recover_shards(api.cluster()?, &api.broker.catalogue, &lost).await?;
+    let shards = api.cluster()?.recover_shards(&body.lost_brokers).await?;
     Ok(Json(json!({"recoveredShards": shards})))
 }

@@ -6,6 +6,7 @@ use felix_catalogue::{Catalogue, Limits};
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
+use crate::node::admin::describe_limits;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
@@ -14,18 +15,10 @@ pub(super) struct PutBody {
     spec: Limits,
 }
 
-pub(super) fn describe(catalogue: &Catalogue) -> felix_admin::Limits {
-    let limits = catalogue.limits();
-    felix_admin::Limits {
-        default_retention_bytes: limits.default_retention_bytes,
-        connections_per_identity: limits.connections_per_identity,
-    }
-}
-
 fn response(catalogue: &Catalogue) -> Json<LimitsResponse> {
     Json(LimitsResponse {
         catalogue_version: catalogue.version(),
-        spec: describe(catalogue),
+        spec: describe_limits(catalogue),
     })
 }
 
@@ -34,14 +27,12 @@ pub(super) async fn show(State(api): State<Api>) -> Json<LimitsResponse> {
 }
 
 pub(super) async fn put(
-    State(Api { broker, .. }): State<Api>,
+    State(Api { node, broker, .. }): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<LimitsResponse>, ApiError> {
     let limits = body.spec;
     let change = |expected_version: Option<u64>| {
-        broker
-            .catalogue
-            .change(move |next| next.put_limits(limits, expected_version))
+        node.change_catalogue(move |next| next.put_limits(limits, expected_version))
     };
     let gate = &broker.upgrade_gate;
     let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;

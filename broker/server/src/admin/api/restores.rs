@@ -19,14 +19,13 @@ use tokio::time::timeout;
 
 use super::{Api, body::JsonBody, error::ApiError};
 use crate::{
-    cluster,
     cluster::upgrade_gate::Feature,
     peers::requests::RestoreOffsets,
     service::{
         streams::{NewStream, PutMode, StreamManager},
         topics,
     },
-    shards::{upload, upload::UploadError},
+    shards::upload::UploadError,
 };
 
 /// Maximum number of uploads through one broker. Each may hold a batch of the largest size.
@@ -155,9 +154,8 @@ pub(super) async fn begin(
                     .ok();
             }
             let extras = topics::storable(&api.broker, &name, &body.spec, extras);
-            let service = &api.broker.catalogue;
-            service
-                .change(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &extras))
+            api.node
+                .change_catalogue(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &extras))
                 .await?;
         }
     }
@@ -196,15 +194,7 @@ pub(super) async fn upload_shard(
         let to = catalogue.upload_target(&at)?.ok_or_else(no_shard)?;
         let upload = Upload { first, bytes };
         let chunks = (&mut body).map_err(UploadError::transient);
-        match api
-            .broker
-            .cluster
-            .as_deref()
-            .filter(|cluster| cluster.node_id != to)
-        {
-            Some(cluster) => cluster::upload::forward(cluster, to, &at, upload, chunks).await?,
-            None => upload::receive(service, &at, upload, chunks).await?,
-        }
+        api.node.upload_shard(to, &at, upload, chunks).await?;
         Ok(StatusCode::NO_CONTENT)
     };
     let uploaded = uploaded.await;
@@ -245,9 +235,8 @@ pub(super) async fn finish(
     query: Result<Query<IncarnationQuery>, QueryRejection>,
 ) -> Result<StatusCode, ApiError> {
     let incarnation = incarnation(query)?;
-    let service = &api.broker.catalogue;
-    service
-        .change(|next| next.finish_restore(&name, &incarnation))
+    api.node
+        .change_catalogue(|next| next.finish_restore(&name, &incarnation))
         .await?;
     tracing::info!(
         stream = name,
@@ -262,7 +251,7 @@ pub(super) async fn cancel(
     query: Result<Query<IncarnationQuery>, QueryRejection>,
 ) -> Result<StatusCode, ApiError> {
     let incarnation = query?.0.incarnation;
-    let cancelled = api.broker.catalogue.change(|next| {
+    let cancelled = api.node.change_catalogue(|next| {
         let is_meant = incarnation
             .as_ref()
             .is_none_or(|meant| next.restore(&name, meant).is_ok());

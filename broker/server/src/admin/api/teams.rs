@@ -23,13 +23,13 @@ pub(super) async fn show(State(api): State<Api>) -> Json<TeamsResponse> {
 }
 
 pub(super) async fn put(
-    State(Api { broker, .. }): State<Api>,
+    State(Api { node, broker, .. }): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<TeamsResponse>, ApiError> {
     let teams = &body.spec;
     let (node_id, size) = volume_size::measure(&broker);
     let change = |expected_version: Option<u64>| {
-        broker.catalogue.change(move |next| {
+        node.change_catalogue(move |next| {
             next.put_teams(teams.clone(), expected_version)?;
             // The first stream may come before any other broker has recorded its size.
             next.record_volume(node_id, size);

@@ -40,3 +40,18 @@ pub(crate) struct LaneTotals {
     /// How long the lane's thread has been busy.
     pub(crate) busy: Duration,
 }
+
+/// What the connections of clients use at present.
+pub(crate) struct ConnectionUsage {
+    pub(crate) quic: QuicTotals,
+    pub(crate) lanes: Vec<LaneTotals>,
+    pub(crate) limit: usize,
+    pub(crate) used_ratio: f64,
+    /// Bytes of the shares `send`, `receive` and `connections`.
+    pub(crate) send: u64,
+    pub(crate) receive: u64,
+    pub(crate) memory: u64,
+    /// Bytes that TCP sockets were charged beside the budget at their admission, and for large buffers.
+    pub(crate) sockets: u64,
+    pub(crate) large_buffers: u64,
+}

@@ -33,8 +33,8 @@ struct Open {
 }
 
 impl Coordinator {
-    /// Never completes.
-    pub(super) async fn abort_orphans(&self) {
+    /// Aborts the transactions in this broker's shards that no coordinator will end. Never completes.
+    pub(crate) async fn abort_orphans(&self) {
         let key = |open: &Open| (open.transaction.producer, open.transaction.number);
         let mut seen = BTreeSet::new();
         loop {

@@ -1,30 +1,19 @@
 //! Reads the present state of all parts of the broker when the metrics are scraped.
 
-use std::{
-    cmp::Reverse,
-    sync::{Arc, Weak},
-};
+use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
+use felix_admin::{Group, Transaction};
 use tokio::runtime::Handle;
 
-use super::{
-    GroupMetrics, MemoryShare, Scrape, StreamMetrics, streams::Reading, teams::TeamSeries,
-    transactions::TransactionSeries,
-};
+use super::{MemoryShare, Scrape, streams::Reading, teams::TeamSeries, transactions::TransactionSeries};
 use crate::{
-    auth::{metrics::AccessMetrics, providers},
+    auth::providers,
     base::{
         memory::Budget,
-        metrics::{LaneTotals, QuicTotals},
-        pool::Pool,
-        tls::Certificates,
+        metrics::{ConnectionUsage, LaneTotals},
     },
     cluster::report::ClusterGauges,
-    context::BrokerContext,
-    kafka::coordinator::Coordinator,
-    net::{mtu::DatagramSizes, udp::BufferHandle},
-    node::readiness::Readiness,
-    peers::requests::Bounds,
+    node::Node,
     shards::{
         memory_report,
         storage_report::StorageReport,
@@ -33,46 +22,16 @@ use crate::{
     subscriptions::{committed_offsets, group_admin},
 };
 
-/// The parts of the broker whose state the metrics show.
-pub(crate) struct MetricsSource {
-    pub(crate) context: Arc<BrokerContext>,
-    pub(crate) connections: Box<dyn Fn() -> ConnectionUsage + Send + Sync>,
-    pub(crate) readiness: Arc<Readiness>,
-    pub(crate) access: AccessMetrics,
-    pub(crate) streams: StreamMetrics,
-    pub(crate) groups: GroupMetrics,
-    pub(crate) kafka: Arc<Coordinator>,
-    pub(crate) lanes: Vec<Handle>,
-    pub(crate) certificates: Arc<Certificates>,
-    pub(crate) in_flight: Pool,
-    pub(crate) kafka_requests: Pool,
-    pub(crate) handshakes: Pool,
-    pub(crate) sizes: DatagramSizes,
-    /// Weak, because the port has to be free once the broker has stopped.
-    pub(crate) client_sockets: Weak<BufferHandle>,
-}
-
-/// What the connections of clients use at present.
-pub(crate) struct ConnectionUsage {
-    pub(crate) quic: QuicTotals,
-    pub(crate) lanes: Vec<LaneTotals>,
-    pub(crate) limit: usize,
-    pub(crate) used_ratio: f64,
-    /// Bytes of the shares `send`, `receive` and `connections`.
-    pub(crate) send: u64,
-    pub(crate) receive: u64,
-    pub(crate) memory: u64,
-    /// Bytes that TCP sockets were charged beside the budget at their admission, and for large buffers.
-    pub(crate) sockets: u64,
-    pub(crate) large_buffers: u64,
-}
-
-impl MetricsSource {
-    /// The text of `/metrics`. The lag of Kafka's groups needs the `bounds` of other brokers' shards.
-    pub(crate) fn render(&self, bounds: Vec<Bounds>) -> String {
+impl Node {
+    /// The text of `/metrics`. The arguments are the state of the front ends: Kafka's groups by stream, and its transactions with the oldest first.
+    pub(crate) fn render_metrics(
+        &self,
+        totals: ConnectionUsage,
+        kafka_groups: BTreeMap<String, Vec<Group>>,
+        transactions: &[Transaction],
+    ) -> String {
         let context = &self.context;
         let catalogue = context.catalogue.current();
-        let totals = (self.connections)();
         let held = context.memory.used();
         let beside_rings = context.catalogue.streams().bytes_beside_rings()
             + context.memory.held_by_writes()
@@ -81,10 +40,9 @@ impl MetricsSource {
         let groups = streams
             .iter()
             .map(|stream| (stream.name().to_string(), group_admin::list(stream)))
-            .chain(self.kafka.groups_for_metrics(bounds));
+            .chain(kafka_groups);
         let now = context.clock.now();
         let readings = streams.iter().map(|stream| Reading::take(stream, now)).collect();
-        let transactions = self.kafka.local_transactions().unwrap_or_default();
         context.metrics.render(&Scrape {
             cluster_id: context.identity.cluster_id.clone(),
             broker_id: context.identity.broker_id.clone(),
@@ -115,12 +73,12 @@ impl MetricsSource {
                 forwarded_streams: context.forwarding.streams.count(),
                 ..ClusterGauges::of(context.cluster.as_deref(), &context.catalogue, &catalogue)
             },
-            access: self.access.clone(),
-            stream_series: self.streams.series(readings, context.clock.uptime()),
+            access: self.access_metrics.clone(),
+            stream_series: self.stream_metrics.series(readings, context.clock.uptime()),
             lags: committed_offsets::lags(context.catalogue.streams()),
-            groups: self.groups.series(groups),
+            groups: self.group_metrics.series(groups),
             teams: TeamSeries::of(&catalogue, &streams),
-            transactions: TransactionSeries::of(&streams, &transactions, now),
+            transactions: TransactionSeries::of(&streams, transactions, now),
             storage: StorageReport::of(context.catalogue.streams()),
         })
     }
@@ -141,13 +99,17 @@ impl MetricsSource {
         vec![
             part("small", memory.small, connections.sockets),
             part("large", memory.large, connections.large_buffers),
-            part("requests", memory.requests, self.kafka_requests.count() as u64),
+            part(
+                "requests",
+                memory.requests,
+                self.pools.kafka_requests.count() as u64,
+            ),
         ]
     }
 
     fn memory_shares(&self, rings: u64, connections: &ConnectionUsage) -> Vec<MemoryShare> {
         let context = &self.context;
-        let handshakes = Budget::handshakes_used(self.handshakes.count());
+        let handshakes = Budget::handshakes_used(self.pools.handshakes.count());
         let budget = &context.budget;
         let share = |name, budget, used| MemoryShare { name, budget, used };
         let peers = context.cluster.as_ref().map(|cluster| {
@@ -159,7 +121,7 @@ impl MetricsSource {
         });
         let shares = [
             share("rings", budget.rings, rings),
-            share("in_flight", budget.in_flight, self.in_flight.count() as u64),
+            share("in_flight", budget.in_flight, self.pools.in_flight.count() as u64),
             share("send", budget.send, connections.send),
             share("receive", budget.receive, connections.receive),
             share("connections", budget.connections, connections.memory),

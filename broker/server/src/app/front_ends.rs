@@ -1,0 +1,56 @@
+//! Passes what peers send for a front end from the node to that front end.
+
+use std::{net::SocketAddr, sync::Arc};
+
+use felix_quic::{Connection, VarInt};
+use felix_wire::ErrorCode;
+use futures::future::BoxFuture;
+use serde_json::Value;
+
+use crate::{
+    app::broker::Broker,
+    base::{metrics::Limit, request_error::RequestError},
+    clients::connection,
+    net::lanes::Lane,
+    node::FrontEnds,
+    peers::requests::KafkaRequest,
+};
+
+impl FrontEnds for Broker {
+    /// Like any other client, it needs a connection permit and has to show its own token.
+    fn serve_forwarded(&self, connection: &Connection, address: SocketAddr) -> Result<(), RequestError> {
+        let Some(permit) = self.connections.permits.try_acquire() else {
+            self.context.limits.record_refusal(Limit::Connections);
+            return Err(RequestError::new(
+                ErrorCode::Overloaded,
+                "the shard's broker has as many connections as it may; raise max_connections and memory_budget",
+            ));
+        };
+        let admission = self.unauthenticated.exempt(address.ip(), permit);
+        let of = u8::try_from(self.node.lanes().len()).unwrap_or(u8::MAX);
+        let lane = Lane {
+            index: rand::random_range(0..of),
+            of,
+        };
+        let entered = self.connections.enter(
+            connection,
+            lane,
+            felix_quic::Purpose::Ordinary,
+            admission.permit(),
+        );
+        let context = Arc::clone(&self.context);
+        let connection = connection.clone();
+        self.node.lanes()[usize::from(lane.index)].spawn(async move {
+            connection::serve(context, connection, entered, &admission, Some(address)).await;
+        });
+        Ok(())
+    }
+
+    fn respond_for_kafka(&self, request: KafkaRequest) -> BoxFuture<'_, Result<Value, RequestError>> {
+        Box::pin(self.coordinator.respond(request))
+    }
+
+    fn close_connections(&self, code: VarInt, reason: &str) {
+        self.connections.close_all(code, reason);
+    }
+}

@@ -1,0 +1,68 @@
+//! The table of the broker's background tasks.
+//!
+//! The listeners of the ports are not in it, and neither is `Node::run` with the loops of a cluster, because a stop ends those in an
+//! order of their own.
+
+use std::sync::Arc;
+
+use futures::{FutureExt, future::BoxFuture};
+use tokio::{runtime::Handle, task::JoinHandle};
+use tokio_util::sync::CancellationToken;
+
+use super::{broker::Broker, connection_tasks, open_access};
+use crate::{base::fatal::essential, node::tasks};
+
+type Task = fn(&Broker) -> BoxFuture<'_, ()>;
+
+/// The tasks share one thread, so none may block. A task may return when it has nothing more to do. If it panics, the broker aborts
+/// and logs its name.
+#[rustfmt::skip]
+const TASKS: &[(&str, Task)] = &[
+    // Logs and shards
+    ("log ticks",             |broker| tasks::tick_logs(&broker.node).boxed()),
+    ("deleted logs",          |broker| tasks::remove_deleted_logs(&broker.node).boxed()),
+    ("compaction",            |broker| tasks::compact(&broker.node).boxed()),
+    ("growth",                |broker| tasks::finish_growths(&broker.node).boxed()),
+    ("volume size",           |broker| tasks::report_volume_size(&broker.node).boxed()),
+    ("short memory",          |broker| tasks::report_short_memory(&broker.node).boxed()),
+    ("unpacker cache",        |broker| tasks::expire_unpacked(&broker.node).boxed()),
+    // Groups and named subscriptions
+    ("groups",                |broker| tasks::tick_groups(&broker.node).boxed()),
+    ("control state",         |broker| tasks::write_control_state(&broker.node).boxed()),
+    ("failed batches",        |broker| tasks::trim_failed_batches(&broker.node).boxed()),
+    ("Kafka coordinator",     |broker| broker.coordinator.coordinate().boxed()),
+    ("orphaned transactions", |broker| broker.coordinator.abort_orphans().boxed()),
+    // Upgrades
+    ("late hold",             |broker| tasks::warn_of_late_hold(&broker.node).boxed()),
+    ("direct segments",       |broker| tasks::allow_direct_segments(&broker.node).boxed()),
+    ("group formats",         |broker| tasks::switch_group_formats(&broker.node).boxed()),
+    // Connections
+    ("UDP buffers",           |broker| tasks::request_udp_buffers(&broker.node).boxed()),
+    ("TCP buffers",           |broker| connection_tasks::tcp_buffers(broker).boxed()),
+    ("windows",               |broker| connection_tasks::windows(broker).boxed()),
+    ("memory limit",          |broker| connection_tasks::memory_limit(broker).boxed()),
+    ("lost clients",          |broker| connection_tasks::dead_clients(broker).boxed()),
+    ("refused readers",       |broker| connection_tasks::refused_readers(broker).boxed()),
+    // Access
+    ("access review",         |broker| tasks::review_sessions(&broker.node).boxed()),
+    ("identity providers",    |broker| tasks::follow_providers(&broker.node).boxed()),
+    ("certificates",          |broker| tasks::reload_files(&broker.node).boxed()),
+    ("open access",           |broker| open_access::warn(broker).boxed()),
+];
+
+/// Starts all tasks. At `stop`, each is dropped wherever it waits.
+pub(super) fn spawn_all(
+    broker: &Arc<Broker>,
+    runtime: &Handle,
+    stop: &CancellationToken,
+) -> Vec<JoinHandle<()>> {
+    let mut handles = Vec::new();
+    for &(name, task) in TASKS {
+        let broker = Arc::clone(broker);
+        let stop = stop.clone();
+        handles.push(runtime.spawn(async move {
+            stop.run_until_cancelled(essential(name, task(&broker))).await;
+        }));
+    }
+    handles
+}
