@@ -15,6 +15,7 @@ pub(crate) mod rebalancer;
 pub(crate) mod repair;
 pub(crate) mod replica_status;
 pub(crate) mod report;
+mod routing;
 pub(crate) mod shard_leader;
 pub(crate) mod store;
 pub(crate) mod trust;

@@ -1,9 +1,10 @@
 //! The parts of the broker and the limits that its front ends, its services and its subscriptions share.
 
-use std::{sync::Arc, time::Duration};
+use std::{fmt::Display, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
-use felix_wire::Nanos;
+use felix_wire::{Nanos, ShardId};
+use tokio::time::Instant;
 
 use crate::{
     auth::sessions::Sessions,
@@ -13,15 +14,17 @@ use crate::{
         limits::Limits,
         memory::{Budget, ConnectionShare, fullest},
         metrics::{LaneCounters, Metrics},
-        pool::Pool,
+        pool::{Permit, Pool},
+        request_error::RequestError,
         session_clock::SessionClock,
         shutdown::Stopping,
         warnings::Warnings,
     },
-    cluster::{Cluster, as_owner, upgrade_gate::UpgradeGate},
+    cluster::{Cluster, as_owner, shard_leader::ShardLeader, upgrade_gate::UpgradeGate},
     net::udp::Buffers,
     shards::{
-        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount, unpacker::Unpacker,
+        catalogue::CatalogueService, disk_reads::DiskReads, memory_account::MemoryAccount, streams::Stream,
+        unpacker::Unpacker,
     },
 };
 
@@ -31,10 +34,10 @@ pub(crate) const MAX_SUBSCRIPTIONS: usize = 100_000;
 /// Maximum number of publishers of one broker, counted for each shard.
 pub(crate) const MAX_PUBLISHERS: usize = 100_000;
 
+/// What a front end gets of its broker. Through it, a front end can neither change the catalogue nor touch a shard.
 pub(crate) struct BrokerContext {
     pub(crate) identity: Identity,
     pub(crate) catalogue: Arc<CatalogueService>,
-    /// `None` for a broker without peers.
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) sessions: Arc<Sessions>,
     pub(crate) upgrade_gate: UpgradeGate,
@@ -42,7 +45,6 @@ pub(crate) struct BrokerContext {
     pub(crate) unpacker: Unpacker,
     pub(crate) metrics: Arc<Metrics>,
     pub(crate) clock: Clock,
-    /// When this process has started, if it has started from a volume snapshot.
     pub(crate) restored_at: Option<Nanos>,
     pub(crate) session_clock: SessionClock,
     pub(crate) warnings: Warnings,
@@ -55,7 +57,6 @@ pub(crate) struct BrokerContext {
     pub(crate) subscriptions: Pool,
     pub(crate) forwarding: ForwardLimits,
     pub(crate) max_record_bytes: usize,
-    /// How long a subscription may make publishers wait with too little progress.
     pub(crate) block_timeout: Duration,
     /// The sizes of the UDP buffers that the kernel has granted.
     pub(crate) buffers: ArcSwap<Buffers>,
@@ -70,6 +71,121 @@ pub(crate) struct ForwardLimits {
 }
 
 impl BrokerContext {
+    /// The ids of the broker and of its cluster.
+    pub(crate) fn identity(&self) -> &Identity {
+        &self.identity
+    }
+
+    /// The cluster's metadata, and the streams that this broker serves.
+    pub(crate) fn catalogue(&self) -> &CatalogueService {
+        &self.catalogue
+    }
+
+    /// The sessions of all clients.
+    pub(crate) fn sessions(&self) -> &Arc<Sessions> {
+        &self.sessions
+    }
+
+    /// Says which features all brokers have.
+    pub(crate) fn upgrade_gate(&self) -> &UpgradeGate {
+        &self.upgrade_gate
+    }
+
+    /// The broker's counters.
+    pub(crate) fn metrics(&self) -> &Metrics {
+        &self.metrics
+    }
+
+    /// Counts and logs the refusals at limits.
+    pub(crate) fn limits(&self) -> &Limits {
+        &self.limits
+    }
+
+    /// How far the broker is with its stop.
+    pub(crate) fn stopping(&self) -> &Stopping {
+        &self.stopping
+    }
+
+    /// The shares of the memory budget.
+    pub(crate) fn budget(&self) -> &Budget {
+        &self.budget
+    }
+
+    /// The share `rings`, towards which blocked writes count.
+    pub(crate) fn memory(&self) -> &MemoryAccount {
+        &self.memory
+    }
+
+    /// The share for connections and their open shards.
+    pub(crate) fn connection_share(&self) -> &ConnectionShare {
+        &self.connection_share
+    }
+
+    /// The limits for clients that are forwarded.
+    pub(crate) fn forwarding(&self) -> &ForwardLimits {
+        &self.forwarding
+    }
+
+    /// The memory for batches that were read from logs.
+    pub(crate) fn disk_reads(&self) -> &DiskReads {
+        &self.disk_reads
+    }
+
+    /// Unpacks compressed batches.
+    pub(crate) fn unpacker(&self) -> &Unpacker {
+        &self.unpacker
+    }
+
+    /// `None` for a broker without peers.
+    pub(crate) fn cluster(&self) -> Option<&Arc<Cluster>> {
+        self.cluster.as_ref()
+    }
+
+    /// The clock for the times of records.
+    pub(crate) fn clock(&self) -> Clock {
+        self.clock
+    }
+
+    /// The monotonic time by which the sessions of members expire.
+    pub(crate) fn session_time(&self) -> Duration {
+        self.session_clock.now()
+    }
+
+    /// When this process has started, if it has started from a volume snapshot.
+    pub(crate) fn restored_at(&self) -> Option<Nanos> {
+        self.restored_at
+    }
+
+    /// The setting of this name.
+    pub(crate) fn max_record_bytes(&self) -> usize {
+        self.max_record_bytes
+    }
+
+    /// How long a subscription may make publishers wait with too little progress.
+    pub(crate) fn block_timeout(&self) -> Duration {
+        self.block_timeout
+    }
+
+    /// Counts a subscription or a member towards the broker's limit, unless that is reached.
+    pub(crate) fn try_admit_subscription(&self) -> Option<Permit> {
+        self.subscriptions.try_acquire()
+    }
+
+    /// The broker that leads a shard. It waits for an election until the deadline.
+    pub(crate) fn find_leader(
+        &self,
+        stream: &Stream,
+        shard: ShardId,
+        deadline: Instant,
+    ) -> impl Future<Output = Result<ShardLeader, RequestError>> {
+        ShardLeader::find(self.cluster.as_deref(), stream, shard, deadline)
+    }
+
+    /// Logs a warning, unless one of this kind was logged lately.
+    pub(crate) fn warn(&self, kind: &'static str, message: impl Display) {
+        self.warnings.warn(kind, message);
+    }
+
     /// How near the broker is to any of its limits of publishers, subscriptions and their memory, from 0 to 1.
     pub(crate) fn open_shards_ratio(&self) -> f64 {
         let numbers = [&self.subscriptions, &self.publishers].map(|pool| (pool.count(), pool.limit()));

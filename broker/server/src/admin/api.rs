@@ -46,7 +46,7 @@ struct Api {
 
 impl Api {
     fn live_stream(&self, name: &str) -> Result<Arc<Stream>, ApiError> {
-        let stream = self.broker.catalogue.streams().get(name);
+        let stream = self.broker.catalogue().streams().get(name);
         stream.ok_or_else(ApiError::no_such_stream)
     }
 }

@@ -36,8 +36,8 @@ pub(super) struct Broker {
 impl Broker {
     pub(super) fn new(node: Node, settings: &Settings, client_ports: Vec<SocketAddr>) -> Self {
         let context = Arc::clone(node.context());
-        let budget = &context.budget;
-        let permits = connection_permits(settings, *budget, context.connection_share.clone());
+        let budget = context.budget();
+        let permits = connection_permits(settings, *budget, context.connection_share().clone());
         let lanes = lanes::bounded(node.lanes().len());
         Self {
             unauthenticated: UnauthenticatedConnections::new(permits.limit()),

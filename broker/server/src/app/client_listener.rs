@@ -63,7 +63,7 @@ impl Listener {
                 }
             }
         }
-        if !self.broker.context.stopping.has_reached(Phase::Leaving) {
+        if !self.broker.context.stopping().has_reached(Phase::Leaving) {
             tracing::error!(
                 lane = self.lane.index,
                 "the endpoint of a lane has ended: nobody reads the datagrams that the kernel steers there"
@@ -88,13 +88,13 @@ impl Listener {
 
     /// Asks a client to prove its address.
     fn retry(&self, incoming: Incoming) {
-        self.broker.context.metrics.observe_limit(Limit::Retry);
+        self.broker.context.metrics().observe_limit(Limit::Retry);
         incoming.retry();
     }
 
     /// Drops a first packet. The client will retransmit it.
     fn ignore(&self, incoming: Incoming) {
-        self.broker.context.limits.record_refusal(Limit::Handshakes);
+        self.broker.context.limits().record_refusal(Limit::Handshakes);
         incoming.ignore();
     }
 
@@ -113,15 +113,15 @@ impl Listener {
         } else {
             permits.try_acquire()
         };
-        let admission = match self.broker.context.catalogue.current().mode() {
+        let admission = match self.broker.context.catalogue().current().mode() {
             Mode::Token => self.broker.unauthenticated.admit(address, permit),
             Mode::None | Mode::Audit => {
                 permit.map(|permit| self.broker.unauthenticated.exempt(address, permit))
             }
         };
         let Some(admission) = admission else {
-            self.broker.context.metrics.observe_connection_refused();
-            self.broker.context.limits.record_refusal(Limit::Connections);
+            self.broker.context.metrics().observe_connection_refused();
+            self.broker.context.limits().record_refusal(Limit::Connections);
             return incoming.refuse();
         };
         let config = self.configs.for_peer(address);
@@ -140,13 +140,13 @@ impl Listener {
 
 /// Whether the broker takes new clients. If not, this counts a refusal.
 pub(super) fn takes_clients(broker: &Broker) -> bool {
-    if broker.context.stopping.has_reached(Phase::Leaving) || !broker.node.readiness().may_serve() {
-        broker.context.metrics.observe_connection_refused();
+    if broker.context.stopping().has_reached(Phase::Leaving) || !broker.node.readiness().may_serve() {
+        broker.context.metrics().observe_connection_refused();
         return false;
     }
     if broker.connections.permits.are_half_taken() {
         // Probe for dead clients long before the limit is reached, because a client that has crashed keeps its permit for a while.
-        broker.context.limits.request_reclaim();
+        broker.context.limits().request_reclaim();
     }
     true
 }
@@ -178,7 +178,7 @@ pub(super) async fn handshake_and_serve(
         Ok(connecting) => tokio::select! {
             biased;
             connected = time::timeout(HANDSHAKE_TIMEOUT, connecting.established()) => connected,
-            () = permits.admission.displaced() => return broker.context.limits.record_refusal(Limit::Unauthenticated),
+            () = permits.admission.displaced() => return broker.context.limits().record_refusal(Limit::Unauthenticated),
         },
         Err(error) => return tracing::debug!(%peer, %error, "a handshake did not begin"),
     };

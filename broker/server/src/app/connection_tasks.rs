@@ -17,7 +17,7 @@ use crate::{
 /// Shrinks the buffers of TCP sockets while others want to grow.
 pub(super) async fn tcp_buffers(broker: &Broker) {
     let on_stalled = |closed| {
-        broker.context.metrics.observe_stalled_clients(closed);
+        broker.context.metrics().observe_stalled_clients(closed);
         tracing::info!(
             closed,
             "connections of clients that read nothing were closed, because others need their buffers"
@@ -40,8 +40,8 @@ pub(super) async fn memory_limit(broker: &Broker) {
         let pressure = MemoryPressure::read(&groups);
         let closed = pressure.relieve(overcommits);
         if closed > 0 {
-            broker.context.metrics.evicted_clients.inc_by(closed);
-            broker.context.warnings.warn(
+            broker.context.metrics().evicted_clients.inc_by(closed);
+            broker.context.warn(
                 "memory_limit",
                 "the broker is about to run out of memory, and closes the connections that may hold the most; if this lasts, raise the memory limit, or lower memory_budget",
             );
@@ -69,7 +69,7 @@ const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub(super) async fn refused_readers(broker: &Broker) {
     let code = close_code(ErrorCode::Overloaded);
     loop {
-        broker.context.limits.connection_refused().await;
+        broker.context.limits().connection_refused().await;
         broker
             .connections
             .close_refused(code, "nothing is open while others wait for a place");
@@ -82,16 +82,16 @@ pub(super) async fn dead_clients(broker: &Broker) {
     let code = close_code(ErrorCode::Overloaded);
     let reason = "no sign of life while others wait for a place";
     loop {
-        broker.context.limits.reclaim_requested().await;
+        broker.context.limits().reclaim_requested().await;
         let mut polls = time::interval(POLL_INTERVAL);
         // After a pause of the whole process, this lets the lanes read what clients have sent before anybody counts as dead.
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         for _ in 0..POLLS_PER_ROUND {
             polls.tick().await;
-            let others_wait = broker.context.limits.has_refused_lately();
+            let others_wait = broker.context.limits().has_refused_lately();
             let closed = broker.connections.close_dead(others_wait, code, reason);
             if closed > 0 {
-                broker.context.metrics.observe_lost_clients(closed);
+                broker.context.metrics().observe_lost_clients(closed);
                 tracing::info!(
                     closed,
                     "connections of dead clients were closed, because others need their permits"

@@ -20,7 +20,7 @@ impl FrontEnds for Broker {
     /// Like any other client, it needs a connection permit and has to show its own token.
     fn serve_forwarded(&self, connection: &Connection, address: SocketAddr) -> Result<(), RequestError> {
         let Some(permit) = self.connections.permits.try_acquire() else {
-            self.context.limits.record_refusal(Limit::Connections);
+            self.context.limits().record_refusal(Limit::Connections);
             return Err(RequestError::new(
                 ErrorCode::Overloaded,
                 "the shard's broker has as many connections as it may; raise max_connections and memory_budget",

@@ -110,7 +110,7 @@ impl KafkaPort {
         tokio::select! {
             () = serve(self.listener, kind, None) => {}
             () = serve_external => {}
-            () = broker.context.stopping.reached(Phase::Leaving) => {}
+            () = broker.context.stopping().reached(Phase::Leaving) => {}
         }
     }
 }

@@ -20,7 +20,7 @@ pub(super) async fn warn(broker: &Broker) {
     loop {
         // A broker that has not joined its cluster yet does not know the authentication.
         if broker.node.readiness().may_serve() {
-            let is_open = broker.context.catalogue.current().mode() != Mode::Token;
+            let is_open = broker.context.catalogue().current().mode() != Mode::Token;
             if is_open && !was_open {
                 tracing::warn!(
                     %address,

@@ -128,8 +128,8 @@ pub(super) fn admit_socket(
 
 /// Counts a refusal, and logs the remedy for this kind of client. Without `lacking`, it is the connection that got no permit.
 fn refuse(broker: &Broker, kind: SocketKind, lacking: Option<MissingResource>) {
-    broker.context.metrics.observe_connection_refused();
-    let limits = &broker.context.limits;
+    broker.context.metrics().observe_connection_refused();
+    let limits = broker.context.limits();
     let limit = lacking.map_or(Limit::Connections, |_| Limit::TcpSockets);
     let advice = match (kind, lacking) {
         (SocketKind::Quic, None | Some(MissingResource::Memory)) => return limits.record_refusal(limit),
@@ -210,7 +210,7 @@ impl TcpClient {
             return;
         };
         let Some(handshake) = self.broker.node.pools().handshakes.try_acquire() else {
-            self.broker.context.limits.record_refusal(Limit::Handshakes);
+            self.broker.context.limits().record_refusal(Limit::Handshakes);
             return incoming.refuse();
         };
         let permits = Permits {
@@ -226,7 +226,7 @@ impl TcpClient {
         let read = tokio::select! {
             biased;
             () = self.admission.displaced() => {
-                self.broker.context.limits.record_refusal(Limit::Unauthenticated);
+                self.broker.context.limits().record_refusal(Limit::Unauthenticated);
                 return None;
             }
             () = self.all.closed.cancelled() => return None,

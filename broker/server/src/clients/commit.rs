@@ -10,7 +10,7 @@ use crate::{
     auth::{policy::Action, session::Session},
     base::request_error::RequestError,
     clients::{forward::Relays, route::refresh_catalogue},
-    cluster::shard_leader::{ELECTION_TIMEOUT, ShardLeader},
+    cluster::shard_leader::ELECTION_TIMEOUT,
     context::BrokerContext,
     service::access::find_stream,
     subscriptions::commit::{check_holder, commit_offset},
@@ -39,8 +39,8 @@ pub(crate) async fn commit(
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {
         if let Some(relays) = relays {
-            let leader = ShardLeader::find(context.cluster.as_deref(), &stream, shard, deadline).await?;
-            if leader.broker != relays.cluster.node_id {
+            let leader = context.find_leader(&stream, shard, deadline).await?;
+            if leader.broker != relays.cluster.node_id() {
                 elsewhere
                     .entry((leader.broker, leader.is_elected()))
                     .or_default()

@@ -94,7 +94,7 @@ pub(crate) async fn serve(
         };
         let Some(permit) = connection_state.stream_permit() else {
             // Refused without a task, because the memory for tasks is used up.
-            context.limits.record_refusal(Limit::Streams);
+            context.limits().record_refusal(Limit::Streams);
             let code = close_code(ErrorCode::Overloaded);
             send.reset(code);
             recv.stop(code);
@@ -169,7 +169,7 @@ struct StreamTask {
 
 impl StreamTask {
     async fn publish(self, open: OpenPublish, reply_timeout: Option<Duration>, stream: ClientStream) {
-        let _task = self.context.stopping.publisher_tasks.token();
+        let _task = self.context.stopping().publisher_tasks.token();
         let span = debug_span!("publisher", stream = %open.stream, shard = open.shard.0);
         publish::serve(
             self.context,
@@ -184,7 +184,7 @@ impl StreamTask {
     }
 
     async fn join(self, request: JoinGroup, stream: ClientStream) {
-        let _task = self.context.stopping.subscription_tasks.token();
+        let _task = self.context.stopping().subscription_tasks.token();
         let Subscribe {
             stream: name, shard, ..
         } = &request.subscribe;
@@ -200,7 +200,7 @@ impl StreamTask {
         let request = Box::new(request);
         let named = named.map(Box::new);
         let serving = async move {
-            let _task = self.context.stopping.subscription_tasks.token();
+            let _task = self.context.stopping().subscription_tasks.token();
             subscribe::serve(
                 &self.context,
                 &self.caller,
@@ -222,7 +222,7 @@ impl StreamTask {
         send: &mut SendStream,
         recv: &mut RecvStream,
     ) -> Result<bool, RequestError> {
-        if self.context.cluster.is_none() {
+        if self.context.cluster().is_none() {
             return Ok(false);
         }
         let Some(request) = OpenRequest::of(first) else {
@@ -269,7 +269,7 @@ impl StreamTask {
         if !matches!(first, Frame::OpenPublish(_))
             && !self.caller.connection.try_admit_reader(&mut self.permit)
         {
-            self.context.limits.record_refusal(Limit::Streams);
+            self.context.limits().record_refusal(Limit::Streams);
             let message = "the broker has no memory for more subscriptions, members or requesters; raise memory_budget, or set many_connections";
             return Err(RequestError::new(ErrorCode::Overloaded, message));
         }

@@ -54,9 +54,9 @@ pub(super) async fn handshake(
     let version = agree(&hello)?;
     tracing::debug!(peer = %connection.remote_address(), agent = hello.agent, version, "a client says hello");
     let session =
-        Session::begin(&context.sessions, connection, &hello, forwarded_for).inspect_err(|refused| {
+        Session::begin(context.sessions(), connection, &hello, forwarded_for).inspect_err(|refused| {
             if refused.refusal.code == ErrorCode::TooManyConnections {
-                context.limits.record_refusal(Limit::ConnectionsPerIdentity);
+                context.limits().record_refusal(Limit::ConnectionsPerIdentity);
             }
         })?;
     if !admission.keep() {
@@ -65,7 +65,7 @@ pub(super) async fn handshake(
     // A connection that was forwarded here is not forwarded again.
     let cluster = match forwarded_for {
         Some(_) => None,
-        None => context.cluster.as_ref(),
+        None => context.cluster(),
     };
     let features = hello.features
         & (FEATURE_NAMES
@@ -87,8 +87,8 @@ pub(super) async fn handshake(
     let welcome = Frame::Welcome(Welcome {
         version,
         features,
-        cluster_id: context.identity.cluster_id.clone(),
-        broker_id: context.identity.broker_id.clone(),
+        cluster_id: context.identity().cluster_id.clone(),
+        broker_id: context.identity().broker_id.clone(),
     });
     let written = send.write_chunk(encode(&welcome)).await;
     written.map_err(|error| RequestError::new(ErrorCode::ProtocolViolation, error.to_string()))?;
@@ -97,7 +97,7 @@ pub(super) async fn handshake(
         relays: cluster.map(|cluster| {
             Arc::new(Relays::new(
                 cluster,
-                &context.forwarding,
+                context.forwarding(),
                 connection,
                 &session,
                 features,
@@ -117,7 +117,7 @@ pub(super) async fn handshake(
 
 /// Counts a connection that was evicted from the unauthenticated ones, and returns the error for it.
 pub(super) fn displaced(context: &BrokerContext) -> RequestError {
-    context.limits.record_refusal(Limit::Unauthenticated);
+    context.limits().record_refusal(Limit::Unauthenticated);
     RequestError::new(
         ErrorCode::Overloaded,
         "too many connections have not shown a token yet; try again",
@@ -165,7 +165,7 @@ impl Writer {
             let updates = tokio::select! {
                 done = &mut work => return done,
                 Some(updates) = self.routes.next() => updates,
-                () = context.stopping.reached(Phase::Leaving), if !self.has_sent_go_away => {
+                () = context.stopping().reached(Phase::Leaving), if !self.has_sent_go_away => {
                     self.has_sent_go_away = true;
                     let message = "the broker stops".to_owned();
                     vec![Frame::GoAway(GoAway { code: ErrorCode::ShuttingDown, message })]

@@ -80,7 +80,7 @@ pub(crate) async fn forward_stream(
     let opening = Box::pin(async {
         match open(relays, &mut leader, &what, first, request.feature).await {
             Err(refused) if refused.refusal.code == ErrorCode::Overloaded => {
-                context.limits.record_refusal(Limit::Forwarding);
+                context.limits().record_refusal(Limit::Forwarding);
                 Err(redirect(relays, &leader, request.stream, &what, &refused.message).await)
             }
             opened => opened,
@@ -90,16 +90,16 @@ pub(crate) async fn forward_stream(
         return Ok(Forwarded::LeaderLost);
     };
     let _role_guard = client.begin(request.role);
-    let _counted = context.forwarding.streams.try_acquire();
+    let _counted = context.forwarding().streams.try_acquire();
     // Replies can come only on this QUIC stream, so a broker that stops waits for its end. All other roles resume elsewhere.
     let is_requester = request.is_requester();
-    let _task = is_requester.then(|| context.stopping.publisher_tasks.token());
-    context.metrics.cluster.forwarded_streams.inc();
+    let _task = is_requester.then(|| context.stopping().publisher_tasks.token());
+    context.metrics().cluster.forwarded_streams.inc();
     let pump = Pump {
         context,
         client,
         relay: &relay,
-        memory: &context.forwarding.memory,
+        memory: &context.forwarding().memory,
         role: request.role,
         is_requester,
     };
@@ -215,7 +215,7 @@ impl Pump<'_> {
             let read = tokio::select! {
                 biased;
                 // The leader sends the outstanding replies and ends the QUIC stream. The client then sends the other requests again.
-                () = async { self.context.stopping.reached(Phase::Leaving).await }, if may_end => Ok(None),
+                () = async { self.context.stopping().reached(Phase::Leaving).await }, if may_end => Ok(None),
                 read = self.read(from) => read,
                 // Only a write returns the code with which the stream was stopped.
                 () = to.stopped() => break if let Err(WriteError::Stopped(code)) = to.write_all_chunks(&mut []).await { code } else { lost },
@@ -233,7 +233,7 @@ impl Pump<'_> {
                 requests.pass(&piece);
             }
             self.context
-                .metrics
+                .metrics()
                 .cluster
                 .forwarded_bytes
                 .inc_by(piece.len() as u64);

@@ -33,7 +33,7 @@ pub(crate) async fn serve(
     request: JoinGroup,
     mut quic_stream: ClientStream,
 ) {
-    let Some(_permit) = context.subscriptions.try_acquire() else {
+    let Some(_permit) = context.try_admit_subscription() else {
         return end(&context, &mut quic_stream, Err(no_permit())).await;
     };
     let ending = join_and_serve(&context, caller, &request, &mut quic_stream).await;
@@ -77,9 +77,9 @@ async fn join_and_serve(
     drop(stream);
     // Replies need a receive window, as batches do.
     let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
-    let in_budget = usize::try_from(context.budget.max_batch_bytes()).unwrap_or(usize::MAX);
+    let in_budget = usize::try_from(context.budget().max_batch_bytes()).unwrap_or(usize::MAX);
     let max_reply_bytes = context
-        .max_record_bytes
+        .max_record_bytes()
         .min(in_budget.saturating_sub(Reply::FIXED_LEN));
     let response = Frame::GroupJoined(GroupJoined {
         generation: member.generation(),

@@ -59,7 +59,7 @@ pub(crate) async fn open_shard(
         Role::Publish => Phase::Leaving,
         Role::Subscribe => Phase::Draining,
     };
-    if context.stopping.has_reached(last_phase) {
+    if context.stopping().has_reached(last_phase) {
         return Err(RequestError::stopping());
     }
     let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, role.into()))?;
@@ -78,7 +78,7 @@ pub(crate) async fn open_shard(
         recovered = shard.recovered() => recovered.map_err(|reason| {
             RequestError::new(ErrorCode::LogFailed, format!("the broker cannot open a log of stream {name}: {reason}"))
         })?,
-        () = context.stopping.reached(last_phase) => return Err(RequestError::stopping()),
+        () = context.stopping().reached(last_phase) => return Err(RequestError::stopping()),
     }
     Ok(Opened {
         stream,

@@ -84,7 +84,7 @@ pub(crate) async fn serve(
     let code = close_code(ErrorCode::Overloaded);
     stream.send.reset(code);
     stream.reader.stream().stop(code);
-    context.metrics.closed_idle_publishers.inc();
+    context.metrics().closed_idle_publishers.inc();
 }
 
 async fn open_and_serve(
@@ -104,7 +104,7 @@ async fn open_and_serve(
     } = match opened {
         Ok(opened) => opened,
         Err(refused) => {
-            context.metrics.observe_refused(refused.refusal.code);
+            context.metrics().observe_refused(refused.refusal.code);
             return refuse(context, send, reader.stream(), refused).await;
         }
     };
@@ -121,7 +121,7 @@ async fn open_and_serve(
     let unsealed = tokio::select! {
         biased;
         unsealed = publisher.inner.unsealed() => unsealed.map_err(RequestError::from),
-        () = context.stopping.reached(Phase::Leaving) => Err(RequestError::stopping()),
+        () = context.stopping().reached(Phase::Leaving) => Err(RequestError::stopping()),
         _ = send.stopped() => return,
     };
     if let Err(refused) = unsealed {
@@ -172,7 +172,7 @@ async fn open_and_serve(
         }
         Err(refused) => refuse(context, send, reader.stream(), refused).await,
     }
-    if is_revoked || context.stopping.has_reached(Phase::Leaving) {
+    if is_revoked || context.stopping().has_reached(Phase::Leaving) {
         // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
         // closed, because QUIC retransmits nothing after that.
         let round_trips = send.connection().stats().path.rtt * LAST_ACKS_ROUND_TRIPS;
@@ -252,7 +252,7 @@ impl Publisher {
             connection,
             lease,
             max_batch_bytes,
-            max_record_bytes: context.max_record_bytes.min(max_batch_bytes - HEADER_LEN),
+            max_record_bytes: context.max_record_bytes().min(max_batch_bytes - HEADER_LEN),
             shards: growth::known_shards(stream, open, features),
             misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
             retention: stream.job_retention(),
@@ -287,7 +287,7 @@ impl Publisher {
         mut grant: Grant,
     ) -> Result<Ending, RequestError> {
         let leaving = async {
-            self.inner.context().stopping.reached(Phase::Leaving).await;
+            self.inner.context().stopping().reached(Phase::Leaving).await;
             time::sleep(SHUTDOWN_GRACE).await;
             Box::pin(self.replies_have_come()).await;
         };
@@ -450,7 +450,7 @@ impl Publisher {
             "a batch for stream {stream} is refused with {:#06x}: {error}",
             code.to_wire()
         );
-        self.inner.context().warnings.warn(code.name(), message);
+        self.inner.context().warn(code.name(), message);
         Refusal {
             code,
             detail: error.seconds,

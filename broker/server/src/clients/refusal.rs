@@ -50,7 +50,7 @@ pub(crate) fn encode(frame: &Frame) -> Bytes {
 /// has begun to stop, the QUIC stream is reset.
 pub(crate) async fn write_frame(context: &BrokerContext, send: &mut SendStream, frame: &Frame) -> bool {
     let too_late = async {
-        context.stopping.reached(Phase::Leaving).await;
+        context.stopping().reached(Phase::Leaving).await;
         time::sleep(SHUTDOWN_WRITE_TIMEOUT).await;
     };
     tokio::select! {

@@ -112,7 +112,7 @@ pub(crate) async fn find_remote_leader(
     request: &OpenRequest<'_>,
     may_forward: bool,
 ) -> Result<Option<ShardLeader>, RequestError> {
-    let streams = context.catalogue.streams();
+    let streams = context.catalogue().streams();
     let action = request.role.into();
     let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
     let prechecked_at = refresh_catalogue(context, session, request.stream, action, is_current).await?;
@@ -123,11 +123,11 @@ pub(crate) async fn find_remote_leader(
         return Ok(None);
     };
     // The rules are part of the catalogue, so a precheck stays valid until that changes.
-    if prechecked_at.is_none_or(|version| version != context.catalogue.current().version()) {
+    if prechecked_at.is_none_or(|version| version != context.catalogue().current().version()) {
         session.precheck(request.stream, action)?;
     }
     let deadline = Instant::now() + ELECTION_TIMEOUT;
-    let leader = ShardLeader::find(context.cluster.as_deref(), &stream, request.shard, deadline).await?;
+    let leader = context.find_leader(&stream, request.shard, deadline).await?;
     Ok((leader.broker != streams.broker()).then_some(leader))
 }
 
@@ -141,8 +141,8 @@ pub(crate) async fn refresh_catalogue(
     action: Action,
     is_current: impl Fn(&Stream) -> bool,
 ) -> Result<Option<u64>, RequestError> {
-    let catalogue = &context.catalogue;
-    if context.cluster.is_none()
+    let catalogue = context.catalogue();
+    if context.cluster().is_none()
         || catalogue
             .streams()
             .get(name.as_str())

@@ -118,10 +118,10 @@ impl<'a> SliceWriter<'a> {
             let mut slice = [copy_slice(&chunks, position, length)];
             position += length;
             unpacked = Some(chunks);
-            let _held = context.memory.hold(length as u64);
+            let _held = context.memory().hold(length as u64);
             // This is polled only if QUIC cannot take the slice at once.
             let release = async {
-                let permit = context.unpacker.try_keep(len);
+                let permit = context.unpacker().try_keep(len);
                 if permit.is_none() {
                     // The unpacker's cache usually has the batches for the next slice.
                     drop(unpacked.take());
@@ -144,7 +144,7 @@ impl<'a> SliceWriter<'a> {
 
 /// The most bytes of a slice at this moment.
 pub(super) fn slice_bytes(context: &BrokerContext) -> usize {
-    context.disk_reads.limit_while_short().unwrap_or(SLICE_BYTES) as usize
+    context.disk_reads().limit_while_short().unwrap_or(SLICE_BYTES) as usize
 }
 
 pub(super) fn write_failed(error: impl Display) -> RequestError {

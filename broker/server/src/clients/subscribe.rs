@@ -77,7 +77,7 @@ pub(crate) async fn serve(
     memory: &mut Permit,
 ) {
     // This comes first, so that a subscription without a permit does not take a name away from another.
-    let Some(_permit) = context.subscriptions.try_acquire() else {
+    let Some(_permit) = context.try_admit_subscription() else {
         return Box::pin(end(context, quic_stream, Err(no_permit()))).await;
     };
     let ending = open_and_serve(context, caller, request, named, quic_stream, memory).await;
@@ -105,7 +105,7 @@ pub(super) async fn end(
         Ok(ending) => ending,
         Err(refused) => {
             if refused.refusal.code == ErrorCode::TooManySubscriptions {
-                context.limits.record_refusal(Limit::Subscriptions);
+                context.limits().record_refusal(Limit::Subscriptions);
             }
             return refuse(context, send, reader.stream(), refused).await;
         }
@@ -209,7 +209,7 @@ async fn open<'a>(
     send: &mut SendStream,
 ) -> Result<(Subscription<'a>, Box<Frame>), RequestError> {
     if let Some(filter) = &request.filter {
-        context.upgrade_gate.check(Feature::Filters)?;
+        context.upgrade_gate().check(Feature::Filters)?;
         check_partitioner(&stream, filter, caller.features)?;
     }
     let credit = (request.credit > 0).then_some(request.credit);
@@ -296,7 +296,7 @@ impl Subscription<'_> {
 
     /// Delivers until the subscriber leaves or the broker stops.
     async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), RequestError> {
-        let draining = self.context.stopping.reached(Phase::Draining);
+        let draining = self.context.stopping().reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
         let mut wait = None;
@@ -368,7 +368,7 @@ impl Subscription<'_> {
         if !self.inner.try_start().await? {
             return Ok(false);
         }
-        let most = if self.context.memory.is_full() {
+        let most = if self.context.memory().is_full() {
             MAX_SHORT_WRITE_BYTES
         } else {
             MAX_WRITE_BYTES
@@ -445,13 +445,13 @@ impl Subscription<'_> {
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when others have waited for that memory for too long.
     async fn hold(&self, own_bytes: u64, shared: Batches, source: Source) {
-        let memory = &self.context.memory;
-        let reads = &self.context.disk_reads;
+        let memory = self.context.memory();
+        let reads = self.context.disk_reads();
         let unsent = (source == Source::Log).then(|| reads.hold(own_bytes));
         let mut held = memory.hold(own_bytes);
         time::sleep(COUNTED_AFTER).await;
         self.inner.share(&mut held, shared);
-        let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let stall_timeout = StallTimeout::new(self.context.block_timeout(), MIN_BLOCKING_THROUGHPUT);
         let others_wait = || held.is_needed() || (unsent.is_some() && reads.are_held_up());
         let poll = || (others_wait(), self.taken.load(Relaxed));
         stall_timeout.expired(poll).await;

@@ -9,7 +9,7 @@ use super::client::Client;
 
 /// The brokers that listen for Kafka's clients, and that this one reaches. They include this broker.
 pub(super) fn list(client: &Client) -> Vec<Broker> {
-    let Some(cluster) = &client.broker.cluster else {
+    let Some(cluster) = client.broker.cluster() else {
         return Vec::from_iter(find(client, 0));
     };
     let catalogue = cluster.catalogue();
@@ -22,14 +22,14 @@ pub(super) fn list(client: &Client) -> Vec<Broker> {
 
 /// The broker with this node id of the catalogue, if it is one of the [`list`].
 pub(super) fn find(client: &Client, id: u64) -> Option<Broker> {
-    let cluster = client.broker.cluster.as_ref();
-    let (host, port) = if id == client.broker.catalogue.streams().broker() {
+    let cluster = client.broker.cluster();
+    let (host, port) = if id == client.broker.catalogue().streams().broker() {
         own_address(client)?
     } else if client.peer.external.is_some() {
-        let (external, _) = cluster?.peers.kafka_external(id)?;
+        let (external, _) = cluster?.kafka_external(id)?;
         (external.host, external.port)
     } else {
-        split(&cluster?.peers.kafka_address(id)?)?
+        split(&cluster?.kafka_address(id)?)?
     };
     let rack = cluster.and_then(|cluster| cluster.catalogue().members().get(&id)?.zone.clone());
     Some(Broker {

@@ -55,7 +55,7 @@ impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
             values.retain(|_, value| is_alive(value));
         }
         if values.len() >= self.own + loans.len() {
-            let share = &broker.connection_share;
+            let share = broker.connection_share();
             let Some(permit) = share.try_for_kafka(self.entry_bytes, shares::KAFKA_CACHES) else {
                 return;
             };

@@ -87,10 +87,10 @@ impl Client {
         let id = felix_access::printable(id);
         let agent = format!("kafka/{id}");
         let link = Link::Kafka(Arc::clone(&peer.socket));
-        let begun = Session::begin_with(&broker.sessions, link, &agent, credential, None);
+        let begun = Session::begin_with(broker.sessions(), link, &agent, credential, None);
         let session = begun.inspect_err(|refused| {
             if refused.refusal.code == felix_wire::ErrorCode::TooManyConnections {
-                broker.limits.record_refusal(Limit::ConnectionsPerIdentity);
+                broker.limits().record_refusal(Limit::ConnectionsPerIdentity);
             }
         })?;
         Ok(Self {
@@ -112,7 +112,7 @@ impl Client {
     /// The stream of a topic, if the client has the right. Only then does it learn whether the stream exists.
     pub(super) fn stream(&self, topic: &str, action: Action) -> Result<Arc<Stream>, Refusal> {
         let broker = &self.broker;
-        if let Some(stream) = broker.catalogue.streams().get(topic)
+        if let Some(stream) = broker.catalogue().streams().get(topic)
             && self
                 .grants
                 .get(&(stream.incarnation(), action))

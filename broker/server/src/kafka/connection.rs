@@ -59,7 +59,7 @@ pub(crate) struct Accepted {
 
 /// Serves a connection until it ends.
 pub(crate) async fn serve(context: Arc<KafkaContext>, mut accepted: Accepted) {
-    let _task = context.broker.stopping.subscription_tasks.token();
+    let _task = context.broker.stopping().subscription_tasks.token();
     let greet_by = Instant::now() + GREETING_TIMEOUT;
     // What only some connections need, or only at first, is boxed, so that the task of an idle one stays small.
     let route = Box::pin(route(&context, &mut accepted, greet_by)).await;
@@ -186,7 +186,7 @@ async fn open_and_serve(
         return connection(None).serve(stream).await;
     };
     let Some(handshake) = context.handshakes.try_acquire() else {
-        context.broker.limits.record_refusal(Limit::Handshakes);
+        context.broker.limits().record_refusal(Limit::Handshakes);
         return Ok(());
     };
     let accepting = Box::pin(async {
@@ -220,7 +220,7 @@ async fn open_and_serve(
 /// nobody else needs their place.
 async fn silent_for_too_long(context: &KafkaContext) -> Closed {
     time::sleep(GREETING_TIMEOUT).await;
-    let refused = context.broker.limits.connection_refused();
+    let refused = context.broker.limits().connection_refused();
     match time::timeout(IDLE_TIMEOUT - GREETING_TIMEOUT, refused).await {
         Ok(()) => Closed::Slow,
         Err(_) => Closed::Ended,
@@ -230,16 +230,16 @@ async fn silent_for_too_long(context: &KafkaContext) -> Closed {
 /// Completes when a connection has to end, whatever it does.
 async fn interrupted(context: &KafkaContext, admission: &Admission, is_external: bool) -> Closed {
     let mode_is_not = |needed| async move {
-        let mut catalogues = context.broker.catalogue.watch();
+        let mut catalogues = context.broker.catalogue().watch();
         let changed = catalogues.wait_for(|catalogue| catalogue.mode() != needed);
         changed.await.is_ok()
     };
     tokio::select! {
         true = mode_is_not(Mode::None), if context.tls.is_none() => Closed::Plaintext,
         true = mode_is_not(Mode::Token), if is_external => Closed::NoTokens,
-        () = context.broker.stopping.reached(Phase::Draining) => Closed::Ended,
+        () = context.broker.stopping().reached(Phase::Draining) => Closed::Ended,
         () = admission.displaced() => {
-            context.broker.limits.record_refusal(Limit::Unauthenticated);
+            context.broker.limits().record_refusal(Limit::Unauthenticated);
             Closed::Ended
         }
     }
@@ -305,7 +305,7 @@ impl Connection<'_> {
         permits: &Semaphore,
         deadline: Instant,
     ) -> Result<Response, Closed> {
-        let catalogue = &self.context.broker.catalogue;
+        let catalogue = self.context.broker.catalogue();
         let needs_token = || catalogue.current().mode() == Mode::Token;
         let length = tokio::select! {
             biased;
@@ -322,7 +322,7 @@ impl Connection<'_> {
         check_length(length, MEDIUM_REQUEST_BYTES.into())?;
         let handshakes = usize::from(length > SMALL_REQUEST_BYTES);
         let Some(_handshake) = self.context.handshakes.try_acquire_many(handshakes) else {
-            self.context.broker.limits.record_refusal(Limit::Handshakes);
+            self.context.broker.limits().record_refusal(Limit::Handshakes);
             return Err(Closed::Ended);
         };
         input.is_paid_for = true;
@@ -363,7 +363,7 @@ impl Connection<'_> {
         length: u32,
     ) -> Result<Response, Closed> {
         let broker = &self.context.broker;
-        check_length(length, broker.budget.max_batch_bytes().min(MAX_REQUEST_BYTES))?;
+        check_length(length, broker.budget().max_batch_bytes().min(MAX_REQUEST_BYTES))?;
         let (bytes, in_flight) = input.request(length).await?;
         if self.login.expects_bare_message() {
             return self.login.take_bare_message(&bytes).await;

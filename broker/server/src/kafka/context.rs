@@ -64,7 +64,7 @@ impl KafkaContext {
         advertised: Option<String>,
         topics: TopicSwitches,
     ) -> Self {
-        let reserve = || Pool::of_bytes(shares::KAFKA_RESERVE.of(broker.budget.connections));
+        let reserve = || Pool::of_bytes(shares::KAFKA_RESERVE.of(broker.budget().connections));
         Self {
             reserves: Reserves {
                 produce: reserve(),
@@ -83,7 +83,7 @@ impl KafkaContext {
     }
 
     pub(super) fn metrics(&self) -> &KafkaMetrics {
-        &self.broker.metrics.kafka
+        &self.broker.metrics().kafka
     }
 
     /// What a stream with this spec takes, once the upgrade allows packed headers, and unless its topic has a lower limit.
@@ -92,7 +92,7 @@ impl KafkaContext {
         BatchLimits {
             batch_bytes,
             batch_setting,
-            record_bytes: self.broker.max_record_bytes,
+            record_bytes: self.broker.max_record_bytes(),
             topic_message_bytes: None,
             is_compacted: spec.compaction.is_some(),
             may_pack: true,
@@ -113,6 +113,6 @@ impl KafkaContext {
 
     /// Logs what Kafka's protocol cannot tell a client, or what clients do not show.
     pub(super) fn warn(&self, kind: &'static str, message: impl Display) {
-        self.broker.warnings.warn(kind, message);
+        self.broker.warn(kind, message);
     }
 }

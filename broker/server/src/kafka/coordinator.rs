@@ -65,7 +65,7 @@ impl Coordinator {
 
     /// Coordinates the groups whenever this broker leads their shard. It sleeps until the first group, and never completes.
     pub(crate) async fn coordinate(&self) {
-        let mut catalogues = self.context.catalogue.watch();
+        let mut catalogues = self.context.catalogue().watch();
         while catalogues
             .wait_for(|catalogue| home::name(catalogue).is_some())
             .await
@@ -89,7 +89,7 @@ impl Coordinator {
     }
 
     fn led_here(&self) -> Option<(Arc<Stream>, ShardTable)> {
-        let stream = home::stream(&self.context.catalogue)?;
+        let stream = home::stream(self.context.catalogue())?;
         let table = ShardTable::new(&self.context, LocalShard::find(&stream, ShardId(0)).ok()?);
         (!table.has_ended()).then_some((stream, table))
     }

@@ -116,7 +116,7 @@ async fn delete(
 /// Refuses a stream that Kafka's clients have not created.
 fn check_owner(client: &Client, topic: &str) -> Result<(), Refusal> {
     let is_foreign = |entry: &StreamEntry| entry.owner.as_deref() != Some(KAFKA_OWNER);
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     if catalogue.streams().get(topic).is_some_and(is_foreign) {
         let message = "Kafka's clients have not created this stream; use `felix streams delete-records`";
         return Err(Refusal::new(ErrorCode::PolicyViolation, message));

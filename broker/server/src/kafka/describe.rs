@@ -15,14 +15,14 @@ pub(super) async fn describe_log_dirs(
     request: DescribeLogDirsRequest,
 ) -> DescribeLogDirsResponse {
     let broker = &client.broker;
-    broker.disk_reads.wait_for_capacity().await;
+    broker.disk_reads().wait_for_capacity().await;
     let asked = request.0.as_ref().map(|topics| {
         let partitions = topics
             .iter()
             .flat_map(|topic| topic.partitions.iter().map(|(index, ())| (&*topic.name, *index)));
         std::collections::BTreeSet::from_iter(partitions)
     });
-    let mut streams = broker.catalogue.streams().all();
+    let mut streams = broker.catalogue().streams().all();
     streams
         .retain(|stream| !stream.name().is_internal() && client.session.may(stream.name(), Action::Metadata));
     streams.sort_by(|one, other| one.name().cmp(other.name()));

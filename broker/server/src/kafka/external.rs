@@ -53,7 +53,7 @@ impl External {
     /// Counts a relayed client among those that have to log in. Only the serving broker sees a login, so it keeps their number low:
     /// those of all brokers together hold at most half of one broker's relays.
     pub(super) fn expect_login(&self, context: &KafkaContext, admission: &mut Admission, client: IpAddr) {
-        let brokers = context.broker.catalogue.current().members().len();
+        let brokers = context.broker.catalogue().current().members().len();
         let others = brokers.saturating_sub(1).max(1);
         let limit = self.relays.limit() / 2 / others;
         admission.move_to(&self.relayed_logins, limit, client);
@@ -75,7 +75,7 @@ impl External {
         }
         let Hello { accepted, bytes } = hello::read(stream, first).await?;
         let asked = accepted.client_hello().server_name().map(str::to_owned);
-        let other = asked.as_deref().zip(context.broker.cluster.as_ref());
+        let other = asked.as_deref().zip(context.broker.cluster());
         let other = other.filter(|(asked, cluster)| {
             let catalogue = cluster.catalogue();
             let members = catalogue.members().values();
@@ -109,7 +109,7 @@ impl External {
             .catalogue()
             .members()
             .keys()
-            .filter_map(|id| cluster.peers.kafka_external(*id))
+            .filter_map(|id| cluster.kafka_external(*id))
             .find(|(port, _)| split_name(&port.host).0 == split_name(host).0);
         let (port, link) = found.ok_or_else(|| Closed::UnknownBroker(host.to_owned()))?;
         let permit = self.relays.try_acquire().ok_or(Closed::TooManyRelays)?;

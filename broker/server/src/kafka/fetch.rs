@@ -63,7 +63,7 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
         MAX_WAIT
     };
     let deadline = Instant::now() + wait.min(longest);
-    let most = MAX_RESPONSE_BYTES.min(shares::ONE_FETCH.of(client.broker.memory.budget())) as usize;
+    let most = MAX_RESPONSE_BYTES.min(shares::ONE_FETCH.of(client.broker.memory().budget())) as usize;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_MIN_BYTES);
 
@@ -152,7 +152,7 @@ async fn gather(
             for &index in indices {
                 let reading = &mut readings[index];
                 let before = reading.bytes();
-                let most = client.broker.disk_reads.limit_while_short();
+                let most = client.broker.disk_reads().limit_while_short();
                 let max_bytes = most.map_or(max_bytes, |most| max_bytes.min(most as usize));
                 let room = if has_reserved {
                     Room::NONE

@@ -38,7 +38,7 @@ impl<R: AsyncRead + Unpin> Input<R> {
             socket: BufReader::with_capacity(BUFFER_BYTES, socket),
             in_flight: context
                 .in_flight
-                .part(context.broker.budget.max_batch_bytes() as usize),
+                .part(context.broker.budget().max_batch_bytes() as usize),
             other_requests: context.other_requests.clone(),
             is_paid_for: false,
         }

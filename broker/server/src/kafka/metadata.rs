@@ -26,7 +26,7 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         // The client may just have created a topic through another broker.
         try_catch_up(client).await;
         // The response may have megabytes, and counts like a read of the log until it is sent.
-        context.disk_reads.wait_for_capacity().await;
+        context.disk_reads().wait_for_capacity().await;
     }
     let is_listing = request.topics.is_none();
     let mut names = request.topics.unwrap_or_else(|| permitted_topics(client));
@@ -37,7 +37,7 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
     let ids = BTreeSet::from_iter(request.topic_ids);
     let names_of_ids = topic_ids::names(client, &ids).await;
     let brokers = brokers::list(client);
-    let catalogue = context.catalogue.current();
+    let catalogue = context.catalogue().current();
     if is_listing {
         names.retain(|name| catalogue.streams().contains_key(name));
     }
@@ -80,7 +80,7 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
     });
     MetadataResponse {
         topics: by_name.chain(by_id).collect(),
-        cluster_id: context.identity.cluster_id.clone(),
+        cluster_id: context.identity().cluster_id.clone(),
         // Any broker takes what clients send to the controller.
         controller_id: brokers.first().map_or(-1, |broker| broker.node_id),
         brokers,
@@ -89,7 +89,7 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
 
 /// They come from the catalogue, because the live streams lag behind it, and some clients look for their topic only in this list.
 fn permitted_topics(client: &Client) -> Vec<String> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     // The names of internal streams are not valid for clients.
     let is_permitted =
         |name: &&String| stream_name(name).is_ok_and(|name| client.session.may(&name, Action::Metadata));

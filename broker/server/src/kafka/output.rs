@@ -94,16 +94,16 @@ async fn hold(
     holds_up_producers: impl Fn() -> bool,
 ) {
     let bytes: u64 = chunks.iter().map(|chunk| chunk.len() as u64).sum();
-    let memory = &context.memory;
-    let reads = &context.disk_reads;
+    let memory = context.memory();
+    let reads = context.disk_reads();
     let held = memory.hold(bytes + bytes.min(ENCRYPTED_BYTES));
     let _unsent = reads.hold(bytes);
     let others_wait = || held.is_needed() || reads.are_held_up() || holds_up_producers();
-    let blocks_others = StallTimeout::new(context.block_timeout, MIN_BLOCKING_THROUGHPUT)
+    let blocks_others = StallTimeout::new(context.block_timeout(), MIN_BLOCKING_THROUGHPUT)
         .expired(|| (others_wait(), written.load(Relaxed)));
     let mut stall_timeout = StallTimeout::new(WRITE_TIMEOUT, 1);
     let delays_stop = async {
-        context.stopping.reached(Phase::Leaving).await;
+        context.stopping().reached(Phase::Leaving).await;
         time::sleep(SHUTDOWN_WRITE_TIMEOUT).await;
     };
     tokio::select! {

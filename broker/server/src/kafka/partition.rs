@@ -25,11 +25,11 @@ impl Partition {
 
     /// Whether a consumer at this offset below the base has read a former incarnation, and may have missed its last records.
     pub(crate) fn had_former_offset(&self, context: &BrokerContext, offset: i64) -> bool {
-        let catalogue = context.catalogue.current();
+        let catalogue = context.catalogue().current();
         let entry = catalogue.streams().get(self.reader.stream().name().as_str());
         let created_at_ms = entry.map_or(0, |entry| entry.created_at_ms);
-        let uptime_ms = context.clock.uptime().as_millis() as u64;
-        let started_at_ms = (context.clock.now().0 / NANOS_PER_MILLI).saturating_sub(uptime_ms);
+        let uptime_ms = context.clock().uptime().as_millis() as u64;
+        let started_at_ms = (context.clock().now().0 / NANOS_PER_MILLI).saturating_sub(uptime_ms);
         // A restart without peers changes the incarnation of the whole stream, and any other loss that of the shard.
         let is_first = created_at_ms >= started_at_ms
             && self.reader.shard().incarnation() == self.reader.stream().incarnation();

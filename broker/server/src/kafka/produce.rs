@@ -73,7 +73,7 @@ pub(super) async fn produce(client: &Client, mut request: Request) -> Result<Res
     } = request.decode_with(bytes_while_pending).await?;
     let timeout = Duration::from_millis(timeout_ms.try_into().unwrap_or(0));
     let read_at = Instant::now();
-    let _task = client.broker.stopping.publisher_tasks.token();
+    let _task = client.broker.stopping().publisher_tasks.token();
     let deadline = read_at + timeout.clamp(*TIMEOUT.start(), *TIMEOUT.end());
     let mut topics = Vec::with_capacity(batches.len());
     for Topic {
@@ -122,7 +122,7 @@ fn bytes_while_pending(request: &ProduceRequest) -> usize {
 }
 
 fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal> {
-    if client.broker.stopping.has_reached(Phase::Leaving) {
+    if client.broker.stopping().has_reached(Phase::Leaving) {
         Err(RequestError::stopping().into())
     } else if version < FIRST_SERVED_VERSION {
         Err(Refusal::new(
@@ -204,7 +204,7 @@ impl Offer<'_> {
         batch: &RecordBatch<'_>,
         limits: BatchLimits,
     ) -> Result<Converted, Refusal> {
-        let now = self.client.broker.clock.now();
+        let now = self.client.broker.clock().now();
         let converted = batch.convert(publisher.origin(batch.producer()), limits, now)?;
         if is_too_far_ahead(converted.batch.header().max_timestamp, now) {
             let topic = felix_access::printable(self.topic);
@@ -226,7 +226,7 @@ impl Offer<'_> {
     /// Finalizes the upgrade, because a broker of 0.4.0 would not unpack the header for its consumers. An outage must not change a
     /// record, so the producer retries for as long as it lasts.
     async fn allow_packing(self) -> Result<Packing, Refusal> {
-        let gate = &self.client.broker.upgrade_gate;
+        let gate = self.client.broker.upgrade_gate();
         // Boxed, so that the task of each connection stays small.
         let finalizing = Box::pin(gate.finalize_upgrade(Feature::PackedHeaders));
         let reason = match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
@@ -290,18 +290,18 @@ impl Offer<'_> {
     async fn give_up(self, converted: Option<u64>) -> Refusal {
         let context = &self.client.context;
         let broker = &self.client.broker;
-        let held = converted.map(|bytes| broker.memory.hold(bytes));
+        let held = converted.map(|bytes| broker.memory().hold(bytes));
         loop {
             let others_wait = context.in_flight.is_short()
                 || context.reserves.produce.is_full()
-                || (held.is_some() && broker.memory.keeps_publishers_out());
+                || (held.is_some() && broker.memory().keeps_publishers_out());
             if Instant::now() >= self.deadline || (others_wait && self.read_at.elapsed() >= HOLD_TIMEOUT) {
                 let message =
                     "the batch has waited too long for the stream's rate limit, for memory or for its log";
                 return Refusal::new(ErrorCode::RequestTimedOut, message);
             }
             time::sleep(CHECK_INTERVAL).await;
-            if broker.stopping.has_reached(Phase::Leaving) {
+            if broker.stopping().has_reached(Phase::Leaving) {
                 return RequestError::stopping().into();
             }
             if let Err(refusal) = self.client.stream(self.topic, Action::Publish) {
@@ -408,7 +408,7 @@ impl PendingProduce {
         let nanoseconds = self.read_at.elapsed().as_nanos();
         context
             .broker
-            .metrics
+            .metrics()
             .observe_ack(nanoseconds.try_into().unwrap_or(u64::MAX));
         match (self.wants_response, has_refusal) {
             (true, _) => Ok(self.request.encode(&ProduceResponse { topics })),

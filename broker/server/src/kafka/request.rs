@@ -126,8 +126,8 @@ impl Request {
 
     /// Takes shared permits for a request that is too large to wait for its reserve.
     fn count_or_close(&mut self, bytes: usize) -> Result<(), Closed> {
-        let Some(permit) = self.context.connection_share.try_for_reader(bytes) else {
-            self.context.limits.record_refusal(Limit::Streams);
+        let Some(permit) = self.context.connection_share().try_for_reader(bytes) else {
+            self.context.limits().record_refusal(Limit::Streams);
             return Err(Closed::Overloaded);
         };
         self.permits.push(permit);
@@ -136,7 +136,7 @@ impl Request {
 
     /// Takes a permit for these bytes without waiting: from the connection's own memory, or else from the share for connections.
     fn try_count(&mut self, bytes: usize) -> bool {
-        let share = &self.context.connection_share;
+        let share = self.context.connection_share();
         let own = self.own.0.try_acquire_many(bytes);
         let Some(permit) = own.or_else(|| share.try_for_kafka(bytes, shares::KAFKA_REQUESTS)) else {
             return false;

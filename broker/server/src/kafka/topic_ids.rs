@@ -18,7 +18,7 @@ use crate::cluster::upgrade_gate::Feature;
 /// False while a broker is older, or formats are held for a rollback. Older brokers tell no id, and franz-go ignores their metadata
 /// for a topic whose id it has seen. A broker that is only down must not take the ids away.
 pub(super) fn are_told(client: &Client) -> bool {
-    let gate = &client.broker.upgrade_gate;
+    let gate = client.broker.upgrade_gate();
     if client.peer.gets_name_ids {
         return gate.is_finalized(Feature::TopicIds);
     }
@@ -52,7 +52,7 @@ pub(super) struct Names {
 
 /// The names of those of these topics that exist. It checks no rights.
 pub(super) async fn names(client: &Client, ids: &BTreeSet<TopicId>) -> Names {
-    let catalogue = &client.broker.catalogue;
+    let catalogue = client.broker.catalogue();
     let mut found = find(client, &catalogue.current(), ids);
     let mut may_lag = false;
     // Another broker may have told the id of a topic that this one has not heard of yet.

@@ -25,7 +25,7 @@ use crate::{
 const NOT_MANAGED: &str = "Kafka's clients may not manage topics here; use a FelixStream or `felix streams`, or set kafka_manage_topics (spec.kafka.manageTopics in Kubernetes)";
 
 fn is_open(client: &Client) -> bool {
-    client.broker.catalogue.current().mode() == Mode::None
+    client.broker.catalogue().current().mode() == Mode::None
 }
 
 /// Whether a setting or a rule can let a client manage topics.
@@ -58,14 +58,14 @@ pub(super) fn report(client: &Client, api: ApiKey, topic: &str, refusal: &Refusa
 
 /// Checks what [`allow_extras`] needs, and changes nothing.
 fn check_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    let checked = client.broker.upgrade_gate.check(Feature::TopicSettings);
+    let checked = client.broker.upgrade_gate().check(Feature::TopicSettings);
     checked.or_else(|error| do_without(extras, error))
 }
 
 /// Finalizes the upgrade as far as it can, also for a topic without extra settings. Kafka's clients need that sooner or later, and
 /// then a broker may be down.
 async fn allow_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    let gate = &client.broker.upgrade_gate;
+    let gate = client.broker.upgrade_gate();
     if gate.finalize_upgrade(Feature::DeclaredTopics).await.is_ok() {
         return Ok(());
     }

@@ -38,7 +38,7 @@ pub(super) fn check_available(client: &Client) -> Result<(), Refusal> {
     // Clients give up at this error, and retry most others without end.
     let fatal = ErrorCode::TransactionalIdAuthorizationFailed;
     let refusal = if has_any_right(client) {
-        match client.broker.upgrade_gate.check(Feature::Transactions) {
+        match client.broker.upgrade_gate().check(Feature::Transactions) {
             Ok(()) => return Ok(()),
             Err(error) if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress => {
                 Refusal::new(fatal, error.message)
@@ -56,7 +56,7 @@ pub(super) fn check_available(client: &Client) -> Result<(), Refusal> {
 
 /// A transaction may have only records or only offsets, and its producer may start before its topics exist.
 fn has_any_right(client: &Client) -> bool {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     !rights::are_enforced(client)
         || client.session.has_right_to_some_name(Right::Publish)
         || client.session.has_right_to_some_name(Right::Subscribe)
@@ -179,7 +179,7 @@ fn errors(outcomes: &ByTopic<Result<(), ErrorCode>>) -> impl Iterator<Item = Err
 }
 
 fn check_partitions(client: &Client, topics: &ByTopic<()>) -> ByTopic<Result<(), ErrorCode>> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let mut checked = by_topic::map(topics, |_, _, ()| Ok(()));
     for topic in &mut checked {
         let count = check_topic(client, &catalogue, &topic.name);

@@ -60,8 +60,7 @@ pub(crate) async fn request_all_peers<R: PeerRequest>(
     let Some(cluster) = &context.cluster else {
         return Vec::new();
     };
-    let responses = cluster.peers.request_all(request, PEER_TIMEOUT).await;
-    responses.into_iter().flatten().collect()
+    cluster.request_all(request, PEER_TIMEOUT).await
 }
 
 /// This broker's part of the response to a peer's request.

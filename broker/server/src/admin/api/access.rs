@@ -32,7 +32,7 @@ fn view(catalogue: &Catalogue) -> Json<AuthenticationResponse<Authentication>> {
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationResponse<Authentication>> {
-    view(&api.broker.catalogue.current())
+    view(&api.broker.catalogue().current())
 }
 
 pub(super) async fn put(

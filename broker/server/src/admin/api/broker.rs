@@ -8,7 +8,7 @@ use super::Api;
 pub(super) async fn show(State(Api { node, broker, .. }): State<Api>) -> impl IntoResponse {
     let info = Json(node.describe());
     // Backups take their time from this header. The HTTP library's own `Date` header stands still after the clock was set back.
-    let now = Timestamp::from_nanosecond(broker.clock.now().0.into()).unwrap_or_default();
+    let now = Timestamp::from_nanosecond(broker.clock().now().0.into()).unwrap_or_default();
     let date = DateTimePrinter::new().timestamp_to_rfc9110_string(&now);
     ([(header::DATE, date.unwrap_or_default())], info)
 }

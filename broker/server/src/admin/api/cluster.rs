@@ -34,7 +34,7 @@ pub(super) async fn require_serving(State(api): State<Api>, request: Request, ne
         }
         if request.method() == Method::GET {
             // Without a majority this times out, and the response shows what this broker serves.
-            time::timeout(SHORT_TIMEOUT, api.broker.catalogue.catch_up())
+            time::timeout(SHORT_TIMEOUT, api.broker.catalogue().catch_up())
                 .await
                 .ok();
         }
@@ -116,7 +116,7 @@ pub(super) async fn put_zone(
     api.node
         .change_catalogue(|next| next.check_zone(key, zone))
         .await?;
-    let gate = &api.broker.upgrade_gate;
+    let gate = api.broker.upgrade_gate();
     gate.finalize_upgrade(Feature::Zones).await?;
     api.node.change_catalogue(|next| next.set_zone(key, zone)).await?;
     show(api).await

@@ -55,7 +55,7 @@ pub(super) async fn unfinished(
     query: Result<Query<UnfinishedQuery>, QueryRejection>,
 ) -> Result<Json<UnfinishedJobs>, ApiError> {
     let stream = find_stream(&api, &stream)?;
-    api.broker.upgrade_gate.check(Feature::UnfinishedJobs)?;
+    api.broker.upgrade_gate().check(Feature::UnfinishedJobs)?;
     let Query(UnfinishedQuery { shard, from }) = query?;
     let no_shard = || ApiError::invalid("shard", format!("must be below {}", stream.shard_count()));
     let leader = stream.location(ShardId(shard)).ok_or_else(no_shard)?.broker;
@@ -74,7 +74,7 @@ pub(super) async fn reset(
     JsonBody(body): JsonBody<ResetBody>,
 ) -> Result<StatusCode, ApiError> {
     let stream = find_stream(&api, &stream)?;
-    let to = parse_start(&body.to, api.broker.clock.now().0)
+    let to = parse_start(&body.to, api.broker.clock().now().0)
         .map_err(|message| ApiError::invalid("to", message.to_owned()))?;
     if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
         api.coordinator.reset(&stream, group_id, to).await?;
@@ -103,7 +103,7 @@ pub(super) async fn redrive(
     JsonBody(mut request): JsonBody<RedriveGroup>,
 ) -> Result<Json<Redriven>, ApiError> {
     let stream = find_stream(&api, &stream)?;
-    api.broker.upgrade_gate.check(Feature::Postponing)?;
+    api.broker.upgrade_gate().check(Feature::Postponing)?;
     let name = parse_name(&name)?;
     if request.offsets.len() > MAX_REDRIVEN_OFFSETS {
         let message = format!("has more than {MAX_REDRIVEN_OFFSETS} entries; send several requests");
@@ -180,7 +180,7 @@ fn check_all_shards_reached(stream: &Stream, reached: usize) -> Result<(), Reque
 /// An older peer would not understand a request about groups, and would seem to be down.
 fn find_stream(api: &Api, name: &str) -> Result<Arc<Stream>, ApiError> {
     let stream = api.live_stream(name)?;
-    api.broker.upgrade_gate.check(Feature::Groups)?;
+    api.broker.upgrade_gate().check(Feature::Groups)?;
     Ok(stream)
 }
 

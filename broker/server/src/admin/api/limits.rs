@@ -23,7 +23,7 @@ fn response(catalogue: &Catalogue) -> Json<LimitsResponse> {
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Json<LimitsResponse> {
-    response(&api.broker.catalogue.current())
+    response(&api.broker.catalogue().current())
 }
 
 pub(super) async fn put(
@@ -34,7 +34,7 @@ pub(super) async fn put(
     let change = |expected_version: Option<u64>| {
         node.change_catalogue(move |next| next.put_limits(limits, expected_version))
     };
-    let gate = &broker.upgrade_gate;
+    let gate = broker.upgrade_gate();
     let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
     Ok(response(&catalogue))
 }

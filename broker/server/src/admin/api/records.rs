@@ -27,7 +27,7 @@ pub(super) async fn delete(
     JsonBody(body): JsonBody<felix_admin::DeleteRecords>,
 ) -> Result<Json<DeletedRecords>, ApiError> {
     let stream = api.live_stream(&name)?;
-    let before = parse(&body, api.broker.clock.now())?;
+    let before = parse(&body, api.broker.clock().now())?;
     deletion::check(&stream).map_err(|message| ApiError::conflict("NotDeletable", message.to_owned()))?;
     let count = stream.shard_count();
     let numbers = match body.shard {
@@ -48,7 +48,7 @@ pub(super) async fn delete(
         None => 0..count,
     };
     // An older peer would not understand the request, and would seem to be down.
-    api.broker.upgrade_gate.check(Feature::DeletedRecords)?;
+    api.broker.upgrade_gate().check(Feature::DeletedRecords)?;
     let mut outcomes = Vec::new();
     for some in Vec::from_iter(numbers).chunks(SHARDS_AT_ONCE) {
         let deletions = some.iter().map(|shard| delete_in(&api, &stream, *shard, before));

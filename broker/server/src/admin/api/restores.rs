@@ -130,12 +130,12 @@ pub(super) async fn begin(
     StreamManager::new(&api.broker).put(new).await?;
     // The restore also works if the upgrade cannot be finalized. It then counts as a loss, as in release 0.4.0.
     api.broker
-        .upgrade_gate
+        .upgrade_gate()
         .finalize_upgrade(Feature::RestoredShards)
         .await
         .ok();
     if let Some(settings) = topic_settings {
-        if protects_records(&settings) && !api.broker.upgrade_gate.is_finalized(Feature::TopicSettings) {
+        if protects_records(&settings) && !api.broker.upgrade_gate().is_finalized(Feature::TopicSettings) {
             tracing::warn!(
                 stream = name,
                 "a restored topic gets no owner, because its settings cannot be stored before the upgrade to 0.5.0 is finalized"
@@ -148,7 +148,7 @@ pub(super) async fn begin(
             };
             if !topics::fit_release_0_5(&body.spec, &extras) {
                 api.broker
-                    .upgrade_gate
+                    .upgrade_gate()
                     .finalize_upgrade(Feature::DeclaredTopics)
                     .await
                     .ok();
@@ -181,7 +181,7 @@ pub(super) async fn upload_shard(
                 "the broker takes {MAX_UPLOADS} uploads at a time; try again"
             ))
         })?;
-        let service = &api.broker.catalogue;
+        let service = api.broker.catalogue();
         service.catch_up().await?;
         let catalogue = service.current();
         let shards = catalogue.restore(&stream, &incarnation)?.stream.shards.len();
@@ -210,8 +210,8 @@ pub(super) async fn put_kafka_group(
     query: Result<Query<IncarnationQuery>, QueryRejection>,
     JsonBody(offsets): JsonBody<Vec<i64>>,
 ) -> Result<StatusCode, ApiError> {
-    api.broker.catalogue.catch_up().await?;
-    let catalogue = api.broker.catalogue.current();
+    api.broker.catalogue().catch_up().await?;
+    let catalogue = api.broker.catalogue().current();
     let incarnation = incarnation(query)?;
     if offsets.len() != catalogue.restore(&name, &incarnation)?.stream.shards.len() {
         return Err(ApiError::invalid(

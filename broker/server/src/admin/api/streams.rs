@@ -22,7 +22,7 @@ use crate::{
 };
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
-    let catalogue = api.broker.catalogue.current();
+    let catalogue = api.broker.catalogue().current();
     let mut health = log_health::collect(&api.broker, None).await;
     let streams = catalogue
         .streams()
@@ -48,7 +48,7 @@ pub(super) async fn show(
     State(api): State<Api>,
     Path(name): Path<String>,
 ) -> Result<Json<OneStream>, ApiError> {
-    let catalogue = api.broker.catalogue.current();
+    let catalogue = api.broker.catalogue().current();
     response(&api.broker, &catalogue, &name)
         .await
         .map(Json)
@@ -167,7 +167,7 @@ fn describe(
     entry: &StreamEntry,
     health: &mut UnhealthyLogs,
 ) -> Stream<StreamSpec> {
-    let waiting = broker.cluster.iter().flat_map(|cluster| {
+    let waiting = broker.cluster().into_iter().flat_map(|cluster| {
         cluster
             .leaders_of(entry)
             .enumerate()

@@ -19,7 +19,7 @@ pub(super) struct PutBody {
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Json<TeamsResponse> {
-    response(&api.broker.catalogue.current())
+    response(&api.broker.catalogue().current())
 }
 
 pub(super) async fn put(
@@ -36,7 +36,7 @@ pub(super) async fn put(
             Ok(())
         })
     };
-    let gate = &broker.upgrade_gate;
+    let gate = broker.upgrade_gate();
     let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
     Ok(response(&catalogue))
 }

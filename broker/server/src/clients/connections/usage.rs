@@ -11,7 +11,7 @@ impl Connections {
 
     /// What the metrics show of the connections.
     pub(crate) fn usage(&self, context: &BrokerContext) -> ConnectionUsage {
-        let share = &context.connection_share;
+        let share = context.connection_share();
         let totals = self.totals();
         let (send, receive) = self.windows();
         ConnectionUsage {

@@ -14,10 +14,7 @@ use bytes::Bytes;
 use felix_quic::{Connection, ConnectionError, RecvStream, SendStream, VarInt};
 use felix_wire::{ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, MAX_HELLO_BYTES, RenewToken};
 use futures::future::join_all;
-use tokio::{
-    sync::Mutex,
-    time::{self, Instant},
-};
+use tokio::{sync::Mutex, time, time::Instant};
 
 use crate::{
     auth::session::Session,
@@ -31,7 +28,7 @@ use crate::{
     context::ForwardLimits,
     peers::{
         links::Link,
-        protocol::{self, Opening, REQUEST_TIMEOUT, read_exactly},
+        protocol::{REQUEST_TIMEOUT, read_exactly},
     },
 };
 
@@ -138,7 +135,7 @@ impl Relays {
         what: &str,
         request: &Frame,
     ) -> Result<(), RequestError> {
-        let lost = || self.cluster.replication.until_lost(leader);
+        let lost = || self.cluster.until_lost(leader);
         let unreachable = || self.cluster.unreachable_error(leader, what);
         let relay = tokio::select! {
             relay = self.to(leader, what) => relay?,
@@ -172,7 +169,6 @@ impl Relays {
     async fn to(&self, leader: u64, what: &str) -> Result<Arc<Relay>, RequestError> {
         let link = self
             .cluster
-            .peers
             .wait_for_link(leader)
             .await
             .ok_or_else(|| self.cluster.unreachable_error(leader, what))?;
@@ -213,23 +209,11 @@ impl Relays {
         let Ok(_turn) = turn.await else {
             return overloaded("too many clients wait to be forwarded; try again");
         };
+        let client = self.client.remote_address();
         let connection = self
             .cluster
-            .port
-            .connect(link.connection.remote_address(), window as u32)
-            .await
-            .ok()?;
-        connection.set_send_window(window as u64);
-        let (mut opening, _) = connection.open_bi().await.ok()?;
-        protocol::write(
-            &mut opening,
-            &Opening::Client {
-                address: self.client.remote_address(),
-                owner: leader,
-            },
-        )
-        .await
-        .ok()?;
+            .connect_for_client(leader, link, client, window as u32)
+            .await?;
         let control = Mutex::new(connection.open_bi().await.ok()?);
         let relay = Relay {
             connection,

@@ -27,14 +27,11 @@ impl Announcement {
 
     /// Returns true once, when the first `may postpone` has to be sent.
     pub(super) fn take_if_due(&mut self, context: &BrokerContext, member: &GroupMember<'_>) -> bool {
-        if self
-            .next_check
-            .is_none_or(|time| context.session_clock.now() < time)
-        {
+        if self.next_check.is_none_or(|time| context.session_time() < time) {
             return false;
         }
         let is_allowed = member.may_postpone();
-        self.next_check = (!is_allowed).then(|| context.session_clock.now() + CHECK_INTERVAL);
+        self.next_check = (!is_allowed).then(|| context.session_time() + CHECK_INTERVAL);
         self.is_at_limit = is_allowed.then_some(false);
         is_allowed
     }

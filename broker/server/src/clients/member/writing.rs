@@ -72,7 +72,7 @@ impl<'a> MemberWriter<'a> {
         self.write(send, &mut [encode(response)]).await?;
         let context = self.context;
         let member = self.member;
-        let draining = context.stopping.reached(Phase::Draining);
+        let draining = context.stopping().reached(Phase::Draining);
         let timer = time::sleep(Duration::ZERO);
         tokio::pin!(draining, timer);
         let mut drains = false;
@@ -106,7 +106,7 @@ impl<'a> MemberWriter<'a> {
                 if has_left {
                     return Ok(());
                 }
-                drains = context.stopping.has_reached(Phase::Draining);
+                drains = context.stopping().has_reached(Phase::Draining);
                 tokio::task::consume_budget().await;
                 continue;
             }
@@ -121,7 +121,7 @@ impl<'a> MemberWriter<'a> {
                 return Err(RequestError::stopping());
             }
             if timer_at.replace(output.poll_at) != Some(output.poll_at) || drains {
-                let wait = output.poll_at.saturating_sub(context.session_clock.now());
+                let wait = output.poll_at.saturating_sub(context.session_time());
                 let wait = if drains { wait.min(DRAIN_INTERVAL) } else { wait };
                 timer.as_mut().reset(Instant::now() + wait);
             }
@@ -141,12 +141,12 @@ impl<'a> MemberWriter<'a> {
         output: &mut MemberOutput,
         send: &mut SendStream,
     ) -> Result<(), RequestError> {
-        let now = self.context.clock.now();
+        let now = self.context.clock().now();
         if let Some(waiting) = notices.take_due(output.awaited, now) {
             self.write(send, &mut [encode(&Frame::Waiting(waiting))]).await?;
         }
         if let Some(awaited) = output.awaited {
-            let due_at = self.context.session_clock.now() + notices.due_in(awaited, now);
+            let due_at = self.context.session_time() + notices.due_in(awaited, now);
             output.poll_at = output.poll_at.min(due_at);
         }
         Ok(())
@@ -192,9 +192,9 @@ impl<'a> MemberWriter<'a> {
         stored: MemberOutput,
     ) -> Result<PollFrames, RequestError> {
         let context = self.context;
-        let mut frames = PollFrames::unpack(&context.unpacker, &stored).await?;
+        let mut frames = PollFrames::unpack(context.unpacker(), &stored).await?;
         self.member.count_gaps(&frames.gaps);
-        if frames.bytes <= SLICED_ABOVE || !context.memory.writes_hold_much() {
+        if frames.bytes <= SLICED_ABOVE || !context.memory().writes_hold_much() {
             drop(stored);
             self.write(send, &mut frames.chunks).await?;
             return Ok(frames);
@@ -205,7 +205,7 @@ impl<'a> MemberWriter<'a> {
         let stored = &stored;
         let taken = AtomicU64::new(0);
         let slices = SliceWriter::new(context, self.connection, &taken);
-        let unpack = move || plain_chunks(&context.unpacker, stored);
+        let unpack = move || plain_chunks(context.unpacker(), stored);
         // This stays set if the future is dropped, or fails between two slices.
         self.is_mid_frame = true;
         tokio::select! {
@@ -237,9 +237,9 @@ impl<'a> MemberWriter<'a> {
 
     /// Counts the memory that a write holds while QUIC blocks it. Completes when publishers have waited for that memory for too long.
     async fn hold(&self, bytes: u64, taken: &AtomicU64) -> RequestError {
-        let memory = &self.context.memory;
+        let memory = self.context.memory();
         let held = memory.hold(bytes);
-        let stall_timeout = StallTimeout::new(self.context.block_timeout, MIN_BLOCKING_THROUGHPUT);
+        let stall_timeout = StallTimeout::new(self.context.block_timeout(), MIN_BLOCKING_THROUGHPUT);
         let poll = || (held.is_needed(), taken.load(Relaxed));
         stall_timeout.expired(poll).await;
         RequestError::new(

@@ -222,8 +222,8 @@ impl Publisher {
         if let Some(read_at) = pending.oldest_read_at.take() {
             let context = self.inner.context();
             context
-                .metrics
-                .observe_ack(context.clock.now().0.saturating_sub(read_at));
+                .metrics()
+                .observe_ack(context.clock().now().0.saturating_sub(read_at));
         }
     }
 
@@ -268,8 +268,8 @@ impl Publisher {
             let now = Instant::now();
             let taken = taken.load(Relaxed);
             let holds_batch = self.begun.load(Relaxed) && self.connection.in_flight().is_short();
-            let holds_replies = replies.is_some() && context.memory.keeps_publishers_out();
-            let is_urgent = holds_batch || holds_replies || context.stopping.has_reached(Phase::Leaving);
+            let holds_replies = replies.is_some() && context.memory().keeps_publishers_out();
+            let is_urgent = holds_batch || holds_replies || context.stopping().has_reached(Phase::Leaving);
             if stopped.record(now, true, taken)
                 || for_publishers.record(now, is_urgent, taken)
                 || for_responders.record(now, replies.is_some_and(Replies::is_full), taken)

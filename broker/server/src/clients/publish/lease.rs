@@ -43,11 +43,11 @@ impl Lease {
     /// The receiver completes when the permit was taken. Nobody takes one from the connection's own memory, or that of a requester.
     pub(super) fn begin(context: &BrokerContext, permit: Permit) -> (Arc<Self>, oneshot::Receiver<()>) {
         let (sender, taken) = oneshot::channel();
-        let share = &context.connection_share;
+        let share = context.connection_share();
         let is_lent = share.open_shards.has_issued(&permit);
         let lease = Arc::new(Self {
             state: AtomicU64::new(ANSWERING),
-            clock: context.clock,
+            clock: context.clock(),
             held: Mutex::new(Some((permit, sender))),
         });
         if is_lent {

@@ -115,7 +115,7 @@ impl Publisher {
         Ok(Read::Incoming(Incoming::Batch {
             bytes,
             permit,
-            read_at: self.inner.context().clock.now().0,
+            read_at: self.inner.context().clock().now().0,
         }))
     }
 
@@ -123,7 +123,7 @@ impl Publisher {
     /// `None` if memory is full and the stream then refuses batches. Fails if waiting would block other QUIC streams of the
     /// connection. `admission` is what the shard has just said.
     async fn admit(&self, length: u32, admission: Admission) -> Result<Option<Permit>, RequestError> {
-        if !self.inner.context().memory.is_full()
+        if !self.inner.context().memory().is_full()
             && admission == Admission::Open
             && let Some(permit) = self.connection.in_flight().try_acquire_many(length as usize)
         {

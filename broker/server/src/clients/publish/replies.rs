@@ -71,7 +71,7 @@ impl Publisher {
 
     /// Whether this is a requester, and the broker only waits for the replies to its earlier requests.
     pub(super) fn refuses_requests(&self) -> bool {
-        self.requests.is_some() && self.inner.context().stopping.has_reached(Phase::Leaving)
+        self.requests.is_some() && self.inner.context().stopping().has_reached(Phase::Leaving)
     }
 
     /// Completes when no further reply can come. Those that have come may still have to be written.
@@ -144,7 +144,7 @@ impl Publisher {
                     Answer::Shed(shed) => {
                         self.inner
                             .context()
-                            .metrics
+                            .metrics()
                             .observe_shed(shed.from.distance_to(shed.to));
                         Frame::Shed(shed).encode(&mut bytes);
                     }

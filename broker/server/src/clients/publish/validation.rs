@@ -45,7 +45,7 @@ impl Publisher {
             return Err(unsupported("a compacted stream takes only plain batches"));
         }
         // An older release would take a compressed batch in its log for damage.
-        if !context.upgrade_gate.is_finalized(Requirement::COMPRESSION) {
+        if !context.upgrade_gate().is_finalized(Requirement::COMPRESSION) {
             return Err(unsupported("set the stream's compression first"));
         }
         let limits = Limits {
@@ -53,7 +53,7 @@ impl Publisher {
             record_bytes: self.max_record_bytes,
         };
         match context
-            .unpacker
+            .unpacker()
             .check(batch, limits, self.inner.has_filters())
             .await
         {
@@ -72,7 +72,7 @@ impl Publisher {
         let stream = self.inner.stream().name();
         let code = refusal.code.name();
         let message = format_args!("a compressed batch for stream {stream} is refused with {code}: {reason}");
-        self.inner.context().warnings.warn("compressed_batches", message);
+        self.inner.context().warn("compressed_batches", message);
         refusal
     }
 }

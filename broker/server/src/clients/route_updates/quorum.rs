@@ -37,7 +37,7 @@ impl LeaderUpdates {
     pub(super) fn new(cluster: &Arc<Cluster>) -> Self {
         Self {
             cluster: Arc::clone(cluster),
-            changes: cluster.replication.leaders.changes(),
+            changes: cluster.leaders().changes(),
             streams: VecDeque::new(),
             living: None,
             reports_brokers: false,
@@ -89,7 +89,7 @@ impl LeaderUpdates {
             };
             let incarnation = stream.incarnation();
             let mut of_brokers = BTreeMap::<u64, Vec<_>>::new();
-            for (shard, leader) in self.cluster.replication.leaders.since(*sent_version, incarnation) {
+            for (shard, leader) in self.cluster.leaders().since(*sent_version, incarnation) {
                 of_brokers
                     .entry(leader.broker)
                     .or_default()
@@ -116,7 +116,7 @@ impl LeaderUpdates {
         let mut living: Vec<_> = members
             .keys()
             .copied()
-            .filter(|node_id| self.cluster.replication.is_alive(*node_id))
+            .filter(|node_id| self.cluster.is_alive(*node_id))
             .collect();
         if 2 * living.len() <= members.values().filter(|member| !member.silent).count() {
             living.clear();

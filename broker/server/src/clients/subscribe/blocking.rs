@@ -30,7 +30,7 @@ impl Subscription<'_> {
     pub(super) fn stall_timeout(&self, connection: Connection) -> impl Future<Output = ()> + use<> {
         let attached = self.inner.blocking().cloned();
         let taken = Arc::clone(&self.taken);
-        let timeout = self.context.block_timeout;
+        let timeout = self.context.block_timeout();
         let mut stall_timeout = StallTimeout::new(timeout, MIN_SEEN_THROUGHPUT);
         async move {
             let Some(attached) = attached else {
@@ -76,7 +76,7 @@ impl Subscription<'_> {
         let hangs_from = self
             .unreported
             .as_mut()?
-            .record_exhaustion(Instant::now(), self.context.block_timeout);
+            .record_exhaustion(Instant::now(), self.context.block_timeout());
         let attached = Arc::clone(self.inner.blocking()?);
         Some(Box::pin(
             async move { until_blocking(&attached, hangs_from).await },

@@ -27,14 +27,14 @@ impl Subscription<'_> {
             written = *before;
             let len = batch.plain_len();
             if len <= slice_bytes(context) {
-                let plain = plain_chunks(&context.unpacker, batch).await?;
+                let plain = plain_chunks(context.unpacker(), batch).await?;
                 chunks.extend(plain);
-                let _held = context.memory.hold(len as u64);
+                let _held = context.memory().hold(len as u64);
                 self.write_chunks(send, &mut chunks).await?;
             } else {
                 self.write_chunks(send, &mut chunks).await?;
                 let slices = SliceWriter::new(context, self.connection, &self.taken);
-                let unpack = move || plain_chunks(&context.unpacker, batch);
+                let unpack = move || plain_chunks(context.unpacker(), batch);
                 slices.write(send, len, None, unpack).await?;
             }
         }

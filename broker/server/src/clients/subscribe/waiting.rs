@@ -37,7 +37,7 @@ impl Subscription<'_> {
             .inner
             .awaited_transaction()
             .filter(|_| self.credit_left() > 0);
-        let now = self.context.clock.now();
+        let now = self.context.clock().now();
         let former = wait.take().filter(|former| former.sent == self.sent);
         let mut notices = former.map(|former| former.notices).unwrap_or_default();
         let due = notices.take_due(awaited, now);

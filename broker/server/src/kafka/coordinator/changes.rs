@@ -71,7 +71,7 @@ impl Coordinator {
 
 impl Serve<Coordinator> for FindOffsets {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
-        let stream = coordinator.context.catalogue.streams().get(&self.stream);
+        let stream = coordinator.context.catalogue().streams().get(&self.stream);
         let mut found = ShardOffsets::new();
         for partition in Vec::from_iter(stream.iter().flat_map(partitions)) {
             partition.reader.check_log()?;

@@ -39,7 +39,7 @@ pub(super) async fn begin_when_possible(context: &BrokerContext) {
         let running = members.filter(|member| !member.silent && !member.draining && member.boot_id != 0);
         home::name(catalogue) == Some(DURABLE) && running.count() >= REPLICATION_FACTOR
     };
-    let mut catalogues = context.catalogue.watch();
+    let mut catalogues = context.catalogue().watch();
     while catalogues
         .wait_for(|catalogue| is_possible(catalogue))
         .await
@@ -60,11 +60,11 @@ pub(super) async fn import(
     table: &ShardTable,
 ) -> Result<(), RequestError> {
     let context = &coordinator.context;
-    if stream.name().as_str() != QUORUM || !context.catalogue.current().streams().contains_key(DURABLE) {
+    if stream.name().as_str() != QUORUM || !context.catalogue().current().streams().contains_key(DURABLE) {
         return Ok(());
     }
     let source = context
-        .catalogue
+        .catalogue()
         .streams()
         .get(DURABLE)
         .ok_or_else(|| retry("no source"))?;
@@ -97,7 +97,7 @@ pub(super) async fn import(
 /// No commit is accepted in the durable stream from now on.
 impl Serve<Coordinator> for ExportEntries {
     async fn serve(&self, coordinator: &Coordinator) -> Result<Self::Response, RequestError> {
-        let catalogue = &coordinator.context.catalogue;
+        let catalogue = coordinator.context.catalogue();
         // Now the catalogue has the quorum stream, and says whether this broker still leads the durable one.
         catalogue.catch_up().await.map_err(retry)?;
         if let Some(loaded) = coordinator

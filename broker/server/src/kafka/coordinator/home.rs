@@ -10,10 +10,7 @@ use tokio::time::Instant;
 
 use crate::{
     base::request_error::RequestError,
-    cluster::{
-        shard_leader::{ELECTION_TIMEOUT, ShardLeader},
-        upgrade_gate::Feature,
-    },
+    cluster::{shard_leader::ELECTION_TIMEOUT, upgrade_gate::Feature},
     context::BrokerContext,
     service::streams::{NewStream, PutMode, StreamManager},
     shards::{catalogue::CatalogueService, streams::Stream},
@@ -39,25 +36,25 @@ pub(super) fn stream(catalogue: &CatalogueService) -> Option<Arc<Stream>> {
 
 /// Whether any client has asked for a coordinator so far.
 pub(crate) fn exists(context: &BrokerContext) -> bool {
-    name(&context.catalogue.current()).is_some()
+    name(&context.catalogue().current()).is_some()
 }
 
 /// The node id of the coordinator.
 pub(crate) async fn leader(context: &BrokerContext) -> Result<u64, RequestError> {
-    let stream = stream(&context.catalogue).ok_or_else(|| {
+    let stream = stream(context.catalogue()).ok_or_else(|| {
         RequestError::new(
             ErrorCode::NotLeader,
             "the stream of Kafka's groups is being created",
         )
     })?;
     let deadline = Instant::now() + ELECTION_TIMEOUT;
-    let leader = ShardLeader::find(context.cluster.as_deref(), &stream, ShardId(0), deadline).await?;
+    let leader = context.find_leader(&stream, ShardId(0), deadline).await?;
     Ok(leader.broker)
 }
 
 /// Creates the quorum stream if the cluster can have one. Otherwise creates the durable one, unless it exists.
 pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> {
-    context.upgrade_gate.finalize_upgrade(Feature::Kafka).await?;
+    context.upgrade_gate().finalize_upgrade(Feature::Kafka).await?;
     let new = NewStream {
         name: QUORUM,
         owner: OWNER,
@@ -85,7 +82,7 @@ pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> 
 /// Keeps the stream's retention above the size of its table in a summary. A durable shard repeats the entries that retention would
 /// remove, and these must not trigger it again. Segments grow with the retention too, and each of them costs a summary.
 pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
-    let catalogue = context.catalogue.current();
+    let catalogue = context.catalogue().current();
     let Some((name, entry)) = name(&catalogue).and_then(|name| catalogue.streams().get_key_value(name))
     else {
         return;

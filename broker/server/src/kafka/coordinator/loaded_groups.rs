@@ -76,7 +76,7 @@ impl LoadedGroups {
             }
         }
         let mut transactions = Transactions::load(entries.with_prefix(&[]), next_connection, now(context));
-        if let Some(time) = context.restored_at {
+        if let Some(time) = context.restored_at() {
             transactions.fence_restored((time.0 / NANOS_PER_MILLI).cast_signed());
         }
         groups.load_pending(transactions.pending_offsets(&[]), now(context));
@@ -94,7 +94,7 @@ impl LoadedGroups {
 
     /// Whether this broker still leads the stream that stores the groups.
     pub(super) fn is_current(&self) -> bool {
-        !self.table.has_ended() && home::name(&self.context.catalogue.current()) == Some(&self.stream)
+        !self.table.has_ended() && home::name(&self.context.catalogue().current()) == Some(&self.stream)
     }
 
     /// Frees the groups. Members that wait are told to look for the coordinator.
@@ -102,7 +102,7 @@ impl LoadedGroups {
         if let Some(groups) = self.groups.lock().unwrap_or_else(fatal::poisoned).take() {
             self.table.count_loaded(groups.bytes(), 0);
             self.close_transactions();
-            self.context.metrics.kafka.groups_used.store(Arc::default());
+            self.context.metrics().kafka.groups_used.store(Arc::default());
         }
     }
 
@@ -179,7 +179,7 @@ impl LoadedGroups {
             let room = self.room(groups, group_id, team);
             groups.admit_commit(membership, now, room)?;
             groups.charge(group_id, team);
-            let catalogue = self.context.catalogue.current();
+            let catalogue = self.context.catalogue().current();
             if let Some(group) = groups.get(group_id).and_then(groups::Group::consumer) {
                 let partitions = offsets.iter().map(|(topic, index, _)| (topic.as_str(), *index));
                 group.check_committed(membership, partitions, &CatalogueTopics(&catalogue))?;
@@ -197,7 +197,7 @@ impl LoadedGroups {
         offsets: &[Offset],
     ) -> Result<(), ErrorCode> {
         self.change(group_id, |groups, now| {
-            let catalogue = self.context.catalogue.current();
+            let catalogue = self.context.catalogue().current();
             let known = catalogue.restore(&restore.name, &restore.incarnation);
             known.map_err(|_| ErrorCode::UnknownTopicOrPartition)?;
             // A restore ignores the teams' shares, as it does their budgets.
@@ -213,7 +213,7 @@ impl LoadedGroups {
     /// The committed offsets whose keys begin with `prefix`, without those of deleted streams. They may not be synced yet, and
     /// another coordinator may have later ones, until [`Self::confirm`] has succeeded.
     pub(crate) fn offsets(&self, prefix: &[u8]) -> Result<Vec<Offset>, ErrorCode> {
-        let catalogue = self.context.catalogue.current();
+        let catalogue = self.context.catalogue().current();
         let offsets = self.table.read(|table| {
             let entries = table.with_prefix(prefix);
             entries
@@ -296,7 +296,7 @@ impl LoadedGroups {
     /// Runs the timers of groups and transactions. Fails once this broker is no longer the coordinator.
     pub(super) fn tick(&self) -> Result<(), ErrorCode> {
         self.with_groups(|groups, now| {
-            if !self.context.catalogue.current().restores().is_empty() {
+            if !self.context.catalogue().current().restores().is_empty() {
                 groups.renew_fences(now);
             }
             groups.tick(now);
@@ -311,7 +311,7 @@ impl LoadedGroups {
         for group_id in self.group_ids()? {
             let own = [Key::of_group(&group_id)];
             self.change(&group_id, |_, _| {
-                let catalogue = self.context.catalogue.current();
+                let catalogue = self.context.catalogue().current();
                 let is_dead = |key: &[u8], value: &[u8]| {
                     Key::is_offset(key) && live_commit(&catalogue, key, value).is_none()
                 };
@@ -382,7 +382,7 @@ impl LoadedGroups {
             error,
             ErrorCode::GroupMaxSizeReached | ErrorCode::InvalidCommitOffsetSize
         ) {
-            self.context.limits.record_refusal(Limit::KafkaGroups);
+            self.context.limits().record_refusal(Limit::KafkaGroups);
         }
     }
 }
@@ -395,8 +395,8 @@ impl Drop for LoadedGroups {
 
 fn now(context: &BrokerContext) -> Now {
     Now {
-        session: context.session_clock.now(),
-        wall_ms: (context.clock.now().0 / NANOS_PER_MILLI).cast_signed(),
+        session: context.session_time(),
+        wall_ms: (context.clock().now().0 / NANOS_PER_MILLI).cast_signed(),
     }
 }
 

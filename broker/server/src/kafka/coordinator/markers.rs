@@ -17,7 +17,6 @@ use tokio::{
 
 use super::LoadedGroups;
 use crate::{
-    cluster::shard_leader::ShardLeader,
     context::BrokerContext,
     peers::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers},
     service::peers::{PEER_TIMEOUT, Serve, request_leader},
@@ -102,7 +101,7 @@ impl MarkerSender {
             }
             // A new coordinator's catalogue may only lack a stream because it is behind.
             let exists = |partition: &&Partition| stream_of(context, partition).is_some();
-            if !missing.iter().all(exists) && Box::pin(context.catalogue.catch_up()).await.is_ok() {
+            if !missing.iter().all(exists) && Box::pin(context.catalogue().catch_up()).await.is_ok() {
                 missing.retain(exists);
             }
             if missing.is_empty() {
@@ -141,7 +140,7 @@ impl MarkerSender {
     }
 
     async fn request(&self, leader: u64, request: &WriteMarkers) -> Option<Vec<MarkerResult>> {
-        if leader == self.context.catalogue.streams().broker() {
+        if leader == self.context.catalogue().streams().broker() {
             return request.serve(&self.context).await.ok();
         }
         let unused = || Arc::new(Semaphore::new(REQUESTS_PER_PEER));
@@ -163,15 +162,15 @@ fn report(context: &BrokerContext, decision: &Decision) {
             let message = format_args!(
                 "the transaction of {id} has exceeded its transaction.timeout.ms, and is aborted"
             );
-            context.warnings.warn("timeout of a transaction", message);
+            context.warn("timeout of a transaction", message);
             "timed_out"
         }
     };
-    context.metrics.kafka.count_transaction(label);
+    context.metrics().kafka.count_transaction(label);
 }
 
 fn stream_of(context: &BrokerContext, partition: &Partition) -> Option<Arc<Stream>> {
-    let stream = context.catalogue.streams().get(&partition.topic);
+    let stream = context.catalogue().streams().get(&partition.topic);
     stream.filter(|stream| stream.incarnation() == partition.incarnation)
 }
 
@@ -179,6 +178,6 @@ fn stream_of(context: &BrokerContext, partition: &Partition) -> Option<Arc<Strea
 async fn leader_of(context: &BrokerContext, partition: &Partition) -> Option<u64> {
     let stream = stream_of(context, partition)?;
     let shard = ShardId(partition.index.cast_unsigned());
-    let leader = ShardLeader::find(context.cluster.as_deref(), &stream, shard, Instant::now()).await;
+    let leader = context.find_leader(&stream, shard, Instant::now()).await;
     leader.ok().map(|leader| leader.broker)
 }

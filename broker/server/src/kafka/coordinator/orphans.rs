@@ -59,7 +59,7 @@ impl Coordinator {
 
     fn open_here(&self) -> Vec<Open> {
         let mut open = Vec::new();
-        for stream in self.context.catalogue.streams().durable() {
+        for stream in self.context.catalogue().streams().durable() {
             for reader in ShardReader::all_of(&stream) {
                 let shard = ShardTransactions::new(reader.shard());
                 open.extend(shard.open().unwrap_or_default().into_iter().map(|found| Open {
@@ -93,9 +93,9 @@ impl Coordinator {
         if status == TransactionStatus::Unfinished {
             return;
         }
-        let is_aborted = shard.abort(*transaction, self.context.clock.now()).await;
+        let is_aborted = shard.abort(*transaction, self.context.clock().now()).await;
         if is_aborted && status == TransactionStatus::Lost {
-            self.context.metrics.kafka.count_transaction("lost");
+            self.context.metrics().kafka.count_transaction("lost");
             tracing::warn!(
                 stream = %open.stream.name(),
                 shard = open.shard_number,

@@ -28,7 +28,7 @@ pub(super) fn partitions(stream: &Arc<Stream>) -> impl Iterator<Item = Partition
 
 /// The bounds of this broker's shards of one stream, or of all.
 pub(super) fn bounds(context: &BrokerContext, stream: Option<&str>) -> Vec<Bounds> {
-    let live = context.catalogue.streams();
+    let live = context.catalogue().streams();
     let streams = stream.map_or_else(|| live.all(), |name| Vec::from_iter(live.get(name)));
     let of = |partition: Partition| {
         partition.reader.check_log().ok()?;
@@ -64,12 +64,12 @@ impl Coordinator {
 
     /// The bounds that the other brokers send in time; none unless this broker coordinates the groups.
     pub(crate) async fn bounds_of_peers(&self, stream: Option<&str>) -> Vec<Bounds> {
-        let (Some(cluster), Ok(_)) = (&self.context.cluster, self.loaded()) else {
+        let (Some(cluster), Ok(_)) = (self.context.cluster(), self.loaded()) else {
             return Vec::new();
         };
         let request = ListBounds(stream.map(str::to_owned));
-        let parts = cluster.peers.request_all(&request, SHORT_TIMEOUT).await;
-        parts.into_iter().flatten().flatten().collect()
+        let parts = cluster.request_all(&request, SHORT_TIMEOUT).await;
+        parts.into_iter().flatten().collect()
     }
 
     fn report(
@@ -80,7 +80,7 @@ impl Coordinator {
     ) -> Result<BTreeMap<String, Vec<Group>>, ErrorCode> {
         all.extend(bounds(&self.context, stream));
         let bounds = BTreeMap::from_iter(all.iter().map(|each| ((&*each.stream, each.shard), each)));
-        let catalogue = self.context.catalogue.current();
+        let catalogue = self.context.catalogue().current();
         let is_shown =
             |topic: &str| stream.is_none_or(|name| name == topic) && catalogue.streams().contains_key(topic);
         let mut streams = BTreeMap::<_, Vec<_>>::new();

@@ -20,7 +20,7 @@ impl Coordinator {
     /// The unfinished transactions from the oldest on, without their waiting readers.
     pub(crate) async fn list_transactions(&self) -> Result<Vec<Transaction>, RequestError> {
         // An older coordinator would not understand the request.
-        if !self.context.upgrade_gate.is_finalized(Feature::Transactions) || !home::exists(&self.context) {
+        if !self.context.upgrade_gate().is_finalized(Feature::Transactions) || !home::exists(&self.context) {
             return Ok(Vec::new());
         }
         self.request(home::leader(&self.context).await?, &ListTransactions)
@@ -42,7 +42,7 @@ impl Coordinator {
         let unfinished = self
             .loaded()?
             .describe_transactions(|_, state| unfinished_state(state).is_some())?;
-        let now_ms = self.context.clock.now().0 / 1_000_000;
+        let now_ms = self.context.clock().now().0 / 1_000_000;
         let mut listed = Vec::from_iter(unfinished.into_iter().filter_map(|found| describe(found, now_ms)));
         listed.sort_by_key(|transaction| Reverse(transaction.age_ms));
         Ok(listed)

@@ -44,7 +44,12 @@ impl Coordinator {
 
     /// Finalizes the upgrade that transactions need.
     async fn allow_transactions(&self) -> Result<(), RequestError> {
-        Box::pin(self.context.upgrade_gate.finalize_upgrade(Feature::Transactions)).await
+        Box::pin(
+            self.context
+                .upgrade_gate()
+                .finalize_upgrade(Feature::Transactions),
+        )
+        .await
     }
 
     /// Takes an InitProducerId with a transactional id.
@@ -82,7 +87,7 @@ impl Coordinator {
             Some(Partition {
                 topic: topic.clone(),
                 index: *index,
-                incarnation: self.context.catalogue.streams().get(topic)?.incarnation(),
+                incarnation: self.context.catalogue().streams().get(topic)?.incarnation(),
             })
         };
         let partitions = partitions.iter().map(find).collect::<Option<Vec<_>>>();

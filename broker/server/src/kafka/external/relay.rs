@@ -107,7 +107,7 @@ impl Relay {
             ended = &mut responses => return ended,
             ended = copy(from_client, to_broker, counter) => ended,
             _ = self.link.closed() => Ok(()),
-            () = context.broker.stopping.reached(Phase::Leaving) => Ok(()),
+            () = context.broker.stopping().reached(Phase::Leaving) => Ok(()),
         };
         // The broker still acknowledges the batches that it has, so the client need not send them again.
         to_broker.shutdown().await.ok();

@@ -31,7 +31,7 @@ impl WrongBrokerRequests {
 
 /// Notes that a client has asked this broker for a partition or group of another one.
 pub(in crate::kafka) fn note(client: &Client) {
-    let (Some(external), Some(_)) = (&client.peer.external, &client.broker.cluster) else {
+    let (Some(external), Some(_)) = (&client.peer.external, client.broker.cluster()) else {
         return;
     };
     let (asked, _) = &client.peer.connected_to;

@@ -165,7 +165,7 @@ impl<'a> Reading<'a> {
         let own = usize::try_from(self.asked.max_bytes).unwrap_or(0);
         let limit = own.min(self.bytes() + room.bytes);
         if room.is_first {
-            context.disk_reads.wait_for_capacity().await;
+            context.disk_reads().wait_for_capacity().await;
         } else if self.bytes() >= limit {
             self.is_full = true;
             return Ok(());
@@ -205,7 +205,7 @@ impl<'a> Reading<'a> {
             position = end;
             let polled: usize = deliveries.iter().map(batch_bytes).sum();
             if source == Source::Log {
-                context.metrics.log.read_bytes.inc_by(polled as u64);
+                context.metrics().log.read_bytes.inc_by(polled as u64);
             }
             self.records.reserve(polled.min(left));
             for delivery in deliveries.drain(..) {
@@ -226,7 +226,7 @@ impl<'a> Reading<'a> {
                     }
                     Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
                         gap = Some(skipped.reason);
-                        context.metrics.log.observe_read(&Read::Gap(skipped));
+                        context.metrics().log.observe_read(&Read::Gap(skipped));
                     }
                     // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
                     Delivery::Gap(skipped)
@@ -234,7 +234,7 @@ impl<'a> Reading<'a> {
                             && partition.reader.stream().is_compacted() => {}
                     Delivery::Gap(skipped) => {
                         if !partition.reader.is_in_memory() {
-                            context.metrics.log.observe_read(&Read::Gap(skipped));
+                            context.metrics().log.observe_read(&Read::Gap(skipped));
                         }
                         return Err(out_of_range());
                     }
@@ -359,7 +359,7 @@ impl<'a> Reading<'a> {
         self.needs_marker = false;
         self.next = partition.to_kafka(offsets.end);
         self.offsets.end = self.offsets.end.max(self.next);
-        self._held = Some(self.client.broker.memory.hold(self.bytes() as u64));
+        self._held = Some(self.client.broker.memory().hold(self.bytes() as u64));
         Ok(true)
     }
 
@@ -369,9 +369,9 @@ impl<'a> Reading<'a> {
         if may_wait(batch) && !self.has_reserved() {
             // One reservation covers the rest of the poll too.
             let bytes = batch.plain_len() + POLLED_BYTES.end;
-            self.reserved = Some(client.broker.disk_reads.reserve(bytes as u64).await);
+            self.reserved = Some(client.broker.disk_reads().reserve(bytes as u64).await);
         }
-        client.broker.unpacker.unpack(batch).await
+        client.broker.unpacker().unpack(batch).await
     }
 
     /// The producer's payload, if the consumer gets the batch as that. The records before `from` may have been deleted.
@@ -443,7 +443,7 @@ impl<'a> Reading<'a> {
                 .count_delivered(broker, self.client.peer.lane, records, bytes, self.oldest);
         }
         if self.needs_marker {
-            append_marker(&mut self.records, self.next - 1, self.client.broker.clock.now());
+            append_marker(&mut self.records, self.next - 1, self.client.broker.clock().now());
         }
         let (last_stable_offset, high_watermark) = self.ends();
         Fetched {

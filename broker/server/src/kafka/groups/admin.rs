@@ -21,7 +21,7 @@ pub(in crate::kafka) async fn list_groups(client: &Client, request: ListGroupsRe
             Err(ErrorCode::NotCoordinator) => return Ok(Vec::new()),
             found => found?,
         };
-        client.broker.disk_reads.wait_for_capacity().await;
+        client.broker.disk_reads().wait_for_capacity().await;
         let mut listed = Vec::new();
         for group_id in loaded.group_ids()? {
             let topics = rights::guarded_topics(client, &loaded, &group_id)?;
@@ -53,7 +53,7 @@ pub(in crate::kafka) async fn describe_groups(
     // An id that is repeated must not multiply the response.
     let mut seen = std::collections::BTreeSet::new();
     ids.retain(|group_id| seen.insert(group_id.clone()));
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     let mut described = Vec::new();
     for group_id in ids {
         let outcome = counted(client, ApiKey::DescribeGroups, describe(client, &group_id));

@@ -48,7 +48,7 @@ async fn take_heartbeat(
     let group_id = &request.membership.group_id;
     let is_joining = request.membership.generation == JOINING;
     let loaded = loaded_for(client, group_id)?;
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let pattern = loaded.with_groups(|groups, _| groups.pattern_to_match(request, catalogue.version()))?;
     check_rights(client, &loaded, request, pattern.is_some())?;
     let matched = match pattern {
@@ -65,7 +65,7 @@ async fn take_heartbeat(
         let heartbeat = Heartbeat {
             request,
             client: sender(client),
-            topics: &CatalogueTopics(&client.broker.catalogue.current()),
+            topics: &CatalogueTopics(&client.broker.catalogue().current()),
             matched: matched.map(|topics| (catalogue.version(), topics)),
         };
         if client.peer.gets_name_ids {
@@ -147,7 +147,7 @@ async fn matching_topics(
 async fn finalize_upgrade(client: &Client) -> Result<(), Refusal> {
     let finalized = client
         .broker
-        .upgrade_gate
+        .upgrade_gate()
         .finalize_upgrade(Feature::ConsumerProtocol)
         .await;
     finalized.map_err(|error| {
@@ -167,7 +167,7 @@ pub(in crate::kafka) async fn describe_groups(
     // An id that is repeated must not multiply the response.
     let mut seen = BTreeSet::new();
     ids.retain(|group_id| seen.insert(group_id.clone()));
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     let mut described = Vec::new();
     for group_id in ids {
         let found = counted(client, ApiKey::ConsumerGroupDescribe, describe(client, &group_id));
@@ -184,7 +184,7 @@ pub(in crate::kafka) async fn describe_groups(
 fn describe(client: &Client, group_id: &str) -> Result<Option<DescribedConsumerGroup>, ErrorCode> {
     let loaded = loaded_for(client, group_id)?;
     rights::check_group(client, &loaded, group_id)?;
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     loaded.with_groups(|groups, _| {
         let group = groups.get(group_id)?.consumer()?;
         let mut described = group.describe(&CatalogueTopics(&catalogue));

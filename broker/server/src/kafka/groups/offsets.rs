@@ -27,7 +27,7 @@ fn check_partitions<T>(
     group_id: &str,
     topics: &ByTopic<T>,
 ) -> ByTopic<Result<(), ErrorCode>> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let mut checked = by_topic::map(topics, |_, _, _| Ok(()));
     for topic in &mut checked {
         let is_allowed = rights::check_in_group(client, group_id, &topic.name);
@@ -96,7 +96,7 @@ pub(in crate::kafka) async fn offset_commit(
     // A client without the right to a topic must not learn whether it exists.
     if client
         .former_member
-        .may_undo_restore(&request, &client.broker.catalogue.current())
+        .may_undo_restore(&request, &client.broker.catalogue().current())
         && request
             .topics
             .iter()
@@ -166,12 +166,12 @@ async fn fetch(
         .as_ref()
         .is_some_and(|topics| names_further_partitions(client, topics))
     {
-        let caught_up = client.broker.catalogue.catch_up().await;
+        let caught_up = client.broker.catalogue().catch_up().await;
         caught_up.map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
     }
     loaded.cover_added_partitions()?;
     // The response may have megabytes, and counts like a read of the log until it is sent.
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     // This is read first, so that a transaction which commits meanwhile does not leave the client with the former offset.
     let unstable = if requires_stable {
         loaded.unstable_offsets(group_id)?
@@ -210,7 +210,7 @@ async fn fetch(
 
 /// Whether the client may have heard of a growth from another broker, before this one has.
 fn names_further_partitions(client: &Client, topics: &ByTopic<()>) -> bool {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     topics.iter().any(|topic| {
         catalogue.streams().get(topic.name.as_str()).is_some_and(|entry| {
             topic

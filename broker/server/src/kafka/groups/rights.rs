@@ -19,7 +19,7 @@ use crate::{
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
 /// the client's fetches.
 pub(in crate::kafka) fn are_enforced(client: &Client) -> bool {
-    client.broker.catalogue.current().mode() == Mode::Token
+    client.broker.catalogue().current().mode() == Mode::Token
 }
 
 /// Whether a client may subscribe to a topic. Nothing is logged, so this suits the filtering of lists.
@@ -63,7 +63,7 @@ pub(super) fn is_of_other_team(
     let Some(own) = client.session.team() else {
         return Ok(false);
     };
-    if client.broker.catalogue.current().team_of_name(group_id) == Some(&own) {
+    if client.broker.catalogue().current().team_of_name(group_id) == Some(&own) {
         return Ok(false);
     }
     loaded.with_groups(|groups, _| groups.team_of(group_id).is_some_and(|team| team != own))
@@ -103,7 +103,7 @@ pub(super) fn may_list(client: &Client, group_id: &str, topics: &BTreeSet<String
 
 /// Refuses a client that may subscribe to no stream at all. A consumer may start before the first topic with its prefix exists.
 pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let mut topics = catalogue.streams().keys();
     if are_enforced(client)
         && !client.session.has_right_to_some_name(Right::Subscribe)
@@ -235,7 +235,7 @@ fn committed_topics(
     loaded: &LoadedGroups,
     group_id: &str,
 ) -> Result<BTreeSet<String>, ErrorCode> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let own_team = client
         .session
         .team()
@@ -256,7 +256,7 @@ fn subscribed(
     if !are_enforced(client) {
         return Ok(BTreeSet::new());
     }
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     loaded.with_groups(|groups, _| {
         let topics = groups.get(group_id).map(|group| match member_id {
             Some(member_id) => group.topics_of(member_id).collect(),

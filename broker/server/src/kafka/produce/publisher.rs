@@ -113,7 +113,7 @@ impl Publishers {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
             return Err(BatchError::BehindRefusedBatch);
         }
-        let now = publisher.inner.context().clock.now();
+        let now = publisher.inner.context().clock().now();
         let is_new = expects_first_batch
             || publisher
                 .inner

@@ -63,16 +63,16 @@ async fn alter(
     let broker = &client.broker;
     // Another broker may just have created or changed the topic.
     broker
-        .catalogue
+        .catalogue()
         .catch_up()
         .await
         .map_err(|error| refusal(error.into()))?;
-    let catalogue = broker.catalogue.current();
+    let catalogue = broker.catalogue().current();
     let entry = catalogue.streams().get(name.as_str());
     let entry = entry.ok_or_else(|| refusal(ChangeError::NotFound.into()))?;
     let facts = settings::facts(client, &entry.spec, None);
     settings::warn_of_message_bytes(client, &name, &resource.changes, &facts);
-    let gate = &broker.upgrade_gate;
+    let gate = broker.upgrade_gate();
     let may_compress = gate.check(Requirement::COMPRESSION).is_ok();
     let decided = decide(client, api, entry, &resource.changes, may_compress)?;
     let spec = decided.as_ref().map_or(&entry.spec, |(spec, _)| spec);

@@ -40,7 +40,7 @@ pub(in crate::kafka) fn remedy(
         return "a compacted stream cannot have the field compression; size its volumes for that".to_owned();
     }
     let steps = steps(name.as_str(), owner, wanted);
-    match client.broker.upgrade_gate.check(Requirement::COMPRESSION) {
+    match client.broker.upgrade_gate().check(Requirement::COMPRESSION) {
         Ok(()) => steps,
         Err(refused) => format!("{}; then {steps}", refused.message),
     }

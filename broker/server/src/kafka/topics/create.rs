@@ -118,7 +118,7 @@ pub(in crate::kafka) async fn create_missing(client: &Client, topics: &[String])
 }
 
 async fn create_with_defaults(client: &Client, name: &StreamName) -> Result<(), Refusal> {
-    if client.broker.catalogue.current().streams().len() >= MAX_STREAMS_FOR_AUTOMATIC {
+    if client.broker.catalogue().current().streams().len() >= MAX_STREAMS_FOR_AUTOMATIC {
         let message = format!(
             "a cluster with {MAX_STREAMS_FOR_AUTOMATIC} streams creates no topics automatically; create it yourself, or delete others"
         );
@@ -157,13 +157,13 @@ async fn create(
     let (mut spec, extras) = settings::write(spec, asked, replicas, &topic.configs);
     spec.team = client
         .broker
-        .catalogue
+        .catalogue()
         .current()
         .team_of_name(name.as_str())
         .map(str::to_owned);
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
-    let gate = &client.broker.upgrade_gate;
+    let gate = client.broker.upgrade_gate();
     gate.check(Feature::Kafka).map_err(upgrade_refusal)?;
     for requirement in spec.requirements_with_name(name.as_str()) {
         gate.check(requirement).map_err(upgrade_refusal)?;
@@ -210,7 +210,7 @@ async fn create(
 
 /// The replication factor of a topic that names none, which is also the highest one.
 pub(in crate::kafka) fn default_replicas(client: &Client) -> usize {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let staying = catalogue.members().values().filter(|member| !member.draining);
     if staying.count() >= REPLICATION_FACTOR {
         REPLICATION_FACTOR
@@ -250,7 +250,7 @@ fn placement(topic: &NewTopic, default_replicas: usize) -> Result<StreamSpec, Re
 fn exists(client: &Client, name: &StreamName) -> bool {
     client
         .broker
-        .catalogue
+        .catalogue()
         .current()
         .streams()
         .contains_key(name.as_str())

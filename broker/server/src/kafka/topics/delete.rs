@@ -77,7 +77,7 @@ async fn delete(client: &Client, topic: &str, id: TopicId) -> Result<(), Refusal
     may_manage(client, &name)?;
     let mut expected_version = None;
     if id != TopicId::NONE {
-        let catalogue = client.broker.catalogue.current();
+        let catalogue = client.broker.catalogue().current();
         if topic_ids::of(client, &catalogue, topic) != id {
             return Err(unknown_id());
         }

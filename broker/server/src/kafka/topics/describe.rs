@@ -36,7 +36,7 @@ pub(in crate::kafka) async fn describe_configs(
     );
     let pending = PendingTopics::catch_up(client, &topics).await;
     // The response may have megabytes, and counts like a read of the log until it is sent.
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     let describe = move |resource: Resource| {
         let name = &resource.name;
         let mut configs = match resource.kind {
@@ -59,7 +59,7 @@ pub(in crate::kafka) async fn describe_configs(
 fn topic_configs(client: &Client, topic: &str) -> Result<Vec<Config>, Refusal> {
     let broker = &client.broker;
     find_stream(broker, &client.session, &stream_name(topic)?, Action::Metadata)?;
-    let catalogue = broker.catalogue.current();
+    let catalogue = broker.catalogue().current();
     let deleted = || Refusal::new(ErrorCode::UnknownTopicOrPartition, "the topic was deleted");
     let entry = catalogue.streams().get(topic).ok_or_else(deleted)?;
     let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
@@ -67,7 +67,7 @@ fn topic_configs(client: &Client, topic: &str) -> Result<Vec<Config>, Refusal> {
 }
 
 fn broker_configs(client: &Client) -> Vec<Config> {
-    let broker = client.broker.catalogue.streams().broker();
+    let broker = client.broker.catalogue().streams().broker();
     let replicas = create::default_replicas(client);
     let spec = StreamSpec {
         class: if replicas == 1 {
@@ -78,7 +78,12 @@ fn broker_configs(client: &Client) -> Vec<Config> {
         compression: Compression::Zstd,
         ..StreamSpec::default()
     };
-    let default_bytes = client.broker.catalogue.current().limits().default_retention_bytes;
+    let default_bytes = client
+        .broker
+        .catalogue()
+        .current()
+        .limits()
+        .default_retention_bytes;
     let mut configs = broker_defaults(&settings::facts(client, &spec, default_bytes));
     configs.extend([
         Config::fixed(

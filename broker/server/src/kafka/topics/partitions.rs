@@ -28,7 +28,7 @@ pub(in crate::kafka) async fn create_partitions(
 ) -> CreatePartitionsResponse {
     let deadline = Instant::now() + FORMER_GROWTH_TIMEOUT;
     // Another broker may just have created or grown a topic.
-    let caught_up = client.broker.catalogue.catch_up().await;
+    let caught_up = client.broker.catalogue().catch_up().await;
     let caught_up = caught_up.map_err(|error| refusal(error.into()));
     let mut outcomes = Vec::new();
     for topic in request.topics {
@@ -51,7 +51,7 @@ async fn grow(
     deadline: Instant,
 ) -> Result<(), Refusal> {
     let name = stream_name(&topic.name)?;
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let entry = catalogue.streams().get(name.as_str());
     // Programs ask for their partitions at each start, also if they may not add any.
     if !client.session.may(&name, Action::Metadata) {
@@ -71,7 +71,7 @@ async fn grow(
             .get(name.as_str())
             .is_some_and(StreamEntry::is_growing)
     };
-    let mut catalogues = client.broker.catalogue.watch();
+    let mut catalogues = client.broker.catalogue().watch();
     // After the deadline, the catalogue's refusal says what the former growth waits for.
     timeout_at(deadline, catalogues.wait_for(|catalogue| !is_growing(catalogue)))
         .await

@@ -22,7 +22,7 @@ pub(in crate::kafka) struct PendingTopics {
 impl PendingTopics {
     /// Asks for the newest catalogue if one of these topics is missing.
     pub(in crate::kafka) async fn catch_up(client: &Client, topics: &[String]) -> Self {
-        let catalogue = &client.broker.catalogue;
+        let catalogue = client.broker.catalogue();
         let is_missing = topics
             .iter()
             .any(|topic| catalogue.streams().get(topic).is_none());
@@ -34,7 +34,7 @@ impl PendingTopics {
 
     /// The error for a topic whose lookup has failed with `code`. All clients ask again after `LeaderNotAvailable`.
     pub(in crate::kafka) fn explain(&self, client: &Client, topic: &str, code: ErrorCode) -> ErrorCode {
-        let catalogue = client.broker.catalogue.current();
+        let catalogue = client.broker.catalogue().current();
         let may_come = self.may_lag
             || self.postponed.contains(topic)
             || catalogue.streams().contains_key(topic)
@@ -49,6 +49,6 @@ impl PendingTopics {
 
 /// Waits briefly for the newest catalogue, and returns whether this broker has it.
 pub(in crate::kafka) async fn try_catch_up(client: &Client) -> bool {
-    let caught_up = time::timeout(CATCH_UP_TIMEOUT, client.broker.catalogue.catch_up()).await;
+    let caught_up = time::timeout(CATCH_UP_TIMEOUT, client.broker.catalogue().catch_up()).await;
     matches!(caught_up, Ok(Ok(())))
 }

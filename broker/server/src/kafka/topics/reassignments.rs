@@ -61,11 +61,11 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
     may_manage(client, &name)?;
     let broker = &client.broker;
     broker
-        .catalogue
+        .catalogue()
         .catch_up()
         .await
         .map_err(|error| refusal(error.into()))?;
-    let catalogue = broker.catalogue.current();
+    let catalogue = broker.catalogue().current();
     let entry = catalogue
         .streams()
         .get(topic)
@@ -76,7 +76,7 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
         return Ok(());
     }
     broker
-        .upgrade_gate
+        .upgrade_gate()
         .finalize_upgrade(Feature::DeclaredTopics)
         .await
         .map_err(upgrade_refusal)?;

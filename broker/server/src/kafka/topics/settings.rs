@@ -67,7 +67,7 @@ pub(super) fn warn_of_message_bytes(
 
 /// What a stream takes of Kafka's producers now.
 pub(in crate::kafka) fn batch_limits(client: &Client, stream: &Stream) -> BatchLimits {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let settings = catalogue.streams().get(stream.name().as_str()).and_then(stored);
     BatchLimits {
         topic_message_bytes: settings.and_then(topic_settings::message_bytes),
@@ -77,7 +77,7 @@ pub(in crate::kafka) fn batch_limits(client: &Client, stream: &Stream) -> BatchL
 
 /// See [`topic_settings::only_codec`].
 pub(in crate::kafka) fn only_codec(client: &Client, stream: &Stream) -> Option<u8> {
-    let catalogue = client.broker.catalogue.current();
+    let catalogue = client.broker.catalogue().current();
     let entry = catalogue.streams().get(stream.name().as_str())?;
     topic_settings::only_codec(stored(entry)?, codec(entry.spec.compression))
 }

@@ -53,7 +53,7 @@ async fn visible(client: &Client, has_name: impl Fn(&str) -> bool) -> Result<Vec
         .await
         .map_err(|_| ErrorCode::CoordinatorLoadInProgress)?;
     // The response may have megabytes, and counts like a read of the log until it is sent.
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     let owner = client.session.owner().unwrap_or_default();
     let mut found = loaded.describe_transactions(|id, state| {
         let is_unfinished = matches!(state, State::Ongoing | State::PrepareCommit | State::PrepareAbort);
@@ -88,7 +88,7 @@ async fn list(
         // Flink aborts the transactions that it finds, so the list must not look empty during an election.
         Err(ErrorCode::NotCoordinator) if home::exists(context) => {
             let leader = home::leader(context).await;
-            let own = context.cluster.as_ref().map(|cluster| cluster.node_id);
+            let own = context.cluster().map(|cluster| cluster.node_id());
             if leader.ok().zip(own).is_none_or(|(leader, own)| leader == own) {
                 return Err(ErrorCode::CoordinatorLoadInProgress);
             }
@@ -100,7 +100,7 @@ async fn list(
     };
     let pattern = request.pattern.as_deref().map(Pattern::new).transpose();
     let pattern = pattern.map_err(|refusal| refusal.code)?;
-    let now_ms = context.clock.now().0 / NANOS_PER_MILLI;
+    let now_ms = context.clock().now().0 / NANOS_PER_MILLI;
     let mut matching = Vec::new();
     for found in found {
         let age_ms = found
@@ -169,7 +169,7 @@ pub(in crate::kafka) async fn describe_producers(
 ) -> DescribeProducersResponse {
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
     by_topic::remove_repeated(&mut topics);
-    client.broker.disk_reads.wait_for_capacity().await;
+    client.broker.disk_reads().wait_for_capacity().await;
     let mut described = by_topic::map(&topics, |_, _, ()| Ok(Vec::new()));
     for topic in &mut described {
         for (index, outcome) in &mut topic.partitions {

@@ -30,7 +30,7 @@ impl LoadedGroups {
 
     /// Maximum size of the table in a summary.
     pub(super) fn max_stored_bytes(&self) -> u64 {
-        if self.context.upgrade_gate.is_finalized(Feature::LargeTable) {
+        if self.context.upgrade_gate().is_finalized(Feature::LargeTable) {
             MAX_TABLE_BYTES
         } else {
             SMALL_TABLE_BYTES
@@ -43,13 +43,11 @@ impl LoadedGroups {
         if stored.is_ok_and(|bytes| bytes > FINALIZING_BYTES)
             && let Err(error) = self
                 .context
-                .upgrade_gate
+                .upgrade_gate()
                 .finalize_upgrade(Feature::LargeTable)
                 .await
         {
-            self.context
-                .warnings
-                .warn("limit of Kafka's groups", error.message);
+            self.context.warn("limit of Kafka's groups", error.message);
         }
     }
 
@@ -81,12 +79,12 @@ impl LoadedGroups {
                 format!("the team {team}")
             };
             let percent = 100.0 * ratio;
-            self.context.warnings.warn(
+            self.context.warn(
                 "room for Kafka's groups",
                 format_args!("the Kafka groups of {whose} use {percent:.0} % of their room; delete groups that nobody needs, or raise memory_budget"),
             );
         }
-        self.context.metrics.kafka.groups_used.store(ratios.into());
+        self.context.metrics().kafka.groups_used.store(ratios.into());
     }
 
     fn used_bytes(&self, groups: &Groups) -> u64 {

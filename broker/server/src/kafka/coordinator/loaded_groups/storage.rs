@@ -41,7 +41,7 @@ impl LoadedGroups {
     /// Returns false if the log has no space yet for all of these commits.
     pub(super) fn commit_added_partitions(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
         let mut handled_version = self.handled_version.lock().unwrap_or_else(fatal::poisoned);
-        let catalogue = self.context.catalogue.current();
+        let catalogue = self.context.catalogue().current();
         if added_partitions::any(&catalogue, *handled_version) {
             for group_id in Vec::from_iter(groups.iter().map(|(id, _)| id.to_owned())) {
                 if !self.commit_added_partitions_of(groups, &group_id, &catalogue, *handled_version)? {
@@ -77,7 +77,7 @@ impl LoadedGroups {
                 Ok(true) => {}
                 // To wait for memory would stop all groups, and the deletions that free it.
                 Err(ControlStateError::NoMemory) => {
-                    self.context.limits.record_refusal(Limit::KafkaGroups);
+                    self.context.limits().record_refusal(Limit::KafkaGroups);
                     tracing::warn!(
                         group = group_id,
                         topic,

@@ -105,7 +105,7 @@ impl LoadedGroups {
     ) -> Result<(), Refused> {
         let group_id = &membership.group_id;
         let admit = |groups: &mut Groups, now: Now| {
-            let catalogue = self.context.catalogue.current();
+            let catalogue = self.context.catalogue().current();
             let room = self.room(groups, group_id, team);
             let partitions = offsets.iter().map(|(topic, index, _)| (topic.as_str(), *index));
             groups.admit_transactional_commit(
@@ -284,8 +284,8 @@ impl LoadedGroups {
         } else {
             return;
         };
-        self.context.limits.record_refusal(Limit::KafkaGroups);
+        self.context.limits().record_refusal(Limit::KafkaGroups);
         let message = format_args!("the transaction of {} {reason}", id.name);
-        self.context.warnings.warn("room for transactions", message);
+        self.context.warn("room for transactions", message);
     }
 }

@@ -27,7 +27,7 @@ impl LoadedGroups {
 
     /// The topics in which a group has offsets, without deleted streams.
     pub(crate) fn committed_topics(&self, group_id: &str) -> Result<BTreeSet<String>, ErrorCode> {
-        let catalogue = self.context.catalogue.current();
+        let catalogue = self.context.catalogue().current();
         let prefix = Key::of_group(group_id);
         let commits = self.table.read(|table| {
             let live = table
