@@ -6,13 +6,13 @@
 
 mod classic;
 mod consumer;
-mod fence;
 mod group;
 mod guard;
 mod member;
 mod rebalance;
-mod shares;
+mod restore_guard;
 pub mod stored;
+mod teams;
 #[cfg(test)]
 mod tests;
 mod transactional;
@@ -34,9 +34,9 @@ pub use consumer::{ConsumerGroup, Heartbeat, Pattern, Topics};
 pub use group::Group;
 pub use guard::LastUser;
 pub use member::{Client, subscribed_topics};
-use shares::Shares;
-pub use shares::Usage;
 use stored::{Change, Commit, Key};
+use teams::TeamAccounts;
+pub use teams::Usage;
 
 /// Maximum number of groups of a cluster.
 pub const MAX_GROUPS: usize = 10_000;
@@ -93,7 +93,7 @@ pub struct Groups<W> {
     answers: Vec<(W, Answer)>,
     /// By group, the keys and values that have changed.
     unstored: BTreeMap<String, BTreeMap<Vec<u8>, Vec<u8>>>,
-    shares: Shares,
+    team_accounts: TeamAccounts,
 }
 
 /// Refuses an id that cannot be stored, or shown in a log.
@@ -133,19 +133,19 @@ impl<W> Groups<W> {
                 }
             }
         }
-        let mut shares = Shares::default();
+        let mut team_accounts = TeamAccounts::default();
         for (group_id, group) in &groups {
-            shares.count(group_id, 0, group.bytes());
+            team_accounts.count(group_id, 0, group.bytes());
         }
         for (group_id, team) in teams {
-            shares.charge(group_id, &team);
+            team_accounts.charge(group_id, &team);
         }
         Self {
             bytes: groups.values().map(Group::bytes).sum(),
             groups,
             answers: Vec::new(),
             unstored: BTreeMap::new(),
-            shares,
+            team_accounts,
         }
     }
 
@@ -252,7 +252,7 @@ impl<W> Groups<W> {
             group.set_used_at(now.wall_ms);
             // In the consumer protocol, the topic's new id makes the members drop their positions.
             if let Group::Classic(group) = group {
-                group.fence(topic, step);
+                group.guard_restored(topic, step);
             }
         });
         Ok(())
@@ -269,7 +269,7 @@ impl<W> Groups<W> {
     /// Forgets a group without waiters, after the caller has deleted its entries.
     pub fn remove(&mut self, group_id: &str) {
         self.unstored.remove(group_id);
-        self.shares.remove(group_id);
+        self.team_accounts.remove(group_id);
         self.bytes -= self.groups.remove(group_id).map_or(0, |group| group.bytes());
     }
 
@@ -308,7 +308,7 @@ impl<W> Groups<W> {
         }
         let left = room - group.bytes();
         self.bytes += group.bytes();
-        self.shares.count(group_id, 0, group.bytes());
+        self.team_accounts.count(group_id, 0, group.bytes());
         self.groups.insert(group_id.to_owned(), group);
         Ok(left)
     }
@@ -337,7 +337,7 @@ impl<W> Groups<W> {
         } = step;
         let after = group.bytes();
         self.bytes = self.bytes - before + after;
-        self.shares.count(group_id, before, after);
+        self.team_accounts.count(group_id, before, after);
         if let Some(value) = to_store {
             self.queue(group_id, Key::of_group(group_id), value);
         }

@@ -25,8 +25,8 @@ pub use error_code::ErrorCode;
 pub use header::{RequestHeader, encode_response};
 pub use memory_offsets::{is_of_former_incarnation, memory_base};
 pub use records::{
-    BatchLimits, Converted, GROWTH_PER_RECORD, MAX_HEADERS, NANOS_PER_MILLI, Payload, Producer, RecordBatch,
-    StoredPayload, append_batch, append_marker, unpack_any,
+    BatchLimits, Converted, MAX_HEADERS, NANOS_PER_MILLI, OVERHEAD_PER_RECORD, Payload, Producer,
+    RecordBatch, StoredPayload, append_batch, append_marker, unpack_any,
 };
 pub use refusal::Refusal;
 pub use sequence::widen_sequence;

@@ -6,10 +6,10 @@ use bytes::Bytes;
 
 use super::{
     Answer, Client, MAX_MEMBERS, Now, Step,
-    fence::Fence,
     group::GROUP_BYTES,
     member::{MEMBER_BYTES, Member, Profile},
     rebalance::Phase,
+    restore_guard::RestoreGuard,
     stored,
 };
 use crate::{
@@ -40,8 +40,8 @@ pub struct ClassicGroup<W> {
     /// When it last had a member or a commit, in milliseconds since 1970.
     pub(super) used_at_ms: i64,
     /// Set by the last restore of one of its topics.
-    pub(super) fence: Option<Fence>,
-    /// Whether the fence has emptied a part of the last assignment.
+    pub(super) restore_guard: Option<RestoreGuard>,
+    /// Whether the guard has emptied a part of the last assignment.
     pub(super) withholds_partitions: bool,
 }
 
@@ -64,7 +64,7 @@ impl<W> ClassicGroup<W> {
             members: BTreeMap::new(),
             pending: BTreeMap::new(),
             used_at_ms,
-            fence: None,
+            restore_guard: None,
             withholds_partitions: false,
         }
     }
@@ -199,7 +199,7 @@ impl<W> ClassicGroup<W> {
         });
         let may_have_former_positions = match &former {
             Some(former) => former.may_have_former_positions,
-            None => self.is_fenced(step.now),
+            None => self.is_guarded(step.now),
         };
         let assignment = former.map(|former| former.assignment).unwrap_or_default();
         let mut member = Member::new(profile, assignment, step.now.session);
@@ -282,7 +282,7 @@ impl<W> ClassicGroup<W> {
     }
 
     pub(super) fn admit_commit(&mut self, membership: &Membership, now: Now) -> Result<(), ErrorCode> {
-        if membership.generation >= 0 || self.has_members() || self.is_fenced(now) {
+        if membership.generation >= 0 || self.has_members() || self.is_guarded(now) {
             self.renew(membership, now)?;
         }
         // Members commit while a rebalance is prepared, before they give up their partitions. While it is completed, no member has a

@@ -121,7 +121,7 @@ pub(super) struct Member<W> {
     pub(super) expires: Duration,
     /// Its join while the group prepares a rebalance, and its sync while the group completes one.
     pub(super) waiter: Option<W>,
-    /// Whether it has joined a [fenced](super::fence) group, and has not got an assignment yet.
+    /// Whether it has joined a [guarded](super::restore_guard) group, and has not got an assignment yet.
     pub(super) may_have_former_positions: bool,
     /// The size of the profile. It is cached, because the group's size is read often.
     profile_bytes: u64,

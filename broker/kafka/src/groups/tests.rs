@@ -387,10 +387,10 @@ fn no_former_member_commits_over_restored_offsets() {
     for _ in 0..3 {
         world.pass(SESSION_MS / 2);
         assert_eq!(world.commit(&without_id), Err(unknown));
-        world.groups.renew_fences(world.now);
+        world.groups.renew_restore_guards(world.now);
     }
     world.pass(SESSION_MS);
-    world.groups.renew_fences(world.now);
+    world.groups.renew_restore_guards(world.now);
     assert_eq!(world.commit(&without_id), Ok(()));
     for _ in 0..2 {
         for former in &members {
@@ -436,7 +436,7 @@ fn after_a_restore_each_member_first_gets_no_partitions() {
         assert_eq!(world.heartbeat(&leader), Ok(()));
         assert_eq!(
             sync(&mut world, 3, number),
-            Answer::Assigned(fence::NO_PARTITIONS)
+            Answer::Assigned(restore_guard::NO_PARTITIONS)
         );
         assert_eq!(world.commit(&leader), Err(ErrorCode::RebalanceInProgress));
     }

@@ -34,7 +34,7 @@ impl<W> Groups<W> {
         let group = group.ok_or(ErrorCode::IllegalGeneration)?;
         match group {
             Group::Classic(group) => {
-                if names_member || group.is_fenced(now) {
+                if names_member || group.is_guarded(now) {
                     group.renew(membership, now)?;
                 }
                 if group.withholds_partitions {

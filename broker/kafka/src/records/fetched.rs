@@ -12,7 +12,7 @@ use super::{
 use crate::NO_LEADER_EPOCH;
 
 /// A record takes at most about this many bytes more than in Felix's format, unless it has many headers.
-pub const GROWTH_PER_RECORD: usize = 8;
+pub const OVERHEAD_PER_RECORD: usize = 8;
 
 /// Appends the records of `batch` from the offset `from` on as one uncompressed batch, and returns their number. Kafka's offsets are
 /// Felix's plus `base`. Without such records nothing is appended, because some clients cannot read an empty batch.
@@ -25,7 +25,7 @@ pub fn append_batch(
     let start = out.len();
     let whole = Head::of(batch, base);
     let skipped = batch.base_offset().distance_to(from);
-    out.reserve(batch.len() + GROWTH_PER_RECORD * whole.record_count as usize);
+    out.reserve(batch.len() + OVERHEAD_PER_RECORD * whole.record_count as usize);
     out.put_bytes(0, at::RECORDS);
     let mut count = 0;
     let mut first = None;

@@ -1,15 +1,15 @@
 //! The coordinator of Kafka's groups and transactions. The broker that leads the one shard of an [internal stream](home) coordinates all
-//! of them, and stores them in that shard's table. Each new leader [loads](LoadedGroups) them from there.
+//! of them, and stores them in that shard's table. Each new leader [loads](CoordinatorState) them from there.
 
 mod added_partitions;
 mod changes;
-mod growth;
 pub(crate) mod home;
-mod loaded_groups;
 mod markers;
+mod migration;
 mod orphans;
 mod peers;
 mod report;
+mod state;
 mod topics;
 mod transaction_admin;
 mod transactions;
@@ -34,7 +34,7 @@ use crate::{
 };
 use markers::MarkerSender;
 
-pub(crate) use loaded_groups::LoadedGroups;
+pub(crate) use state::CoordinatorState;
 pub(crate) use topics::CatalogueTopics;
 pub(crate) use transactions::shard_producer;
 
@@ -48,7 +48,7 @@ const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 /// This broker's part in the coordination of groups. It works also while Kafka's port is closed, for the admin API.
 pub(crate) struct Coordinator {
     context: Arc<BrokerContext>,
-    loaded: ArcSwapOption<LoadedGroups>,
+    loaded: ArcSwapOption<CoordinatorState>,
     markers: Arc<MarkerSender>,
     next_connection: AtomicU64,
 }
@@ -80,7 +80,7 @@ impl Coordinator {
     }
 
     /// The groups, if this broker coordinates them and has loaded them.
-    pub(crate) fn loaded(&self) -> Result<Arc<LoadedGroups>, ErrorCode> {
+    pub(crate) fn loaded(&self) -> Result<Arc<CoordinatorState>, ErrorCode> {
         match self.loaded.load_full().filter(|loaded| loaded.is_current()) {
             Some(loaded) => Ok(loaded),
             None if self.led_here().is_some() => Err(ErrorCode::CoordinatorLoadInProgress),
@@ -96,7 +96,7 @@ impl Coordinator {
 
     /// Coordinates the groups for as long as this broker leads their shard. It returns early if the groups cannot be loaded yet.
     async fn serve(&self, stream: Arc<Stream>, table: ShardTable) {
-        if let Err(error) = growth::import(self, &stream, &table).await {
+        if let Err(error) = migration::import(self, &stream, &table).await {
             return tracing::debug!(
                 error.message,
                 "Kafka's groups are not copied to their quorum stream yet"
@@ -106,7 +106,7 @@ impl Coordinator {
         // A large table would hold up the other tasks of this thread for so long that the shard gets another leader.
         let context = Arc::clone(&self.context);
         let Ok(Ok(loaded)) =
-            spawn_blocking(move || LoadedGroups::load(&context, &stream, table, next_connection)).await
+            spawn_blocking(move || CoordinatorState::load(&context, &stream, table, next_connection)).await
         else {
             return;
         };
@@ -137,7 +137,7 @@ impl Coordinator {
             () = ticks => {}
             () = sweeps => {}
             () = capacity => {}
-            () = growth::begin_when_possible(&self.context) => {}
+            () = migration::begin_when_possible(&self.context) => {}
         }
         loaded.close();
         self.loaded.store(None);

@@ -24,11 +24,11 @@ use felix_kafka::{
 use super::{brokers, client::Client, external::wrong_broker, transactions};
 use crate::{
     base::request_error::RequestError,
-    kafka::coordinator::{LoadedGroups, home},
+    kafka::coordinator::{CoordinatorState, home},
 };
 
 /// The groups, if this broker coordinates them and the id is valid.
-pub(super) fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<LoadedGroups>, ErrorCode> {
+pub(super) fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<CoordinatorState>, ErrorCode> {
     groups::check_group_id(group_id)?;
     rights::check_name(client, group_id)?;
     let loaded = client.context.coordinator.loaded().inspect_err(|error| {

@@ -98,7 +98,7 @@ impl Model {
             let consumer = &mut self.consumers[number];
             match answer {
                 Answer::Refused(error) => self.refuse(number, error),
-                Answer::Assigned(partitions) if partitions == fence::NO_PARTITIONS => {
+                Answer::Assigned(partitions) if partitions == restore_guard::NO_PARTITIONS => {
                     consumer.next = Next::Heartbeat
                 }
                 Answer::Assigned(partitions) => {

@@ -7,7 +7,7 @@ use felix_kafka::{
 };
 use felix_wire::{Nanos, Start};
 
-use super::{Coordinator, home, loaded_groups::without_metadata, report::partitions};
+use super::{Coordinator, home, report::partitions, state::without_metadata};
 use crate::{
     base::request_error::RequestError,
     peers::requests::{DeleteOffsets, FindOffsets, ResetOffsets, ResetTo, RestoreOffsets, ShardOffsets},

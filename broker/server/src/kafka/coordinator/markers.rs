@@ -15,7 +15,7 @@ use tokio::{
     time::{Instant, sleep, timeout},
 };
 
-use super::LoadedGroups;
+use super::CoordinatorState;
 use crate::{
     context::BrokerContext,
     peers::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers},
@@ -46,7 +46,7 @@ impl MarkerSender {
     }
 
     /// Finishes each transaction that has got its outcome, until this broker is no longer the coordinator.
-    pub(super) async fn finish_all(self: Arc<Self>, loaded: Arc<LoadedGroups>) {
+    pub(super) async fn finish_all(self: Arc<Self>, loaded: Arc<CoordinatorState>) {
         let mut tasks = JoinSet::new();
         while let Ok(decisions) = loaded.next_decisions().await {
             while tasks.try_join_next().is_some() {}
@@ -56,7 +56,7 @@ impl MarkerSender {
         }
     }
 
-    async fn finish(self: Arc<Self>, loaded: Arc<LoadedGroups>, decision: Decision) {
+    async fn finish(self: Arc<Self>, loaded: Arc<CoordinatorState>, decision: Decision) {
         // Until the decision is synced, the next coordinator could make another one.
         while loaded.sync().await.is_err() {
             sleep(LONGEST_PAUSE).await;

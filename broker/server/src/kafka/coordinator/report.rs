@@ -8,7 +8,7 @@ use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
 use felix_kafka::{ErrorCode, groups::stored::Key, transactions::State};
 use felix_wire::Offset;
 
-use super::{Coordinator, LoadedGroups, home};
+use super::{Coordinator, CoordinatorState, home};
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
@@ -58,7 +58,7 @@ impl Coordinator {
     /// The groups by stream, if this broker coordinates them. A shard without bounds is left out, like one of Felix's groups whose
     /// leader is down.
     pub(crate) fn groups_for_metrics(&self, of_peers: Vec<Bounds>) -> BTreeMap<String, Vec<Group>> {
-        let report = |loaded: Arc<LoadedGroups>| self.report(&loaded, None, of_peers);
+        let report = |loaded: Arc<CoordinatorState>| self.report(&loaded, None, of_peers);
         self.loaded().and_then(report).unwrap_or_default()
     }
 
@@ -74,7 +74,7 @@ impl Coordinator {
 
     fn report(
         &self,
-        loaded: &LoadedGroups,
+        loaded: &CoordinatorState,
         stream: Option<&str>,
         mut all: Vec<Bounds>,
     ) -> Result<BTreeMap<String, Vec<Group>>, ErrorCode> {

@@ -14,7 +14,7 @@ use felix_wire::{ProducerEpoch, ProducerId};
 use ring::digest;
 use tokio::time::timeout;
 
-use super::{Coordinator, home, loaded_groups::Offset};
+use super::{Coordinator, home, state::Offset};
 use crate::{
     base::request_error::RequestError,
     cluster::upgrade_gate::Feature,

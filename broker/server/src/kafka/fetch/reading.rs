@@ -4,7 +4,7 @@ use std::{ops::Range, sync::atomic::Ordering::Relaxed};
 
 use felix_core::{Delivery, Isolation, Source, is_aborted};
 use felix_kafka::{
-    ErrorCode, GROWTH_PER_RECORD, Refusal, StoredPayload, append_batch, append_marker,
+    ErrorCode, OVERHEAD_PER_RECORD, Refusal, StoredPayload, append_batch, append_marker,
     messages::{
         fetch::{FetchPartition, Fetched},
         transactional::IsolationLevel,
@@ -186,7 +186,7 @@ impl<'a> Reading<'a> {
             if let Some(cursor) = cursor.in_log() {
                 cursor.set_isolation(self.isolation);
                 cursor.set_conversion(Conversion {
-                    bytes_per_record: GROWTH_PER_RECORD,
+                    bytes_per_record: OVERHEAD_PER_RECORD,
                     max_first_batch: (!takes_any_size).then_some(left),
                     unpacks,
                 });

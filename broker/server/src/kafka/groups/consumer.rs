@@ -23,7 +23,7 @@ use crate::{
     cluster::upgrade_gate::Feature,
     kafka::{
         client::Client,
-        coordinator::{CatalogueTopics, LoadedGroups},
+        coordinator::{CatalogueTopics, CoordinatorState},
         topic_ids,
     },
 };
@@ -89,7 +89,7 @@ async fn take_heartbeat(
 
 fn warn_of_unassigned_partitions(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<(), ErrorCode> {
     let lacks_room = loaded.with_groups(|groups, _| Some(groups.get(group_id)?.consumer()?.lacks_room()))?;
@@ -106,7 +106,7 @@ fn warn_of_unassigned_partitions(
 /// A member that has lost a right cannot fetch, so it must not keep its partitions. One whose pattern is matched again only loses that topic.
 fn check_rights(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     request: &ConsumerGroupHeartbeatRequest,
     is_matched_again: bool,
 ) -> Result<(), ErrorCode> {

@@ -18,7 +18,7 @@ use felix_kafka::{
 use super::{counted, loaded_for, rights};
 use crate::kafka::{
     client::{Client, stream_name},
-    coordinator::LoadedGroups,
+    coordinator::CoordinatorState,
 };
 
 /// Refuses the partitions that the client has no right to, or that do not exist.
@@ -79,7 +79,7 @@ pub(in crate::kafka) fn loaded_for_commit(
     client: &Client,
     membership: &Membership,
     offsets: &[PartitionOffset],
-) -> Result<Arc<LoadedGroups>, ErrorCode> {
+) -> Result<Arc<CoordinatorState>, ErrorCode> {
     let loaded = loaded_for(client, &membership.group_id)?;
     // A member was checked when it joined. An outsider's commit would lock the owners out of their group.
     if membership.generation < 0 && !offsets.is_empty() {
@@ -157,7 +157,7 @@ async fn fetch(
     client: &Client,
     request: &GroupQuery,
     requires_stable: bool,
-    source: &mut Option<Arc<LoadedGroups>>,
+    source: &mut Option<Arc<CoordinatorState>>,
 ) -> Result<GroupOffsets, ErrorCode> {
     let loaded = source.get_or_insert(loaded_for(client, &request.group_id)?);
     let group_id = &request.group_id;

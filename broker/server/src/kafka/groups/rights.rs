@@ -13,7 +13,7 @@ use felix_wire::StreamName;
 
 use crate::{
     auth::policy::Action,
-    kafka::{client::Client, coordinator::LoadedGroups},
+    kafka::{client::Client, coordinator::CoordinatorState},
 };
 
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
@@ -54,7 +54,7 @@ pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCod
 /// Whether the client is in a team, and another team has used this id first. An id under a team's prefix is always its own.
 pub(super) fn is_of_other_team(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<bool, ErrorCode> {
     if !are_enforced(client) {
@@ -70,7 +70,11 @@ pub(super) fn is_of_other_team(
 }
 
 /// Refuses the group of another team. Its topics do not guard it if both teams may read them.
-pub(super) fn check_team(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+pub(super) fn check_team(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
     if is_of_other_team(client, loaded, group_id)? {
         let group = felix_access::printable(group_id);
         let reason = format_args!(
@@ -118,7 +122,7 @@ pub(super) fn check_any(client: &Client) -> Result<(), ErrorCode> {
 /// it from taking over an idle group.
 pub(super) fn check_join(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     request: &JoinGroupRequest,
 ) -> Result<(), ErrorCode> {
     let topics = subscribed_topics(&request.protocol_type, &request.protocols);
@@ -128,7 +132,7 @@ pub(super) fn check_join(
 /// The same for a member of either protocol that subscribes to these topics.
 pub(super) fn check_subscription(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
     topics: &BTreeSet<String>,
 ) -> Result<(), ErrorCode> {
@@ -142,7 +146,7 @@ pub(super) fn check_subscription(
 /// Checks the topics of one member.
 pub(super) fn check_member(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     membership: &Membership,
 ) -> Result<(), ErrorCode> {
     let member_id = Some(membership.member.member_id.as_str());
@@ -154,7 +158,11 @@ pub(super) fn check_member(
 }
 
 /// Checks the topics of all members, for a client that removes some of them.
-pub(super) fn check_leave(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+pub(super) fn check_leave(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
     if is_last_user(client, loaded, group_id)? {
         return Ok(());
     }
@@ -164,7 +172,7 @@ pub(super) fn check_leave(client: &Client, loaded: &LoadedGroups, group_id: &str
 /// The last user may leave without the right to its topics. Otherwise its subscription would lock its successor out for a session.
 pub(super) fn is_last_user(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<bool, ErrorCode> {
     match identity(client) {
@@ -175,7 +183,12 @@ pub(super) fn is_last_user(
 
 /// Makes a client the last user of a group that has admitted it. `is_entering` is false for the commit of a member, which replaces no other
 /// user, so that members with different identities do not take turns.
-pub(in crate::kafka) fn note_user(client: &Client, loaded: &LoadedGroups, group_id: &str, is_entering: bool) {
+pub(in crate::kafka) fn note_user(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+    is_entering: bool,
+) {
     // A group without a user admits a client with only some of the rights. That may be a stranger, who must not lock the owner out.
     let has_all_rights =
         || committed_topics(client, loaded, group_id).is_ok_and(|topics| may_list(client, group_id, &topics));
@@ -194,7 +207,11 @@ fn identity(client: &Client) -> Option<String> {
 }
 
 /// Checks the topics that the group reads.
-pub(super) fn check_group(client: &Client, loaded: &LoadedGroups, group_id: &str) -> Result<(), ErrorCode> {
+pub(super) fn check_group(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
     check_all(client, group_id, &guarded_topics(client, loaded, group_id)?).inspect_err(|_| {
         let group = felix_access::printable(group_id);
         let remedy = format_args!(
@@ -207,7 +224,7 @@ pub(super) fn check_group(client: &Client, loaded: &LoadedGroups, group_id: &str
 /// Checks the topics of all members and of all committed offsets, because those in topics that the group has left are deleted too.
 pub(super) fn check_deletion(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<(), ErrorCode> {
     let mut topics = subscribed(client, loaded, group_id, None)?;
@@ -218,7 +235,7 @@ pub(super) fn check_deletion(
 /// The topics whose rights [`check_group`] asks for: those of the members, or else those with committed offsets.
 pub(super) fn guarded_topics(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<BTreeSet<String>, ErrorCode> {
     let topics = subscribed(client, loaded, group_id, None)?;
@@ -232,7 +249,7 @@ pub(super) fn guarded_topics(
 
 fn committed_topics(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
 ) -> Result<BTreeSet<String>, ErrorCode> {
     let catalogue = client.broker.catalogue().current();
@@ -249,7 +266,7 @@ fn committed_topics(
 /// The topics of one member, or of all. A deleted stream is left out: its rules are gone, and would lock everybody out.
 fn subscribed(
     client: &Client,
-    loaded: &LoadedGroups,
+    loaded: &CoordinatorState,
     group_id: &str,
     member_id: Option<&str>,
 ) -> Result<BTreeSet<String>, ErrorCode> {

@@ -47,17 +47,17 @@ impl<W> Groups<W> {
 
     /// What each team takes.
     pub const fn teams(&self) -> &BTreeMap<String, Usage> {
-        &self.shares.teams
+        &self.team_accounts.teams
     }
 
     /// The team that a group counts for.
     pub fn team_of(&self, group_id: &str) -> Option<&str> {
-        self.shares.team_of(group_id)
+        self.team_accounts.team_of(group_id)
     }
 
     /// How many of the free bytes a group may take, if a client of this team asks for it. The group need not exist yet.
     pub fn room_for(&self, group_id: &str, team: Option<&str>, free_bytes: u64) -> u64 {
-        let Some(team) = self.shares.team_of(group_id).or(team) else {
+        let Some(team) = self.team_accounts.team_of(group_id).or(team) else {
             return free_bytes;
         };
         let used = self.teams().get(team).copied().unwrap_or_default();
@@ -71,7 +71,7 @@ impl<W> Groups<W> {
     /// Counts a group for a team from now on, unless it has one. Its id cannot tell, because teams may use ids without their prefix.
     pub fn charge(&mut self, group_id: &str, team: Option<&str>) {
         if let Some(team) = team
-            && self.shares.charge(group_id, team)
+            && self.team_accounts.charge(group_id, team)
         {
             self.queue(group_id, Key::of_team(group_id), encode_team(team));
         }
@@ -79,7 +79,7 @@ impl<W> Groups<W> {
 
     /// Records a change in the memory that the caller's table takes for a group.
     pub fn count_entries(&mut self, group_id: &str, before: u64, after: u64) {
-        self.shares.count(group_id, before, after);
+        self.team_accounts.count(group_id, before, after);
     }
 }
 
@@ -90,13 +90,13 @@ struct Account {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct Shares {
+pub(super) struct TeamAccounts {
     /// By the id of the group.
     accounts: BTreeMap<String, Account>,
     teams: BTreeMap<String, Usage>,
 }
 
-impl Shares {
+impl TeamAccounts {
     fn team_of(&self, group_id: &str) -> Option<&str> {
         self.accounts.get(group_id)?.team.as_deref()
     }

@@ -1,4 +1,4 @@
-//! Copies the groups from the durable stream to the quorum stream, once, when a cluster has grown to three brokers.
+//! Copies the groups from the durable stream to the quorum stream, once, when a cluster has got its third broker.
 //!
 //! The catalogue alone records the progress. Once it has the quorum stream, the durable one takes no more changes. While it has both, each
 //! leader of the quorum stream copies the table before it serves, and then deletes the durable stream.

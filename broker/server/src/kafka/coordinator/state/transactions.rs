@@ -20,7 +20,7 @@ use tokio::{
     time::{Instant, timeout_at},
 };
 
-use super::{Groups, LoadedGroups, Offset, SYNC_TIMEOUT, commits, error_code};
+use super::{CoordinatorState, Groups, Offset, SYNC_TIMEOUT, commits, error_code};
 use crate::{
     base::{fatal, metrics::Limit},
     kafka::coordinator::CatalogueTopics,
@@ -53,13 +53,13 @@ impl LoadedTransactions {
     }
 }
 
-/// What has become of a request. Its client must not learn that before [`LoadedGroups::settle`].
+/// What has become of a request. Its client must not learn that before [`CoordinatorState::settle`].
 pub(in crate::kafka::coordinator) struct PendingResponse<T> {
     pub(in crate::kafka::coordinator) outcome: Result<T, Refused>,
     has_batch: bool,
 }
 
-impl LoadedGroups {
+impl CoordinatorState {
     /// The partitions in which open transactions have offsets of a group. Offsets that are read afterwards include those of all other
     /// transactions.
     pub(crate) fn unstable_offsets(&self, group_id: &str) -> Result<BTreeSet<(String, i32)>, ErrorCode> {

@@ -3,7 +3,7 @@
 use felix_core::{MAX_TABLE_BYTES, Table};
 use felix_kafka::{ErrorCode, groups::Usage};
 
-use super::{Groups, LoadedGroups, error_code};
+use super::{CoordinatorState, Groups, error_code};
 use crate::{cluster::upgrade_gate::Feature, kafka::coordinator::home};
 
 /// Maximum memory of the members and the table, however large the budget is. An entry is smaller in a summary than in memory. The rest of
@@ -16,7 +16,7 @@ const FINALIZING_BYTES: u64 = SMALL_TABLE_BYTES / 4 * 3;
 /// As in the alert `FelixKafkaGroupsNearlyFull`.
 const WARNING_RATIO: f64 = 0.8;
 
-impl LoadedGroups {
+impl CoordinatorState {
     /// The bytes of memory by which a group may grow, if a client of this team asks for it.
     pub(super) fn room(&self, groups: &Groups, group_id: &str, team: Option<&str>) -> u64 {
         groups.room_for(group_id, team, self.free_bytes(groups))

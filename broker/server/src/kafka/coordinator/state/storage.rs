@@ -4,14 +4,14 @@ use felix_catalogue::Catalogue;
 use felix_core::{Table, TableChange};
 use felix_kafka::groups::{stored, stored::Key};
 
-use super::{Groups, LoadedGroups, commits, without_metadata};
+use super::{CoordinatorState, Groups, commits, without_metadata};
 use crate::{
     base::{fatal, metrics::Limit},
     kafka::coordinator::added_partitions,
     shards::shard::ControlStateError,
 };
 
-impl LoadedGroups {
+impl CoordinatorState {
     /// Appends one batch for each group and transaction that has changed. Returns false if the log has no space yet for all of them.
     pub(super) fn store(&self, groups: &mut Groups) -> Result<bool, ControlStateError> {
         if !self.commit_added_partitions(groups)? {

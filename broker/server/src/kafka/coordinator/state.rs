@@ -1,4 +1,4 @@
-//! Kafka's groups while this broker leads their shard: the members in memory, and the committed offsets in the shard's table.
+//! Kafka's groups and transactions while this broker leads their shard. Members are in memory, and committed offsets in the shard's table.
 //!
 //! A change of the table is decided and appended under the lock of the groups. So a commit that was admitted in one generation
 //! never overwrites one of the next.
@@ -48,7 +48,7 @@ pub(crate) type Groups = groups::Groups<Waiter>;
 /// A committed offset with its topic and partition.
 pub(crate) type Offset = (String, i32, CommittedOffset);
 
-pub(crate) struct LoadedGroups {
+pub(crate) struct CoordinatorState {
     context: Arc<BrokerContext>,
     stream: String,
     table: ShardTable,
@@ -59,7 +59,7 @@ pub(crate) struct LoadedGroups {
     transactions: LoadedTransactions,
 }
 
-impl LoadedGroups {
+impl CoordinatorState {
     /// Fails until the shard's log is recovered. Connections with a number below `next_connection` may be older than its leader.
     pub(super) fn load(
         context: &Arc<BrokerContext>,
@@ -297,7 +297,7 @@ impl LoadedGroups {
     pub(super) fn tick(&self) -> Result<(), ErrorCode> {
         self.with_groups(|groups, now| {
             if !self.context.catalogue().current().restores().is_empty() {
-                groups.renew_fences(now);
+                groups.renew_restore_guards(now);
             }
             groups.tick(now);
             self.change_transactions(|transactions| transactions.tick(now));
@@ -387,7 +387,7 @@ impl LoadedGroups {
     }
 }
 
-impl Drop for LoadedGroups {
+impl Drop for CoordinatorState {
     fn drop(&mut self) {
         self.close();
     }

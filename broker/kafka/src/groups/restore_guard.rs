@@ -1,7 +1,7 @@
 //! Makes the consumers of a restored topic drop their positions in the former topic of that name.
 //!
 //! In a mere rebalance they would commit those positions, or keep them. So all members are removed, which most clients take as the loss
-//! of their partitions. Until one session timeout after the restore, the group is *fenced* against two other reactions:
+//! of their partitions. Until one session timeout after the restore, the group is *guarded* against two other reactions:
 //!
 //! - aiokafka commits once more without its id. So only members may commit.
 //! - kafka-python may keep its position in a partition that it gets again. So a new member's first assignment is empty, and another
@@ -20,36 +20,36 @@ pub(super) const NO_PARTITIONS: Bytes = Bytes::from_static(&[0; 10]);
 const PLAIN_ASSIGNORS: [&str; 4] = ["range", "roundrobin", "sticky", "cooperative-sticky"];
 
 #[derive(Debug)]
-pub(super) struct Fence {
+pub(super) struct RestoreGuard {
     /// When a restore was last known to be in progress.
     renewed_at: Duration,
     longest_session: Duration,
 }
 
 impl<W> Groups<W> {
-    /// Keeps the fenced groups fenced. The caller repeats this while any stream is being restored, because a consumer retries its last
+    /// Extends the guards that have not expired. The caller repeats this while any stream is being restored, because a consumer retries its last
     /// commit for as long as one of its topics is missing.
-    pub fn renew_fences(&mut self, now: Now) {
+    pub fn renew_restore_guards(&mut self, now: Now) {
         for group in self.groups.values_mut() {
             if let Group::Classic(group) = group
-                && group.is_fenced(now)
-                && let Some(fence) = &mut group.fence
+                && group.is_guarded(now)
+                && let Some(guard) = &mut group.restore_guard
             {
-                fence.renewed_at = now.session;
+                guard.renewed_at = now.session;
             }
         }
     }
 }
 
 impl<W> ClassicGroup<W> {
-    pub(super) fn is_fenced(&self, now: Now) -> bool {
-        self.fence
+    pub(super) fn is_guarded(&self, now: Now) -> bool {
+        self.restore_guard
             .as_ref()
-            .is_some_and(|fence| now.session < fence.renewed_at + fence.longest_session)
+            .is_some_and(|guard| now.session < guard.renewed_at + guard.longest_session)
     }
 
     /// Removes all members if one subscribes to this topic.
-    pub(super) fn fence(&mut self, topic: &str, step: &mut Step<'_, W>) {
+    pub(super) fn guard_restored(&mut self, topic: &str, step: &mut Step<'_, W>) {
         if !self
             .members
             .values()
@@ -67,7 +67,7 @@ impl<W> ClassicGroup<W> {
         }
         self.begin_rebalance(step);
         self.advance(step);
-        self.fence = Some(Fence {
+        self.restore_guard = Some(RestoreGuard {
             renewed_at: step.now.session,
             longest_session,
         });

@@ -7,9 +7,9 @@ use felix_kafka::{
     groups::{LastUser, stored::Key},
 };
 
-use super::{LoadedGroups, error_code, live_commit};
+use super::{CoordinatorState, error_code, live_commit};
 
-impl LoadedGroups {
+impl CoordinatorState {
     pub(crate) fn last_user(&self, group_id: &str, identity: &str) -> Result<LastUser, ErrorCode> {
         let key = Key::of_user(group_id);
         let found = self.table.read(|table| LastUser::of(table.get(&key), identity));
