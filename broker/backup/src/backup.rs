@@ -58,7 +58,7 @@ pub struct BackedUp {
 /// Makes a client get each batch as the broker stores it. A restored stream could otherwise be many times as large as its original.
 #[must_use]
 pub fn for_backups(builder: Builder) -> Builder {
-    builder.stored_batches(felix_kafka::unpack_any)
+    builder.stored_batches(felix_kafka_protocol::unpack_any)
 }
 
 /// Backs up all durable and quorum streams, and deletes this cluster's expired backups. The `client` is one [`for_backups`].

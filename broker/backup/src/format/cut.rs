@@ -2,7 +2,7 @@
 //! has only dense ones.
 
 use bytes::BytesMut;
-use felix_kafka::unpack_any;
+use felix_kafka_protocol::unpack_any;
 use felix_wire::{Batch, BatchBuilder, IncomingBatch, MAX_BATCH_BYTES, Offset, Origin, Record, Stamp};
 
 /// The records of `batch` from the offset `from` on, plain and with its stamp. `None` if one of them is malformed.

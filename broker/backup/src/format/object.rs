@@ -3,7 +3,7 @@
 use std::ops::Range;
 
 use bytes::{Buf, BufMut, Bytes};
-use felix_kafka::unpack_any;
+use felix_kafka_protocol::unpack_any;
 use felix_wire::{Batch, Offset, Packing, repack};
 
 use crate::Error;

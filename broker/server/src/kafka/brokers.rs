@@ -3,7 +3,7 @@
 use std::sync::Once;
 
 use felix_catalogue::kafka_node_id;
-use felix_kafka::messages::metadata::Broker;
+use felix_kafka_protocol::messages::metadata::Broker;
 
 use super::client::Client;
 

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Weak};
 
 use felix_access::Credential;
-use felix_kafka::{ErrorCode, Refusal};
+use felix_kafka_protocol::{ErrorCode, Refusal};
 use felix_wire::{Incarnation, ShardId, StreamName};
 use tokio::{time, time::Instant};
 

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use felix_kafka::DecodeError;
+use felix_kafka_protocol::DecodeError;
 
 #[derive(Debug, thiserror::Error)]
 pub(super) enum Closed {

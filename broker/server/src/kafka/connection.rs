@@ -5,7 +5,7 @@
 use std::{net::SocketAddr, pin::pin, sync::Arc, time::Duration};
 
 use felix_access::Mode;
-use felix_kafka::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
+use felix_kafka_protocol::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
 use prometheus_client::metrics::gauge::Gauge;
 use tokio::{
     io::{self, AsyncRead, AsyncWrite},

@@ -3,7 +3,7 @@
 use std::{fmt::Display, sync::Arc};
 
 use felix_catalogue::{Compression, StreamSpec};
-use felix_kafka::{ApiKey, BatchLimits, ErrorCode};
+use felix_kafka_protocol::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
 use crate::{

@@ -20,7 +20,7 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use felix_kafka::ErrorCode;
+use felix_kafka_protocol::ErrorCode;
 use felix_wire::ShardId;
 use tokio::{
     task::{JoinSet, spawn_blocking},

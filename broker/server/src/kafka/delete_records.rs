@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::StreamEntry;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
         Topic,

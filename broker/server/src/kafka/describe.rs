@@ -1,6 +1,6 @@
 //! The requests of admin consoles: DescribeLogDirs, and the refusal of ACLs.
 
-use felix_kafka::messages::{
+use felix_kafka_protocol::messages::{
     acls::{AclsResponse, ChangeAclsRequest, DescribeAclsRequest},
     by_topic,
     describe_log_dirs::{DescribeLogDirsRequest, DescribeLogDirsResponse},

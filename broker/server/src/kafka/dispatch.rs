@@ -1,6 +1,6 @@
 //! Gives each request to the handler of its API.
 
-use felix_kafka::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
+use felix_kafka_protocol::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
 
 use super::{
     closed::Closed, delete_records, describe, fetch, groups, list_offsets, metadata, output::Response,

@@ -6,7 +6,7 @@ mod reading;
 
 use std::{future::poll_fn, pin::pin, sync::atomic::AtomicBool, task::Poll, time::Duration};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode,
     messages::{
         Topic,

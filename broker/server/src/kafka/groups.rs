@@ -8,7 +8,7 @@ pub(super) mod rights;
 
 use std::sync::Arc;
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, groups,
     groups::Answer,
     messages::{

@@ -3,7 +3,7 @@
 use std::future::pending;
 
 use bytes::{Bytes, BytesMut};
-use felix_kafka::ApiKey;
+use felix_kafka_protocol::ApiKey;
 use tokio::{
     io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, BufReader},
     time::{self, Instant},

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, NANOS_PER_MILLI, Refusal,
     messages::{
         Topic,

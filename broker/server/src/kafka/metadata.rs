@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{Catalogue, StreamEntry, kafka_node_id};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode, Refusal, TopicId,
     messages::metadata::{Broker, MetadataRequest, MetadataResponse, PartitionMetadata, TopicMetadata},
 };

@@ -1,6 +1,6 @@
 //! A shard that this broker leads, with the offsets that Kafka's clients see of it.
 
-use felix_kafka::{NANOS_PER_MILLI, is_of_former_incarnation, memory_base};
+use felix_kafka_protocol::{NANOS_PER_MILLI, is_of_former_incarnation, memory_base};
 use felix_wire::{Incarnation, Offset, ShardId};
 
 use crate::{context::BrokerContext, service::reader::ShardReader};

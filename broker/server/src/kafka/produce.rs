@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_catalogue::Partitioner;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, BatchLimits, Converted, ErrorCode, RecordBatch, Refusal,
     messages::{
         Topic,

@@ -3,7 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
-use felix_kafka::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response, unserved};
+use felix_kafka_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response, unserved};
 use tokio::time;
 
 use super::{closed::Closed, context::KafkaContext, input::SMALL_REQUEST_BYTES, output::Response};

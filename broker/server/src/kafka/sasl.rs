@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use felix_access::Credential;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode, Refusal, RequestHeader,
     messages::{
         api_versions::ApiVersionsRequest,

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_catalogue::Catalogue;
-use felix_kafka::TopicId;
+use felix_kafka_protocol::TopicId;
 use felix_wire::ErrorCode;
 
 use super::{

@@ -13,7 +13,7 @@ pub(super) mod settings;
 use felix_access::Mode;
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{ChangeError, StreamEntry, TopicExtras};
-use felix_kafka::{ApiKey, ErrorCode, Refusal, topic_settings::protects_records};
+use felix_kafka_protocol::{ApiKey, ErrorCode, Refusal, topic_settings::protects_records};
 use felix_wire::StreamName;
 
 use super::client::Client;

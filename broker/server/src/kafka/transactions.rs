@@ -7,7 +7,7 @@ pub(super) mod awaited_offsets;
 
 use felix_access::Right;
 use felix_catalogue::{Catalogue, StreamClass};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
         add_offsets_to_txn::{AddOffsetsToTxnRequest, AddOffsetsToTxnResponse},

@@ -1,6 +1,6 @@
 //! Converts between the service's errors and Kafka's. Rust allows these conversions only in the crate of [`RequestError`].
 
-use felix_kafka::{ErrorCode, Refusal};
+use felix_kafka_protocol::{ErrorCode, Refusal};
 
 use crate::base::request_error::RequestError;
 

@@ -4,7 +4,7 @@
 use std::ops::Range;
 
 use felix_core::Delivery;
-use felix_kafka::NANOS_PER_MILLI;
+use felix_kafka_protocol::NANOS_PER_MILLI;
 use felix_wire::{Nanos, Offset, Start};
 
 use super::reader::{ShardReader, awaits_repair};

@@ -2,7 +2,7 @@
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{Compression, RetentionSpec, StreamEntry, StreamSpec, TopicExtras};
-use felix_kafka::topic_settings::{Cleanup, Declared, MAX_AGE_SECONDS, TopicSettings};
+use felix_kafka_protocol::topic_settings::{Cleanup, Declared, MAX_AGE_SECONDS, TopicSettings};
 
 use crate::{cluster::upgrade_gate::Feature, context::BrokerContext};
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use felix_compression::Limits;
 use felix_core::list_keys;
-use felix_kafka::unpack_any;
+use felix_kafka_protocol::unpack_any;
 use felix_wire::{Batch, BatchError, ErrorCode, IncomingBatch, PlainBatch, UncheckedBatch};
 use prometheus_client::metrics::counter::Counter;
 use tokio::{runtime::Handle, task};

@@ -1,7 +1,7 @@
 //! A member of a group that retries nothing. It speaks the advertised version that is nearest to the one it is given.
 
 use bytes::Bytes;
-use felix_kafka::ApiKey;
+use felix_kafka_protocol::ApiKey;
 use kafka_protocol::{
     ResponseError,
     messages::{

@@ -4,7 +4,7 @@ use std::{path::Path, time::UNIX_EPOCH};
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{Delivery, Start};
-use felix_kafka::{is_of_former_incarnation, memory_base};
+use felix_kafka_protocol::{is_of_former_incarnation, memory_base};
 use kafka_protocol::ResponseError;
 use serde_json::json;
 

@@ -9,7 +9,7 @@ mod ports;
 
 use std::{cell::RefCell, convert::Infallible, time::Duration};
 
-use felix_kafka::proxy;
+use felix_kafka_protocol::proxy;
 use futures::{FutureExt, StreamExt, stream::FuturesUnordered};
 use rustix::process::{Resource, getrlimit, setrlimit};
 use socket2::SockRef;

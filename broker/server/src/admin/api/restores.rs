@@ -10,7 +10,7 @@ use axum::{
 };
 use felix_admin::{KAFKA_OWNER, Restore, Upload};
 use felix_catalogue::{Growth, ShardRef, StreamSpec, TopicExtras};
-use felix_kafka::topic_settings::{MAX_DECLARED_BYTES, protects_records};
+use felix_kafka_protocol::topic_settings::{MAX_DECLARED_BYTES, protects_records};
 use felix_log::losses_before;
 use felix_wire::{Incarnation, Offset, StreamName};
 use futures::{StreamExt as _, TryStreamExt as _};

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_catalogue::{Catalogue, Growth};
-use felix_kafka::groups::{
+use felix_kafka_protocol::groups::{
     Group,
     stored::{Commit, Key},
 };

@@ -1,6 +1,6 @@
 //! Resets, restores and deletes Kafka's groups for the admin API. Each concerns only a group's offsets in one stream.
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     groups::{check_group_id, stored::Key},
     messages::member::Membership,

@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Cause, Decision, Markers, Outcome, Partition},
 };

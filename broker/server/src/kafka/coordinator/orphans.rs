@@ -4,7 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use felix_core::Transaction;
-use felix_kafka::transactions::Transactions;
+use felix_kafka_protocol::transactions::Transactions;
 use futures::future::join_all;
 use tokio::time::sleep;
 

@@ -5,7 +5,7 @@
 use std::{collections::BTreeMap, ops::Range, sync::Arc};
 
 use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
-use felix_kafka::{ErrorCode, groups::stored::Key, transactions::State};
+use felix_kafka_protocol::{ErrorCode, groups::stored::Key, transactions::State};
 use felix_wire::Offset;
 
 use super::{Coordinator, CoordinatorState, home};

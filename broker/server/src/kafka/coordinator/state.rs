@@ -18,7 +18,7 @@ use std::{
 use felix_admin::Restore;
 use felix_catalogue::Catalogue;
 use felix_core::{Table, TableChange};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode, NANOS_PER_MILLI, groups,
     groups::{
         Answer, Now,

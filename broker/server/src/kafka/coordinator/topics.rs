@@ -1,7 +1,7 @@
 //! The streams of a catalogue as the topics whose partitions the coordinator assigns.
 
 use felix_catalogue::Catalogue;
-use felix_kafka::{TopicId, groups::Topics};
+use felix_kafka_protocol::{TopicId, groups::Topics};
 use felix_wire::StreamName;
 
 pub(crate) struct CatalogueTopics<'a>(pub(crate) &'a Catalogue);

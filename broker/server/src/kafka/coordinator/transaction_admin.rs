@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use felix_admin::{Transaction, TransactionShard, TransactionState};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Description, State, TransactionalId},
 };

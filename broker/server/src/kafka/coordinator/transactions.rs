@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     messages::member::Membership,
     transactions,

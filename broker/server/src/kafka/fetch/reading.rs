@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::atomic::Ordering::Relaxed};
 
 use felix_core::{Delivery, Isolation, Source, is_aborted};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode, OVERHEAD_PER_RECORD, Refusal, StoredPayload, append_batch, append_marker,
     messages::{
         fetch::{FetchPartition, Fetched},

@@ -1,6 +1,6 @@
 //! ListGroups, DescribeGroups and DeleteGroups.
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode,
     groups::stored::Key,
     messages::{

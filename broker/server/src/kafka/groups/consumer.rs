@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::Catalogue;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     groups::{Heartbeat, Pattern},
     messages::{

@@ -7,7 +7,7 @@
 use std::{sync::Mutex, time::Duration};
 
 use felix_catalogue::Catalogue;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     messages::{member::Membership, offset_commit::OffsetCommitRequest},
 };

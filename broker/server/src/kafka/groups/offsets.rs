@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode,
     groups::{MAX_METADATA_BYTES, stored::Key},
     messages::{

@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use felix_access::{Mode, Right};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     groups::{LastUser, subscribed_topics},
     messages::{join_group::JoinGroupRequest, member::Membership},

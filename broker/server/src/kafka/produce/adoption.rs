@@ -3,7 +3,7 @@
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use felix_kafka::Producer;
+use felix_kafka_protocol::Producer;
 use tokio::time::Instant;
 
 use super::refusals::IN_FLIGHT;

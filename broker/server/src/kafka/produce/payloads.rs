@@ -1,7 +1,7 @@
 //! Chooses between a producer's compressed payload and its converted records, and says why a batch loses its compression.
 
 use felix_catalogue::Compression;
-use felix_kafka::{Converted, Payload};
+use felix_kafka_protocol::{Converted, Payload};
 use felix_wire::IncomingBatch;
 
 use crate::{

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 
 use felix_core::TransactionRefusal;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode, Producer, RecordBatch, Refusal, messages::produce::ProducePartition, widen_sequence,
 };
 use felix_wire::{

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use felix_kafka::{ErrorCode, Refusal};
+use felix_kafka_protocol::{ErrorCode, Refusal};
 use tokio::time::Instant;
 
 /// A request that is read within this time after a refusal may have been sent before the client knew of that.

@@ -4,7 +4,7 @@ use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{
     ChangeError, Compression, PutOutcome, Requirement, StreamEntry, StreamSpec, TopicExtras,
 };
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
         alter_configs::{

@@ -2,7 +2,7 @@
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{Compression, Requirement, StreamSpec};
-use felix_kafka::topic_settings::Changes;
+use felix_kafka_protocol::topic_settings::Changes;
 use felix_wire::StreamName;
 
 use super::settings;

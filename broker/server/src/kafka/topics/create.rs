@@ -7,7 +7,7 @@ use felix_catalogue::{
     ChangeError, Compression, Partitioner, PutOutcome, REPLICATION_FACTOR, Requirement, StreamClass,
     StreamSpec,
 };
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
     messages::create_topics::{CreateTopicsRequest, CreateTopicsResponse, CreatedTopic, NewTopic},
     topic_settings::TopicSettings,

@@ -2,7 +2,7 @@
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::ChangeError;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
     messages::delete_topics::{DeleteTopicsRequest, DeleteTopicsResponse},
 };

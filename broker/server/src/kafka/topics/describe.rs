@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{Compression, StreamClass, StreamSpec, kafka_node_id};
-use felix_kafka::{
+use felix_kafka_protocol::{
     Encode, ErrorCode, Refusal, groups,
     messages::describe_configs::{
         BROKER, Config, DescribeConfigsRequest, DescribeConfigsResponse, Resource, TOPIC,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use felix_admin::KAFKA_OWNER;
 use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, MAX_SHARDS, Partitioner, StreamEntry};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::create_partitions::{CreatePartitionsRequest, CreatePartitionsResponse, NewPartitions},
 };

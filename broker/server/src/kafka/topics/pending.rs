@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use felix_kafka::ErrorCode;
+use felix_kafka_protocol::ErrorCode;
 use tokio::time;
 
 use crate::kafka::client::Client;

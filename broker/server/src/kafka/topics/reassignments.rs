@@ -8,7 +8,7 @@ use felix_catalogue::{
     ChangeError, PutOutcome, REPLICATION_FACTOR, StreamClass, StreamEntry, StreamSpec, TopicExtras,
     kafka_node_id,
 };
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
         Topic,

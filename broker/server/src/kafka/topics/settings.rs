@@ -3,7 +3,7 @@
 use felix_catalogue::{
     Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamSpec, TopicExtras,
 };
-use felix_kafka::{
+use felix_kafka_protocol::{
     BatchLimits,
     topic_settings::{self, Changes, StreamFacts, TopicSettings},
 };

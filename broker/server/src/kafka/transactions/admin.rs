@@ -9,7 +9,7 @@ use std::{
 };
 
 use felix_core::OpenTransaction;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, NANOS_PER_MILLI, Refusal,
     groups::Pattern,
     messages::{

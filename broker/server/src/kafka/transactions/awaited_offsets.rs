@@ -9,7 +9,7 @@
 
 use std::{future::pending, sync::Mutex, time::Duration};
 
-use felix_kafka::{ApiKey, transactions::TransactionalId};
+use felix_kafka_protocol::{ApiKey, transactions::TransactionalId};
 use tokio::time::sleep;
 
 use crate::{

@@ -2,7 +2,7 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_core::{Limits, ReplicatedState, ShardConfig, StateUpdate};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, BatchLimits, Decode, Payload, Reader, RecordBatch, RequestHeader, StoredPayload, append_batch,
     groups::{Groups, Now, Pattern, stored},
     messages::{self, fetch, init_producer_id, list_offsets, metadata, produce, sasl},
@@ -29,7 +29,7 @@ pub(super) fn requests(input: &[u8]) {
         return;
     };
     let decode: fn(&mut Reader, i16) = match header.api() {
-        None => return drop(felix_kafka::unserved::refuse(&header, &mut request)),
+        None => return drop(felix_kafka_protocol::unserved::refuse(&header, &mut request)),
         Some(ApiKey::ApiVersions) => decode::<messages::api_versions::ApiVersionsRequest>,
         Some(ApiKey::Produce) => decode::<produce::ProduceRequest>,
         Some(ApiKey::Fetch) => decode::<fetch::FetchRequest>,

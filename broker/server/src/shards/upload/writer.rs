@@ -37,7 +37,7 @@ impl<'a> Writer<'a> {
             None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
         };
         if may_store_compressed {
-            log.allow_compressed(felix_kafka::unpack_any);
+            log.allow_compressed(felix_kafka_protocol::unpack_any);
         }
         Ok(Self {
             arrival,

@@ -3,7 +3,7 @@
 use std::{convert::Infallible, fmt, future::pending, io, pin::pin, time::Duration};
 
 use bytes::Bytes;
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, DecodeError, ErrorCode, Reader, RequestHeader, encode_response,
     messages::sasl::SaslHandshakeResponse, proxy,
 };

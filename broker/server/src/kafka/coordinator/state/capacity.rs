@@ -1,7 +1,7 @@
 //! How much room the groups have, and the warnings before it is used up.
 
 use felix_core::{MAX_TABLE_BYTES, Table};
-use felix_kafka::{ErrorCode, groups::Usage};
+use felix_kafka_protocol::{ErrorCode, groups::Usage};
 
 use super::{CoordinatorState, Groups, error_code};
 use crate::{cluster::upgrade_gate::Feature, kafka::coordinator::home};

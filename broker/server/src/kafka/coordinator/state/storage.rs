@@ -2,7 +2,7 @@
 
 use felix_catalogue::Catalogue;
 use felix_core::{Table, TableChange};
-use felix_kafka::groups::{stored, stored::Key};
+use felix_kafka_protocol::groups::{stored, stored::Key};
 
 use super::{CoordinatorState, Groups, commits, without_metadata};
 use crate::{

@@ -8,7 +8,7 @@ use std::{
 };
 
 use felix_core::{Table, TableChange};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     groups::{Now, stored::Key},
     messages::member::Membership,

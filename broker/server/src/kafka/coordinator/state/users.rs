@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     groups::{LastUser, stored::Key},
 };

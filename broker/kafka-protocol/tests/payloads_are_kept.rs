@@ -2,7 +2,7 @@
 
 use std::{fs, io::Write, path::Path};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     BatchLimits, Converted, ErrorCode, Payload, RecordBatch, StoredPayload, append_batch, unpack_any,
 };
 use felix_wire::{Batch, BatchError, Codec, DELIVER_AT_HEADER, Nanos, Offset, Origin, PlainBatch, Stamp};

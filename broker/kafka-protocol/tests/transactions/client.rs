@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Caller, Outcome, ProducerIdAndEpoch, TransactionalId},
 };

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_kafka::transactions::{Outcome, ProducerIdAndEpoch};
+use felix_kafka_protocol::transactions::{Outcome, ProducerIdAndEpoch};
 
 /// The value of a record or an offset. No two are equal.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

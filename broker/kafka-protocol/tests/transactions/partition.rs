@@ -6,7 +6,7 @@ use bytes::BytesMut;
 use felix_core::{
     Delivery, Effect, Marker, MarkerStep, Outcome, Publish, PublisherId, Shard, Source, TransactionRefusal,
 };
-use felix_kafka::{ErrorCode, transactions::ProducerIdAndEpoch};
+use felix_kafka_protocol::{ErrorCode, transactions::ProducerIdAndEpoch};
 use felix_wire::{Batch, BatchBuilder, IncomingBatch, Offset, Origin, ProducerEpoch, Sequence};
 
 use super::{

@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 use bytes::BytesMut;
-use felix_kafka::{BatchLimits, ErrorCode, MAX_HEADERS, RecordBatch, append_batch};
+use felix_kafka_protocol::{BatchLimits, ErrorCode, MAX_HEADERS, RecordBatch, append_batch};
 use felix_wire::{
     Batch, BatchBuilder, DELIVER_AT_HEADER, Header, IncomingBatch, MAX_KEY_BYTES, Nanos, Offset, Origin,
     Stamp,

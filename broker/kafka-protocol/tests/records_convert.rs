@@ -4,7 +4,7 @@ use std::io::Write;
 
 use bytes::{Bytes, BytesMut};
 use felix_core::{Limits, Publish, PublisherId, Shard, ShardConfig};
-use felix_kafka::{BatchLimits, ErrorCode, Producer, RecordBatch, append_batch, widen_sequence};
+use felix_kafka_protocol::{BatchLimits, ErrorCode, Producer, RecordBatch, append_batch, widen_sequence};
 use felix_wire::{
     Batch, Incarnation, IncomingBatch, Nanos, Offset, Origin, Reached, Sequence, ShardId, Stamp, Term,
 };

@@ -1,6 +1,6 @@
 //! A second implementation agrees on the messages of transactions, and each version gets errors that it knows.
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode,
     messages::{
         add_offsets_to_txn::*, add_partitions_to_txn::*, end_txn::*, init_producer_id::*,

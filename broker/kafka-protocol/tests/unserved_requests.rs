@@ -1,7 +1,7 @@
 //! A second implementation reads `UNSUPPORTED_VERSION` in each response to a request that is not advertised.
 
 use bytes::BytesMut;
-use felix_kafka::{Reader, RequestHeader, unserved};
+use felix_kafka_protocol::{Reader, RequestHeader, unserved};
 use kafka_protocol::{
     messages::*,
     protocol::{Decodable, Encodable, HeaderVersion, Message},

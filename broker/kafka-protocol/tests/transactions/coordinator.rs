@@ -3,7 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use felix_core::{Marker, Shard, TableChange, Transaction};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     groups::{Now, stored::Key},
     transactions::{

@@ -1,6 +1,6 @@
 //! The messages of the consumer protocol agree with a second implementation, in every advertised version.
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
     messages::{
         Topic,

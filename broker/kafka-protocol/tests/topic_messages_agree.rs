@@ -1,6 +1,6 @@
 //! The requests that change topics are read as a second implementation writes them, and it reads their responses.
 
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
         alter_configs::*, by_topic, create_partitions::*, describe_configs::*, metadata::MetadataRequest,

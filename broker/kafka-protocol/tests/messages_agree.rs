@@ -3,7 +3,7 @@
 use std::any::{type_name, type_name_of_val};
 
 use bytes::{Buf, Bytes, BytesMut};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ApiKey, Decode, Encode, ErrorCode, Reader, Refusal, RequestHeader, TopicId, encode_response,
     messages::{
         Topic, api_versions::*, fetch::*, list_offsets::*, metadata::*, produce::*, sasl::*, transactional::*,
@@ -118,7 +118,7 @@ fn api_versions() {
 
 #[test]
 fn delete_records() {
-    use felix_kafka::messages::delete_records::*;
+    use felix_kafka_protocol::messages::delete_records::*;
     use theirs::delete_records_request::{DeleteRecordsPartition, DeleteRecordsTopic};
     let partition = DeleteRecordsPartition::default()
         .with_partition_index(3)

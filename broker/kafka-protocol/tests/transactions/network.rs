@@ -6,7 +6,7 @@ use std::{
 };
 
 use felix_core::{Marker, Transaction};
-use felix_kafka::{
+use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Caller, Outcome, ProducerIdAndEpoch},
 };
