@@ -289,13 +289,13 @@ impl World {
             round.appended(self.shard.end(), batch.len());
             self.history.push(self.shard.append_control(batch, now));
         } else if let Some(next) = round.wanted() {
-            let was_noting = round.is_noting();
+            let was_indexing = round.is_indexing();
             let deliveries = self.read(&mut cursor, next).0;
             match round.repairing(&cursor) {
                 Some(repairing) => round = repairing,
                 None => _ = round.take(&deliveries),
             }
-            if round.is_noting() != was_noting || round.wanted() < Some(next.plus(1)) {
+            if round.is_indexing() != was_indexing || round.wanted() < Some(next.plus(1)) {
                 cursor = round.cursor();
             }
         } else {

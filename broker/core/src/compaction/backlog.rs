@@ -81,7 +81,7 @@ impl Backlog {
 pub(super) struct ProgressMeter {
     /// The backlog at which the round became due.
     due_bytes: u64,
-    noted_bytes: u64,
+    indexed_bytes: u64,
     full_tables: u64,
     /// How many tables the round is expected to need.
     tables: u64,
@@ -91,21 +91,21 @@ impl ProgressMeter {
     pub(super) fn new(old: &Snapshot) -> Self {
         Self {
             due_bytes: Backlog::new(old, 0, None).limit(),
-            noted_bytes: 0,
+            indexed_bytes: 0,
             full_tables: 0,
             tables: 1,
         }
     }
 
     /// Returns what these bytes count for.
-    pub(super) const fn read(&mut self, bytes: u64, are_noted: bool) -> u64 {
-        self.noted_bytes += if are_noted { bytes } else { 0 };
+    pub(super) const fn read(&mut self, bytes: u64, are_indexed: bool) -> u64 {
+        self.indexed_bytes += if are_indexed { bytes } else { 0 };
         bytes.div_ceil(self.tables)
     }
 
     pub(super) fn table_has_filled(&mut self) {
         self.full_tables += 1;
-        let expected = (self.due_bytes * self.full_tables).div_ceil(self.noted_bytes.max(1));
+        let expected = (self.due_bytes * self.full_tables).div_ceil(self.indexed_bytes.max(1));
         self.tables = expected.max(self.full_tables + 1);
     }
 }

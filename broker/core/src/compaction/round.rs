@@ -1,13 +1,13 @@
 //! One round of compaction, as a state machine that its caller feeds with what a late joiner would read.
 //!
-//! *Noting* reads the log from the old horizon on, and notes the last offset of each key. *Packing* then reads from offset 0 to where
+//! *Indexing* reads the log from the old horizon on, and finds the last offset of each key. *Packing* then reads from offset 0 to where
 //! that has ended, the new horizon, and packs the records that no later one replaces.
 //!
-//! If the table of keys fills, *marking* reads from offset 0 to there and marks the replaced records. Noting then goes on with an
+//! If the table of keys fills, *marking* reads from offset 0 to there and marks the replaced records. Indexing then goes on with an
 //! empty table. A snapshot for each full table would be simpler, but all of them would stay in the log until the last one.
 //!
 //! If a part of the old snapshot is damaged, its records come from the log, together with those that were replaced or deleted. So the
-//! round [begins again](Round::repairing), and notes the log from there on.
+//! round [begins again](Round::repairing), and indexes the log from there on.
 
 mod linked_parts;
 mod partial;
@@ -75,7 +75,7 @@ pub enum RoundFailure {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    Noting,
+    Indexing,
     Marking,
     /// Packing without writing, to find the size of the snapshot.
     Measuring,
@@ -109,9 +109,9 @@ pub struct Round {
     has_marked: bool,
     /// The deletions below this offset expire.
     expires_below: Offset,
-    /// Where noting has begun: at the backlog, or below it after damage.
-    noted_from: Offset,
-    /// The times of the old snapshot, and those that noting has met. The new snapshot gets those of its records.
+    /// Where indexing has begun: at the backlog, or below it after damage.
+    indexed_from: Offset,
+    /// The times of the old snapshot, and those that indexing has met. The new snapshot gets those of its records.
     times: Times,
     /// The old snapshot and all records of the backlog, or what was measured.
     expected_bytes: u64,
@@ -119,16 +119,16 @@ pub struct Round {
     measured_parts: Option<usize>,
     max_partial_bytes: Option<u64>,
     partial: Option<PartialSnapshot>,
-    /// What a failed round has left, until noting is over.
+    /// What a failed round has left, until indexing is over.
     unfinished: Option<UnfinishedSnapshot>,
-    /// The parts of an interrupted round that noting has met so far.
+    /// The parts of an interrupted round that indexing has met so far.
     recovered: Option<UnfinishedSnapshot>,
     /// False once the round has given up the parts of an earlier one.
     may_continue: bool,
     /// A failed round has written the parts below this offset.
     packs_from: Offset,
     progress: ProgressMeter,
-    /// Until noting is over, its horizon is the end of the pass.
+    /// Until indexing is over, its horizon is the end of the pass.
     snapshot: Snapshot,
     /// The open part, and the stamp of the batch that had its last record.
     open: Option<(SparseBuilder, Stamp)>,
@@ -143,7 +143,7 @@ impl Round {
                 .min(settings.keeps_deletions_from)
         });
         Self {
-            phase: Phase::Noting,
+            phase: Phase::Indexing,
             next: old.horizon,
             old: Snapshot {
                 parts: Vec::new(),
@@ -158,7 +158,7 @@ impl Round {
             marks: Marks::default(),
             has_marked: false,
             expires_below: expires_below.unwrap_or_default().min(old.horizon),
-            noted_from: old.horizon,
+            indexed_from: old.horizon,
             times: old.times.clone(),
             expected_bytes: old.bytes,
             measured_parts: None,
@@ -180,37 +180,37 @@ impl Round {
         }
     }
 
-    /// The round that has to take the place of this one, if `cursor` has read records from the log that this one has not noted.
+    /// The round that has to take the place of this one, if `cursor` has read records from the log that this one has not indexed.
     pub fn repairing(&self, cursor: &SnapshotCursor) -> Option<Self> {
-        let from = cursor.fell_back_at().filter(|from| *from < self.noted_from)?;
+        let from = cursor.fell_back_at().filter(|from| *from < self.indexed_from)?;
         Some(self.restarted(from..self.tail))
     }
 
-    /// A round in place of this one, which notes these offsets.
-    fn restarted(&self, noted: Range<Offset>) -> Self {
-        let mut round = Self::new(&self.old, noted.end, &self.settings);
+    /// A round in place of this one, which indexes these offsets.
+    fn restarted(&self, indexed: Range<Offset>) -> Self {
+        let mut round = Self::new(&self.old, indexed.end, &self.settings);
         round.tail = self.tail;
         round.max_partial_bytes = self.max_partial_bytes;
         round.may_continue = self.may_continue;
-        if noted.start < self.backlog.start {
-            round.next = noted.start;
-            round.noted_from = noted.start;
-            round.keys = key_table(noted, &self.settings);
+        if indexed.start < self.backlog.start {
+            round.next = indexed.start;
+            round.indexed_from = indexed.start;
+            round.keys = key_table(indexed, &self.settings);
             // The backlog may have no record, and the last record never expires.
             round.expires_below = Offset::ZERO;
         }
         round
     }
 
-    /// Whether the present pass notes keys. A pass begins when this changes, or when [`Self::wanted`] goes back.
-    pub fn is_noting(&self) -> bool {
-        self.phase == Phase::Noting
+    /// Whether the present pass indexes keys. A pass begins when this changes, or when [`Self::wanted`] goes back.
+    pub fn is_indexing(&self) -> bool {
+        self.phase == Phase::Indexing
     }
 
     /// The cursor with which the present pass begins.
     pub fn cursor(&self) -> SnapshotCursor {
-        if self.is_noting() {
-            SnapshotCursor::in_history(self.noted_from..self.backlog.start)
+        if self.is_indexing() {
+            SnapshotCursor::in_history(self.indexed_from..self.backlog.start)
         } else {
             SnapshotCursor::LATE_JOINER
         }
@@ -225,7 +225,7 @@ impl Round {
     pub fn wanted(&self) -> Option<Offset> {
         matches!(
             self.phase,
-            Phase::Noting | Phase::Marking | Phase::Measuring | Phase::Packing
+            Phase::Indexing | Phase::Marking | Phase::Measuring | Phase::Packing
         )
         .then_some(self.next)
     }
@@ -257,11 +257,11 @@ impl Round {
         let mut bytes = 0;
         for delivery in deliveries {
             match (delivery, self.phase) {
-                (Delivery::Batch { batch, .. }, Phase::Noting) if batch.is_control() => {
+                (Delivery::Batch { batch, .. }, Phase::Indexing) if batch.is_control() => {
                     self.recover_part(batch)
                 }
                 (Delivery::Batch { batch, .. }, _) if batch.is_control() => {}
-                (Delivery::Batch { batch, .. }, Phase::Noting) => self.note_keys(batch),
+                (Delivery::Batch { batch, .. }, Phase::Indexing) => self.index_keys(batch),
                 (Delivery::Batch { batch, .. }, Phase::Marking) => self.mark_replaced(batch),
                 (Delivery::Batch { batch, .. }, Phase::Measuring | Phase::Packing) => {
                     self.pack_survivors(batch)
@@ -269,7 +269,7 @@ impl Round {
                 (Delivery::Gap(gap), Phase::Measuring | Phase::Packing) => {
                     self.add_gap(self.next..gap.to.unwrap_or(self.next).min(self.snapshot.horizon));
                 }
-                (Delivery::Gap(_), Phase::Noting | Phase::Marking) => {}
+                (Delivery::Gap(_), Phase::Indexing | Phase::Marking) => {}
                 (_, Phase::Finishing | Phase::Done | Phase::Failed(_)) => {}
             }
             if let Delivery::Batch { batch, .. } = delivery {
@@ -290,7 +290,7 @@ impl Round {
         if batch.is_control() {
             return 0;
         }
-        let bytes = self.progress.read(batch.len() as u64, self.is_noting());
+        let bytes = self.progress.read(batch.len() as u64, self.is_indexing());
         if self.measured_parts.is_some() {
             bytes / 2
         } else {
@@ -344,7 +344,7 @@ impl Round {
         }
     }
 
-    fn note_keys(&mut self, batch: &Batch) {
+    fn index_keys(&mut self, batch: &Batch) {
         // Any record may be the latest of its key, and the table does not know the size of the one that it replaces.
         self.expected_bytes += batch.len() as u64 + u64::from(batch.record_count()) * RECORD_GROWTH_BYTES;
         self.visit(batch, |round, offset, _, hash| {
@@ -457,11 +457,11 @@ impl Round {
     fn end_pass(&mut self) {
         self.seal();
         let has_no_more_marks = self.has_no_more_marks();
-        if !matches!(self.phase, Phase::Noting | Phase::Failed(_)) && !self.marks.end_pass() {
+        if !matches!(self.phase, Phase::Indexing | Phase::Failed(_)) && !self.marks.end_pass() {
             self.phase = Phase::Failed(RoundFailure::Damaged);
         }
         match self.phase {
-            Phase::Noting if self.snapshot.horizon < self.backlog.end => {
+            Phase::Indexing if self.snapshot.horizon < self.backlog.end => {
                 self.progress.table_has_filled();
                 self.has_marked = true;
                 self.phase = Phase::Marking;
@@ -475,10 +475,10 @@ impl Round {
             Phase::Marking if has_no_more_marks => self.begin_packing(),
             Phase::Marking => {
                 self.keys.clear();
-                self.phase = Phase::Noting;
+                self.phase = Phase::Indexing;
                 self.snapshot.horizon = self.backlog.end;
             }
-            Phase::Noting => self.begin_packing(),
+            Phase::Indexing => self.begin_packing(),
             Phase::Measuring => {
                 let parts = self.snapshot.parts.len() + self.measured_parts.unwrap_or(0);
                 let entries = parts + self.snapshot.gaps.len();
@@ -517,9 +517,9 @@ impl Round {
             }
         }
         // The last time is the end of a partial snapshot.
-        let noted_to = self.times.end();
-        if noted_to > *horizon {
-            times.copy_entry(&self.times, Offset(noted_to.0 - 1));
+        let indexed_to = self.times.end();
+        if indexed_to > *horizon {
+            times.copy_entry(&self.times, Offset(indexed_to.0 - 1));
         }
         times.thin(MAX_TIMES);
     }
@@ -527,7 +527,7 @@ impl Round {
     fn begin_packing(&mut self) {
         let unfinished = self.take_unfinished();
         if let Some(unfinished) = &unfinished
-            && let Some(round) = self.noting_less(unfinished)
+            && let Some(round) = self.indexing_less(unfinished)
         {
             *self = round;
             return;

@@ -7,8 +7,8 @@ use felix_wire::{Nanos, Offset};
 
 /// Maximum number of entries that a snapshot keeps.
 pub(super) const MAX_TIMES: usize = 512;
-/// Maximum number of entries while a round notes its backlog, and does not know yet which records stay.
-const MAX_NOTED: usize = 1 << 14;
+/// Maximum number of entries while a round indexes its backlog, and does not know yet which records stay.
+const MAX_INDEXED: usize = 1 << 14;
 /// Younger records are dated no more precisely than those of this age. The log has their exact times for a while.
 const MIN_AGE: Duration = Duration::from_secs(60);
 /// The unit of the tolerance in [`Times::thin`] is a record's age divided by this.
@@ -41,8 +41,8 @@ impl Times {
             Some((last_end, last_time)) if *last_time >= time => *last_end = end,
             Some(_) | None => self.0.push((end, time)),
         }
-        if self.0.len() >= MAX_NOTED {
-            self.thin(MAX_NOTED / 2);
+        if self.0.len() >= MAX_INDEXED {
+            self.thin(MAX_INDEXED / 2);
         }
     }
 

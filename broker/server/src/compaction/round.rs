@@ -97,7 +97,7 @@ pub(super) struct RunningRound<'a> {
     old: Arc<Snapshot>,
     cursor: LogCursor<'a>,
     /// Whether the cursor is that of a pass that collects keys.
-    is_noting: bool,
+    is_indexing: bool,
     is_due: bool,
     must_measure: bool,
     /// `None` until the round begins to write.
@@ -144,7 +144,7 @@ impl<'a> RunningRound<'a> {
             memory,
             held: hold_for(&round, memory),
             cursor: LogCursor::internal(context, shard, log, round.cursor(), old.horizon()),
-            is_noting: true,
+            is_indexing: true,
             round: Some(round),
             old,
             is_due: request.is_due,
@@ -170,10 +170,10 @@ impl<'a> RunningRound<'a> {
         };
         // The next pass begins.
         if let Some(round) = &self.round
-            && (from != self.cursor.next() || round.is_noting() != self.is_noting)
+            && (from != self.cursor.next() || round.is_indexing() != self.is_indexing)
         {
             self.cursor = LogCursor::internal(self.context, self.shard, self.log, round.cursor(), from);
-            self.is_noting = round.is_noting();
+            self.is_indexing = round.is_indexing();
         }
         let deliveries = self.read().await?;
         let Some(mut round) = self.round.take() else {

@@ -1,4 +1,4 @@
-//! Snapshots whose horizon lies before the end of what their round has noted. They let compaction go on when space is short.
+//! Snapshots whose horizon lies before the end of what their round has indexed. They let compaction go on when space is short.
 //!
 //! Such a *partial* snapshot also leaves out the records that were replaced after its horizon. So it can be far smaller than the live
 //! data, and still let retention remove most of the log. A reader has every key at its [end](Snapshot::end).
@@ -45,7 +45,7 @@ impl Round {
         }
     }
 
-    /// Whether the round leaves out records that were replaced at or after its horizon. That is known once noting is over.
+    /// Whether the round leaves out records that were replaced at or after its horizon. That is known once indexing is over.
     pub(super) fn is_partial(&self) -> bool {
         self.times.end() > self.snapshot.horizon
     }

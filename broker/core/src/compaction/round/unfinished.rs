@@ -1,6 +1,6 @@
 //! Lets a round continue the parts of one that has failed. It keeps their horizon, because retention would otherwise remove them.
 //!
-//! A whole snapshot stays whole. If noting has met records after its horizon, the round notes its backlog again without them.
+//! A whole snapshot stays whole. If indexing has met records after its horizon, the round indexes its backlog again without them.
 
 use felix_wire::Offset;
 
@@ -38,24 +38,24 @@ impl Round {
 
     /// Lets a new round keep the parts of a failed one of the same term, and write only the rest.
     pub fn resume(&mut self, unfinished: UnfinishedSnapshot) {
-        debug_assert!(self.phase == Phase::Noting);
+        debug_assert!(self.phase == Phase::Indexing);
         if unfinished.old_horizon == self.backlog.start {
             self.unfinished = Some(unfinished);
         }
     }
 
     /// A round that gives up the parts which this one continues, and covers the whole backlog. After deletions it may write less than
-    /// the rest of those parts. `None` if this round has noted the whole backlog.
+    /// the rest of those parts. `None` if this round has indexed the whole backlog.
     pub fn without_earlier_parts(&self) -> Option<Self> {
         if self.backlog.end == self.tail {
             return None;
         }
-        let mut round = self.restarted(self.noted_from..self.tail);
+        let mut round = self.restarted(self.indexed_from..self.tail);
         round.may_continue = false;
         Some(round)
     }
 
-    /// The parts that the round continues. Called when noting is over.
+    /// The parts that the round continues. Called when indexing is over.
     pub(super) fn take_unfinished(&mut self) -> Option<UnfinishedSnapshot> {
         // The parts that the previous round has handed over come first. They include those that were not synced when this round
         // began.
@@ -68,12 +68,12 @@ impl Round {
     }
 
     /// The round that has to continue these parts, if this one would make a partial snapshot of a whole one.
-    pub(super) fn noting_less(&self, unfinished: &UnfinishedSnapshot) -> Option<Self> {
+    pub(super) fn indexing_less(&self, unfinished: &UnfinishedSnapshot) -> Option<Self> {
         let horizon = unfinished.snapshot.horizon;
         if unfinished.is_partial || self.times.end().min(self.backlog.end) <= horizon {
             return None;
         }
-        let mut round = self.restarted(self.noted_from..horizon);
+        let mut round = self.restarted(self.indexed_from..horizon);
         round.unfinished = Some(unfinished.clone());
         Some(round)
     }
