@@ -1,6 +1,5 @@
 //! Puts a broker together from the other folders, runs it and stops it. Only this folder knows all parts.
 
-pub(crate) mod allocator;
 pub(crate) mod broker;
 pub(crate) mod client_listener;
 pub(crate) mod client_port;

@@ -31,7 +31,7 @@ START_PROCESSES = {"felix-bench", "felix-broker", "felix-cli", "felix-operator",
 # What tests read, whether or not a string in their sources names it.
 ALSO_READ = {
     "felix-e2e": ("ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"),
-    "felix-layers": ("broker/log/src", "broker/service/src"),
+    "felix-layers": ("broker/frontends", "broker/log/src", "broker/server/src", "broker/service"),
 }
 
 INCLUDE = re.compile(r'(?:#\[path = |include(?:_str|_bytes)?!\(\s*)"([^"]+)"')

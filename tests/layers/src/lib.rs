@@ -12,12 +12,14 @@ struct Layered {
     layers: &'static [&'static [&'static str]],
 }
 
-const BROKER: Layered = Layered {
+const SERVER: Layered = Layered {
     source: "broker/server/src",
+    layers: &[&["app"], &["admin"]],
+};
+
+const SERVICE: Layered = Layered {
+    source: "broker/service/src",
     layers: &[
-        &["app"],
-        &["admin"],
-        &["kafka", "clients"],
         &["node"],
         &["service"],
         &["compaction"],
@@ -207,7 +209,8 @@ fn assert_layered(Layered { source, layers }: Layered) {
 
 #[test]
 fn the_broker_imports_only_downwards() {
-    assert_layered(BROKER);
+    assert_layered(SERVER);
+    assert_layered(SERVICE);
 }
 
 #[test]
@@ -216,16 +219,8 @@ fn the_log_imports_only_downwards() {
 }
 
 #[test]
-fn no_front_end_may_name_another() {
-    let code = "use crate::{admin::A, clients::B, kafka::C, service::D};";
-    let upward = |folder| upward_paths(BROKER.layers, &[folder], code);
-    assert_eq!(upward("kafka"), ["admin::A", "clients::B"]);
-    assert_eq!(upward("clients"), ["admin::A", "kafka::C"]);
-}
-
-#[test]
 fn every_way_upwards_is_found() {
-    let upward = |code| upward_paths(BROKER.layers, &["shards", "slot"], code);
+    let upward = |code| upward_paths(SERVICE.layers, &["shards", "slot"], code);
     assert_eq!(
         upward("use crate::{base::A as B, net::{self, C}, app::{D, e::F}};"),
         ["app::D", "app::e::F"]

@@ -27,9 +27,10 @@ use axum::{
     response::{IntoResponse, Response},
     routing::{delete, get, post, put},
 };
+use felix_broker_kafka::Coordinator;
+use felix_broker_service::{BrokerContext, streams::Stream, wiring::Node};
 use tokio::sync::Semaphore;
 
-use crate::{context::BrokerContext, kafka::coordinator::Coordinator, node::Node, shards::streams::Stream};
 use error::ApiError;
 
 /// Maximum size of a request's body in bytes. A spec has a few hundred.

@@ -9,12 +9,10 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
+use felix_broker_kafka::Coordinator;
+use felix_broker_native::Connections;
+use felix_broker_service::{read::near_jumps, routing::requests::Bounds, wiring::Node};
 use tokio::{sync::Mutex, task::spawn_blocking};
-
-use crate::{
-    clients::connections::Connections, kafka::coordinator::Coordinator, node::Node, peers::requests::Bounds,
-    service::near_jumps,
-};
 
 /// Scrapes take turns, which bounds their threads and memory.
 static RENDERING: Mutex<()> = Mutex::const_new(());

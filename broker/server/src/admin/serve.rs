@@ -7,6 +7,7 @@ use std::{
 };
 
 use axum::Router;
+use felix_broker_service::wiring::{tcp, udp::BindError};
 use hyper::server::conn::http1;
 use hyper_util::{
     rt::{TokioIo, TokioTimer},
@@ -20,8 +21,6 @@ use tokio::{
 };
 use tokio_rustls::TlsAcceptor;
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
-
-use crate::net::{tcp, udp::BindError};
 
 /// Maximum number of connections: enough for probes, scrapers, the operator and people. Beyond it one is evicted, see [`evictee`].
 const MAX_CONNECTIONS: usize = 128;

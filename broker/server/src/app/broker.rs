@@ -2,22 +2,20 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use felix_broker_kafka::Coordinator;
+use felix_broker_native::{ConnectionPermits, Connections};
+use felix_broker_service::{
+    BrokerContext,
+    access::UnauthenticatedConnections,
+    memory::{Budget, ConnectionShare},
+    settings::Settings,
+    sockets::tcp_buffers::TcpBuffers,
+    wiring::{Node, lanes, reset_table::ResetTable},
+};
 use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
-use crate::{
-    admin::probes::MetricsSource,
-    auth::unauthenticated::UnauthenticatedConnections,
-    base::{
-        memory::{Budget, ConnectionShare},
-        settings::Settings,
-    },
-    clients::connections::{ConnectionPermits, Connections},
-    context::BrokerContext,
-    kafka::coordinator::Coordinator,
-    net::{lanes, reset_table::ResetTable, tcp_buffers::TcpBuffers},
-    node::Node,
-};
+use crate::admin::probes::MetricsSource;
 
 /// The parts of a running broker. No folder but `app` sees this list.
 pub(super) struct Broker {

@@ -4,23 +4,24 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_access::Mode;
+use felix_broker_service::{
+    Phase,
+    access::Admission,
+    memory::{Permit, shares},
+    metrics::Limit,
+    sockets::Lane,
+    wiring::{
+        lanes,
+        reset_table::Entry,
+        transport::{PathConfig, ServerConfigs},
+    },
+};
 use felix_quic::{Endpoint, Incoming, Purpose};
 use futures::FutureExt as _;
 use tokio::{task, time, time::Instant};
 use tracing::{Instrument as _, debug_span};
 
-use crate::{
-    app::{broker::Broker, handshake_queue::HandshakeQueue},
-    auth::unauthenticated::Admission,
-    base::{memory::shares, metrics::Limit, pool::Permit, shutdown::Phase},
-    clients::connection,
-    net::{
-        lanes,
-        lanes::Lane,
-        reset_table::Entry,
-        transport::{PathConfig, ServerConfigs},
-    },
-};
+use crate::app::{broker::Broker, handshake_queue::HandshakeQueue};
 
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -202,7 +203,7 @@ pub(super) async fn handshake_and_serve(
     };
     // This costs almost nothing unless the log level is debug.
     let span = debug_span!("connection", %peer, lane = permits.lane.index);
-    connection::serve(
+    felix_broker_native::serve(
         Arc::clone(&broker.context),
         connection,
         entered,

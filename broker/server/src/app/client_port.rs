@@ -6,6 +6,11 @@ use std::{
     sync::Arc,
 };
 
+use felix_broker_service::{
+    fatal::essential,
+    sockets::Lane,
+    wiring::{QuicKeys, transport, transport::ServerConfigs},
+};
 use felix_quic::{Endpoint, VarInt};
 use tokio::{
     runtime::Handle,
@@ -13,17 +18,10 @@ use tokio::{
     time,
 };
 
-use crate::{
-    app::{
-        broker::Broker,
-        client_listener::{CLOSE_TIMEOUT, Listener},
-        tcp_listener::TcpClients,
-    },
-    base::{data_dir::QuicKeys, fatal::essential},
-    net::{
-        lanes::Lane,
-        transport::{self, ServerConfigs},
-    },
+use crate::app::{
+    broker::Broker,
+    client_listener::{CLOSE_TIMEOUT, Listener},
+    tcp_listener::TcpClients,
 };
 
 /// An open port. All its sockets stay open until the last endpoint is done, because the kernel picks a socket by its index.

@@ -2,17 +2,15 @@
 
 use std::time::Duration;
 
+use felix_broker_native::POLLS_PER_ROUND;
+use felix_broker_service::{
+    close_code,
+    wiring::{ControlGroups, MemoryPressure},
+};
 use felix_wire::ErrorCode;
 use tokio::{time, time::MissedTickBehavior};
 
-use crate::{
-    app::broker::Broker,
-    base::{
-        memory::{ControlGroups, MemoryPressure},
-        request_error::close_code,
-    },
-    clients::connections::POLLS_PER_ROUND,
-};
+use crate::app::broker::Broker;
 
 /// Shrinks the buffers of TCP sockets while others want to grow.
 pub(super) async fn tcp_buffers(broker: &Broker) {

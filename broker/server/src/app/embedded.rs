@@ -10,18 +10,16 @@ use std::{
 };
 
 use felix_access::Authentication;
+use felix_broker_service::{
+    settings::{Millis, Settings},
+    streams::{CatalogueError, NewStream, PutMode, StreamManager, Unowned},
+    wiring::{StartError, lanes},
+};
 use felix_catalogue::{ChangeError, PutAuthentication, Requirement};
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
-use crate::{
-    app::server::{Addresses, Server},
-    base::settings::{Millis, Settings},
-    net::lanes,
-    node::start_error::StartError,
-    service::streams::{NewStream, PutMode, StreamManager, Unowned},
-    shards::catalogue::CatalogueError,
-};
+use crate::app::server::{Addresses, Server};
 
 pub use spec::{FullStreamSpec, StreamSpec};
 

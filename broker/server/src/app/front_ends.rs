@@ -2,19 +2,15 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
+use felix_broker_service::{
+    RequestError, metrics::Limit, routing::requests::KafkaRequest, sockets::Lane, wiring::FrontEnds,
+};
 use felix_quic::{Connection, VarInt};
 use felix_wire::ErrorCode;
 use futures::future::BoxFuture;
 use serde_json::Value;
 
-use crate::{
-    app::broker::Broker,
-    base::{metrics::Limit, request_error::RequestError},
-    clients::connection,
-    net::lanes::Lane,
-    node::FrontEnds,
-    peers::requests::KafkaRequest,
-};
+use crate::app::broker::Broker;
 
 impl FrontEnds for Broker {
     /// Like any other client, it needs a connection permit and has to show its own token.
@@ -41,7 +37,7 @@ impl FrontEnds for Broker {
         let context = Arc::clone(&self.context);
         let connection = connection.clone();
         self.node.lanes()[usize::from(lane.index)].spawn(async move {
-            connection::serve(context, connection, entered, &admission, Some(address)).await;
+            felix_broker_native::serve(context, connection, entered, &admission, Some(address)).await;
         });
         Ok(())
     }

@@ -7,24 +7,21 @@ use std::{
     time::Duration,
 };
 
+use felix_broker_kafka::{Accepted, External, KafkaContext, RequestMemory, TopicSwitches};
+use felix_broker_service::{
+    Phase,
+    access::UnauthenticatedConnections,
+    memory::SocketKind,
+    routing::KafkaExternal,
+    settings::Settings,
+    sockets::tcp_buffers,
+    wiring::{Prepared, StartError, tcp, udp::BindError},
+};
 use socket2::SockRef;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsAcceptor;
 
-use crate::{
-    app::{broker::Broker, tcp_listener::admit_socket},
-    auth::unauthenticated::UnauthenticatedConnections,
-    base::{memory::SocketKind, settings::Settings, shutdown::Phase},
-    kafka::{
-        connection,
-        connection::Accepted,
-        context::{KafkaContext, RequestMemory, TopicSwitches},
-        external::External,
-    },
-    net::{tcp, tcp_buffers, udp::BindError},
-    node::{prepare::Prepared, start_error::StartError},
-    peers::protocol::KafkaExternal,
-};
+use crate::app::{broker::Broker, tcp_listener::admit_socket};
 
 /// Docker and Podman put one of these files into each container.
 const CONTAINER_FILES: [&str; 2] = ["/.dockerenv", "/run/.containerenv"];
@@ -163,7 +160,7 @@ async fn accept(
             runtime.spawn(async move {
                 // This registers the socket with the lane's own runtime.
                 if let Ok(stream) = TcpStream::from_std(stream) {
-                    connection::serve(
+                    felix_broker_kafka::serve(
                         context,
                         Accepted {
                             stream,

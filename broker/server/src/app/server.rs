@@ -8,6 +8,17 @@ use std::{
     time::Duration,
 };
 
+use felix_broker_service::{
+    close_code,
+    fatal::essential,
+    settings::Settings,
+    wiring::{
+        DataDir, Node, QuicKeys, StartError, Startup, lanes, prepare, reset_table,
+        reset_table::{ResetSender, ResetTableFile},
+        tcp, transport, udp,
+        udp::BufferHandle,
+    },
+};
 use felix_wire::ErrorCode;
 use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
@@ -15,19 +26,6 @@ use tokio_util::sync::CancellationToken;
 use crate::{
     admin::{api, probes, serve::HttpPort},
     app::{broker::Broker, client_port::QuicPort, kafka_listener::KafkaPort, tasks},
-    base::{
-        data_dir::{DataDir, QuicKeys},
-        fatal::essential,
-        request_error::close_code,
-        settings::Settings,
-    },
-    net::{
-        lanes, reset_table,
-        reset_table::{ResetSender, ResetTableFile},
-        tcp, transport, udp,
-        udp::BufferHandle,
-    },
-    node::{Node, assembly::Startup, prepare::prepare, start_error::StartError},
 };
 
 /// A running broker.

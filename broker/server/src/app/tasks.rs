@@ -5,12 +5,12 @@
 
 use std::sync::Arc;
 
+use felix_broker_service::{fatal::essential, wiring::tasks};
 use futures::{FutureExt, future::BoxFuture};
 use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
 use super::{broker::Broker, connection_tasks, open_access};
-use crate::{base::fatal::essential, node::tasks};
 
 type Task = fn(&Broker) -> BoxFuture<'_, ()>;
 

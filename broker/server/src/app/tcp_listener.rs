@@ -10,27 +10,25 @@ use std::{
     time::Duration,
 };
 
+use felix_broker_native::MissingResource;
+use felix_broker_service::{
+    access::{Admission, UnauthenticatedConnections},
+    memory::SocketKind,
+    metrics::Limit,
+    sockets::{Lane, tcp_buffers, tcp_buffers::SocketPermit},
+    wiring::{lanes, tcp, transport::PathConfig},
+};
 use felix_quic::{Endpoint, Purpose, VarInt, tcp::Greeting};
 use tokio::{
     net::{TcpListener, TcpStream},
-    time::{self, Instant},
+    time,
+    time::Instant,
 };
 use tokio_util::{sync::CancellationToken, task::TaskTracker};
 
-use crate::{
-    app::{
-        broker::Broker,
-        client_listener::{CLOSE_TIMEOUT, Permits, handshake_and_serve, takes_clients},
-    },
-    auth::unauthenticated::{Admission, UnauthenticatedConnections},
-    base::{memory::SocketKind, metrics::Limit},
-    clients::connections::MissingResource,
-    net::{
-        lanes::{self, Lane},
-        tcp,
-        tcp_buffers::{self, SocketPermit},
-        transport::PathConfig,
-    },
+use crate::app::{
+    broker::Broker,
+    client_listener::{CLOSE_TIMEOUT, Permits, handshake_and_serve, takes_clients},
 };
 
 /// Timeout for the whole first datagram, which a client sends as soon as it is connected.

@@ -8,16 +8,16 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_admin::{ClusterStatus, MayStop, PutZone};
+use felix_broker_service::{
+    Feature,
+    routing::{SHORT_TIMEOUT, node_id_of},
+    wiring::ClusterAdmin,
+};
 use serde::Deserialize;
 use serde_json::{Value, json};
 use tokio::time;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{
-    cluster::upgrade_gate::Feature,
-    node::cluster_admin::ClusterAdmin,
-    peers::protocol::{SHORT_TIMEOUT, node_id_of},
-};
 
 impl Api {
     fn cluster(&self) -> Result<ClusterAdmin<'_>, ApiError> {

@@ -7,14 +7,14 @@ use axum::{
     response::{IntoResponse, Response},
 };
 use felix_admin::ErrorBody;
+use felix_broker_service::{
+    RequestError,
+    streams::{CatalogueError, PutError},
+    table::ControlStateError,
+    wiring::UploadError,
+};
 use felix_catalogue::{BudgetRefusal, ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
 use felix_wire::{ErrorCode, ErrorKind};
-
-use crate::{
-    base::request_error::RequestError,
-    service::streams::PutError,
-    shards::{catalogue::CatalogueError, shard::ControlStateError, upload::UploadError},
-};
 
 /// An error with its status; the body says whether to try again.
 #[derive(Debug)]

@@ -10,19 +10,20 @@ use axum::{
 use felix_admin::{
     Group, GroupList, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven, UnfinishedJobs,
 };
+use felix_broker_service::{
+    Feature, RequestError,
+    routing::{
+        request_leader,
+        requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
+    },
+    streams::Stream,
+    wiring::{group_admin, request_leaders},
+};
 use felix_wire::{ErrorCode, Incarnation, ShardId, SubscriptionName};
 use jiff::Timestamp;
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{
-    base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
-    peers::requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
-    service::{leaders::request_leaders, peers::request_leader},
-    shards::streams::Stream,
-    subscriptions::group_admin,
-};
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]

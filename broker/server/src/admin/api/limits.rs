@@ -2,11 +2,11 @@
 
 use axum::{Json, extract::State};
 use felix_admin::LimitsResponse;
+use felix_broker_service::wiring::describe_limits;
 use felix_catalogue::{Catalogue, Limits};
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::node::admin::describe_limits;
 
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields)]

@@ -5,18 +5,19 @@ use axum::{
     extract::{Path, State},
 };
 use felix_admin::{DeletedRecords, FirstOffset};
+use felix_broker_service::{
+    Feature, RequestError,
+    routing::{
+        find_location, request_leader,
+        requests::{DeleteBefore, DeleteRecords},
+    },
+    streams::{Stream, deletion},
+};
 use felix_wire::{ErrorCode, ErrorKind, Nanos, ShardId};
 use futures::future::join_all;
 use jiff::Timestamp;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{
-    base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
-    peers::requests::{DeleteBefore, DeleteRecords},
-    service::{deletion, peers::request_leader},
-    shards::{lookup::find_location, streams::Stream},
-};
 
 /// The deletions of this many shards share their syncs, and their wait for a broker that is down.
 const SHARDS_AT_ONCE: usize = 16;

@@ -9,6 +9,12 @@ use axum::{
     http::StatusCode,
 };
 use felix_admin::{KAFKA_OWNER, Restore, Upload};
+use felix_broker_service::{
+    Feature,
+    routing::requests::RestoreOffsets,
+    streams::{NewStream, PutMode, StreamManager, topics},
+    wiring::UploadError,
+};
 use felix_catalogue::{Growth, ShardRef, StreamSpec, TopicExtras};
 use felix_kafka_protocol::topic_settings::{MAX_DECLARED_BYTES, protects_records};
 use felix_log::losses_before;
@@ -18,15 +24,6 @@ use serde::Deserialize;
 use tokio::time::timeout;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{
-    cluster::upgrade_gate::Feature,
-    peers::requests::RestoreOffsets,
-    service::{
-        streams::{NewStream, PutMode, StreamManager},
-        topics,
-    },
-    shards::upload::UploadError,
-};
 
 /// Maximum number of uploads through one broker. Each may hold a batch of the largest size.
 pub(super) const MAX_UPLOADS: usize = 3;

@@ -6,20 +6,17 @@ use axum::{
     http::StatusCode,
 };
 use felix_admin::{CatalogueVersion, Growth, Stream, StreamList, StreamResponse};
+use felix_broker_service::{
+    BrokerContext,
+    routing::requests::UnhealthyLogs,
+    streams::{NewStream, PutMode, StreamManager, Unowned, revision, topics},
+    wiring::log_health,
+};
 use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
 
 use super::{Api, body::BodyAndJson, error::ApiError, teams::describe_resources};
-use crate::{
-    context::BrokerContext,
-    peers::requests::UnhealthyLogs,
-    service::{
-        log_health,
-        streams::{NewStream, PutMode, StreamManager, Unowned, revision},
-        topics,
-    },
-};
 
 pub(super) async fn list(State(api): State<Api>) -> Json<StreamList<StreamSpec>> {
     let catalogue = api.broker.catalogue().current();

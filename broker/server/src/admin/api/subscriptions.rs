@@ -6,14 +6,13 @@ use axum::{
     http::StatusCode,
 };
 use felix_admin::SubscriptionList;
+use felix_broker_service::{
+    routing::requests::{DeleteName, ListNames},
+    wiring::{committed_offsets, request_leaders, request_shards},
+};
 use felix_wire::SubscriptionName;
 
 use super::{Api, error::ApiError};
-use crate::{
-    peers::requests::{DeleteName, ListNames},
-    service::leaders::{request_leaders, request_shards},
-    subscriptions::committed_offsets,
-};
 
 pub(super) async fn list(
     State(api): State<Api>,

@@ -2,11 +2,11 @@
 
 use axum::{Json, extract::State};
 use felix_admin::{TeamsResponse, VolumeRoom};
+use felix_broker_service::wiring::volume_size;
 use felix_catalogue::{Catalogue, Resources, Teams};
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::service::volume_size;
 
 /// Maximum size of a request's body in bytes. It holds the most teams that a cluster can have.
 pub(super) const MAX_BODY_BYTES: usize = 512 << 10;

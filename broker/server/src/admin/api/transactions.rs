@@ -10,13 +10,13 @@ use felix_admin::{
     AbortTransaction, Group, GroupKind, Subscription, Transaction, TransactionList, TransactionShard,
     TransactionState,
 };
+use felix_broker_service::routing::{
+    request_leader,
+    requests::{ListGroups, ListNames},
+};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Api, body::JsonBody, error::ApiError};
-use crate::{
-    peers::requests::{ListGroups, ListNames},
-    service::peers::request_leader,
-};
 
 /// The list is needed most while a broker is down, so it leaves out the readers that are not found in this time.
 const READERS_TIMEOUT: Duration = Duration::from_secs(5);

@@ -58,7 +58,7 @@ async fn service_pods_certificate_and_status_have_the_same_domain_and_port() {
     let managed = secret_text(Some(&secret), "tls.crt").unwrap();
     assert!(has_host(&managed, "demo-broker-7.kafka.example.com"));
     // The broker ignores a variable that it does not know.
-    let known = include_str!("../../../../../broker/server/src/base/settings.rs");
+    let known = include_str!("../../../../../broker/service/src/base/settings.rs");
     for setting in ["kafka_external_bind", "kafka_external_address", "broker_name"] {
         assert!(known.contains(&format!("    {setting}: ")), "{setting}");
     }

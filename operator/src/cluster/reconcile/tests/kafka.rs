@@ -57,7 +57,7 @@ async fn a_single_broker_advertises_the_service() {
         ]
     );
     // The broker ignores a variable that it does not know.
-    let known = include_str!("../../../../../broker/server/src/base/settings/environment.rs");
+    let known = include_str!("../../../../../broker/service/src/base/settings/environment.rs");
     for variable in variables(&lab) {
         let (name, _) = variable.split_once('=').unwrap();
         assert!(known.contains(&format!("\"{name}\"")), "{name}");

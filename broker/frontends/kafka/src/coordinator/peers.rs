@@ -1,0 +1,52 @@
+//! The requests about Kafka's groups that brokers send each other.
+
+use felix_broker_service::{
+    RequestError,
+    read::near_jumps,
+    routing::{
+        Serve, request_broker,
+        requests::{KafkaRequest, ListTransactions, PeerRequest},
+    },
+};
+use serde_json::Value;
+
+use super::{Coordinator, report};
+
+impl Coordinator {
+    /// Serves a peer's request.
+    pub async fn respond(&self, request: KafkaRequest) -> Result<Value, RequestError> {
+        Ok(match request {
+            KafkaRequest::Bounds(request) => {
+                near_jumps::search(&self.context, request.0.as_deref()).await;
+                request.encode(report::bounds(&self.context, request.0.as_deref()))
+            }
+            KafkaRequest::Entries(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::ListTransactions => ListTransactions.encode(ListTransactions.serve(self).await?),
+            KafkaRequest::AbortTransaction(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Groups(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Offsets(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Reset(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Restore(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Markers(request) => request.encode(request.serve(&self.context).await?),
+            KafkaRequest::CheckTransactions(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::FenceProducer(request) => request.encode(request.serve(self).await?),
+            KafkaRequest::Delete(request) => request.encode(request.serve(self).await?),
+        })
+    }
+
+    /// The response of a broker, which may be this one.
+    pub(super) async fn request<R: Serve<Self>>(
+        &self,
+        broker: u64,
+        request: &R,
+    ) -> Result<R::Response, RequestError> {
+        request_broker(
+            &self.context,
+            self,
+            broker,
+            request,
+            "a shard that Kafka's groups need",
+        )
+        .await
+    }
+}

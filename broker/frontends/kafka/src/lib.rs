@@ -1,0 +1,32 @@
+//! Serves Kafka's clients. A topic is a stream and a partition is a shard. `broker/kafka-protocol/README.md` has the reasons.
+
+mod brokers;
+mod cache;
+mod client;
+mod closed;
+mod connection;
+mod context;
+mod coordinator;
+mod delete_records;
+mod describe;
+mod dispatch;
+mod external;
+mod fetch;
+mod groups;
+mod input;
+mod list_offsets;
+mod metadata;
+mod output;
+mod partition;
+mod produce;
+mod request;
+mod sasl;
+mod tls_input;
+mod topic_ids;
+mod topics;
+mod transactions;
+
+pub use connection::{Accepted, serve};
+pub use context::{KafkaContext, RequestMemory, TopicSwitches};
+pub use coordinator::Coordinator;
+pub use external::External;

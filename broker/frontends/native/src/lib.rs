@@ -1,0 +1,19 @@
+//! Serves clients: their connections, and one task for each QUIC stream on which they publish or subscribe.
+
+mod commit;
+mod connection;
+mod connections;
+mod control;
+mod forward;
+mod frames;
+mod member;
+mod open;
+mod publish;
+mod refusal;
+mod route;
+mod route_updates;
+mod slices;
+mod subscribe;
+
+pub use connection::serve;
+pub use connections::{ConnectionPermits, ConnectionState, Connections, MissingResource, POLLS_PER_ROUND};

@@ -1,0 +1,108 @@
+//! Serves one member of a consumer group on one shard. Its task has two halves that do not wait for each other: one reads the
+//! member's frames, so that heartbeats count while a write is blocked, and one writes what the group has for it.
+
+mod poll_frames;
+mod postponing;
+mod reading;
+mod writing;
+
+use std::sync::Arc;
+
+use felix_broker_service::{
+    BrokerContext, RequestError,
+    access::{Detail, authorize_consumer},
+    groups::GroupMember,
+};
+use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
+use futures::future::OptionFuture;
+
+use crate::{
+    connections::Role,
+    frames::ClientStream,
+    open::{Caller, Opened, open_shard},
+    subscribe::{Ending, end, no_permit},
+};
+use reading::Reading;
+use writing::MemberWriter;
+
+/// Serves a member until its QUIC stream ends.
+pub(crate) async fn serve(
+    context: Arc<BrokerContext>,
+    caller: Caller,
+    request: JoinGroup,
+    mut quic_stream: ClientStream,
+) {
+    let Some(_permit) = context.try_admit_subscription() else {
+        return end(&context, &mut quic_stream, Err(no_permit())).await;
+    };
+    let ending = join_and_serve(&context, caller, &request, &mut quic_stream).await;
+    end(&context, &mut quic_stream, ending).await;
+}
+
+/// Joins the group and serves the member until it ends. Fails if it cannot join.
+async fn join_and_serve(
+    context: &BrokerContext,
+    caller: Caller,
+    request: &JoinGroup,
+    ClientStream { send, reader }: &mut ClientStream,
+) -> Result<Ending, RequestError> {
+    let Opened {
+        stream,
+        shard,
+        role_guard,
+        mut grant,
+    } = open_shard(
+        context,
+        &caller,
+        &request.subscribe.stream,
+        request.subscribe.shard,
+        request.subscribe.shards,
+        Role::Subscribe,
+    )
+    .await?;
+    authorize_consumer(&grant, &stream, &shard, &request.group)?;
+    grant.show(Detail::Member(request.group.clone()));
+    let lane = caller.connection.lane.index;
+    let member = tokio::select! {
+        biased;
+        refused = grant.revoked() => return Err(refused),
+        // An abandoned join must not take the member's place away from its newer QUIC stream.
+        () = send.stopped() => return Err(RequestError::stopping()),
+        // Boxed, so that its state is freed once the member has joined.
+        joined = Box::pin(GroupMember::join(context, &stream, &shard, request, lane)) => joined?,
+    };
+    let ancestor_wait = member.wait_for_ancestors(&stream)?;
+    // A member keeps only its own shard in memory, not all shards of a deleted stream.
+    drop(stream);
+    // Replies need a receive window, as batches do.
+    let _publishes = (request.kind == GroupKind::Responders).then(|| caller.connection.begin(Role::Publish));
+    let in_budget = usize::try_from(context.budget().max_batch_bytes()).unwrap_or(usize::MAX);
+    let max_reply_bytes = context
+        .max_record_bytes()
+        .min(in_budget.saturating_sub(Reply::FIXED_LEN));
+    let response = Frame::GroupJoined(GroupJoined {
+        generation: member.generation(),
+        incarnation: shard.incarnation(),
+        max_reply_bytes: u32::try_from(max_reply_bytes).unwrap_or(u32::MAX),
+        owner: context.as_owner(),
+    });
+    let reading = Reading {
+        connection: &caller.connection,
+        member: &member,
+        max_reply_bytes,
+    };
+    let mut writing = MemberWriter::new(context, &caller.connection, &member);
+    let served = tokio::select! {
+        refused = grant.revoked() => Err(refused),
+        Some(Err(refused)) = OptionFuture::from(ancestor_wait) => Err(refused),
+        served = reading.run(reader) => served,
+        served = writing.run(&response, request.kind, send) => served,
+    };
+    let is_mid_frame = writing.is_mid_frame;
+    drop(member);
+    Ok(Ending {
+        served: shard.confirm(served).await,
+        is_mid_frame,
+        _role_guard: role_guard,
+    })
+}

@@ -1,0 +1,39 @@
+//! What a publisher does when its stream grows: it says how many shards it knows, and waits for an added one.
+
+use std::time::Duration;
+
+use felix_broker_service::{RequestError, streams::Stream};
+use felix_wire::{ErrorCode, FEATURE_GROWTH, OpenPublish};
+use tokio::time;
+
+/// Timeout for the cut of a shard's parent. It usually takes milliseconds, and an error would make the client back off.
+const CUT_TIMEOUT: Duration = Duration::from_secs(2);
+
+/// The number of shards among which a publisher places its keys. An older client does not say that, but can only know the first.
+pub(super) fn known_shards(stream: &Stream, open: &OpenPublish, features: u64) -> u32 {
+    if features & FEATURE_GROWTH != 0 {
+        return open.shards;
+    }
+    let present = stream.shard_count();
+    stream
+        .growths()
+        .all()
+        .0
+        .first()
+        .map_or(present, |first| first.from)
+}
+
+/// Waits until the shard's parent, if it has one, stores no more records with the shard's keys.
+pub(super) async fn wait_for_cut(stream: &Stream, open: &OpenPublish) -> Result<(), RequestError> {
+    if open.shards == 0 {
+        return Ok(());
+    }
+    let writable = time::timeout(CUT_TIMEOUT, stream.growths().until_writable(open.shard));
+    writable.await.map_err(|_| {
+        let message = format!(
+            "shard {} of stream {} is new, and waits for the shard that had its keys; try again when all shards have a leader",
+            open.shard, open.stream
+        );
+        RequestError::new(ErrorCode::NotLeader, message)
+    })
+}

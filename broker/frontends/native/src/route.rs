@@ -1,0 +1,179 @@
+//! Decides which broker serves a request: this one, or the shard's leader to which it is forwarded.
+//!
+//! Routing grants nothing. The broker that serves the request authorizes it in [`super::open`]. The prechecks here only keep a client
+//! without a right from learning whether a stream exists, and from using up the memory for forwarding.
+
+use felix_broker_service::{
+    BrokerContext, RequestError,
+    access::{Action, Session},
+    routing::{ELECTION_TIMEOUT, ShardLeader},
+    streams::Stream,
+};
+use felix_wire::{
+    ErrorCode, FEATURE_REQUESTS, Frame, Incarnation, OpenPublish, ShardId, StreamClass, StreamName,
+    Subscribe, SubscribeNamed,
+};
+use tokio::time::Instant;
+
+use crate::connections::Role;
+
+/// The shard that the first frame of a QUIC stream asks for.
+pub(crate) struct OpenRequest<'a> {
+    pub(crate) stream: &'a StreamName,
+    pub(crate) shard: ShardId,
+    pub(crate) role: Role,
+    /// The feature bits that the shard's leader has to have.
+    pub(crate) feature: u64,
+    /// The incarnation of the shard that the client has read before, or 0.
+    incarnation: Incarnation,
+    /// The number of shards that the client knows, or 0.
+    shards: u32,
+}
+
+impl<'a> OpenRequest<'a> {
+    /// `None` if the frame opens no publisher, requester, subscription or member.
+    pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
+        if let Frame::OpenPublish(open) = first {
+            Some(Self::to_publish(open, 0))
+        } else if let Frame::OpenRequest(open) = first {
+            Some(Self::to_publish(&open.publish, FEATURE_REQUESTS))
+        } else if let Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. }) =
+            first
+        {
+            Some(Self::to_subscribe(open, open.features()))
+        } else if let Frame::JoinGroup(join) = first {
+            Some(Self::to_subscribe(&join.subscribe, join.kind.features()))
+        } else {
+            None
+        }
+    }
+
+    pub(crate) const fn is_requester(&self) -> bool {
+        matches!(self.role, Role::Publish) && self.feature & FEATURE_REQUESTS != 0
+    }
+
+    const fn to_publish(open: &'a OpenPublish, feature: u64) -> Self {
+        Self {
+            stream: &open.stream,
+            shard: open.shard,
+            role: Role::Publish,
+            feature,
+            incarnation: Incarnation(0),
+            shards: open.shards,
+        }
+    }
+
+    const fn to_subscribe(open: &'a Subscribe, feature: u64) -> Self {
+        Self {
+            stream: &open.stream,
+            shard: open.shard,
+            role: Role::Subscribe,
+            feature,
+            incarnation: open.incarnation,
+            shards: open.shards,
+        }
+    }
+
+    /// Whether this broker's view of the stream explains the request. If not, the client may have seen a newer catalogue.
+    fn is_explained_by(&self, stream: &Stream, own_id: u64, may_forward: bool) -> bool {
+        if self.shards > stream.shard_count() {
+            return false;
+        }
+        let Some(location) = stream.location(self.shard) else {
+            return false;
+        };
+        if location.broker == own_id || stream.class() == StreamClass::Quorum {
+            is_known_incarnation(
+                self.incarnation,
+                stream.incarnation(),
+                location.incarnation_version,
+            )
+        } else {
+            // A request that was forwarded here comes from a broker that takes this one for the leader.
+            may_forward
+        }
+    }
+}
+
+/// Whether `requested` is 0, the shard's current incarnation, or one that it had before.
+///
+/// A shard's incarnation is that of its stream, XOR a version that rises whenever the shard begins anew (see
+/// [`Stream::incarnation_of`]). So the same XOR gives the version back. For another stream's incarnation it gives a huge number.
+fn is_known_incarnation(requested: Incarnation, of_stream: Incarnation, current_version: u64) -> bool {
+    let requested_version = requested.0 ^ of_stream.0;
+    requested == Incarnation(0) || requested_version <= u128::from(current_version)
+}
+
+/// The other broker that leads the requested shard. `None` if this broker responds itself, if only with a refusal.
+pub(crate) async fn find_remote_leader(
+    context: &BrokerContext,
+    session: &Session,
+    request: &OpenRequest<'_>,
+    may_forward: bool,
+) -> Result<Option<ShardLeader>, RequestError> {
+    let streams = context.catalogue().streams();
+    let action = request.role.into();
+    let is_current = |stream: &Stream| request.is_explained_by(stream, streams.broker(), may_forward);
+    let prechecked_at = refresh_catalogue(context, session, request.stream, action, is_current).await?;
+    if !may_forward {
+        return Ok(None);
+    }
+    let Some(stream) = streams.get(request.stream.as_str()) else {
+        return Ok(None);
+    };
+    // The rules are part of the catalogue, so a precheck stays valid until that changes.
+    if prechecked_at.is_none_or(|version| version != context.catalogue().current().version()) {
+        session.precheck(request.stream, action)?;
+    }
+    let deadline = Instant::now() + ELECTION_TIMEOUT;
+    let leader = context.find_leader(&stream, request.shard, deadline).await?;
+    Ok((leader.broker != streams.broker()).then_some(leader))
+}
+
+/// Catches up with the cluster's catalogue, unless this broker knows the stream and its view `is_current` for the request.
+///
+/// If it catches up, it prechecks the client's right first, and returns the version of the catalogue just before that precheck.
+pub(crate) async fn refresh_catalogue(
+    context: &BrokerContext,
+    session: &Session,
+    name: &StreamName,
+    action: Action,
+    is_current: impl Fn(&Stream) -> bool,
+) -> Result<Option<u64>, RequestError> {
+    let catalogue = context.catalogue();
+    if context.cluster().is_none()
+        || catalogue
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|stream| is_current(&stream))
+    {
+        return Ok(None);
+    }
+    let version = catalogue.current().version();
+    // Without this, the delay would tell any client whether the stream exists.
+    session.precheck(name, action)?;
+    catalogue.catch_up().await.map_err(|error| {
+        RequestError::new(
+            ErrorCode::NotLeader,
+            format!("stream {name} cannot be looked up: {error}"),
+        )
+    })?;
+    Ok(Some(version))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_current_and_former_incarnations_of_a_shard_are_known() {
+        let stream = Incarnation(0xfe11_0000_0000_0000_0000_0000_0000_0006);
+        let is_known = |requested| is_known_incarnation(Incarnation(requested), stream, 2);
+        assert_eq!(
+            [0, 1, 2, 3].map(|version| is_known(stream.0 ^ version)),
+            [true, true, true, false]
+        );
+        assert!(is_known(0), "0 stands for any");
+        assert!(!is_known(stream.0 ^ (1 << 64)), "it is of another stream");
+    }
+}

@@ -1,0 +1,137 @@
+//! The list of clients that the admin API shows: who they are, what they use, and how far behind they are.
+
+use std::{
+    cmp::Reverse,
+    collections::BTreeSet,
+    sync::{
+        Arc, Weak,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::Duration,
+};
+
+use felix_admin::{ClientInfo, ClientList};
+use felix_wire::{Offset, StreamName, SubscriptionName};
+
+use super::{audit::Subject, policy::Action};
+use crate::{auth::sessions::Sessions, cluster::Cluster, shards::shard::ShardHandle};
+
+const MAX_CLIENTS: usize = 100;
+/// Maximum number of entries in each of a client's lists.
+const MAX_STREAMS: usize = 16;
+
+/// What the list shows of a publisher or subscription, beside its stream.
+pub enum Detail {
+    /// A subscription, with its position.
+    Subscription(Arc<Progress>),
+    /// It is a member of this group.
+    Member(SubscriptionName),
+    /// A publisher whose records are requests.
+    Requester,
+}
+
+/// The offset up to which a subscription has been sent its shard, from which its lag is computed.
+pub struct Progress {
+    shard: Weak<ShardHandle>,
+    next: AtomicU64,
+}
+
+impl Progress {
+    pub(crate) fn new(shard: &Arc<ShardHandle>, from: Offset) -> Arc<Self> {
+        Arc::new(Self {
+            shard: Arc::downgrade(shard),
+            next: AtomicU64::new(from.0),
+        })
+    }
+
+    pub(crate) fn advance(&self, next: Offset) {
+        self.next.store(next.0, Relaxed);
+    }
+
+    fn lag(&self) -> u64 {
+        let next = Offset(self.next.load(Relaxed));
+        let Some(shard) = self.shard.upgrade() else {
+            return 0;
+        };
+        shard
+            .tail()
+            .map_or(0, |tail| shard.jumps().records_in(next..tail))
+    }
+}
+
+/// Counts all clients, and lists first those that would be refused and then the slowest.
+pub(crate) async fn list_clients(sessions: &Sessions, cluster: Option<&Cluster>) -> ClientList {
+    let mut all = ClientList::default();
+    for session in sessions.all() {
+        let mut client = session.report();
+        client.broker = cluster.map(|cluster| cluster.contact.name.clone());
+        all.total += 1;
+        all.would_be_refused += usize::from(client.would_be_refused.is_some());
+        insert(&mut all, client);
+        tokio::task::consume_budget().await;
+    }
+    all
+}
+
+/// Adds the clients of another broker.
+pub(crate) fn merge(mut all: ClientList, other: ClientList) -> ClientList {
+    all.total += other.total;
+    all.would_be_refused += other.would_be_refused;
+    other
+        .clients
+        .into_iter()
+        .for_each(|client| insert(&mut all, client));
+    all
+}
+
+fn insert(all: &mut ClientList, client: ClientInfo) {
+    let rank = |client: &ClientInfo| {
+        (
+            client.would_be_refused.is_none(),
+            Reverse(client.lag_records),
+            client.address,
+        )
+    };
+    let index = all.clients.partition_point(|other| rank(other) <= rank(&client));
+    all.clients.insert(index, client);
+    all.clients.truncate(MAX_CLIENTS);
+}
+
+/// The entry of a client, without its publishers and subscriptions.
+pub(super) fn describe(subject: Subject<'_>, connected: Duration) -> ClientInfo {
+    ClientInfo {
+        who: subject.who,
+        address: Some(subject.address),
+        agent: subject.agent.to_owned(),
+        connected_seconds: connected.as_secs(),
+        ..ClientInfo::default()
+    }
+}
+
+/// Adds a publisher or a subscription to the entry of its client.
+pub(super) fn add_stream(
+    client: &mut ClientInfo,
+    stream: &StreamName,
+    action: Action,
+    detail: Option<&Detail>,
+) {
+    let streams = match action {
+        Action::Publish => &mut client.publishes,
+        Action::Subscribe => &mut client.subscribes,
+        Action::Metadata | Action::Manage => return,
+    };
+    insert_bounded(streams, stream.to_string());
+    match detail {
+        Some(Detail::Subscription(progress)) => client.lag_records += progress.lag(),
+        Some(Detail::Member(group)) => insert_bounded(&mut client.groups, format!("{stream}/{group}")),
+        Some(Detail::Requester) => insert_bounded(&mut client.requests, stream.to_string()),
+        None => {}
+    }
+}
+
+fn insert_bounded(list: &mut BTreeSet<String>, entry: String) {
+    list.insert(entry);
+    if list.len() > MAX_STREAMS {
+        list.pop_last();
+    }
+}

@@ -1,0 +1,119 @@
+//! Owns the sessions of all clients, and checks them again when the catalogue changes and as tokens expire.
+
+use std::{
+    collections::HashMap,
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use felix_access::{Invalid, Mode};
+use felix_catalogue::{Catalogue, ChangeError, PutAuthentication};
+use parking_lot::Mutex;
+use tokio::{sync::watch, task, time};
+
+use super::{
+    audit::Audit, identities::ConnectionsByIdentity, policy::Policies, providers, providers::UnknownKeys,
+    session::Session,
+};
+use crate::{
+    auth::metrics::AccessMetrics,
+    base::memory::ConnectionShare,
+    shards::catalogue::{CatalogueError, CatalogueService},
+};
+
+/// How often the machine's clock is read. No timer can wait for an expiry, because timers do not follow corrections of that clock.
+pub(super) const TICK: Duration = Duration::from_secs(1);
+/// Minimum time between two reviews, so that many changes of the catalogue share one.
+const REVIEW_PAUSE: Duration = Duration::from_millis(100);
+
+/// The registry of all sessions, and what they share.
+pub struct Sessions {
+    pub(crate) policies: Policies,
+    pub(super) audit: Audit,
+    pub(super) unknown_keys: UnknownKeys,
+    /// Long tokens take their memory from this.
+    pub(super) memory: ConnectionShare,
+    pub(super) by_identity: Arc<ConnectionsByIdentity>,
+    /// By the ID of the connection.
+    by_connection: Mutex<HashMap<usize, Weak<Session>>>,
+}
+
+impl Sessions {
+    pub(crate) fn new(
+        catalogue: watch::Receiver<Arc<Catalogue>>,
+        memory: ConnectionShare,
+        metrics: AccessMetrics,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            policies: Policies::new(catalogue),
+            audit: Audit::new(metrics),
+            unknown_keys: UnknownKeys::default(),
+            memory,
+            by_identity: Arc::default(),
+            by_connection: Mutex::default(),
+        })
+    }
+
+    pub(super) fn add(&self, id: usize, session: &Arc<Session>) {
+        self.by_connection.lock().insert(id, Arc::downgrade(session));
+    }
+
+    pub(super) fn remove(&self, id: usize) {
+        self.by_connection.lock().remove(&id);
+    }
+
+    /// The present sessions. Going through them holds no lock.
+    pub(super) fn all(&self) -> impl Iterator<Item = Arc<Session>> + use<> {
+        let all: Vec<_> = self.by_connection.lock().values().cloned().collect();
+        all.into_iter().filter_map(|session| session.upgrade())
+    }
+
+    /// Ends the connections whose tokens are no longer valid, and the publishers and subscriptions that have lost their right.
+    pub(crate) async fn review(&self) {
+        let mut catalogue = self.policies.watch();
+
+        loop {
+            time::timeout(TICK, catalogue.changed()).await.ok();
+            if self.policies.current().mode() != Mode::None {
+                for session in self.all() {
+                    session.review();
+                    task::consume_budget().await;
+                }
+            }
+            self.audit.flush();
+            time::sleep(REVIEW_PAUSE).await;
+        }
+    }
+}
+
+impl Sessions {
+    /// Changes the authentication. The change applies to new requests once the future completes.
+    pub(crate) async fn put_authentication(
+        &self,
+        service: &CatalogueService,
+        put: PutAuthentication,
+    ) -> Result<Arc<Catalogue>, CatalogueError> {
+        for (index, issuer) in put.spec.issuers.iter().enumerate() {
+            if issuer
+                .ca_pem
+                .as_deref()
+                .is_some_and(|pem| providers::roots_in(pem).is_empty())
+            {
+                let field = format!("spec.issuers[{index}].caPem");
+                let message =
+                    "has no certificate in PEM; give the provider's CA, or leave it out to trust public CAs";
+                return Err(ChangeError::from(Invalid::new(field, message)).into());
+            }
+        }
+        let change = service.change(|next| {
+            let former = next.mode();
+            next.put_authentication(put.clone(), self.policies.now())
+                .map(|()| former)
+        });
+        let (former, catalogue) = change.await?;
+        if former != catalogue.mode() {
+            Audit::log_mode_change(former, catalogue.mode());
+        }
+        Ok(catalogue)
+    }
+}

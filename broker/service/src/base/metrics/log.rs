@@ -1,0 +1,86 @@
+//! The counters of the logs: group commits, reads and gaps.
+
+use felix_log::{CommitFile, GroupCommit, Read};
+use felix_wire::GapReason;
+use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
+
+use super::LatencyHistogram;
+
+#[derive(Debug, Default)]
+pub struct LogMetrics {
+    pub(crate) sync_time: LatencyHistogram,
+    pub(crate) journal: GroupCommits,
+    pub(crate) segments: GroupCommits,
+    pub read_bytes: Counter,
+    pub(crate) not_kept: Counter,
+    pub(crate) damaged: Counter,
+    pub(crate) compaction: CompactionMetrics,
+    pub(crate) deferring_shards: Gauge,
+    pub(crate) direct_segments_withheld: Gauge,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct CompactionMetrics {
+    pub(crate) rounds: Counter,
+    pub(crate) failures: Counter,
+    pub(crate) written_bytes: Counter,
+    pub(crate) throttled: Counter,
+    pub(crate) backlog_bytes: Gauge,
+    pub(crate) snapshot_bytes: Gauge,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct GroupCommits {
+    pub(crate) syncs: Counter,
+    pub(crate) batches: Counter,
+    pub(crate) bytes: Counter,
+}
+
+impl LogMetrics {
+    pub(crate) fn observe_commit(&self, commit: GroupCommit) {
+        self.sync_time
+            .observe(u64::try_from(commit.sync_time.as_nanos()).unwrap_or(u64::MAX));
+        let commits = match commit.file {
+            CommitFile::Journal => &self.journal,
+            CommitFile::Segment => &self.segments,
+        };
+        commits.syncs.inc();
+        commits.batches.inc_by(commit.batches);
+        commits.bytes.inc_by(commit.bytes);
+    }
+
+    /// How often logs were synced.
+    pub(crate) fn syncs(&self) -> u64 {
+        self.journal.syncs.get() + self.segments.syncs.get()
+    }
+
+    /// A subscription has got a gap of a snapshot. Nobody knows how many records it stands for, so it counts as one.
+    pub(crate) fn observe_snapshot_gap(&self, reason: GapReason) {
+        self.skipped(reason).inc();
+    }
+
+    fn skipped(&self, reason: GapReason) -> &Counter {
+        if reason == GapReason::Damaged {
+            &self.damaged
+        } else {
+            &self.not_kept
+        }
+    }
+
+    /// A log was read for a subscription.
+    pub fn observe_read(&self, read: &Read) {
+        match read {
+            Read::Batches(batches) => self
+                .read_bytes
+                .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
+            Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
+            // Retention has removed an offset jump too, so nobody knows the number of records.
+            Read::Gap(gap) if gap.to.is_some_and(|to| felix_log::is_offset_jump(gap.from, to)) => {
+                self.skipped(gap.reason).inc()
+            }
+            Read::Gap(gap) => self
+                .skipped(gap.reason)
+                .inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to))),
+        };
+    }
+}

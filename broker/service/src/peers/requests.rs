@@ -1,0 +1,313 @@
+//! The requests that brokers send each other on a link. Each is a type that names its response, so sender and receiver cannot disagree.
+//!
+//! The names of variants and fields are part of the format: released brokers read them. The names of the types are not.
+
+use std::{
+    collections::{BTreeMap, BTreeSet},
+    ops::Range,
+};
+
+use felix_admin::{
+    ClientList, FirstOffset, Group, RedriveGroup, Redriven, Restore, ShardList, Storage, Subscription,
+    UnfinishedJobs,
+};
+use felix_catalogue::BrokerStatus;
+use serde::{Deserialize, Serialize, de::DeserializeOwned};
+use serde_json::{Value, json};
+
+use super::{group_response::GroupResponse, replication::Kind};
+
+/// A request that one broker sends to another.
+pub trait PeerRequest {
+    /// What the receiver sends back.
+    type Response: Serialize + DeserializeOwned;
+
+    /// The request as it is sent.
+    fn message(&self) -> Message;
+
+    /// The response as it is sent.
+    fn encode(&self, response: Self::Response) -> Value {
+        json!(response)
+    }
+}
+
+/// Any request, as it is sent.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub struct Message(pub(crate) Request);
+
+/// Declares the type of a request, with its response and the variant that carries it.
+macro_rules! request {
+    ($vis:vis $name:ident { $($field:ident: $type:ty),* } -> $response:ty, $variant:path) => {
+        #[derive(Clone, Serialize, Deserialize)]
+        #[doc = concat!("The content of `", stringify!($variant), "`.")]
+        #[allow(missing_docs, reason = "the variant describes the fields")]
+        $vis struct $name { $($vis $field: $type),* }
+        request!(impl $name, $response, |request: &Self| $variant(request.clone()));
+    };
+    ($vis:vis $name:ident($type:ty) -> $response:ty, $variant:path) => {
+        #[derive(Clone, Serialize, Deserialize)]
+        #[doc = concat!("The content of `", stringify!($variant), "`.")]
+        $vis struct $name($vis $type);
+        request!(impl $name, $response, |request: &Self| $variant(request.clone()));
+    };
+    ($vis:vis $name:ident -> $response:ty, $variant:path) => {
+        #[doc = concat!("The content of `", stringify!($variant), "`.")]
+        $vis struct $name;
+        request!(impl $name, $response, |_| $variant);
+    };
+    (impl $name:ident, $response:ty, $message:expr) => {
+        impl PeerRequest for $name {
+            type Response = $response;
+
+            fn message(&self) -> Message {
+                Message($message(self).into())
+            }
+        }
+    };
+}
+
+/// A request is sent as a pair: the sender's sync counter, and this.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Request {
+    Ping,
+    /// The response is `null`, once the receiver serves. The QUIC stream then carries the frames of [`super::replication`].
+    Replicate(Kind),
+    /// The sender wants to be a member.
+    Join,
+    /// The response comes when the receiver has applied this version of the catalogue.
+    Follow(Follow),
+    /// Asks the leader of shard 0 which generation has created the named subscription that `generation` holds.
+    Claim(ConfirmClaim),
+    /// Asks what a broker's shards know of a named subscription that shard 0 may have lost.
+    Traces(ListTraces),
+    /// Asks the leader of a shard what it knows of a consumer group.
+    Group(GroupQuery),
+    /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
+    Cut(CutQuery),
+    Admin(AdminRequest),
+    /// The same, but the receiver refuses it unless it leads these shards. Brokers before 0.6.0 do not know it.
+    AdminForShards(ExpectedShards, AdminRequest),
+    Kafka(KafkaRequest),
+    /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
+    #[serde(rename = "Statement")]
+    BrokerStatus(StatusQuery),
+    /// Asks how many of the quorum shards that a broker leads have all their replicas.
+    #[serde(rename = "WholeShards")]
+    FullyReplicatedShards,
+}
+
+request!(pub(crate) Ping -> (), Request::Ping);
+request!(pub(crate) Join -> (), Request::Join);
+request!(pub(crate) Follow { version: u64 } -> (), Request::Follow);
+request!(pub(crate) ConfirmClaim { stream: String, incarnation: String, name: String, generation: u64 } -> u64, Request::Claim);
+request!(pub(crate) ListTraces { stream: String, incarnation: String, name: String } -> BTreeMap<usize, Trace>, Request::Traces);
+request!(pub(crate) GroupQuery { stream: String, incarnation: String, shard: u32, name: String } -> GroupResponse, Request::Group);
+request!(pub(crate) CutQuery { stream: String, incarnation: String, shard: u32, name: String, generation: u64, cut: u64 } -> bool, Request::Cut);
+request!(pub(crate) StatusQuery { version: u64 } -> BrokerStatus, Request::BrokerStatus);
+request!(pub(crate) CountFullyReplicated -> usize, Request::FullyReplicatedShards);
+
+#[derive(Clone, Serialize, Deserialize)]
+pub(crate) struct ExpectedShards {
+    pub(crate) stream: String,
+    pub(crate) shards: Vec<u32>,
+}
+
+/// What the admin API asks of another broker. A request with one value has the name of a stream.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum AdminRequest {
+    Clients,
+    /// What is wrong with the logs of one stream, or of all.
+    Troubles(CheckLogs),
+    Shards(ListShards),
+    Names(ListNames),
+    /// Deletes a named subscription whose generation is at most `up_to`. The response says whether a shard had it, and has the bound
+    /// for the other brokers.
+    DeleteName(DeleteName),
+    Groups(ListGroups),
+    /// The response is the number of shards that the receiver leads.
+    ResetGroup(ResetGroup),
+    RedriveGroup(Redrive),
+    /// Like `DeleteName`, for a group. The response ends with the number of shards that the receiver leads.
+    DeleteGroup(DeleteGroup),
+    /// Deletes the first records of one shard.
+    DeleteRecords(DeleteRecords),
+    /// One page of the unfinished jobs of a group in one shard.
+    UnfinishedJobs(ListJobs),
+    /// Names some clients that use a stream, and could not follow its growth.
+    OlderClients(ListOlderClients),
+}
+
+request!(pub(crate) ListClients -> ClientList, AdminRequest::Clients);
+request!(pub(crate) ListOlderClients(String) -> BTreeSet<String>, AdminRequest::OlderClients);
+request!(pub(crate) CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
+request!(pub(crate) ListShards(String) -> ShardList, AdminRequest::Shards);
+request!(pub ListNames(String) -> Vec<Subscription>, AdminRequest::Names);
+request!(pub DeleteName { stream: String, name: String, up_to: u64 } -> (bool, u64), AdminRequest::DeleteName);
+request!(pub ListGroups(String) -> Vec<Group>, AdminRequest::Groups);
+request!(pub ResetGroup { stream: String, name: String, to: ResetTo } -> usize, AdminRequest::ResetGroup);
+request!(pub Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
+request!(pub DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
+request!(pub DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
+request!(pub ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
+
+/// What is asked about the groups of Kafka's clients. Offsets are those that these clients see.
+#[derive(Serialize, Deserialize)]
+pub enum KafkaRequest {
+    /// Asks the leader of their durable stream for the entries of its table that follow a key. Keys and values are in Base64.
+    Entries(ExportEntries),
+    /// Asks where the receiver's shards of one stream, or of all, begin and end.
+    Bounds(ListBounds),
+    /// Asks where a reset goes in the receiver's shards.
+    Offsets(FindOffsets),
+    /// Asks the coordinator for the groups of a stream.
+    Groups(ListKafkaGroups),
+    /// Has the coordinator commit an offset for each shard.
+    Reset(ResetOffsets),
+    /// The same in a stream that is being restored.
+    Restore(RestoreOffsets),
+    /// Has the coordinator delete a group's offsets in a stream.
+    Delete(DeleteOffsets),
+    /// Asks the coordinator for the unfinished transactions.
+    ListTransactions,
+    /// Has the coordinator abort a transaction. The response says whether it was still open.
+    AbortTransaction(AbortTransaction),
+    /// Has the leader of some shards sync a marker of a transaction in each.
+    Markers(WriteMarkers),
+    /// Asks the coordinator about transactions that are open in shards, by producer and number.
+    CheckTransactions(CheckTransactions),
+    /// Has the coordinator abort a transaction that a shard cannot take. Brokers before 0.7.0 do not know it.
+    FenceProducer(FenceProducer),
+}
+
+request!(pub ExportEntries { after: String } -> Vec<(String, String)>, KafkaRequest::Entries);
+request!(pub ListBounds(Option<String>) -> Vec<Bounds>, KafkaRequest::Bounds);
+request!(pub FindOffsets { stream: String, to: ResetTo } -> ShardOffsets, KafkaRequest::Offsets);
+request!(pub ListKafkaGroups(String) -> Vec<Group>, KafkaRequest::Groups);
+request!(pub ResetOffsets { stream: String, group: String, offsets: ShardOffsets } -> (), KafkaRequest::Reset);
+request!(pub RestoreOffsets { restore: Restore, group: String, offsets: Vec<i64> } -> (), KafkaRequest::Restore);
+request!(pub DeleteOffsets { stream: String, group: String } -> (), KafkaRequest::Delete);
+request!(pub ListTransactions -> Vec<felix_admin::Transaction>, KafkaRequest::ListTransactions);
+request!(pub AbortTransaction { id: String, client: String, number: u64 } -> bool, KafkaRequest::AbortTransaction);
+request!(pub FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
+request!(
+    pub WriteMarkers { producer: String, kafka_id: i64, epoch: u16, number: u64, follows_abort: bool, kind: MarkerKind, shards: Vec<MarkedShard> }
+    -> Vec<MarkerResult>, KafkaRequest::Markers
+);
+request!(
+    pub CheckTransactions(Vec<(String, u64)>) -> Vec<TransactionStatus>,
+    KafkaRequest::CheckTransactions
+);
+
+impl From<AdminRequest> for Request {
+    fn from(request: AdminRequest) -> Self {
+        Self::Admin(request)
+    }
+}
+
+impl From<KafkaRequest> for Request {
+    fn from(request: KafkaRequest) -> Self {
+        Self::Kafka(request)
+    }
+}
+
+/// The numbers of shards, each with an offset as Kafka's clients see it.
+pub type ShardOffsets = Vec<(i32, i64)>;
+
+/// The streams that have an unhealthy log, by name.
+pub type UnhealthyLogs = BTreeMap<String, Storage<Vec<usize>>>;
+
+/// Where a group resumes after a reset.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum ResetTo {
+    /// At the first record that the shard keeps.
+    Earliest,
+    /// At the next record.
+    Latest,
+    /// In nanoseconds since 1970.
+    Time(u64),
+}
+
+/// Which records of a shard are deleted.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum DeleteBefore {
+    /// Those below this offset.
+    Offset(u64),
+    /// Those that were appended before this time, in nanoseconds since 1970.
+    Time(u64),
+    /// All.
+    End,
+}
+
+/// What a marker says about its transaction.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum MarkerKind {
+    /// It begins.
+    Begin,
+    /// It is committed.
+    Commit,
+    /// It is aborted.
+    Abort,
+}
+
+/// A shard that needs a marker.
+#[derive(Clone, Serialize, Deserialize)]
+pub struct MarkedShard {
+    /// The name of its stream.
+    pub stream: String,
+    /// The incarnation of its stream.
+    pub incarnation: String,
+    /// Its number.
+    pub shard: u32,
+}
+
+/// What has become of a marker in one shard.
+#[derive(Clone, Copy, Serialize, Deserialize)]
+pub enum MarkerResult {
+    /// It is as durable as an acknowledged record.
+    Synced,
+    /// It has to be sent again.
+    Retry,
+    /// The shard is full, or its log has failed.
+    CannotStore,
+}
+
+/// What the coordinator knows about a transaction that is open in a shard.
+#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum TransactionStatus {
+    /// The coordinator will end it.
+    Unfinished,
+    /// It has ended, or its beginning was never stored.
+    Over,
+    /// The table has lost it, so its outcome is unknown.
+    Lost,
+}
+
+/// What one shard knows about a name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Trace {
+    Held {
+        created: u64,
+        generation: u64,
+    },
+    Absent,
+    /// The shard does not have the name, but has lost data too.
+    Unknown,
+}
+
+/// The offsets of one shard that may hold records, as Kafka's clients see them.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Bounds {
+    /// The name of the stream.
+    pub stream: String,
+    /// The number of the shard.
+    pub shard: usize,
+    /// Those after the last offset jump.
+    pub offsets: Range<i64>,
+    /// Those before each jump. Release 0.4.0 lacks them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub earlier: Vec<Range<i64>>,
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,23 @@
+//! What the broker does for its front ends, whichever protocol a request has come by. `clients`, `kafka` and `admin` decode a
+//! request, call this layer, and encode the response.
+
+pub(crate) mod access;
+pub mod deletion;
+pub(crate) mod growth;
+mod kafka_errors;
+pub(crate) mod leaders;
+pub(crate) mod local_shard;
+pub mod log_health;
+pub(crate) mod member;
+pub mod near_jumps;
+pub(crate) mod peers;
+pub(crate) mod publisher;
+pub(crate) mod reader;
+pub(crate) mod shard_report;
+pub(crate) mod streams;
+pub(crate) mod subscription;
+pub(crate) mod table;
+pub mod timestamp_search;
+pub mod topics;
+pub(crate) mod transactions;
+pub mod volume_size;

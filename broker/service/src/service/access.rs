@@ -1,0 +1,86 @@
+//! Authorizes a client's request and finds its stream.
+
+use std::sync::Arc;
+
+use felix_wire::{ErrorCode, StreamName, SubscriptionName};
+
+use crate::{
+    auth::{
+        policy::Action,
+        session::{Grant, Session},
+    },
+    base::request_error::RequestError,
+    context::BrokerContext,
+    service::local_shard::LocalShard,
+    shards::{size_limit::is_above_charge, streams::Stream},
+};
+
+/// Authorizes a request that opens nothing, and finds its stream.
+pub fn find_stream(
+    context: &BrokerContext,
+    session: &Session,
+    name: &StreamName,
+    action: Action,
+) -> Result<Arc<Stream>, RequestError> {
+    find_allowed(context, name, || session.check(name, action)).map(|(stream, ())| stream)
+}
+
+/// Looks up a stream and authorizes the request with `decide`. Only a client with a right learns whether the stream exists. The
+/// lookup comes first, so that the rules of a deleted stream never open a new one of the same name.
+pub fn find_allowed<T>(
+    context: &BrokerContext,
+    name: &StreamName,
+    decide: impl FnOnce() -> Result<T, RequestError>,
+) -> Result<(Arc<Stream>, T), RequestError> {
+    let stream = context.catalogue.streams().get(name.as_str());
+    let allowed = decide()?;
+    // In a cluster the rules may be several catalogue versions ahead of the live streams. The rules of a new stream must not open
+    // the deleted one either.
+    if let (Some(cluster), Some(stream)) = (&context.cluster, &stream)
+        && cluster
+            .catalogue()
+            .streams()
+            .get(name.as_str())
+            .is_some_and(|entry| entry.incarnation != stream.incarnation().to_string())
+    {
+        return Err(RequestError::new(
+            ErrorCode::NotLeader,
+            format!("stream {name} is being created anew; try again"),
+        ));
+    }
+    // A team has all rights to an unused name under its prefix. They must not open a deleted stream that was not the team's.
+    let stream = stream.filter(|_| {
+        let newest = context
+            .cluster
+            .as_ref()
+            .map_or_else(|| context.catalogue.current(), |cluster| cluster.catalogue());
+        newest.team_of_name(name.as_str()).is_none() || newest.streams().contains_key(name.as_str())
+    });
+    let unknown = || {
+        let message = format!("there is no stream {name}; create it first");
+        RequestError::new(ErrorCode::UnknownStream, message)
+    };
+    Ok((stream.ok_or_else(unknown)?, allowed))
+}
+
+/// Checks that a client may join a group or claim a named subscription. Both add a control batch to the shard's log.
+pub fn authorize_consumer(
+    grant: &Grant,
+    stream: &Stream,
+    shard: &LocalShard,
+    name: &SubscriptionName,
+) -> Result<(), RequestError> {
+    grant.bind_to_group(stream.name(), name)?;
+    if shard
+        .0
+        .disk_log()
+        .is_some_and(|log| is_above_charge(&stream.spec(), log.size()))
+    {
+        let message = format!(
+            "a log of stream {} is larger than its team is charged; raise its maxBytes or retention.bytes, or shorten its retention",
+            stream.name()
+        );
+        return Err(RequestError::new(ErrorCode::StorageFull, message));
+    }
+    Ok(())
+}

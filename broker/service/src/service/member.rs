@@ -1,0 +1,196 @@
+//! A member of a consumer group on one shard. Its front end passes on what the worker says, and writes what a poll returns.
+
+use std::{
+    sync::{Arc, Weak},
+    time::Duration,
+};
+
+use felix_core::MemberOutput;
+use felix_log::Read;
+use felix_wire::{
+    FetchIsolated, Gap, GapReason, Generation, JoinGroup, MemberCredit, Offset, Outcome, Reply, Settlement,
+};
+use futures::{FutureExt, future::BoxFuture};
+use tokio::sync::futures::Notified;
+
+use crate::{
+    base::{metrics::LaneCounters, request_error::RequestError},
+    cluster::upgrade_gate::Feature,
+    context::BrokerContext,
+    service::local_shard::LocalShard,
+    shards::{shard::Membership, streams::Stream},
+    subscriptions::{
+        groups,
+        groups::{ancestors::AncestorWait, storage},
+    },
+};
+
+/// Takes and settles the jobs of one group in one shard. Dropping it disconnects the member.
+pub struct GroupMember<'a> {
+    context: &'a BrokerContext,
+    membership: Membership<'a>,
+    request: &'a JoinGroup,
+    /// A member keeps only its own shard in memory, not all shards of a deleted stream.
+    stream: Weak<Stream>,
+    counters: Arc<LaneCounters>,
+}
+
+impl<'a> GroupMember<'a> {
+    /// Joins the group, and creates it in this shard if necessary. Returns once that is stored.
+    pub async fn join(
+        context: &'a BrokerContext,
+        stream: &Arc<Stream>,
+        LocalShard(shard): &'a LocalShard,
+        request: &'a JoinGroup,
+        lane: u8,
+    ) -> Result<Self, RequestError> {
+        Ok(Self {
+            context,
+            membership: groups::join(context, stream, shard, request).await?,
+            request,
+            stream: Arc::downgrade(stream),
+            counters: stream.counters().of_lane(lane),
+        })
+    }
+
+    /// Has to be called before the first credit. In an added shard, an ordered group gets no jobs until the returned future has seen it
+    /// finish the shard's ancestors.
+    pub fn wait_for_ancestors(
+        &self,
+        stream: &Arc<Stream>,
+    ) -> Result<Option<BoxFuture<'_, Result<(), RequestError>>>, RequestError> {
+        let wait = AncestorWait::begin(
+            self.context,
+            stream,
+            self.request.subscribe.shard,
+            &self.membership,
+        )?;
+        Ok(wait.map(|wait| wait.run().boxed()))
+    }
+
+    /// Tells its group from a former one of the same name.
+    pub const fn generation(&self) -> Generation {
+        self.membership.consumer.generation
+    }
+
+    /// Whether the shard keeps its records through a restart.
+    pub fn has_log(&self) -> bool {
+        self.membership.shard.disk_log().is_some()
+    }
+
+    /// See [`Stream::job_retention`].
+    pub fn job_retention(&self) -> Option<Duration> {
+        self.stream.upgrade()?.job_retention()
+    }
+
+    /// Whether the upgrade is far enough for the member to postpone jobs.
+    pub fn may_postpone(&self) -> bool {
+        let gate = &self.context.upgrade_gate;
+        if self.has_log() {
+            // The group has to know at once that it may write the format that has postponements.
+            gate.is_finalized(Feature::Postponing)
+                && storage::prepare(self.context, self.membership.shard).is_ok()
+        } else {
+            // Nothing is stored, and a rollback gives the shard another incarnation.
+            gate.check(Feature::Postponing).is_ok()
+        }
+    }
+
+    /// The next jobs, gaps and statuses. `sent_bytes` counts all batches so far that have used up credit.
+    pub fn poll(&self, sent_bytes: u64) -> Result<MemberOutput, RequestError> {
+        Ok(self.membership.poll(sent_bytes)?)
+    }
+
+    /// Completes when a poll may have a new result.
+    pub fn woken(&self) -> Notified<'_> {
+        self.membership.woken.notified()
+    }
+
+    /// Reads the log where a poll has asked for that. Returns false if nothing can be read yet.
+    pub async fn read_log(&self, from: Offset) -> Result<bool, RequestError> {
+        // Boxed, so that the tasks of members which never read the disk stay small.
+        Box::pin(groups::read_log(
+            self.context,
+            &self.membership,
+            &self.request.subscribe,
+            from,
+        ))
+        .await
+    }
+
+    /// Takes the outcomes of jobs.
+    pub fn settle(&self, settlements: &[Settlement]) -> Result<(), RequestError> {
+        if settlements.iter().any(|one| one.outcome == Outcome::Postpone) {
+            self.context.upgrade_gate.check(Feature::Postponing)?;
+        }
+        Ok(self
+            .membership
+            .apply(|groups, own| groups.settle(own, settlements))?)
+    }
+
+    /// Lets the group send more jobs.
+    pub fn credit(&self, credit: MemberCredit) -> Result<(), RequestError> {
+        Ok(self.membership.apply(|groups, own| groups.credit(own, credit))?)
+    }
+
+    /// Renews the member's session.
+    pub fn heartbeat(&self) -> Result<(), RequestError> {
+        Ok(self.membership.apply(|groups, own| groups.heartbeat(own))?)
+    }
+
+    /// See [`felix_core::GroupAccess::fetch_isolated`].
+    pub fn fetch_isolated(&self, fetch: FetchIsolated) -> Result<(), RequestError> {
+        Ok(self
+            .membership
+            .apply(|groups, own| groups.fetch_isolated(own, fetch))?)
+    }
+
+    /// Leaves the group, and waits until that is stored. A further poll returns the last status.
+    pub async fn leave(&self) -> Result<(), RequestError> {
+        self.membership.apply(|groups, own| groups.leave(own))?;
+        Ok(self
+            .membership
+            .shard
+            .store_groups(self.context.clock.now())
+            .await?)
+    }
+
+    /// Passes a reply to its requester.
+    pub fn reply(&self, reply: Reply) -> Result<(), RequestError> {
+        Ok(self.membership.apply(|groups, own| groups.reply(own, reply))?)
+    }
+
+    /// Whether the requester has no room yet for the reply to the request at `offset`.
+    pub fn reply_has_to_wait(&self, offset: Offset) -> Result<bool, RequestError> {
+        Ok(self.membership.reply_has_to_wait(offset)?)
+    }
+
+    /// See [`felix_core::GroupAccess::are_others_late`].
+    pub fn are_others_late(&self, offset: Offset) -> Result<bool, RequestError> {
+        Ok(self
+            .membership
+            .apply(|groups, own| Ok(groups.are_others_late(own, offset)))?)
+    }
+
+    /// Gives up the request at `offset`, which then times out.
+    pub fn abandon_request(&self, offset: Offset) -> Result<(), RequestError> {
+        Ok(self
+            .membership
+            .apply(|groups, own| groups.abandon_request(own, offset))?)
+    }
+
+    /// Counts those gaps of a poll that stand for deleted records. The reads of the log have counted the others.
+    pub fn count_gaps(&self, gaps: &[Gap]) {
+        for &gap in gaps {
+            let deleted_below = self.membership.shard.deleted().below;
+            if gap.reason == GapReason::NotKept && gap.to.is_some_and(|to| to <= deleted_below) {
+                self.context.metrics.log.observe_read(&Read::Gap(gap));
+            }
+        }
+    }
+
+    /// Counts jobs that were written. Their age says nothing about the broker's latency, because they may have waited for credit.
+    pub fn count_delivered(&self, records: u64, bytes: u64) {
+        self.context.count_delivered(&self.counters, records, bytes, None);
+    }
+}

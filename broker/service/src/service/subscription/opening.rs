@@ -1,0 +1,127 @@
+//! Opens a subscription: finds its start, claims its name, and adds its filter.
+
+use felix_log::{Conversion, Unpacks};
+use felix_wire::{ErrorCode, Offset, Subscribe, Subscribed};
+
+use super::{ShardSubscription, aborted::TrailingAborts};
+use crate::{
+    auth::report::Progress,
+    base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
+    context::BrokerContext,
+    service::local_shard::LocalShard,
+    shards::{shard::ShardHandle, streams::Stream},
+    subscriptions::{
+        cursor::Cursor, disasters::may_be_backup_of_0_4, filter::Filter, last_records,
+        last_records::DeferredSearch, named::Named,
+    },
+};
+
+/// What a subscription has to know of its client.
+#[derive(Clone, Copy)]
+pub struct Subscriber<'a> {
+    /// The feature bits of its connection.
+    pub features: u64,
+    /// The name and the version of its program.
+    pub agent: &'a str,
+    /// The lane of its connection.
+    pub lane: u8,
+}
+
+impl<'a> ShardSubscription<'a> {
+    /// Opens the subscription, and says where it begins. A `named` one gets its generation. A long search for the start is given up once
+    /// the subscriber has `left`.
+    pub async fn open(
+        context: &'a BrokerContext,
+        stream: &Stream,
+        LocalShard(shard): &'a LocalShard,
+        mut request: Box<Subscribe>,
+        mut named: Option<&mut Named>,
+        subscriber: Subscriber<'_>,
+        left: impl Future<Output = ()>,
+    ) -> Result<(Self, Subscribed), RequestError> {
+        let former_tail = shard.tail()?;
+        let searched_end = find_last_records(context, shard, &mut request, left).await?;
+        let (mut cursor, started) =
+            Cursor::open(context, stream, shard, &request, named.as_deref_mut()).await?;
+        if let Some(cursor) = cursor.in_log() {
+            cursor.set_conversion(Conversion {
+                unpacks: Unpacks::All,
+                ..Conversion::default()
+            });
+            if named.is_none() && may_be_backup_of_0_4(subscriber.agent) {
+                cursor.report_jumps();
+            }
+        }
+        let filter = open_filter(
+            context,
+            shard,
+            &cursor,
+            started.from,
+            &request,
+            subscriber.features,
+        )?;
+        let counters = stream.counters().of_lane(subscriber.lane);
+        let end = match searched_end {
+            Some(searched) => searched.max(former_tail),
+            // Like any subscription that begins with the next record, it has nothing to catch up with.
+            None if started.cutoff > started.from && started.cutoff >= former_tail => started.from,
+            None => shard.tail()?,
+        };
+        // A named subscription has committed its start, so it leaves out nothing.
+        let deferred_search = DeferredSearch::of(request, shard, searched_end.unwrap_or(started.from)..end)
+            .filter(|_| named.is_none());
+        let subscribed = Subscribed {
+            incarnation: shard.incarnation,
+            from: started.from,
+            policy: started.policy,
+            window: started.window,
+            owner: context.as_owner(),
+            end: Some(end),
+            first_horizon: started.first_horizon,
+            cutoff: started.cutoff,
+        };
+        let subscription = Self {
+            context,
+            shard,
+            cursor,
+            filter,
+            counters,
+            progress: Progress::new(shard, started.from),
+            aborts: named.map(|named| Box::new(TrailingAborts::new(named.name.clone()))),
+            deferred_search: deferred_search.map(Box::new),
+        };
+        Ok((subscription, subscribed))
+    }
+}
+
+/// Calls [`last_records::set_start`] if the request needs it, for as long as the subscriber waits.
+async fn find_last_records(
+    context: &BrokerContext,
+    shard: &ShardHandle,
+    request: &mut Subscribe,
+    left: impl Future<Output = ()>,
+) -> Result<Option<Offset>, RequestError> {
+    if request.last_records == 0 {
+        return Ok(None);
+    }
+    context.upgrade_gate.check(Feature::LastRecords)?;
+    tokio::select! {
+        // Boxed, so that the tasks of other subscriptions stay small.
+        end = Box::pin(last_records::set_start(context, shard, request)) => end.map(Some),
+        () = left => Err(RequestError::new(ErrorCode::StreamEnded, "the subscriber has left")),
+    }
+}
+
+/// Opens the filter that a request asks for, if any; see [`Filter::open`].
+fn open_filter<'a>(
+    context: &'a BrokerContext,
+    shard: &'a ShardHandle,
+    cursor: &Cursor<'_>,
+    from: Offset,
+    request: &Subscribe,
+    features: u64,
+) -> Result<Option<Box<Filter<'a>>>, RequestError> {
+    let open = |filter| Filter::open(context, shard, cursor, from, filter, features).map(Box::new);
+    request.filter.as_ref().map(open).transpose()
+}

@@ -1,0 +1,104 @@
+//! The growths of one live stream, and which clients they make outdated.
+
+use felix_catalogue::StreamEntry;
+use felix_wire::{ErrorCode, FEATURE_GROWTH, Growth, Growths, Offset, ShardId};
+use tokio::sync::watch;
+
+use super::Stream;
+use crate::base::request_error::RequestError;
+
+/// What a client knows about a stream's number of shards.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KnownShards {
+    /// The client is too old to follow a growth.
+    Fixed,
+    /// It has to be told when the stream has more shards than this.
+    Count(u32),
+    /// No growth ends it.
+    Any,
+}
+
+impl KnownShards {
+    /// For a client with these feature bits, whose request has this field `shards`.
+    pub const fn of(features: u64, shards: u32) -> Self {
+        if features & FEATURE_GROWTH == 0 {
+            Self::Fixed
+        } else if shards == 0 {
+            Self::Any
+        } else {
+            Self::Count(shards)
+        }
+    }
+
+    /// Fails if the client would see only a part of the stream.
+    pub(crate) fn check(self, stream: &Stream) -> Result<(), RequestError> {
+        let Some(count) = stream.growths().last_count() else {
+            return Ok(());
+        };
+        let name = stream.name();
+        match self {
+            Self::Fixed => {
+                let message = format!(
+                    "stream {name} has grown to {count} shards, which needs a client of 0.6.0 or later; upgrade this program"
+                );
+                Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
+            }
+            Self::Count(known) if known < count => {
+                let message =
+                    format!("stream {name} has grown from {known} to {count} shards; open it again");
+                let mut refused = RequestError::new(ErrorCode::ShardsGrown, message);
+                refused.refusal.detail = count.into();
+                Err(refused)
+            }
+            Self::Count(_) | Self::Any => Ok(()),
+        }
+    }
+}
+
+/// The growths as of the last catalogue that was applied.
+#[derive(Default)]
+pub struct LiveGrowths(watch::Sender<Growths>);
+
+impl LiveGrowths {
+    pub(super) fn follow(&self, entry: &StreamEntry) {
+        let growths = entry.growths.iter().map(|growth| Growth {
+            from: growth.from.into(),
+            to: growth.to.into(),
+            cuts: growth.cuts.iter().map(|cut| cut.map(Offset)).collect(),
+        });
+        let growths = Growths(growths.collect());
+        if *self.0.borrow() != growths {
+            self.0.send_replace(growths);
+        }
+    }
+
+    /// All growths, the oldest first.
+    pub fn all(&self) -> Growths {
+        self.0.borrow().clone()
+    }
+
+    /// The number of shards after the last growth; `None` if there was none.
+    pub(crate) fn last_count(&self) -> Option<u32> {
+        self.0.borrow().0.last().map(|growth| growth.to)
+    }
+
+    pub(crate) fn has_parent(&self, shard: ShardId) -> bool {
+        self.0.borrow().parent(shard).is_some()
+    }
+
+    /// Whether a growth has cut the shard at this offset.
+    pub(crate) fn is_cut(&self, shard: ShardId, offset: Offset) -> bool {
+        let has_cut = |growth: &Growth| growth.cuts.get(shard.0 as usize) == Some(&Some(offset));
+        self.0.borrow().0.iter().any(has_cut)
+    }
+
+    /// Waits until the shard [takes records](Growths::takes_records).
+    pub async fn until_writable(&self, shard: ShardId) {
+        let mut growths = self.0.subscribe();
+        // This fails only without a sender.
+        growths
+            .wait_for(|growths| growths.takes_records(shard))
+            .await
+            .ok();
+    }
+}

@@ -1,0 +1,15 @@
+//! Subscriptions apart from their connection: cursors, consumer groups, named subscriptions and their committed offsets.
+
+pub(crate) mod commit;
+pub mod committed_offsets;
+pub(crate) mod cursor;
+pub(crate) mod disasters;
+pub(crate) mod filter;
+pub mod group_admin;
+pub(crate) mod groups;
+pub(crate) mod last_records;
+pub(crate) mod log_cursor;
+pub(crate) mod name_recovery;
+pub(crate) mod named;
+pub(crate) mod redrive;
+pub(crate) mod restore_gaps;

@@ -1,0 +1,186 @@
+//! Consumer groups across the shards that this broker leads: lists, resets and deletes them for the admin API and the metrics.
+
+use felix_admin::{Group, GroupKind, GroupShard, JobRun, ScheduledJobs, UnfinishedJobs};
+use felix_core::{GroupRefusal, GroupReport};
+use felix_log::MIN_OFFSET_JUMP;
+use felix_wire::{Generation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
+
+use super::{committed_offsets::check_logs_are_open, cursor::Cursor, groups::storage};
+use crate::{
+    base::request_error::RequestError,
+    context::BrokerContext,
+    peers::requests::ResetTo,
+    shards::{jumps::Jumps, lookup::find_shard, shard::GroupError, streams::Stream},
+};
+
+/// The groups that this broker's shards of a stream know, sorted by name.
+pub(crate) fn list(stream: &Stream) -> Vec<Group> {
+    let mut parts = Vec::new();
+    for (number, shard) in stream.shards() {
+        let reports = shard.group_reports();
+        if reports.is_empty() {
+            continue;
+        }
+        let Ok(tail) = shard.tail() else { continue };
+        let jumps = shard.jumps();
+        let widened = shard.jumps_for_lags();
+        for mut report in reports {
+            report.lag = report.lag.saturating_sub(widened.skipped_in(report.next..tail));
+            parts.push(describe(number, &without_dispatched_jumps(report, &jumps)));
+        }
+    }
+    merge(parts)
+}
+
+/// Like [`list`], but fails while the list would be incomplete because a log is not open.
+pub(crate) fn list_when_open(stream: &Stream) -> Result<Vec<Group>, RequestError> {
+    check_logs_are_open(stream)?;
+    Ok(list(stream))
+}
+
+/// A group counts offsets, but those that a jump has skipped are no records.
+fn without_dispatched_jumps(mut report: GroupReport, jumps: &Jumps) -> GroupReport {
+    // The gap of a jump is unacknowledged until it has been sent to a member.
+    if report.unacknowledged >= MIN_OFFSET_JUMP {
+        let dispatched = jumps.skipped_in(report.position..report.next);
+        let in_gaps = dispatched.min(report.unacknowledged);
+        report.unacknowledged -= in_gaps;
+        report.lag = report.lag.saturating_sub(in_gaps);
+    }
+    report
+}
+
+fn describe(shard: usize, report: &GroupReport) -> Group {
+    Group {
+        name: report.name.to_string(),
+        kind: match report.kind {
+            felix_wire::GroupKind::Shared => GroupKind::Shared,
+            felix_wire::GroupKind::Ordered => GroupKind::Ordered,
+            felix_wire::GroupKind::Responders => GroupKind::Responders,
+        },
+        members: report
+            .members
+            .iter()
+            .map(|member| format!("{:032x}", member.0))
+            .collect(),
+        lag: report.lag,
+        unacknowledged: report.unacknowledged,
+        highest_attempt: report.highest_attempt,
+        postponed: report.postponed,
+        shards: vec![GroupShard {
+            shard,
+            position: report.position.0,
+            lag: report.lag,
+            unacknowledged: report.unacknowledged,
+            postponed: report.postponed,
+            redeliveries: report.redeliveries,
+        }],
+    }
+}
+
+/// One page of a group's unfinished jobs in a shard that this broker leads.
+pub(crate) fn unfinished_jobs(
+    stream: &Stream,
+    name: &SubscriptionName,
+    shard: ShardId,
+    from: u64,
+) -> Result<UnfinishedJobs, RequestError> {
+    check_logs_are_open(stream)?;
+    let (jobs, is_partial) = find_shard(stream, shard)?.unfinished_jobs(name, Offset(from))?;
+    let runs = jobs.runs.iter().map(|run| JobRun {
+        from: run.offsets.start.0,
+        to: run.offsets.end.0,
+        failures: run.failures,
+        due_ms: run.due_ms,
+        is_postponed: run.is_postponed,
+    });
+    let scheduled = jobs.scheduled.iter().map(|range| ScheduledJobs {
+        from: range.offsets.start.0,
+        to: range.offsets.end.0,
+        first_offset: range.first_offset.0,
+        first_due_ms: range.first_due_ms,
+        last_due_ms: range.last_due_ms,
+        records: range.records,
+    });
+    Ok(UnfinishedJobs {
+        end: jobs.end.0,
+        is_partial,
+        runs: runs.collect(),
+        scheduled: scheduled.collect(),
+    })
+}
+
+/// Merges the lists of several shards or brokers.
+pub fn merge(mut parts: Vec<Group>) -> Vec<Group> {
+    parts.sort_by(|one, other| one.name.cmp(&other.name));
+    parts.dedup_by(|part, whole| {
+        let is_same = part.name == whole.name;
+        if is_same {
+            whole.members.append(&mut part.members);
+            whole.lag += part.lag;
+            whole.unacknowledged += part.unacknowledged;
+            whole.postponed += part.postponed;
+            whole.highest_attempt = whole.highest_attempt.max(part.highest_attempt);
+            whole.shards.append(&mut part.shards);
+            whole.shards.sort_by_key(|part| part.shard);
+        }
+        is_same
+    });
+    parts
+}
+
+/// Moves a group without members to where a new subscription would begin. Returns the number of shards that this broker leads.
+pub(crate) async fn reset(
+    context: &BrokerContext,
+    stream: &Stream,
+    name: &SubscriptionName,
+    to: ResetTo,
+) -> Result<usize, RequestError> {
+    let shards = stream.shards();
+    let start = match to {
+        ResetTo::Earliest => Start::Earliest,
+        ResetTo::Latest => Start::Latest,
+        ResetTo::Time(time) => Start::Time(Nanos(time)),
+    };
+    for (number, shard) in &shards {
+        let request = Subscribe::new(stream.name().clone(), ShardId(*number as u32), start);
+        let (_, started) = Cursor::open(context, stream, shard, &request, None).await?;
+        storage::prepare(context, shard)?;
+        let wall = context.clock.now();
+        let now = context.session_clock.now();
+        match shard
+            .reset_group(name, request.start, started.from, wall, now)
+            .await
+        {
+            // A shard that does not have the group asks shard 0 when the next member joins.
+            Ok(()) | Err(GroupError::Refused(GroupRefusal::Unknown)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(shards.len())
+}
+
+/// Deletes a group whose generation is at most `up_to`. Returns whether any shard had it, the bound for the other brokers, which is the
+/// generation that shard 0 had, and the number of shards that this broker leads.
+pub(crate) async fn delete(
+    context: &BrokerContext,
+    stream: &Stream,
+    name: &SubscriptionName,
+    mut up_to: u64,
+) -> Result<(bool, u64, usize), RequestError> {
+    let shards = stream.shards();
+    let mut was_known = false;
+    let count = shards.len();
+    for (number, shard) in shards {
+        if let Some(deleted) = shard
+            .delete_group(name, Generation(up_to), context.clock.now())
+            .await?
+        {
+            was_known = true;
+            if number == 0 {
+                up_to = deleted.0;
+            }
+        }
+    }
+    Ok((was_known, up_to, count))
+}
