@@ -8,7 +8,7 @@ use super::{
     observed::Workload,
     validated::ValidatedCluster,
     volumes::{
-        growth::{Class, Size, class, size},
+        expansion::{Class, Size, class, size},
         storage::is_bound,
     },
 };

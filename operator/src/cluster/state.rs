@@ -19,7 +19,7 @@ use super::{
     teams::TeamsState,
     validated::{Evictions, ValidatedCluster},
     volumes::{
-        growth::{Refusal, capacity},
+        expansion::{Refusal, capacity},
         lost_volumes::VolumeFacts,
     },
 };

@@ -3,7 +3,6 @@
 
 pub(super) mod claim_annotations;
 pub(super) mod expansion;
-pub(super) mod growth;
 pub(super) mod lost_volumes;
 pub(super) mod offset_jumps;
 pub(super) mod replacement;

@@ -20,7 +20,7 @@ use crate::{
         restarts::{budget, restart::RestartStep},
         state::ClusterState,
         teams,
-        volumes::{claim_annotations, growth, lost_volumes, replacement},
+        volumes::{claim_annotations, expansion, lost_volumes, replacement},
     },
     k8s::apply::delete_if_same_uid,
     runtime::{context::Context, retry::ReconcileError},
@@ -67,7 +67,7 @@ pub(super) async fn execute(
         }
         Step::GrowVolumes { refused_before } => {
             state.outcomes.growth_refusals =
-                growth::grow(context, cluster, &mut state.workload, *refused_before).await?;
+                expansion::grow(context, cluster, &mut state.workload, *refused_before).await?;
         }
         Step::AnnotateClaims => {
             claim_annotations::annotate(context, &state.workload.claims, &cluster.claim_annotations.wanted)

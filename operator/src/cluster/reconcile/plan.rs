@@ -35,7 +35,7 @@ use crate::cluster::{
     teams,
     validated::{Evictions, ValidatedCluster},
     volumes::{
-        claim_annotations, growth,
+        claim_annotations, expansion,
         lost_volumes::{self, Deletion},
         replacement::{self, Phase},
         storage::FOREIGN_CLAIM,
@@ -216,7 +216,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         // The claims of another cluster must not be changed.
         let obstacle = inputs.applied.obstacle.as_ref();
         if obstacle.is_none_or(|obstacle| obstacle.reason != FOREIGN_CLAIM) {
-            let refused_before = growth::refused_before(object);
+            let refused_before = expansion::refused_before(object);
             steps.push(Step::GrowVolumes { refused_before });
             let is_outdated =
                 |claim| !claim_annotations::changes(claim, &cluster.claim_annotations.wanted).is_empty();

@@ -11,8 +11,7 @@ use crate::{
         restarts::restart::unschedulable,
         validated::ValidatedCluster,
         volumes::{
-            expansion::Expansion,
-            growth::{CANNOT_GROW, Size, size},
+            expansion::{CANNOT_GROW, Expansion, Size, size},
             storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
         },
     },

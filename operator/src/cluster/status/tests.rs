@@ -14,7 +14,7 @@ use crate::cluster::{
     restarts::restart::RestartStep,
     test_support::{defaults, observed, stateful_set},
     validate::validate,
-    volumes::growth::Refusal,
+    volumes::expansion::Refusal,
 };
 
 const NOW: &str = "2026-01-01T00:00:00Z";

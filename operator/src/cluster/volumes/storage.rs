@@ -1,7 +1,7 @@
 //! Decides how to change the class or size of a cluster's claims. The StatefulSet creates them, and its claim template is
 //! immutable. Pure.
 //!
-//! A bound claim is never recreated (see `growth.rs` for its size), nor is one with a data source or a named volume. Claims that
+//! A bound claim is never recreated (see `expansion.rs` for its size), nor is one with a data source or a named volume. Claims that
 //! were never bound are recreated when class or size is corrected: the StatefulSet is orphaned first (its pods stay), then the
 //! unbound claims are deleted, then the StatefulSet is recreated. If all claims are bound it is recreated too, so that later
 //! claims get the new class and size. Each step is decided from the live objects, so it may be interrupted anywhere.
@@ -13,7 +13,7 @@ use k8s_openapi::api::{
 };
 use kube::ResourceExt;
 
-use super::growth::CANNOT_GROW;
+use super::expansion::CANNOT_GROW;
 use crate::{
     cluster::{
         build::{CLASS_MARK, ClaimTemplate, requested_text},
