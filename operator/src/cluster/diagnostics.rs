@@ -1,4 +1,4 @@
-//! Reads Kubernetes events and StorageClasses to explain in the status why a claim is unbound or still growing, or a pod is
+//! Reads Kubernetes events and StorageClasses to explain in the status why a claim is unbound or still expanding, or a pod is
 //! missing.
 
 use k8s_openapi::api::core::v1::{Event, PersistentVolumeClaim};
@@ -19,7 +19,7 @@ use crate::{k8s::api_error::is_forbidden, runtime::context::Context};
 pub(crate) struct Explanations {
     /// The StorageClass of an unbound claim, if that class does not exist.
     pub(crate) unknown_class: Option<String>,
-    /// The latest event of a claim that is unbound or growing.
+    /// The latest event of a claim that is unbound or expanding.
     pub(crate) claim_event: Option<String>,
     /// The latest FailedCreate event of the StatefulSet.
     pub(crate) pod_refused: Option<String>,
@@ -33,13 +33,13 @@ pub(crate) async fn gather(
 ) -> Result<Explanations, kube::Error> {
     let namespace = cluster.names.namespace();
     let mut explanations = Explanations::default();
-    let grows = |claim: &PersistentVolumeClaim| {
+    let expands = |claim: &PersistentVolumeClaim| {
         matches!(size(claim, cluster.storage.size_bytes), Size::UnderWay { .. })
     };
     if let Some(claim) = workload
         .claims
         .iter()
-        .find(|claim| !is_bound(claim) || grows(claim))
+        .find(|claim| !is_bound(claim) || expands(claim))
     {
         if !is_bound(claim) {
             explanations.unknown_class = unknown_class(context, claim).await?;

@@ -68,7 +68,7 @@ pub(crate) struct Outcomes {
     /// The condition BudgetApplied, while an admission policy prevents that budget.
     pub(crate) budget: Option<Finding>,
     /// The claims that cannot be expanded, with the reasons.
-    pub(crate) growth_refusals: Vec<Refusal>,
+    pub(crate) expansion_refusals: Vec<Refusal>,
     /// The progress of the rolling restart.
     pub(crate) restart: RestartStep,
     /// How clients reach the brokers from outside Kubernetes.

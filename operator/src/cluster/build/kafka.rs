@@ -69,7 +69,7 @@ fn add_external(pod: &mut PodSpec, cluster: &ValidatedCluster, external: &Extern
         variable("OPTIONAL_FELIX_KAFKA_EXTERNAL_BIND", bind.to_string()),
         variable(EXTERNAL_VARIABLE, external.setting()),
     ];
-    // With peers, a flag names the broker. A single one gets the same name, so that its clients find it again after the cluster has grown.
+    // With peers, a flag names the broker. A single one gets the same name, so that its clients find it again after the cluster has scaled up.
     if !cluster.has_peers() {
         let name = format!("{}-0", cluster.names.broker());
         variables.push(variable("OPTIONAL_FELIX_BROKER_NAME", name));

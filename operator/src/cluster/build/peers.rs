@@ -1,7 +1,7 @@
 //! Adds the flags that a pod needs in a cluster of several brokers.
 //!
-//! The settings are flags, not lines of the shared configuration file: while a cluster grows from one broker, that broker must be
-//! able to start as before. No flag depends on the number of brokers, so further growth restarts nothing.
+//! The settings are flags, not lines of the shared configuration file: while a cluster scales up from one broker, that broker must be
+//! able to start as before. No flag depends on the number of brokers, so a further scale-up restarts nothing.
 
 use std::net::SocketAddr;
 

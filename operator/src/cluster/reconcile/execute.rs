@@ -65,9 +65,9 @@ pub(super) async fn execute(
             state.outcomes.evictions = wanted.clone();
             state.outcomes.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;
         }
-        Step::GrowVolumes { refused_before } => {
-            state.outcomes.growth_refusals =
-                expansion::grow(context, cluster, &mut state.workload, *refused_before).await?;
+        Step::ExpandVolumes { refused_before } => {
+            state.outcomes.expansion_refusals =
+                expansion::expand(context, cluster, &mut state.workload, *refused_before).await?;
         }
         Step::AnnotateClaims => {
             claim_annotations::annotate(context, &state.workload.claims, &cluster.claim_annotations.wanted)

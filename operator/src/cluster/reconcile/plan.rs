@@ -90,7 +90,7 @@ pub(super) enum Step {
     ApplyBudget { wanted: Evictions, fallback: Evictions },
     /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
     /// this generation of the spec.
-    GrowVolumes { refused_before: bool },
+    ExpandVolumes { refused_before: bool },
     /// Give the volume claims the annotations of the spec.
     AnnotateClaims,
     /// Delete this pod. The StatefulSet recreates it from the current template.
@@ -217,7 +217,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         let obstacle = inputs.applied.obstacle.as_ref();
         if obstacle.is_none_or(|obstacle| obstacle.reason != FOREIGN_CLAIM) {
             let refused_before = expansion::refused_before(object);
-            steps.push(Step::GrowVolumes { refused_before });
+            steps.push(Step::ExpandVolumes { refused_before });
             let is_outdated =
                 |claim| !claim_annotations::changes(claim, &cluster.claim_annotations.wanted).is_empty();
             if state.workload.claims.iter().any(is_outdated) {
@@ -394,7 +394,7 @@ impl Step {
             }
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
-            Self::GrowVolumes { .. } | Self::AnnotateClaims | Self::StartRecovery | Self::DeleteJob(_) => {
+            Self::ExpandVolumes { .. } | Self::AnnotateClaims | Self::StartRecovery | Self::DeleteJob(_) => {
                 None
             }
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),

@@ -11,7 +11,7 @@ use crate::cluster::{
     build::has_peers,
     state::ClusterState,
     validated::{Evictions, ValidatedCluster},
-    volumes::expansion::grows_at_restart,
+    volumes::expansion::expands_at_restart,
 };
 
 /// The next step of the rolling restart that the cluster can tolerate.
@@ -61,14 +61,14 @@ fn next_to_restart<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> O
 }
 
 /// Replicas on full volumes never catch up, so two such brokers would wait for each other forever. A full broker stores no
-/// records anyway, and so it may stop without consent if that makes its volume grow.
+/// records anyway, and so it may stop without consent if that expands its volume.
 fn needs_restart_for_space(cluster: &ValidatedCluster, state: &ClusterState, pod: &str) -> bool {
     let names = &cluster.names;
     let claim = names
         .ordinal(pod)
         .and_then(|ordinal| state.workload.claim(&names.claim(ordinal)));
     state.reports.full_volumes.contains_key(pod)
-        && claim.is_some_and(grows_at_restart)
+        && claim.is_some_and(expands_at_restart)
         && state
             .views
             .of_majority()

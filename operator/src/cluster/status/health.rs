@@ -119,10 +119,10 @@ impl Health {
             return health;
         }
         let was_starting = before.is_empty() || matches!(reason_in(before), Some(STARTING | STOPPED));
-        let grows = members.unwrap_or(1) < cluster.replicas;
-        if (was_starting || grows) && !(health.away.is_empty() && health.has_majority) {
+        let scales_up = members.unwrap_or(1) < cluster.replicas;
+        if (was_starting || scales_up) && !(health.away.is_empty() && health.has_majority) {
             health.planned = Some(PlannedAbsence::Start);
-        } else if !grows && health.is_restarting(before, state, observed.cluster.spec.paused) {
+        } else if !scales_up && health.is_restarting(before, state, observed.cluster.spec.paused) {
             health.planned = Some(PlannedAbsence::Restart(health.restart_progress(state)));
         }
         health

@@ -29,7 +29,7 @@ pub(super) fn stops_a_broker(bound: &Finding) -> bool {
         && ![CANNOT_GROW, RESTART_NEEDED, DIFFERS, LEAVING].contains(&bound.reason)
 }
 
-/// The condition Progressing, if only the volumes are still growing.
+/// The condition Progressing, if only the volumes are still expanding.
 pub(super) fn progress(others: Finding, bound: &Finding) -> Finding {
     if bound.reason == GROWING && ["Settled", "PendingRestart"].contains(&others.reason) {
         Finding::yes(PROGRESSING, GROWING, &bound.message)
@@ -115,7 +115,7 @@ fn too_small(
     let name = claim.name_any();
     let wanted = cluster.storage.size_bytes;
     let keeps = |has| format!("claim {name} keeps {has} bytes, but spec.storage.size asks for {wanted}");
-    let cannot_grow = |has, why: &str| {
+    let cannot_expand = |has, why: &str| {
         let message = format!(
             "{}: {why}. {}. To keep the old ones, put spec.storage.size back",
             keeps(has),
@@ -143,12 +143,12 @@ fn too_small(
                 );
                 Finding::no(STORAGE_BOUND, RESTART_NEEDED, message)
             }
-            Expansion::Failed(why) => cannot_grow(has, &why),
+            Expansion::Failed(why) => cannot_expand(has, &why),
         },
         Size::Short { has } => {
-            let mut refusals = state.outcomes.growth_refusals.iter();
+            let mut refusals = state.outcomes.expansion_refusals.iter();
             match refusals.find(|refusal| refusal.claim == name) {
-                Some(refusal) => cannot_grow(has, &refusal.why),
+                Some(refusal) => cannot_expand(has, &refusal.why),
                 None => Finding::yes(
                     STORAGE_BOUND,
                     DIFFERS,

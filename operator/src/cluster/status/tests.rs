@@ -208,7 +208,7 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
     claim.status.as_mut().unwrap().capacity = serde_json::from_value(json!({ "storage": "512Mi" })).unwrap();
     let sizes = "keeps 536870912 bytes, but spec.storage.size asks for 1073741824";
     expect(&state, "StorageBound", True, "Differs", sizes);
-    state.outcomes.growth_refusals = vec![Refusal {
+    state.outcomes.expansion_refusals = vec![Refusal {
         claim: "data-demo-broker-0".to_owned(),
         why: "the class says no".to_owned(),
     }];
@@ -216,7 +216,7 @@ fn a_bound_volume_that_is_too_small_is_reported_and_serves() {
     expect(&state, "StorageBound", False, "CannotGrow", "the class says no");
     expect(&state, "Ready", True, "CannotGrow", "StorageBound");
     expect(&state, "Progressing", False, "Settled", "StorageBound");
-    state.outcomes.growth_refusals.clear();
+    state.outcomes.expansion_refusals.clear();
     state.explanations.claim_event = Some("waiting for a driver".to_owned());
     let spec = state.workload.claims[0].spec.as_mut().unwrap();
     spec.resources = serde_json::from_value(json!({ "requests": { "storage": "1Gi" } })).unwrap();

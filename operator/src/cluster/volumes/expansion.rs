@@ -2,7 +2,7 @@
 //!
 //! A claim is never deleted for its size, and never requests less than its volume has. Its request is lowered again if the size
 //! in the spec was reverted before the storage expanded the volume, for example because it refuses. The StorageClass says whether
-//! a volume can grow. If the operator is not allowed to read that, the API server's response does.
+//! a volume can be expanded. If the operator is not allowed to read that, the API server's response does.
 
 mod progress;
 
@@ -14,7 +14,7 @@ use k8s_openapi::{
 use kube::{Api, ResourceExt};
 use serde_json::json;
 
-pub(crate) use self::progress::{Expansion, grows_at_restart};
+pub(crate) use self::progress::{Expansion, expands_at_restart};
 use super::storage::{STORAGE_BOUND, is_bound, is_terminating};
 use crate::{
     cluster::{observed::Workload, validated::ValidatedCluster},
@@ -26,7 +26,7 @@ use crate::{
     runtime::context::Context,
 };
 
-/// The reason of the condition while a volume cannot grow. The CRD's rule allows lowering the size while it has this reason.
+/// The reason of the condition while a volume cannot be expanded. The CRD's rule allows lowering the size while it has this reason.
 pub(crate) const CANNOT_GROW: &str = "CannotGrow";
 
 /// The size of a claim, compared with the spec.
@@ -34,7 +34,7 @@ pub(crate) const CANNOT_GROW: &str = "CannotGrow";
 pub(crate) enum Size {
     /// It is large enough, or has no volume yet.
     Enough,
-    /// The claim requests enough, but its volume has not grown yet.
+    /// The claim requests enough, but its volume has not been expanded yet.
     UnderWay {
         /// The size of the volume, in bytes.
         has: i64,
@@ -107,7 +107,7 @@ fn bytes(quantity: &str) -> Option<i64> {
 
 /// Requests the size of the spec in the claims of `workload`, and updates them to the stored versions. A request that the API
 /// server has refused is not repeated until the spec changes.
-pub(crate) async fn grow(
+pub(crate) async fn expand(
     context: &Context,
     cluster: &ValidatedCluster,
     workload: &mut Workload,
@@ -131,7 +131,7 @@ pub(crate) async fn grow(
         if !short || !names.contains(&claim.name_any()) {
             continue;
         }
-        match expand(context, claim, &cluster.storage.size, refused_before).await? {
+        match expand_claim(context, claim, &cluster.storage.size, refused_before).await? {
             Ok(asked) => *claim = asked,
             Err(why) => refusals.push(Refusal {
                 claim: claim.name_any(),
@@ -153,7 +153,7 @@ pub(crate) fn refused_before(cluster: &FelixCluster) -> bool {
     })
 }
 
-async fn expand(
+async fn expand_claim(
     context: &Context,
     claim: &PersistentVolumeClaim,
     size: &str,
@@ -242,7 +242,7 @@ mod tests {
     }
 
     #[test]
-    fn only_a_bound_volume_that_is_too_small_is_asked_to_grow_and_only_once() {
+    fn only_a_bound_volume_that_is_too_small_is_asked_to_expand_and_only_once() {
         let gibibyte = 1 << 30;
         let size = |claim: &PersistentVolumeClaim| size(claim, 2 * gibibyte);
         assert_eq!(size(&claim("Bound", "1Gi", "1Gi")), Size::Short { has: gibibyte });

@@ -60,10 +60,10 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
         .status
         .iter()
         .flat_map(|status| &status.conditions);
-    let cannot_grow = conditions.any(|c| c.kind == STORAGE_BOUND && c.reason == CANNOT_GROW);
-    // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that, or a small one that cannot grow.
+    let cannot_expand = conditions.any(|c| c.kind == STORAGE_BOUND && c.reason == CANNOT_GROW);
+    // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that, or a small one that cannot expand.
     let is_due = if live.class == wanted.class {
-        live != wanted && needs_claim && (cannot_grow || is_reproducible(observed, cluster))
+        live != wanted && needs_claim && (cannot_expand || is_reproducible(observed, cluster))
     } else {
         needs_claim || is_reproducible(observed, cluster)
     };
@@ -207,7 +207,7 @@ fn size_of(resources: Option<&VolumeResourceRequirements>) -> Option<String> {
 }
 
 /// Whether an unbound claim may be recreated: the StatefulSet created it, empty, for another class or size than is
-/// wanted, and it still requests that. The annotation alone does not suffice: it is unchanged when a volume grows, and
+/// wanted, and it still requests that. The annotation alone does not suffice: it is unchanged when a volume is expanded, and
 /// a claim that is filled from a volume snapshot may have it too.
 fn is_wrong(claim: &PersistentVolumeClaim, wanted: &ClaimTemplate) -> bool {
     let Some(made_for) = claim.annotations().get(REQUESTED_STORAGE) else {
@@ -339,7 +339,7 @@ mod tests {
     }
 
     /// A claim after an expansion: it requests more than it was created with.
-    fn grown(mut claim: PersistentVolumeClaim, size: &str) -> PersistentVolumeClaim {
+    fn expanded(mut claim: PersistentVolumeClaim, size: &str) -> PersistentVolumeClaim {
         let spec = claim.spec.as_mut().unwrap();
         spec.resources = serde_json::from_value(json!({ "requests": { "storage": size } })).unwrap();
         claim
@@ -348,7 +348,7 @@ mod tests {
     #[test]
     fn a_copied_claim_that_waits_for_its_data_is_never_deleted() {
         let old = claim("Pending", Some("fast"), "1Gi", ID);
-        let mut claims = vec![grown(old.clone(), "2Gi")];
+        let mut claims = vec![expanded(old.clone(), "2Gi")];
         let source =
             json!({ "apiGroup": "snapshot.storage.k8s.io", "kind": "VolumeSnapshot", "name": "monday" });
         for (field, value) in [
@@ -385,7 +385,7 @@ mod tests {
             };
             plan(&cluster(None, "2Gi"), &workload)
         };
-        assert_eq!(step(grown(made.clone(), "2048Mi")), Ok(template(None, "2Gi")));
+        assert_eq!(step(expanded(made.clone(), "2048Mi")), Ok(template(None, "2Gi")));
         assert_eq!(step(made.clone()), Err(Correction::DeleteUnbound(vec![made])));
     }
 

@@ -132,7 +132,7 @@ impl Case {
 }
 
 const SYNC_AUTHENTICATION: Step = Step::SyncAuthentication { dry_run: false };
-const GROW_VOLUMES: Step = Step::GrowVolumes {
+const EXPAND_VOLUMES: Step = Step::ExpandVolumes {
     refused_before: false,
 };
 
@@ -148,7 +148,7 @@ fn external() -> Value {
 fn a_healthy_single_broker_is_not_polled() {
     let case = healthy(json!({}));
     let open = budget(Evictions::OneAtATime, Evictions::OneAtATime);
-    assert_eq!(case.steps(), [SYNC_AUTHENTICATION, open, GROW_VOLUMES]);
+    assert_eq!(case.steps(), [SYNC_AUTHENTICATION, open, EXPAND_VOLUMES]);
     assert_eq!(case.requeue_seconds(), None);
 }
 
@@ -270,12 +270,12 @@ fn a_restart_waits_for_the_stateful_set_and_for_a_single_broker_to_be_open() {
 }
 
 #[test]
-fn the_claims_of_another_cluster_do_not_grow() {
-    for (reason, grows) in [(FOREIGN_CLAIM, false), ("CorrectingStorage", true)] {
+fn the_claims_of_another_cluster_are_not_expanded() {
+    for (reason, expands) in [(FOREIGN_CLAIM, false), ("CorrectingStorage", true)] {
         let mut case = healthy(json!({}));
         let message = String::new();
         case.applied.obstacle = Some(Obstacle { reason, message });
-        assert_eq!(case.steps().contains(&GROW_VOLUMES), grows, "{reason}");
+        assert_eq!(case.steps().contains(&EXPAND_VOLUMES), expands, "{reason}");
     }
 }
 

@@ -3,7 +3,7 @@
 use super::*;
 
 #[tokio::test]
-async fn a_copy_of_a_claim_outlives_a_correction_a_growth_and_the_cluster() {
+async fn a_copy_of_a_claim_outlives_a_correction_an_expansion_and_the_cluster() {
     let lab = lab(&json!({ "storage": { "size": "1Gi", "deletionPolicy": "Delete" } }));
     lab.settle().await;
     put_pending_pod(&lab);

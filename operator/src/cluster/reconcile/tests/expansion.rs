@@ -92,7 +92,7 @@ async fn where_the_class_does_not_allow_it_nothing_is_asked_and_the_remedy_is_re
 }
 
 #[tokio::test]
-async fn a_growth_that_the_storage_refuses_can_be_taken_back() {
+async fn an_expansion_that_the_storage_refuses_can_be_taken_back() {
     let lab = short_of_space(class(true)).await;
     lab.settle().await;
     assert_eq!(
@@ -100,7 +100,7 @@ async fn a_growth_that_the_storage_refuses_can_be_taken_back() {
         (json!("2Gi"), "Growing".to_owned())
     );
     lab.edit(CLUSTER, "/spec/storage/size", json!("1Gi"));
-    // Somebody else has asked for the growth.
+    // Somebody else has asked for the expansion.
     changed_by(&lab, "kubectl-patch");
     lab.settle().await;
     assert_eq!(asked(&lab), json!("2Gi"), "it is not the operator's to take back");
@@ -139,7 +139,7 @@ async fn who_may_not_read_classes_asks_once_for_each_spec_and_reports_the_refusa
 }
 
 #[tokio::test]
-async fn a_crash_at_any_write_of_a_growth_changes_nothing_in_the_end() {
+async fn a_crash_at_any_write_of_an_expansion_changes_nothing_in_the_end() {
     let prepare = async |lab: &Lab| {
         lab.settle().await;
         put_pending_pod(lab);

@@ -1,4 +1,4 @@
-//! Clusters of several brokers: bootstrap, growth, restarts, and the status during failures. The fake brokers act as an
+//! Clusters of several brokers: bootstrap, scale-up, restarts, and the status during failures. The fake brokers act as an
 //! older version, which cannot move shards and has no `may-stop` endpoint.
 
 use std::sync::{Arc, Mutex};
@@ -59,7 +59,7 @@ pub(super) fn start(lab: &Lab, ordinal: usize, ready: bool) {
 }
 
 /// Sets up a cluster in which one broker serves, and the spec asks for three.
-async fn growing() -> Three {
+async fn scaling_up() -> Three {
     let views = Arc::new(Mutex::new([waiting(), waiting(), waiting()]));
     let changes = Arc::<Mutex<Vec<String>>>::default();
     let reported = views.clone();
@@ -95,7 +95,7 @@ async fn growing() -> Three {
 
 /// Sets up a cluster in which three brokers serve.
 async fn connected() -> Three {
-    let three = growing().await;
+    let three = scaling_up().await;
     three.start(&[0, 1, 2], true);
     three.set_all_views(&cluster_view(&[true; 3])).await;
     assert_eq!(three.reported(), "Serving Connected");
@@ -153,7 +153,7 @@ impl Three {
 
 #[tokio::test]
 async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the_cluster() {
-    let three = growing().await;
+    let three = scaling_up().await;
     three.assert_message_contains("empties its memory streams");
     three.start(&[1, 2], false);
     three.set_views([waiting(), waiting(), Value::Null]).await;
@@ -169,7 +169,7 @@ async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the
 
 #[tokio::test]
 async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
-    let three = growing().await;
+    let three = scaling_up().await;
     three.start(&[1, 2], false);
     let end = json!({ "exitCode": 2, "message": "error: unexpected argument '--peer-ca' found\n" });
     three.lab.edit(
@@ -186,7 +186,7 @@ async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
 
 #[tokio::test]
 async fn nothing_is_bootstrapped_while_paused_or_while_a_pod_may_be_a_member() {
-    let three = growing().await;
+    let three = scaling_up().await;
     three.start(&[0, 1, 2], false);
     three.lab.edit(CLUSTER, "/spec/paused", json!(true));
     three.lab.settle().await;
@@ -224,7 +224,7 @@ async fn the_bootstrap_is_remembered_when_the_volumes_and_one_of_its_records_are
 
 #[tokio::test]
 async fn a_bootstrap_counts_although_the_operator_died_before_recording_it_and_the_spec_was_lowered() {
-    let three = growing().await;
+    let three = scaling_up().await;
     let template = three.template();
     three.start(&[0, 1, 2], false);
     three.lab.api.crash_at(1, Moment::Before);
@@ -237,7 +237,7 @@ async fn a_bootstrap_counts_although_the_operator_died_before_recording_it_and_t
 }
 
 #[tokio::test]
-async fn further_growth_restarts_nothing_and_no_member_is_removed() {
+async fn a_further_scale_up_restarts_nothing_and_no_member_is_removed() {
     let three = connected().await;
     let template = three.template();
     three.scale(9).await;

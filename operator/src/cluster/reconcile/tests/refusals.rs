@@ -7,7 +7,7 @@ use super::{maintenance::model::Model, *};
 const REFUSAL: &str = "the policy says no";
 const CLIENT_SERVICE: &str = "/api/v1/namespaces/ns/services/demo";
 
-/// Three brokers, and a spec for which the operator writes every object, grows the claims and replaces a pod.
+/// Three brokers, and a spec for which the operator writes every object, expands the claims and replaces a pod.
 async fn changed() -> Model {
     let model = Model::of(3).await;
     let lab = &model.lab;

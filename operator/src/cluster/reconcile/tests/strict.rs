@@ -121,7 +121,7 @@ async fn a_claim_is_created_with_its_annotations_and_keeps_those_of_others() {
 
 #[tokio::test]
 async fn annotations_reach_the_template_if_a_claim_is_still_to_be_created() {
-    // An admission policy has refused the first claim, or the cluster grows.
+    // An admission policy has refused the first claim, or the cluster scales up.
     for has_claim in [false, true] {
         let lab = lab(&spec());
         let mut changed = annotated(json!({ "backup": "daily" }));

@@ -5,9 +5,9 @@ use k8s_openapi::api::core::v1::{PersistentVolumeClaim, PersistentVolumeClaimCon
 
 use super::request_of_operator;
 
-/// The condition of a claim whose disk has grown, but whose file system has not.
+/// The condition of a claim whose disk has been expanded, but whose file system has not.
 const FILE_SYSTEM_PENDING: &str = "FileSystemResizePending";
-/// A kubelet that can grow a mounted file system does so at the next sync of the pod, which is well within this time.
+/// A kubelet that can expand a mounted file system does so at the next sync of the pod, which is well within this time.
 const ONLINE_RESIZE: SignedDuration = SignedDuration::from_mins(3);
 /// A StorageClass may allow expansions that no driver carries out. Only the time shows that.
 const USUAL_EXPANSION: SignedDuration = SignedDuration::from_mins(30);
@@ -16,7 +16,7 @@ const USUAL_EXPANSION: SignedDuration = SignedDuration::from_mins(30);
 #[derive(Debug, PartialEq, Eq)]
 pub(crate) enum Expansion {
     Running,
-    /// The file system grows when the volume is mounted again.
+    /// The file system is expanded when the volume is mounted again.
     NeedsRestart,
     /// It makes no progress, for this reason.
     Failed(String),
@@ -53,7 +53,7 @@ impl Expansion {
 }
 
 /// Whether a restart of the claim's pod gives it more space.
-pub(crate) fn grows_at_restart(claim: &PersistentVolumeClaim) -> bool {
+pub(crate) fn expands_at_restart(claim: &PersistentVolumeClaim) -> bool {
     condition(claim, FILE_SYSTEM_PENDING).is_some()
 }
 
