@@ -3,10 +3,7 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_crds::{BenchmarkPhase, FelixBenchmark};
-use k8s_openapi::{
-    api::{batch::v1::Job, core::v1::ConfigMap},
-    jiff::Timestamp,
-};
+use k8s_openapi::api::{batch::v1::Job, core::v1::ConfigMap};
 use kube::{
     Resource, ResourceExt,
     api::PropagationPolicy,
@@ -33,6 +30,7 @@ use crate::{
         stores::Guarded,
     },
     runtime::{
+        clock,
         context::Context,
         controllers::Reconciler,
         failure::{Failures, Obstacle, reporting},
@@ -101,7 +99,7 @@ impl BenchmarkReconciler {
                     pods: &run.pods,
                     brokers: &run.brokers,
                     summary: run.summary.as_ref(),
-                    now: Timestamp::now(),
+                    now: clock::now(),
                 };
                 waiting.flatten().unwrap_or_else(|| verdict::progress(&evidence))
             }
@@ -278,7 +276,7 @@ impl BenchmarkReconciler {
             brokers: &run.brokers,
             summary: run.summary.as_ref().and_then(|summary| summary.as_ref().ok()),
             generation: benchmark.meta().generation.unwrap_or_default(),
-            now: Timestamp::now(),
+            now: clock::now(),
         };
         let after = status(&before, &findings);
         let api = self

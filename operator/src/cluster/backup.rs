@@ -7,7 +7,6 @@ pub(super) mod schedule;
 pub(super) mod stuck;
 
 use felix_crds::NEVER;
-use jiff::Timestamp;
 use k8s_openapi::api::{
     batch::v1::{CronJob, Job},
     core::v1::{Pod, ServiceAccount},
@@ -21,7 +20,7 @@ use crate::{
         apply::{Desired, apply, delete_if_same_uid, delete_owned, get_owned},
         names::{BACKUP_JOBS, CLUSTER_LABEL},
     },
-    runtime::{context::Context, retry::ReconcileError},
+    runtime::{clock, context::Context, retry::ReconcileError},
 };
 
 /// The CronJobs and Jobs of a cluster that use an object store.
@@ -98,7 +97,7 @@ pub(super) async fn observe(context: &Context, cluster: &ValidatedCluster) -> Re
     // The Jobs come first, so that the pod of one that has ended says why.
     let jobs = context.api::<Job>(names.namespace()).list(&selector).await?;
     let pods = context.api::<Pod>(names.namespace()).list(&selector).await?;
-    let now = Timestamp::now();
+    let now = clock::now();
     for job in jobs {
         found.runs.extend(Run::of(job, &pods.items, now));
     }

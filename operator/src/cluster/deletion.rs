@@ -29,7 +29,7 @@ use crate::{
         apply::delete_if_same_uid,
         names::{CLUSTER_ID_LABEL, ClusterNames},
     },
-    runtime::{context::Context, finalizer},
+    runtime::{clock, context::Context, finalizer},
 };
 
 /// Timeout for a FelixStream that is being deleted.
@@ -122,11 +122,7 @@ pub(crate) async fn finish(context: &Context, observed: &Observed) -> Result<Del
             let secrets: Api<Secret> = context.api(namespace);
             delete_if_same_uid(&secrets, ca, PropagationPolicy::Background).await?;
         }
-    } else if awaits(
-        cluster,
-        &streams_to_delete(context, cluster).await?,
-        Timestamp::now(),
-    ) {
+    } else if awaits(cluster, &streams_to_delete(context, cluster).await?, clock::now()) {
         return Ok(DeletionProgress::WaitingForStreams);
     }
     free_teams(context, cluster).await?;

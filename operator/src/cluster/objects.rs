@@ -9,7 +9,6 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 use kube::{Api, api::PropagationPolicy};
-use time::OffsetDateTime;
 
 use super::{
     backup,
@@ -24,6 +23,7 @@ use super::{
 use crate::{
     k8s::apply::{Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged},
     runtime::{
+        clock,
         context::Context,
         failure::{Failures, Obstacle},
         retained::{self, Owner},
@@ -53,7 +53,7 @@ pub(super) async fn apply_all(
 ) -> Result<Applied, ReconcileError> {
     let plan = storage::plan_for(observed, cluster);
     let claims = plan.clone().unwrap_or_else(|_| ClaimTemplate::wanted(cluster));
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let kept = material::keep(observed, &cluster.certificate_names, now);
     let (material, made) = material::make(kept, cluster, now).map_err(internal)?;
     let pods = template::choose(observed.workload.stateful_set.as_ref(), cluster);
@@ -178,7 +178,7 @@ async fn delete_waiting_pods(context: &Context, observed: &Observed) -> Result<(
 
 /// Renews only the server certificate and the copy of an own one, for a cluster whose spec is refused.
 pub(super) async fn renew_certificate(context: &Context, observed: &Observed) -> Result<(), ReconcileError> {
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let managed = material::renew(observed, now).map_err(internal)?;
     let own = OwnCertificate::renewed(observed, now);
     let made = material::Made {

@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use felix_crds::{Condition, FelixCluster, FelixClusterStatus};
 use kube::{Api, ResourceExt, runtime::controller::Action};
-use time::OffsetDateTime;
 
 use self::{
     execute::execute,
@@ -30,6 +29,7 @@ use super::{
 use crate::{
     k8s::names::ClusterNames,
     runtime::{
+        clock,
         context::Context,
         failure::{Failures, Obstacle, reporting},
         finalizer,
@@ -121,7 +121,7 @@ async fn reconcile_valid(
         observed,
         cluster,
         applied: &applied,
-        now: OffsetDateTime::now_utc(),
+        now: clock::now_utc(),
     };
     let mut requeue = Box::pin(plan_and_execute(context, inputs, &mut state, &mut failures)).await?;
     let explanations = failures.record(diagnostics::gather(context, cluster, &state.workload).await)?;

@@ -1,5 +1,6 @@
 //! What all controllers share: the context, the reconcile loop, retries, leader election, finalizers and status writes.
 
+pub(crate) mod clock;
 pub(crate) mod context;
 pub(crate) mod controllers;
 pub(crate) mod failure;

@@ -11,14 +11,14 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::runtime::context::Context;
+use crate::runtime::{clock, context::Context};
 
 /// The field manager of the status. It is separate, so that applying the status does not touch the operator's other fields.
 const STATUS_MANAGER: &str = "felix-operator-status";
 
 /// The current time, for a condition.
 pub(crate) fn now() -> String {
-    time_stamp(jiff::Timestamp::now())
+    time_stamp(clock::now())
 }
 
 /// Formats a time as conditions need it: RFC 3339 in whole seconds.

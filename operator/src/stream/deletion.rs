@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use felix_admin::StreamResponse;
 use felix_crds::{DeletionPolicy, FelixCluster, FelixStream};
-use jiff::Timestamp;
 use kube::ResourceExt;
 use tokio::time::Instant;
 
@@ -24,7 +23,7 @@ use crate::{
     },
     cluster::refresh_kept_streams,
     k8s::names::ClusterNames,
-    runtime::{context::Context, finalizer, retry::ReconcileError},
+    runtime::{clock, context::Context, finalizer, retry::ReconcileError},
 };
 
 /// Time for which a team's FelixStream holds up the deletion of its namespace while no broker responds.
@@ -99,7 +98,7 @@ pub(crate) async fn finish(context: &Context, stream: &FelixStream) -> Result<Pr
 /// Whether the deletion of a team's namespace has waited long enough for this FelixStream.
 async fn holds_up_namespace(context: &Context, stream: &FelixStream) -> Result<bool, kube::Error> {
     match (stream.team(), &stream.metadata.deletion_timestamp) {
-        (Some(team), Some(deleted)) if Timestamp::now() > deleted.0 + NAMESPACE_TIMEOUT => {
+        (Some(team), Some(deleted)) if clock::now() > deleted.0 + NAMESPACE_TIMEOUT => {
             finalizer::is_namespace_terminating(context, team).await
         }
         _ => Ok(false),

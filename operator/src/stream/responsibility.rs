@@ -4,11 +4,10 @@
 use std::{sync::Arc, time::Duration};
 
 use felix_crds::FelixStream;
-use jiff::Timestamp;
 use kube::runtime::controller::Action;
 
 use super::{controller::StreamReconciler, status::Outcome};
-use crate::runtime::{context::WatchTarget, controllers::Reconciler, retry::ReconcileError};
+use crate::runtime::{clock, context::WatchTarget, controllers::Reconciler, retry::ReconcileError};
 
 /// Time that another operator has to write the first status of a FelixStream.
 const OTHER_OPERATOR: Duration = Duration::from_secs(15);
@@ -36,7 +35,7 @@ impl Reconciler for StreamsOfTarget {
             return Ok(Action::await_change());
         }
         let created = stream.metadata.creation_timestamp.as_ref();
-        if created.is_some_and(|created| Timestamp::now() < created.0 + OTHER_OPERATOR) {
+        if created.is_some_and(|created| clock::now() < created.0 + OTHER_OPERATOR) {
             return Ok(Action::requeue(OTHER_OPERATOR));
         }
         self.reconciler

@@ -44,6 +44,8 @@ use crate::{
 const STREAMS: usize = 50;
 /// The number of concurrent reconciles of a controller.
 const AT_ONCE: usize = 8;
+/// The simulated time of a reconcile. The next one must see that its lookups lie in the past.
+const RECONCILE_TIME: Duration = Duration::from_micros(1);
 const CLUSTER: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/demo";
 const CA: &str = "/api/v1/namespaces/ns/secrets/demo-tls";
 const TOKEN: &str = "/api/v1/namespaces/ns/secrets/demo-admin-token";
@@ -130,6 +132,7 @@ async fn lab_with(
     streams: usize,
     first: impl Fn(&AdminRequest<'_>) -> Option<(u16, Value)> + Send + Sync + 'static,
 ) -> Lab {
+    testing::clock::hold();
     let held = Held(Arc::default(), Arc::new(Mutex::new("secret".to_owned())));
     let answers = held.clone();
     let broker = FakeBroker::start(move |asked| first(&asked).unwrap_or_else(|| answers.answer(asked))).await;
@@ -185,6 +188,7 @@ impl Lab {
         let stream = Arc::new(self.stream(name));
         let context = self.context.clone();
         StreamReconciler { context }.reconcile(stream).await.unwrap();
+        pass(RECONCILE_TIME).await;
     }
 
     async fn reconcile_all(&self) {
@@ -241,9 +245,7 @@ impl Lab {
 
 /// Advances the clock without waiting for sockets.
 async fn pass(time: Duration) {
-    tokio::time::pause();
     tokio::time::advance(time).await;
-    tokio::time::resume();
 }
 
 #[tokio::test]
@@ -387,7 +389,7 @@ async fn a_broker_that_is_where_it_was_and_does_not_answer_is_asked_once() {
     // A new generation bypasses the cached list.
     lab.edit(&path("stream-0"), "/metadata/generation", json!(2));
     // All tasks are idle, so the paused clock jumps to the request's timeout.
-    tokio::time::pause();
+    testing::clock::skip_waits();
     let begun = Instant::now();
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "ClusterNotReady");
@@ -400,7 +402,7 @@ async fn a_broker_that_does_not_answer_holds_up_its_fifty_streams_once_and_not_e
     lab.reconcile_all().await;
     lab.broker.fall_silent();
     // All tasks are idle, so the paused clock jumps to the request's timeout.
-    tokio::time::pause();
+    testing::clock::skip_waits();
     // The first round also requests the list, and in the last round all streams are being deleted.
     for (wait, seconds, leaves) in [(60, 10, false), (5, 5, false), (5, 5, true)] {
         tokio::time::advance(Duration::from_secs(wait)).await;
@@ -434,7 +436,7 @@ async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_
     let lab = lab(1).await;
     let asked = format!("GET {CLUSTER}");
     lab.api.leave_unanswered(Some(&asked));
-    tokio::time::pause();
+    testing::clock::skip_waits();
     let begun = Instant::now();
     let stream = lab.stream("stream-0");
     let lookup = find(&lab.context, &stream, CachePolicy::Shared).map(|found| found.map(drop));
@@ -444,7 +446,7 @@ async fn a_lookup_without_a_response_times_out_before_the_streams_that_wait_for_
         "{result:?}"
     );
     assert_eq!(begun.elapsed().as_secs(), 20, "a reconcile may take 60");
-    tokio::time::resume();
+    testing::clock::hold();
     lab.api.leave_unanswered(None);
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");
@@ -462,7 +464,7 @@ async fn a_release_without_a_response_times_out() {
     let release = tokio::spawn(async move { release(&context, &gone).await });
     // This request comes after the lookup of the cluster, which has its own timeout.
     lab.api.until_asked(&asked).await;
-    tokio::time::pause();
+    testing::clock::skip_waits();
     let result = timeout(Duration::from_secs(3600), release).await;
     assert!(
         matches!(result, Ok(Ok(Err(ReconcileError::TimedOut(_))))),
@@ -729,6 +731,8 @@ async fn a_stream_that_goes_is_judged_by_a_fresh_lookup_of_its_cluster() {
 #[tokio::test]
 async fn a_cluster_that_goes_is_reported_at_once_and_nothing_of_it_is_kept() {
     let lab = lab(2).await;
+    // A controller schedules its reconciles with timers, and repeats those that time out.
+    tokio::time::resume();
     let stop = CancellationToken::new();
     let context = lab.context.clone();
     let until = stop.clone();

@@ -1,5 +1,6 @@
-//! Fakes for unit tests: an API server and the admin API of a broker.
+//! Fakes for unit tests: the clocks, an API server and the admin API of a broker.
 
+pub(crate) mod clock;
 pub(crate) mod fake_api;
 pub(crate) mod fake_broker;
 

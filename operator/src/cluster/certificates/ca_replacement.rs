@@ -21,6 +21,7 @@ use crate::{
     },
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
     runtime::{
+        clock,
         context::Context,
         status::{parse_time, timestamp},
     },
@@ -36,7 +37,7 @@ pub(crate) async fn ask_brokers(
     context: &Context,
     observed: &Observed,
 ) -> Result<Option<BTreeMap<String, BrokerTrust>>, kube::Error> {
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let authority = Authority::read(observed, now);
     let step = authority.step(observed, now);
     if !matches!(step, Step::Trusting | Step::Switching | Step::Withdrawing) {

@@ -61,6 +61,7 @@ struct Lab {
 }
 
 fn lab(spec: &Value) -> Lab {
+    testing::clock::hold();
     let api = FakeApi::default();
     let arguments = "felix-operator run --operator-namespace ns --cluster-domain cluster.local";
     let context = testing::context(&api, arguments);
@@ -650,7 +651,7 @@ async fn a_certificate_that_is_due_is_renewed_although_the_spec_is_invalid() {
     let lab = lab(&spec());
     lab.settle().await;
     let cluster = validated();
-    let long_ago = OffsetDateTime::now_utc() - time::Duration::days(61);
+    let long_ago = clock::now_utc() - time::Duration::days(61);
     let (material, _) = material::make(material::Kept::default(), &cluster, long_ago).unwrap();
     let claims = ClaimTemplate::wanted(&cluster);
     let old = build::build(&cluster, &material, &claims, template::choose(None, &cluster)).unwrap();

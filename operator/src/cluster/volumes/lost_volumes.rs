@@ -28,7 +28,7 @@ use crate::{
         apply::delete_unchanged,
         nodes::{self, Lookup},
     },
-    runtime::context::Context,
+    runtime::{clock, context::Context},
 };
 
 /// Reads what the decision needs besides `state`. It sends no request unless the spec has the field.
@@ -55,7 +55,7 @@ pub(crate) async fn observe(
         locations: join_all(locations).await.into_iter().collect(),
         consents,
         vacancy,
-        read_at: jiff::Timestamp::now(),
+        read_at: clock::now(),
     }
 }
 

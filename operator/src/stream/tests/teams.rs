@@ -60,6 +60,7 @@ async fn reconcile_in(lab: &Lab, namespace: &str) -> String {
         },
     };
     controller.reconcile(Arc::new(orders(lab))).await.unwrap();
+    pass(RECONCILE_TIME).await;
     orders(lab)
         .status
         .map(|status| status.conditions[0].reason.clone())

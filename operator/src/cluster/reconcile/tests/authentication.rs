@@ -100,9 +100,7 @@ impl Served {
     }
 
     pub(super) async fn a_minute_later(&self) -> Action {
-        tokio::time::pause();
         tokio::time::advance(Duration::from_secs(60)).await;
-        tokio::time::resume();
         self.lab.reconcile().await.unwrap()
     }
 }

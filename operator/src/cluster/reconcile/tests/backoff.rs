@@ -13,7 +13,7 @@ async fn a_broker_that_cannot_be_reached_takes_time_less_and_less_often_and_is_r
     lab.serve().await;
     lab.edit(POD, "/status/podIP", json!("127.0.0.1"));
     // All tasks are idle, so the paused clock jumps to the request's timeout.
-    tokio::time::pause();
+    testing::clock::skip_waits();
     for (wait, seconds) in [(0, 5), (29, 0), (1, 5), (59, 0), (1, 5)] {
         tokio::time::advance(Duration::from_secs(wait)).await;
         let begun = Instant::now();

@@ -1,6 +1,6 @@
 //! `spec.backup` in whole reconciles: its CronJobs, what the status says of their runs, and the Jobs that would hold up later ones.
 
-use k8s_openapi::jiff::{SignedDuration, Timestamp};
+use k8s_openapi::jiff::SignedDuration;
 
 use super::{maintenance::model::Model, membership::start, *};
 
@@ -25,7 +25,7 @@ async fn backing_up() -> Lab {
 }
 
 pub(super) fn minutes_ago(minutes: i64) -> String {
-    format!("{:.0}", Timestamp::now() - SignedDuration::from_mins(minutes))
+    format!("{:.0}", clock::now() - SignedDuration::from_mins(minutes))
 }
 
 pub(super) fn job_path(name: &str) -> String {

@@ -147,10 +147,11 @@ async fn a_refused_deletion_is_reported() {
     assert_eq!(lab.state("Available"), "True Healthy");
 }
 
-#[tokio::test(start_paused = true)]
+#[tokio::test]
 async fn a_request_without_an_answer_is_reported() {
     let lab = lab(&spec());
     lab.serve().await;
+    testing::clock::skip_waits();
     lab.api.leave_unanswered(Some(&format!("GET {CA}")));
     lab.reconcile().await.unwrap_err();
     assert_eq!(lab.condition("Ready").message, "not finished within 60s");

@@ -22,7 +22,7 @@ fn set_blocked(model: &Model, is_blocked: bool) {
 async fn let_pass(lab: &Lab, seconds: i64) {
     let conditions = lab.cluster().unwrap().status.unwrap().conditions;
     let index = conditions.iter().position(|c| c.kind == KIND).unwrap();
-    let then = jiff::Timestamp::now() - jiff::SignedDuration::from_secs(seconds);
+    let then = clock::now() - jiff::SignedDuration::from_secs(seconds);
     let pointer = format!("/status/conditions/{index}/lastTransitionTime");
     lab.edit(CLUSTER, &pointer, json!(format!("{then:.0}")));
     lab.settle().await;

@@ -11,6 +11,7 @@ use crate::{
         certificates::material::certificate::{Parsed, issue, new_ca},
         test_support::observed,
     },
+    runtime::clock,
     testing::fake_broker::in_secret,
 };
 
@@ -21,7 +22,7 @@ pub(crate) struct Issuer(KeyPairPem);
 
 impl Issuer {
     pub(crate) fn new() -> Self {
-        let now = OffsetDateTime::now_utc();
+        let now = clock::now_utc();
         Self(new_ca("company", "pki", now - DAY * 400, now + DAY * 400).unwrap())
     }
 
@@ -32,7 +33,7 @@ impl Issuer {
     /// A certificate of 90 days that expires after `days`.
     pub(crate) fn pair(&self, names: &[&str], days: i32) -> KeyPairPem {
         let names = Vec::from_iter(names.iter().map(ToString::to_string));
-        let end = OffsetDateTime::now_utc() + DAY * days;
+        let end = clock::now_utc() + DAY * days;
         issue(&self.0, &names, end - DAY * 90, end).unwrap()
     }
 
@@ -163,7 +164,7 @@ fn the_names_of_the_spec_are_required_or_else_that_of_the_service() {
             &json!({ "secretName": "mine", "extraNames": listed }),
             issuer.secret(&has, 30),
         );
-        let refusal = check(&observed, OffsetDateTime::now_utc()).unwrap().err();
+        let refusal = check(&observed, clock::now_utc()).unwrap().err();
         let said = refusal
             .as_ref()
             .and_then(|refusal| refusal.message.split(';').next());
@@ -199,7 +200,7 @@ fn reissue(observed: &mut Observed, issuer: &Issuer) {
 fn a_new_ca_is_published_before_its_certificate_and_the_old_one_leaves_after_it() {
     let old = Issuer::new();
     let new = Issuer::new();
-    let start = OffsetDateTime::now_utc();
+    let start = clock::now_utc();
     let minute = |number| start + Duration::minutes(number);
     let mut observed = with_secret(&json!({ "secretName": "mine" }), old.secret(&["demo.ns.svc"], 30));
     let first = advance(&mut observed, start, true);
@@ -225,7 +226,7 @@ fn a_new_ca_is_published_before_its_certificate_and_the_old_one_leaves_after_it(
 
 /// A cluster whose certificate of this issuer has expired, and the time a day after that.
 fn after_expiry(issuer: &Issuer) -> (Observed, OffsetDateTime) {
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let mut observed = with_secret(
         &json!({ "secretName": "mine" }),
         issuer.secret(&["demo.ns.svc"], 1),
@@ -266,7 +267,7 @@ fn after_an_expiry_a_new_ca_waits_for_the_clients_that_use_the_managed_certifica
 
 #[test]
 fn a_chain_expires_with_its_issuer() {
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let issuer = Issuer(new_ca("company", "pki", now - DAY * 400, now + DAY).unwrap());
     let pair = issuer.pair(&["demo.ns.svc"], 30);
     let chain = secret(&(pair.certificate + issuer.pem()), &pair.key, "");
@@ -281,7 +282,7 @@ fn a_chain_expires_with_its_issuer() {
 fn only_a_renewal_by_the_same_ca_is_copied_without_a_valid_spec() {
     let old = Issuer::new();
     let new = Issuer::new();
-    let now = OffsetDateTime::now_utc();
+    let now = clock::now_utc();
     let mut observed = with_secret(&json!({ "secretName": "mine" }), old.secret(&["demo.ns.svc"], 30));
     let first = advance(&mut observed, now, true);
     assert_eq!(OwnCertificate::renewed(&observed, now), None);
@@ -298,6 +299,6 @@ fn the_secret_of_another_cluster_is_refused() {
     let mut secret = Issuer::new().secret(&["demo.ns.svc"], 30);
     secret["metadata"]["labels"] = json!({ "app.kubernetes.io/managed-by": "felix-operator" });
     let observed = with_secret(&json!({ "secretName": "mine" }), secret);
-    let refusal = check(&observed, OffsetDateTime::now_utc()).unwrap().unwrap_err();
+    let refusal = check(&observed, clock::now_utc()).unwrap().unwrap_err();
     assert_eq!(refusal.reason, "InvalidSecret");
 }
