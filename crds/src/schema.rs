@@ -90,9 +90,10 @@ fn evaluate<K: CustomResourceExt>(object: &Value, old: Option<&Value>) -> Result
         let compile = |d: CustomResourceDefinition| (d.name_any(), compile_schema(&open_api_schema(&d)));
         definitions().into_iter().map(compile).collect()
     });
+    static VALIDATOR: LazyLock<Validator> = LazyLock::new(Validator::new);
     match COMPILED.get(K::crd_name()) {
-        Some(compiled) => Validator::new().validate_compiled(compiled, object, old),
-        None => Validator::new().validate(&open_api_schema(&finish(K::crd())), object, old),
+        Some(compiled) => VALIDATOR.validate_compiled(compiled, object, old),
+        None => VALIDATOR.validate(&open_api_schema(&finish(K::crd())), object, old),
     }
 }
 

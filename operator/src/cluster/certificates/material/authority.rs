@@ -145,8 +145,8 @@ impl Authority {
 
     fn trust(&mut self, pem: Option<String>, now: OffsetDateTime) {
         for certificate in split(&pem.unwrap_or_default()) {
-            let is_valid = Parsed::from_pem(&certificate).is_some_and(|parsed| parsed.is_valid_ca(now));
-            if is_valid && !self.bundle.contains(&certificate) && self.bundle.len() < MAX_BUNDLE {
+            let is_valid = || Parsed::from_pem(&certificate).is_some_and(|parsed| parsed.is_valid_ca(now));
+            if !self.bundle.contains(&certificate) && self.bundle.len() < MAX_BUNDLE && is_valid() {
                 self.bundle.push(certificate);
             }
         }
