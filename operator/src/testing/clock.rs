@@ -30,6 +30,11 @@ pub(crate) fn now() -> Timestamp {
     NOW.replace(NOW.get() + TICK)
 }
 
+/// Moves the wall clock forward to a time that another thread has read.
+pub(crate) fn catch_up(time: Timestamp) {
+    NOW.set(NOW.get().max(time));
+}
+
 /// Stops tokio's clock. Only `tokio::time::advance` moves it from now on.
 pub(crate) fn hold() {
     // A paused clock jumps to the next timeout while the test waits for a socket, unless a blocking task runs.

@@ -182,6 +182,23 @@ impl FakeApi {
         }
     }
 
+    /// Another server with the same objects and field managers.
+    pub(crate) fn fork(&self) -> Self {
+        let state = self.lock();
+        assert!(
+            state.refusals.is_empty() && state.policy.is_none(),
+            "a fork would lose them"
+        );
+        let fork = Self::default();
+        *fork.lock() = State {
+            objects: state.objects.clone(),
+            applied: state.applied.clone(),
+            version: state.version,
+            ..State::default()
+        };
+        fork
+    }
+
     /// The paths of all objects except events.
     pub(crate) fn paths(&self) -> Vec<String> {
         self.lock()
@@ -285,7 +302,8 @@ impl State {
         if *method == Method::GET {
             return refused.unwrap_or_else(|| self.read(uri));
         }
-        let mut body: Value = serde_json::from_slice(body).unwrap_or_default();
+        // Unlike `from_slice`, this is compiled as a part of serde_json, which is optimised.
+        let mut body: Value = str::from_utf8(body).unwrap().parse().unwrap_or_default();
         let denied = self
             .policy
             .as_ref()
@@ -317,17 +335,15 @@ impl State {
             return refusal(404, "NotFound");
         }
         let wanted = Selection::new(uri);
-        let items: Vec<&Value> = self
+        let metadata = json!({ "resourceVersion": self.version.to_string() });
+        let mut list = json!({ "kind": "List", "apiVersion": "v1", "metadata": metadata });
+        list["items"] = self
             .objects
             .iter()
             .filter(|(path, object)| wanted.covers(path, object))
-            .map(|(_, object)| object)
+            .map(|(_, object)| object.clone())
             .collect();
-        let metadata = json!({ "resourceVersion": self.version.to_string() });
-        (
-            200,
-            json!({ "kind": "List", "apiVersion": "v1", "metadata": metadata, "items": items }),
-        )
+        (200, list)
     }
 
     fn watch(&mut self, uri: &Uri) -> UnsyncBoxBody<Bytes, Infallible> {

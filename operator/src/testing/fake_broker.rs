@@ -62,7 +62,14 @@ impl FakeBroker {
     pub(crate) async fn start(
         answer: impl Fn(AdminRequest<'_>) -> (u16, Value) + Send + Sync + 'static,
     ) -> Self {
-        let (ca, ca_key, config) = certificates();
+        Self::start_with(certificates(), answer).await
+    }
+
+    /// The same with these [`certificates`].
+    pub(crate) async fn start_with(
+        (ca, ca_key, config): (String, String, ServerConfig),
+        answer: impl Fn(AdminRequest<'_>) -> (u16, Value) + Send + Sync + 'static,
+    ) -> Self {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let address = listener.local_addr().unwrap();
         let tls = TlsAcceptor::from(Arc::new(config));
@@ -175,12 +182,14 @@ pub(crate) fn certificates() -> (String, String, ServerConfig) {
     let certificate = server.signed_by(&key, &Issuer::new(ca, ca_key)).unwrap();
     let key = PrivateKeyDer::from(PrivatePkcs8KeyDer::from(key.serialize_der()));
     let provider = felix_tls::provider();
-    let config = ServerConfig::builder_with_provider(provider)
+    let mut config = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&[&rustls::version::TLS13])
         .unwrap()
         .with_no_client_auth()
         .with_single_cert(vec![certificate.der().clone()], key)
         .unwrap();
+    // Each reconcile has new clients, which resume no session.
+    config.send_tls13_tickets = 0;
     (ca_pem, ca_key_pem, config)
 }
 

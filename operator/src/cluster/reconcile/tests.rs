@@ -61,10 +61,7 @@ struct Lab {
 }
 
 fn lab(spec: &Value) -> Lab {
-    testing::clock::hold();
     let api = FakeApi::default();
-    let arguments = "felix-operator run --operator-namespace ns --cluster-domain cluster.local";
-    let context = testing::context(&api, arguments);
     api.put("/api/v1/namespaces/ns", json!({ "metadata": { "name": "ns" } }));
     api.put(
         CLUSTER,
@@ -74,10 +71,23 @@ fn lab(spec: &Value) -> Lab {
             "spec": spec,
         }),
     );
-    Lab { api, context }
+    Lab::on(api)
 }
 
 impl Lab {
+    /// A new operator for this API server.
+    fn on(api: FakeApi) -> Self {
+        testing::clock::hold();
+        let arguments = "felix-operator run --operator-namespace ns --cluster-domain cluster.local";
+        let context = testing::context(&api, arguments);
+        Self { api, context }
+    }
+
+    /// A new operator with a copy of the objects. That costs far less than the reconciles that have made them.
+    fn fork(&self) -> Self {
+        Self::on(self.api.fork())
+    }
+
     fn cluster(&self) -> Option<FelixCluster> {
         serde_json::from_value(self.api.get(CLUSTER)?).unwrap()
     }
@@ -199,9 +209,9 @@ impl Lab {
 
     /// Crashes a reconcile before and after each of its writes, and expects the same objects in the end as without a crash.
     async fn survives_every_crash(prepare: impl AsyncFn(&Self), spec: &Value) {
-        let clean = lab(spec);
-        prepare(&clean).await;
-        clean.api.take_writes();
+        let prepared = lab(spec);
+        prepare(&prepared).await;
+        let clean = prepared.fork();
         clean.reconcile().await.unwrap();
         let writes = clean.api.take_writes();
         clean.settle().await;
@@ -209,8 +219,7 @@ impl Lab {
         assert!(!writes.is_empty());
         for write in 1..=writes.len() {
             for moment in [Moment::Before, Moment::After] {
-                let disturbed = lab(spec);
-                prepare(&disturbed).await;
+                let disturbed = prepared.fork();
                 disturbed.api.crash_at(write, moment);
                 // The result does not matter, because the simulated process is dead. A failed event does not even fail a
                 // reconcile.

@@ -8,6 +8,11 @@ const TOKEN: &str = "/api/v1/namespaces/ns/secrets/demo-admin-token";
 async fn requests(prepare: impl AsyncFn(&Lab)) -> Vec<String> {
     let lab = lab(&spec());
     prepare(&lab).await;
+    next_requests(&lab).await
+}
+
+/// Reconciles once, and returns the requests.
+async fn next_requests(lab: &Lab) -> Vec<String> {
     lab.api.take_requests();
     lab.reconcile().await.unwrap();
     lab.api.take_requests()
@@ -15,22 +20,18 @@ async fn requests(prepare: impl AsyncFn(&Lab)) -> Vec<String> {
 
 #[tokio::test]
 async fn a_ca_that_is_deleted_right_after_its_cluster_stays_away() {
-    let new = async |_: &Lab| {};
-    let without_ca = async |lab: &Lab| {
-        lab.settle().await;
-        lab.api.remove(CA);
-    };
-    for number in 1..=requests(new).await.len() {
-        nothing_is_left(new, number).await;
-    }
-    for number in 1..=requests(without_ca).await.len() {
-        nothing_is_left(without_ca, number).await;
+    let new = lab(&spec());
+    let without_ca = lab(&spec());
+    without_ca.settle().await;
+    without_ca.api.remove(CA);
+    for prepared in [new, without_ca] {
+        for number in 1..=next_requests(&prepared.fork()).await.len() {
+            nothing_is_left(&prepared.fork(), number).await;
+        }
     }
 }
 
-async fn nothing_is_left(prepare: impl AsyncFn(&Lab), number: usize) {
-    let lab = lab(&spec());
-    prepare(&lab).await;
+async fn nothing_is_left(lab: &Lab, number: usize) {
     lab.api.before_request(number, |server| {
         server.remove(CLUSTER);
         server.remove(CA);
@@ -179,9 +180,11 @@ async fn served_stateful_set(lab: &Lab) -> Value {
 
 #[tokio::test]
 async fn a_template_that_another_operator_writes_meanwhile_waits_for_a_restart() {
+    let served = lab(&spec());
+    let ours = served_stateful_set(&served).await;
     for number in 1..=requests(Lab::serve).await.len() {
-        let lab = lab(&spec());
-        let mut theirs = served_stateful_set(&lab).await;
+        let lab = served.fork();
+        let mut theirs = ours.clone();
         theirs["metadata"]["annotations"]["felix.dev/template-hash"] = json!("another");
         lab.api.before_request(number, move |server| {
             server.store(STATEFUL_SET, theirs);

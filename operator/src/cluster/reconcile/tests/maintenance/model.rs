@@ -1,13 +1,19 @@
 //! A model of brokers with quorum shards and of the StatefulSet controller, which take one step after each reconcile. Each step
 //! checks that the operator has stopped no broker that was needed.
 
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::{
+    sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock},
+    thread,
+};
+
+use jiff::Timestamp;
+use rustls::ServerConfig;
 
 use super::{
     super::membership::{pod, single, start},
     *,
 };
-use crate::testing::fake_broker::{AdminRequest, FakeBroker, broker_info};
+use crate::testing::fake_broker::{AdminRequest, FakeBroker, broker_info, certificates};
 
 /// Maximum number of steps of a procedure.
 pub(crate) const MAX_STEPS: usize = 30;
@@ -197,20 +203,50 @@ pub(crate) struct Model {
     brokers: Arc<Mutex<Brokers>>,
 }
 
-impl Model {
-    /// A healthy cluster with this number of brokers.
-    pub(crate) async fn of(replicas: usize) -> Self {
+/// The state of a healthy cluster, from which many tests start.
+struct Healthy {
+    api: FakeApi,
+    brokers: Brokers,
+    time: Timestamp,
+}
+
+impl Healthy {
+    /// Scales a single broker up. It needs a thread of its own, whose clocks no test has moved.
+    #[tokio::main(flavor = "current_thread")]
+    async fn reach(replicas: usize) -> Self {
         let brokers = Arc::<Mutex<Brokers>>::default();
-        let shared = brokers.clone();
-        let fake = FakeBroker::start(move |asked| shared.lock().unwrap().answer(&asked)).await;
-        let model = Self {
-            lab: single(&fake).await,
-            brokers,
-        };
+        let lab = single(&serve(brokers.clone()).await).await;
+        let model = Model { lab, brokers };
         model.scale(replicas);
         model.lab.api.remove(POD);
         model.finish().await;
-        model
+        Self {
+            api: model.lab.api.clone(),
+            brokers: model.brokers().clone(),
+            time: clock::now(),
+        }
+    }
+}
+
+async fn serve(brokers: Arc<Mutex<Brokers>>) -> FakeBroker {
+    static CERTIFICATES: LazyLock<(String, String, ServerConfig)> = LazyLock::new(certificates);
+    FakeBroker::start_with(CERTIFICATES.clone(), move |asked| {
+        brokers.lock().unwrap().answer(&asked)
+    })
+    .await
+}
+
+impl Model {
+    /// A healthy cluster with this number of brokers.
+    pub(crate) async fn of(replicas: usize) -> Self {
+        static BY_REPLICAS: [OnceLock<Healthy>; 6] = [const { OnceLock::new() }; 6];
+        let reach = || thread::spawn(move || Healthy::reach(replicas)).join().unwrap();
+        let healthy = BY_REPLICAS[replicas].get_or_init(reach);
+        testing::clock::catch_up(healthy.time);
+        let brokers = Arc::new(Mutex::new(healthy.brokers.clone()));
+        let mut lab = Lab::on(healthy.api.fork());
+        lab.context.admin_port = serve(brokers.clone()).await.address.port();
+        Self { lab, brokers }
     }
 
     pub(crate) fn brokers(&self) -> MutexGuard<'_, Brokers> {
