@@ -450,18 +450,25 @@ impl TestCluster {
 }
 
 /// Polls until a condition holds, and returns the last value.
-pub(crate) async fn until<T: std::fmt::Debug>(
+#[track_caller]
+pub(crate) fn until<T: std::fmt::Debug>(
     mut poll: impl AsyncFnMut() -> T,
     holds: impl Fn(&T) -> bool,
-) -> T {
-    let deadline = Instant::now() + TIMEOUT;
-    loop {
-        let seen = poll().await;
-        if holds(&seen) {
-            return seen;
+) -> impl Future<Output = T> {
+    let caller = std::panic::Location::caller();
+    async move {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let seen = poll().await;
+            if holds(&seen) {
+                return seen;
+            }
+            assert!(
+                Instant::now() < deadline,
+                "the wait at {caller} stays at {seen:?}"
+            );
+            sleep(Duration::from_millis(100)).await;
         }
-        assert!(Instant::now() < deadline, "it stays at {seen:?}");
-        sleep(Duration::from_millis(100)).await;
     }
 }
 
