@@ -11,7 +11,10 @@ use felix_wire::GapReason;
 use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::sleep};
 
-use crate::support::{metric, next, number_of, process::Process, within};
+use crate::{
+    support::{metric, next, number_of, process::Process, within},
+    test_cluster::until,
+};
 
 pub(crate) const BULK: &str = "bulk";
 pub(crate) const NEW_SEGMENTS: &str = "felix_log_direct_segments_total{file=\"new\"}";
@@ -43,6 +46,19 @@ fn observe(observed: &Mutex<BTreeMap<u64, u64>>, offset: u64, number: u64) {
 
 pub(crate) async fn counter(broker: &Process, series: &str) -> u64 {
     metric(&broker.metrics_text().await, series).unwrap()
+}
+
+pub(crate) async fn until_series(broker: &Process, series: &str, holds: impl Fn(&u64) -> bool) {
+    until(
+        async || (series, counter(broker, series).await),
+        |(_, value)| holds(value),
+    )
+    .await;
+}
+
+/// The series with the size of a stream's logs.
+pub(crate) fn log_bytes(stream: &str) -> String {
+    format!(r#"felix_log_bytes{{stream="{stream}"}}"#)
 }
 
 impl Bulk {
@@ -102,6 +118,11 @@ impl Bulk {
             }
         })
         .await;
+    }
+
+    /// Waits until retention has little left to free, so that a disk stays full once it is filled.
+    pub(crate) async fn until_retention_has_run(broker: &Process) {
+        until_series(broker, &log_bytes(BULK), |bytes| *bytes < 2 * RETAINED_BYTES).await;
     }
 
     /// Checks that the stream has all observed records from some offset on, and has lost the earlier ones only to its retention.

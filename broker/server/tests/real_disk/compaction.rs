@@ -3,17 +3,18 @@
 use std::{collections::BTreeMap, fs::File, slice, time::Duration};
 
 use felix_client::{Client, Delivery, Publisher, Record, Start};
+use futures::future::join_all;
 use serde_json::{Value, json};
 use tokio::time::timeout;
 
 use crate::{
     admin,
-    bulk::counter,
+    bulk::{log_bytes, until_series},
     full::{FOREIGN, fill_with_foreign_file},
     image::Image,
     machines::Machines,
     support::{
-        STREAM, number_of, numbered,
+        STREAM, metric, number_of, numbered,
         process::{self, Process},
         within,
     },
@@ -30,6 +31,43 @@ type Table = BTreeMap<u64, u64>;
 
 fn spec(class: &str) -> Value {
     json!({"class": class, "ringBytes": 1 << 20, "retention": {"bytes": 1 << 20}, "compaction": {}})
+}
+
+/// What the metrics of one broker say about the stream.
+#[derive(Debug)]
+struct Replica {
+    log_bytes: u64,
+    kept_bytes: u64,
+    /// This field and the next two are 0 at a follower, and may be a moment old.
+    backlog_bytes: u64,
+    snapshot_bytes: u64,
+    lag_records: u64,
+}
+
+impl Replica {
+    async fn of(broker: &Process) -> Self {
+        let text = broker.metrics_text().await;
+        let value = |series: &str| metric(&text, series).unwrap();
+        Self {
+            log_bytes: value(&log_bytes(STREAM)),
+            kept_bytes: value("felix_volume_kept_bytes"),
+            backlog_bytes: value("felix_compaction_backlog_bytes"),
+            snapshot_bytes: value("felix_compaction_snapshot_bytes"),
+            // A broker without peers has no such series.
+            lag_records: metric(&text, "felix_replication_lag_records").unwrap_or(0),
+        }
+    }
+
+    /// Whether the log will neither grow nor shrink by itself. In so small a log no round is due, and a partial snapshot would not
+    /// fit on a full volume. The space for the next snapshot is kept only once retention has run for the last one.
+    const fn is_settled(&self) -> bool {
+        self.log_bytes < 3 * LIVE_BYTES / 2 && self.kept_bytes > LIVE_BYTES && self.lag_records == 0
+    }
+
+    /// Whether the backlog may be too large for a settled log, but is too small for a round.
+    const fn needs_updates(&self) -> bool {
+        self.backlog_bytes > LIVE_BYTES / 4 && self.backlog_bytes <= self.snapshot_bytes / 4 * 3
+    }
 }
 
 /// The brokers of the stream, and what was published to it.
@@ -82,13 +120,25 @@ impl<'a> Scene<'a> {
 
     async fn until_each_broker(&self, series: &str, holds: impl Fn(&u64) -> bool) {
         for broker in &self.brokers {
-            until(async || counter(broker, series).await, &holds).await;
+            until_series(broker, series, &holds).await;
         }
     }
 
     async fn until_logs_are_below(&self, most: u64) {
-        let series = format!(r#"felix_log_bytes{{stream="{STREAM}"}}"#);
-        self.until_each_broker(&series, |bytes| *bytes < most).await;
+        self.until_each_broker(&log_bytes(STREAM), |bytes| *bytes < most)
+            .await;
+    }
+
+    /// Brings all brokers to rest at once, with further updates if that takes one more round.
+    async fn settle(&mut self) {
+        let poll = async || {
+            let replicas = join_all(self.brokers.iter().copied().map(Replica::of)).await;
+            if !replicas.iter().all(Replica::is_settled) && replicas.iter().any(Replica::needs_updates) {
+                self.update(|| {}).await;
+            }
+            replicas
+        };
+        until(poll, |replicas| replicas.iter().all(Replica::is_settled)).await;
     }
 
     async fn check_table(&self) {
@@ -110,24 +160,21 @@ impl<'a> Scene<'a> {
     async fn delete_keys_on_full_volumes(&mut self) {
         self.update_all().await;
         self.update_all().await;
-        self.until_each_broker("felix_volume_kept_bytes", |bytes| *bytes > LIVE_BYTES)
-            .await;
-        // The followers of a running round would write its parts into the space that is meant for the deletions.
-        self.until_each_broker("felix_compaction_backlog_bytes", |bytes| {
-            *bytes <= LIVE_BYTES / 4 * 3
-        })
-        .await;
-        self.until_logs_are_below(5 * LIVE_BYTES / 2).await;
+        // A running round would take the space that is meant for the deletions, and the retention after it would free the volume.
+        self.settle().await;
         self.disks.iter().for_each(fill_with_foreign_file);
         shorten_foreign_files(self.disks, self.disks[0].bytes() / 40);
         self.until_each_broker("felix_volume_full", |is_full| *is_full == 1)
             .await;
         self.check_table().await;
 
+        // A round between two deletions could free the volume with half of the keys left, and no further round would be due.
+        let mut deletions = self.publisher.batch();
         for key in self.table.split_off(&1).into_keys() {
-            let receipt = within(self.publisher.send(Record::deletion(numbered(key, 8)))).await;
-            within(receipt.unwrap()).await.unwrap();
+            deletions.push(&Record::deletion(numbered(key, 8))).unwrap();
         }
+        let receipt = within(self.publisher.send_batch(deletions)).await;
+        within(receipt.unwrap()).await.unwrap();
         self.until_logs_are_below(LIVE_BYTES / 2).await;
         self.update(|| {}).await;
         self.check_table().await;

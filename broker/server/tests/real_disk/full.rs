@@ -12,14 +12,13 @@ use serde_json::json;
 
 use crate::{
     admin,
-    bulk::{BULK, Bulk, NEW_SEGMENTS, counter},
+    bulk::{BULK, Bulk, NEW_SEGMENTS, counter, until_series},
     image::Image,
     support::{
         STREAM, next_number, numbered,
         process::{self, Process},
         wire, within,
     },
-    test_cluster::until,
 };
 
 /// A stream that is there to be deleted.
@@ -131,11 +130,7 @@ async fn restart_delete_and_shorten(fill: fn(&Image)) {
     for loses_power in [true, false] {
         fill(&image);
         fill_with_records(&broker, &mut end).await;
-        until(
-            async || counter(&broker, "felix_log_spare_files").await,
-            |files| *files == 0,
-        )
-        .await;
+        until_series(&broker, "felix_log_spare_files", |files| *files == 0).await;
         if loses_power {
             image.lose_power();
             broker.kill().await;

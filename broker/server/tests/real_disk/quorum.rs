@@ -177,6 +177,7 @@ async fn a_leader_whose_disk_is_full_transfers_leadership_and_catches_up_later()
     let (mut bulk, client, publisher) = start_bulk(cluster).await;
     cluster.until_balanced(STREAM).await;
 
+    Bulk::until_retention_has_run(&cluster[0]).await;
     fill_with_foreign_file(disk);
     within(bulk.publish(&publisher, BULK_RECORDS))
         .await
