@@ -2,6 +2,8 @@
 
 #![cfg(test)]
 
+mod service_api;
+
 use std::{fs, path::Path};
 
 /// A crate whose folders are layers.

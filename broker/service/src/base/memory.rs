@@ -32,6 +32,7 @@ const HANDSHAKE_BYTES: u64 = 32 << 10;
 /// The [`shares`] of the budget, in bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Budget {
+    /// The records that shards keep, and their other state.
     pub rings: u64,
     pub(crate) in_flight: u64,
     /// What QUIC may buffer for clients that read slowly.

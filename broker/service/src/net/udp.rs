@@ -36,6 +36,7 @@ pub enum BindError {
 
 impl BindError {
     /// `setting` is the one that has named the address.
+    #[doc(hidden)]
     pub fn new(setting: &'static str, address: SocketAddr, source: io::Error) -> Self {
         if source.kind() == io::ErrorKind::AddrInUse {
             Self::InUse { setting, address }

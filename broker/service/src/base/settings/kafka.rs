@@ -9,6 +9,7 @@ use super::{
 };
 
 /// The name in the external domain that every broker serves.
+#[doc(hidden)]
 pub const BOOTSTRAP_LABEL: &str = "bootstrap";
 /// The name in the external domain of a broker without peers and without `broker_name`.
 const DEFAULT_LABEL: &str = "broker";
@@ -16,6 +17,7 @@ const DEFAULT_LABEL: &str = "broker";
 impl Settings {
     /// The host and port at which Kafka's clients reach this broker. `None` if no setting says that, so that each client is told the
     /// address at which it has arrived.
+    #[doc(hidden)]
     pub fn kafka_address(&self, port: u16) -> Option<String> {
         if self.kafka_advertised_address.is_some() {
             return self.kafka_advertised_address.clone();
@@ -49,6 +51,7 @@ impl Settings {
     }
 
     /// The host and port at which external clients reach this broker.
+    #[doc(hidden)]
     pub fn kafka_external_name(&self) -> Option<(String, u16)> {
         let (domain, port) = self.kafka_external_domain()?;
         let label = self.broker_name.as_deref().unwrap_or(DEFAULT_LABEL);
