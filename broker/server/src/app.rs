@@ -1,4 +1,4 @@
-//! Puts a broker together from the other folders, runs it and stops it. Only this folder knows all parts.
+//! Puts a broker together from the service and the front ends, runs it and stops it.
 
 pub(crate) mod broker;
 pub(crate) mod client_listener;

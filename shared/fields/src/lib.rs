@@ -1,7 +1,7 @@
 //! The table of a stream's fields, and the releases of Felix that the table refers to.
 //!
 //! A stream's spec has three types: the catalogue's is strict, that of the admin API's client is tolerant, and the FelixStream's
-//! follows Kubernetes. [`STREAM_FIELDS`] has what they share, and works on the JSON of each. CONTRIBUTING.md says how to add a field.
+//! follows Kubernetes. [`STREAM_FIELDS`] has what they share, and works on the JSON of each. The README says how to add a field.
 
 mod charge;
 mod field;

@@ -1,4 +1,4 @@
-//! Serves Kafka's clients. A topic is a stream and a partition is a shard. `broker/kafka-protocol/README.md` has the reasons.
+//! Serves Kafka's clients. A topic is a stream and a partition is a shard. The README has a tour.
 
 mod brokers;
 mod cache;

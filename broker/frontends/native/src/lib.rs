@@ -1,4 +1,4 @@
-//! Serves clients: their connections, and one task for each QUIC stream on which they publish or subscribe.
+//! Serves Felix's clients: their connections, and one task for each QUIC stream on which they publish or subscribe.
 
 mod commit;
 mod connection;
