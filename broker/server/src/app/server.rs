@@ -235,7 +235,7 @@ mod tests {
             .port
             .close(VarInt::from_u32(0), "as if its task had ended")
             .await;
-        let lost = time::timeout(DEADLINE, server.lane_lost()).await;
+        let lost = tokio::time::timeout(DEADLINE, server.lane_lost()).await;
         assert!(lost.is_ok(), "nobody is told");
         server.shutdown().await;
     }
