@@ -1,4 +1,4 @@
-//! The broker without its protocols: shards, catalogue, cluster, memory and rights.
+//! The broker without its front ends: shards, catalogue, cluster, memory and rights.
 //!
 //! A front end gets a [`BrokerContext`], looks up a [`LocalShard`], and uses that through the types of [`publish`], [`read`], [`groups`]
 //! and [`table`]. All else is private, unless this file exports it. `API.md` lists each public item.

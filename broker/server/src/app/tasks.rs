@@ -1,7 +1,7 @@
 //! The table of the broker's background tasks.
 //!
-//! The listeners of the ports are not in it, and neither is `Node::run` with the loops of a cluster, because a stop ends those in an
-//! order of their own.
+//! `Server::start` itself spawns the tasks that still have work to do at a stop: the listeners of the ports, the writer of the table for
+//! stateless resets, and `Node::run` with the loops of a cluster.
 
 use std::sync::Arc;
 
