@@ -30,7 +30,7 @@ START_PROCESSES = {"felix-bench", "felix-broker", "felix-cli", "felix-operator",
 
 # What tests read, whether or not a string in their sources names it.
 ALSO_READ = {
-    "felix-e2e": ("ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md"),
+    "felix-e2e": ("ARCHITECTURE.md", "CHANGELOG.md", "CONTRIBUTING.md", "README.md", "SECURITY.md", "tests/README.md"),
     "felix-layers": ("broker/frontends", "broker/log/src", "broker/server/src", "broker/service"),
 }
 
@@ -76,8 +76,10 @@ class Crate:
 
 
 def is_within(path: str, places: Iterable[str]) -> bool:
-    """A README belongs to no folder, so it affects only what names it."""
-    return any(path == place or (path.startswith(place + "/") and not path.endswith("/README.md")) for place in places)
+    """A README or a list of public items belongs to no folder, so it affects only what names it."""
+    return any(
+        path == place or (path.startswith(place + "/") and not path.endswith(("/README.md", "/API.md"))) for place in places
+    )
 
 
 def relative(path: Path) -> str:
@@ -154,12 +156,15 @@ def owner_of(crates: Sequence[Crate], path: str) -> Crate | None:
 def choose(crates: Sequence[Crate], paths: Sequence[str]) -> list[str]:
     """Lines of the form `kind: words`. Only the kind `suite` is repeated."""
     changed = changed_code(crates, paths)
+    # A page may name a file that is gone, which the test of the documents finds.
+    has_deletion = not all((ROOT / path).exists() for path in paths)
     # A crate of which only the tests are affected passes nothing on to its dependents.
     affected = [
         crate
         for crate in sorted(crates, key=lambda crate: crate.name)
         if crate.name in changed
         or crate.dev_dependencies & changed
+        or (has_deletion and crate.name == "felix-e2e")
         or any(owner_of(crates, path) is crate or is_within(path, crate.tests_read) for path in paths)
     ]
     quick = [crate for crate in affected if crate.test_programs and crate.name not in START_PROCESSES]

@@ -24,8 +24,8 @@ def test_a_dev_dependency_affects_only_the_tests_that_use_it() -> None:
     assert "felix-backup" not in crates
 
 
-def test_a_changed_or_deleted_test_affects_only_its_crate() -> None:
-    assert choose(CRATES, ["broker/core/tests/deleted/long_ago.rs"]) == [
+def test_a_changed_test_affects_only_its_crate() -> None:
+    assert choose(CRATES, ["broker/core/tests/main.rs"]) == [
         "crates: felix-core",
         "tests: dev/unit -p felix-core --lib --test core",
     ]
@@ -47,6 +47,10 @@ def test_the_files_of_the_workspace_affect_every_crate(path: str) -> None:
         ("broker/log/src/lib.rs", "felix-layers"),
         ("broker/log/tests/fake_disk/machine.rs", "felix-replication"),
         ("broker/service/src/lib.rs", "felix-layers"),
+        ("broker/core/tests/deleted.rs", "felix-core"),
+        ("broker/core/tests/deleted.rs", "felix-e2e"),
+        ("broker/service/API.md", "felix-layers"),
+        ("tests/README.md", "felix-e2e"),
         ("docs/src/resources.md", "felix-crds"),
         ("docs/src/wire.md", "felix-wire"),
         ("tests/released/0.2.0/peers/repair/new.bin", "felix-log"),
