@@ -11,6 +11,7 @@ mod write;
 
 use std::{
     future::poll_fn,
+    pin::pin,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -178,7 +179,7 @@ async fn open_and_serve(
     let stall_timeout = may_block.then(|| Box::pin(subscription.stall_timeout(send.connection().clone())));
     let served = tokio::select! {
         refused = grant.revoked() => Err(refused),
-        served = subscription.begin(response, send, reader) => served,
+        served = subscription.serve(response, send, reader) => served,
         refused = shard.until_superseded(named.as_deref()) => Err(refused),
         Some(()) = OptionFuture::from(stall_timeout) => Err(blocking::too_slow()),
     };
@@ -265,28 +266,25 @@ struct Subscription<'a> {
 }
 
 impl Subscription<'_> {
-    /// Sends the response to the subscribe request, then delivers.
-    async fn begin(
+    /// Sends the response to the subscribe request. Returns false if the subscriber has left, or does not even read that.
+    async fn respond(&mut self, response: Box<Frame>, send: &mut SendStream) -> bool {
+        // This stays set if the future is dropped.
+        self.writing = true;
+        let written = Box::pin(write_frame(self.context, send, &response)).await;
+        self.writing = false;
+        written
+    }
+
+    /// Sends the response, and then delivers until the subscriber leaves or the broker stops.
+    async fn serve(
         &mut self,
         response: Box<Frame>,
         send: &mut SendStream,
         reader: &mut FrameReader,
     ) -> Result<(), RequestError> {
-        // This stays set if the future is dropped.
-        self.writing = true;
-        let written = Box::pin(write_frame(self.context, send, &response)).await;
-        drop(response);
-        self.writing = false;
-        if written {
-            self.serve(send, reader).await
-        } else {
-            // The subscriber has left, or does not even read the response.
-            Ok(())
+        if !self.respond(response, send).await {
+            return Ok(());
         }
-    }
-
-    /// Delivers until the subscriber leaves or the broker stops.
-    async fn serve(&mut self, send: &mut SendStream, reader: &mut FrameReader) -> Result<(), RequestError> {
         let draining = self.context.stopping().reached(Phase::Draining);
         tokio::pin!(draining);
         let mut drains = false;
@@ -296,7 +294,7 @@ impl Subscription<'_> {
             tokio::pin!(frame);
             let frame = loop {
                 // Made before the poll, so that no wake-up between polling and waiting is missed.
-                let woken = self.inner.watch(self.credit_left() > 0);
+                let woken = pin!(self.inner.watch(self.credit_left() > 0));
                 if self.deliver(send).await? {
                     continue;
                 }
@@ -377,6 +375,7 @@ impl Subscription<'_> {
             self.has_caught_up |= source == Source::Ring;
             return Ok(false);
         }
+        self.inner.skip_aborted(&deliveries)?;
         let write = Write::of(&mut deliveries, source, self.features);
         drop(deliveries);
         self.sent += write.deliver_bytes;

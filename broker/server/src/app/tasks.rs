@@ -14,8 +14,8 @@ use super::{broker::Broker, connection_tasks, open_access};
 
 type Task = fn(&Broker) -> BoxFuture<'_, ()>;
 
-/// The tasks share one thread, so none may block. A task may return when it has nothing more to do. If it panics, the broker aborts
-/// and logs its name.
+/// The tasks share one thread, so none may block. Only an embedded broker may run them in parallel. A task may return when it has
+/// nothing more to do. If it panics, the broker aborts and logs its name.
 #[rustfmt::skip]
 const TASKS: &[(&str, Task)] = &[
     // Logs and shards

@@ -3,7 +3,7 @@
 mod aborted;
 mod opening;
 
-use std::sync::Arc;
+use std::{pin::Pin, sync::Arc};
 
 use felix_core::{AwaitedTransaction, Delivery, Source};
 use felix_wire::{Nanos, Offset, Snapshot};
@@ -70,19 +70,23 @@ impl<'a> ShardSubscription<'a> {
         self.filter.is_some()
     }
 
-    /// See [`Cursor::poll`].
-    pub async fn poll(
+    /// See [`Cursor::poll`]. Pass its deliveries to [`Self::skip_aborted`], which is a call of its own so that the future stays small.
+    pub fn poll(
         &mut self,
         credit: ReadCredit,
         out: &mut Vec<Delivery>,
-    ) -> Result<Source, RequestError> {
-        let source = self.cursor.poll(credit, out).await?;
+    ) -> impl Future<Output = Result<Source, RequestError>> {
+        self.cursor.poll(credit, out)
+    }
+
+    /// Keeps the aborted records at the end of these deliveries out of the lag of a named subscription.
+    pub fn skip_aborted(&mut self, deliveries: &[Delivery]) -> Result<(), Ended> {
         if let Some(aborts) = &mut self.aborts
-            && let Some(offsets) = aborts.observe(out)
+            && let Some(offsets) = aborts.observe(deliveries)
         {
             self.shard.skip_aborted(&aborts.name, offsets)?;
         }
-        Ok(source)
+        Ok(())
     }
 
     /// Reads once, and returns what matches. `None` without a filter.
@@ -123,7 +127,7 @@ impl<'a> ShardSubscription<'a> {
     }
 
     /// Completes when there may be more to deliver.
-    pub async fn changed(&mut self, watched: Notified<'_>) {
+    pub async fn changed(&mut self, watched: Pin<&mut Notified<'_>>) {
         let Some(filter) = &mut self.filter else {
             return watched.await;
         };
