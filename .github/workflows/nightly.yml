@@ -49,3 +49,9 @@ jobs:
             /tmp/felix-mixed-*/*.log
             /tmp/felix-mixed-*/*.metrics
             /tmp/felix-mixed-*/*.files
+      - name: Keep the samples and graphs of the soak test
+        if: always() && matrix.part == 'soak'
+        uses: actions/upload-artifact@v6
+        with:
+          name: soak
+          path: /tmp/felix-soak-*/
