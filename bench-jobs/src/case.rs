@@ -5,6 +5,7 @@
 //! and, except among workers, in order. Otherwise the run fails. In layout 1 everything runs in this process, on one runtime with two
 //! workers. In layout 2 the target, the publisher and the subscribers are three processes.
 
+mod backlog;
 mod carried;
 mod ends;
 mod forwarder;
@@ -23,6 +24,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use felix_latency::engine::pace::STALL;
 use felix_latency::engine::publishers::Publishers;
 use felix_lossy_proxy::Path;
 use rustix::process::{Resource, getrlimit, setrlimit};
@@ -37,25 +39,31 @@ use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
 use crate::servers::cluster::Cluster;
 use crate::servers::felix::{BrokerProcess, compression_ratio};
+use crate::servers::given::GivenStream;
 use crate::servers::process::{Server, broker_program};
 use crate::systems;
 use crate::systems::Rendezvous;
-use ends::Sent;
+use ends::{Delivered, Sent};
 use ip_path::{Impairment, IpPath};
 use outcome::Outcome;
 use usage::Processes;
 
 /// Measures a case and prints one JSON object. Fails, after printing, where something was lost or damaged.
 pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
-    let case = args.case();
+    let mut case = args.case();
     args.check().map_err(anyhow::Error::msg)?;
     raise_open_file_limit();
+    let mut given = args.given.address.is_some().then(|| args.given.clone());
+    if let Some(given) = &mut given {
+        given.adapt(&mut case).await?;
+        case.check(args.layout()).map_err(anyhow::Error::msg)?;
+    }
     let directory = folder_for(args.class, &args.data_dir)?;
     let ip_path = start_ip_path(args)?;
     let outcome = if args.layout() == 1 {
         run_in_process(&case, args, directory.path()).await?
     } else {
-        run_in_processes(&case, args, directory.path()).await?
+        run_in_processes(&case, args, given, directory.path()).await?
     };
     let mut object = outcome.object(&case, args.layout());
     if let Some(path) = ip_path {
@@ -149,12 +157,25 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
         usage: usage.await??,
         compression_ratio: None,
         tcp_share: None,
+        catch_up: None,
     })
 }
 
 /// Layout 2: a process each.
-async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
-    let (target, rendezvous, path) = if case.target.has_server() {
+async fn run_in_processes(
+    case: &Case,
+    args: &CaseArgs,
+    given: Option<GivenStream>,
+    directory: &path::Path,
+) -> anyhow::Result<Outcome> {
+    let data_folders = if given.is_some() {
+        args.evict.clone()
+    } else {
+        vec![directory.into()]
+    };
+    let (target, rendezvous, path) = if let Some(given) = given {
+        (TargetProcess::Servers(Vec::new()), Rendezvous::Given(given), None)
+    } else if case.target.has_server() {
         let (target, mut access) = TargetProcess::start(case, args, directory).await?;
         if args.has_ip_path() {
             access.address.set_ip(PATH_ENTRY);
@@ -170,7 +191,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
     };
     let idle_clients = match &rendezvous {
         Rendezvous::Server(access) => idle::connect(case, access).await?,
-        Rendezvous::Folder(_) => Vec::new(),
+        Rendezvous::Given(_) | Rendezvous::Folder(_) => Vec::new(),
     };
     let mut copies = Vec::new();
     for case in case.each_copy() {
@@ -210,8 +231,15 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         let delivered = copy.subscribers.ask(&sent.counts, Duration::ZERO).await?;
         results.push((sent, delivered));
     }
-    let (sent, delivered) = ends::total(results)?;
+    let (sent, mut delivered) = ends::total(results)?;
     drop((copies, idle_clients));
+    let mut catch_up = None;
+    if case.keyed.backlog_mib.is_some() {
+        let stream = rendezvous.felix_stream(case)?;
+        let (measured, got) = backlog::measure(case, stream, data_folders, args.workers, STALL).await?;
+        delivered.faults = delivered.faults.plus(Delivered::of(got, case).faults);
+        catch_up = Some(measured);
+    }
     let compression_ratio = match case.compression {
         Some(_) => Some(compression_ratio(target.brokers()).await?),
         None => None,
@@ -225,6 +253,7 @@ async fn run_in_processes(case: &Case, args: &CaseArgs, directory: &path::Path) 
         usage,
         compression_ratio,
         tcp_share,
+        catch_up,
     })
 }
 

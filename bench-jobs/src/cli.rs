@@ -25,7 +25,7 @@ pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
 pub use limits::{LimitsArgs, Probe};
 pub use quorum::{QuorumArgs, QuorumTarget};
-pub use sweep::SweepArgs;
+pub use sweep::{Shape, SweepArgs};
 pub use table::{PairsArgs, TableArgs};
 
 /// Measures Felix: publish to delivery latency and sustained rates, every delivery verified.

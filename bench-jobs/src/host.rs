@@ -4,5 +4,6 @@ pub(crate) mod child;
 pub(crate) mod disk;
 pub(crate) mod http;
 pub(crate) mod loopback;
+pub(crate) mod page_cache;
 pub(crate) mod role;
 pub(crate) mod signals;

@@ -1,12 +1,14 @@
 //! The parameters of one measurement, and the limits that follow from them. Pure.
 
 pub(crate) mod jetstream;
+pub(crate) mod keyed;
 pub(crate) mod stream;
 
 use clap::ValueEnum;
 use felix_broker::FullStreamSpec;
 use felix_latency::Class;
 use felix_latency::engine::audience::{Audience, Routing};
+use felix_latency::engine::keys::Keys;
 use felix_latency::engine::load::{Load, UNANSWERED_BATCHES};
 use felix_latency::engine::pace;
 use felix_latency::engine::payload::{Content, HEADER_BYTES};
@@ -15,6 +17,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::plan::stream::{Codec, Retention};
 use jetstream::JetStreamOptions;
+use keyed::Keyed;
 
 /// Bytes of values that the publisher may be ahead of the slowest subscriber. One figure for every target, large enough
 /// that none of them waits for it on loopback, small enough that nothing is dropped and a run ends soon.
@@ -88,6 +91,8 @@ pub enum Pattern {
     Topics,
     /// Each of --publishers clients waits for its reply before it sends the next request. One of --fanout responders echoes it.
     Requests,
+    /// Felix: single records with random keys. --fanout consumers divide the --shards among them, as a group of Kafka does.
+    Keyed,
 }
 
 /// What carries the QUIC packets of Felix clients.
@@ -128,6 +133,8 @@ pub(crate) struct Case {
     pub(crate) target: Target,
     pub(crate) class: Class,
     pub(crate) pattern: Pattern,
+    #[serde(default)]
+    pub(crate) keyed: Keyed,
     /// The number of topics that get records.
     pub(crate) topics: u64,
     /// Further subscriptions, each to a topic that gets none.
@@ -212,10 +219,20 @@ impl Case {
 
     /// The stream that is created for it.
     pub(crate) fn stream_spec(&self) -> FullStreamSpec {
-        FullStreamSpec {
+        let mut spec = FullStreamSpec {
+            shards: self.keyed.shards as u16,
             compression: self.compression.unwrap_or(Codec::None).into(),
             ..self.retention.spec(self.class)
+        };
+        if self.pattern == Pattern::Keyed
+            && let Some(retention) = &mut spec.retention
+        {
+            let in_flight = self.in_flight() * self.value_bytes() as u64;
+            retention.bytes = retention
+                .bytes
+                .map(|bytes| self.keyed.retained_by_shard(bytes, in_flight));
         }
+        spec
     }
 
     /// What publishers send.
@@ -224,13 +241,19 @@ impl Case {
             content: self.content,
             batch: self.batch,
             publishers: self.publishers,
-            unanswered: if self.is_pipelined() {
+            unanswered: if self.pattern == Pattern::Keyed {
+                self.in_flight() as usize / self.publishers
+            } else if self.is_pipelined() {
                 self.unanswered_batches()
             } else {
                 self.outstanding.map_or(self.unanswered, |records| records - 1) as usize
             },
             catch_up_ns: self.catch_up_ns,
             rate: self.rate,
+            tick_ns: self
+                .rate
+                .filter(|_| self.pattern == Pattern::Keyed)
+                .map_or(1, keyed::tick_ns),
             place: self.place,
             ..Load::new(self.run, self.payload)
         }
@@ -250,12 +273,18 @@ impl Case {
         self.acked || self.rate.is_some() || self.pattern == Pattern::Requests
     }
 
+    /// Whether the latencies of acks are reported.
+    pub(crate) fn times_acks(&self) -> bool {
+        self.outstanding.is_some() || (self.pattern == Pattern::Keyed && self.rate.is_some())
+    }
+
     /// Which subscriber of this pod gets which record.
     pub(crate) fn audience(&self) -> Audience {
         let routing = match self.pattern {
             Pattern::Broadcast => Routing::Broadcast,
             Pattern::Work | Pattern::Requests => Routing::Group,
             Pattern::Topics => Routing::Topics(self.topics),
+            Pattern::Keyed => Routing::Keyed(Keys(self.keyed.keys)),
         };
         Audience {
             routing,
@@ -275,7 +304,11 @@ impl Case {
             return 1;
         }
         let readers = self.copies * self.audience().independent_readers();
-        let usual = IN_FLIGHT_BYTES.min(IN_FLIGHT_DELIVERED_BYTES / (readers as u64).max(1));
+        let usual = if self.pattern == Pattern::Keyed {
+            keyed::in_flight_bytes(self.value_bytes())
+        } else {
+            IN_FLIGHT_BYTES.min(IN_FLIGHT_DELIVERED_BYTES / (readers as u64).max(1))
+        };
         let bytes = self.in_flight_bytes.unwrap_or(usual);
         // A subscriber of a topic notices progress only when a record of its own comes.
         let unnoticed = (self.topics - 1) * self.publishers as u64;
@@ -331,7 +364,9 @@ impl Case {
         if self.target == Target::Relay && self.publishers > 1 {
             return Err("the raw relay has no records that many publishers could share a stream with".into());
         }
-        Ok(self.check_clients(layout).and_then(|()| self.check_pattern())?)
+        Ok(self
+            .check_clients(layout)
+            .and_then(|()| self.check_pattern(layout))?)
     }
 
     fn check_clients(&self, layout: u8) -> Result<(), &'static str> {
@@ -375,13 +410,34 @@ impl Case {
         Ok(())
     }
 
-    fn check_pattern(&self) -> Result<(), &'static str> {
+    fn check_pattern(&self, layout: u8) -> Result<(), &'static str> {
         let is_relay = matches!(self.target, Target::Relay | Target::RelayEnds);
         let has_subjects = !is_relay && self.target != Target::JetStream;
         if self.pattern != Pattern::Topics && (self.topics > 1 || self.idle > 0) {
             return Err("--topics and --idle are for subscribers with keys: add --pattern topics");
         }
+        if self.pattern != Pattern::Keyed && self.keyed != Keyed::default() {
+            return Err(
+                "--shards, --keys and --backlog-mib are for records with random keys: add --pattern keyed",
+            );
+        }
         match self.pattern {
+            Pattern::Keyed if self.target != Target::Felix || layout != 2 => {
+                Err("--pattern keyed needs --target felix and --layout 2")
+            }
+            Pattern::Keyed
+                if self.acked
+                    || self.batch > 1
+                    || self.unanswered > 0
+                    || self.retention.bytes().is_some() =>
+            {
+                Err(
+                    "--pattern keyed chooses its batches and its retention: leave out --acked, --batch, --unanswered and --retention-mib",
+                )
+            }
+            Pattern::Keyed if self.keyed.backlog_mib.is_some() && self.class == Class::Memory => {
+                Err("--backlog-mib reads from the disk: use a stream of the class durable or quorum")
+            }
             Pattern::Work if is_relay => {
                 Err("the relays have no workers: use another --target, such as felix or jetstream")
             }
@@ -400,7 +456,9 @@ impl Case {
             Pattern::Requests if self.acked || self.batch > 1 || self.unanswered > 0 => {
                 Err("each client waits for its reply: leave out --acked, --batch and --unanswered")
             }
-            Pattern::Broadcast | Pattern::Work | Pattern::Topics | Pattern::Requests => Ok(()),
+            Pattern::Broadcast | Pattern::Work | Pattern::Topics | Pattern::Requests | Pattern::Keyed => {
+                Ok(())
+            }
         }
     }
 }
@@ -414,6 +472,7 @@ mod tests {
             target,
             class: Class::Memory,
             pattern: Pattern::Broadcast,
+            keyed: Keyed::default(),
             topics: 1,
             idle: 0,
             idle_connections: 0,

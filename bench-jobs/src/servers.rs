@@ -6,6 +6,7 @@ pub(crate) mod broker;
 pub(crate) mod cluster;
 pub(crate) mod felix;
 pub(crate) mod filling;
+pub(crate) mod given;
 pub(crate) mod nats;
 pub(crate) mod process;
 pub(crate) mod relay;

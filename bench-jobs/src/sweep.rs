@@ -4,6 +4,7 @@
 
 mod on_stream;
 mod plan;
+mod preset;
 mod progress;
 mod run;
 mod search;
@@ -15,8 +16,8 @@ use felix_latency::Class;
 use felix_logging::{eprintln, println};
 
 use crate::case::{raise_open_file_limit, share};
-use crate::cli::SweepArgs;
 use crate::cli::exit::{Failure, bad_input};
+use crate::cli::{Shape, SweepArgs};
 use crate::host::disk;
 use crate::job::Job;
 use crate::job::summary::Outcome;
@@ -88,8 +89,16 @@ struct Session<'a> {
 impl<'a> Session<'a> {
     /// Finds what is wrong with the flags before anything is measured.
     fn prepare(args: &'a SweepArgs) -> anyhow::Result<Self> {
+        ensure!(
+            args.shape == Shape::USUAL || args.sweeps().into_iter().any(Sweep::is_preset),
+            "--shards, --keys, --publishers, --consumers, --payload and --backlog-mib are for the sweeps open-messaging and backlog: leave them out"
+        );
+        ensure!(
+            args.shape.backlog_mib == Shape::USUAL.backlog_mib || args.names.contains(&Sweep::Backlog),
+            "--backlog-mib is for the sweep backlog: leave it out"
+        );
         let runs = |systems: &[System]| {
-            let of_sweep = |sweep| plan::runs(sweep, systems, args.trials, args.long);
+            let of_sweep = |sweep| first_runs(sweep, systems, args, &args.shape);
             Vec::from_iter(args.sweeps().into_iter().flat_map(of_sweep))
         };
         let mut systems = Vec::new();
@@ -111,7 +120,7 @@ impl<'a> Session<'a> {
             }
         }
         for sweep in args.sweeps() {
-            if plan::runs(sweep, &systems, 1, args.long).is_empty() {
+            if first_runs(sweep, &systems, args, &args.shape).is_empty() {
                 let why = format!("none of these systems takes part in {}", sweep.name());
                 ensure!(args.all, "{why}: add felix to --systems");
                 eprintln!("{why}");
@@ -128,7 +137,7 @@ impl<'a> Session<'a> {
             args,
             systems,
             header: Header::new(KIND),
-            progress: Progress::new(&runs, args.seconds(), args.long),
+            progress: Progress::new(&runs, args),
         })
     }
 
@@ -138,11 +147,15 @@ impl<'a> Session<'a> {
         let long = self.args.long;
         eprintln!("{}", self.progress.announcement());
         println!("{}; medians of {trials} trial(s)", self.header.environment.line());
+        let mut shape = self.args.shape;
+        if let Some(stream) = &stream {
+            shape.shards = stream.shards;
+        }
         let mut failed = 0;
         for sweep in self.args.sweeps() {
             let mut lines = self
                 .measure(
-                    plan::runs(sweep, &self.systems, trials, long),
+                    first_runs(sweep, &self.systems, self.args, &shape),
                     stream.as_deref_mut(),
                 )
                 .await?;
@@ -151,6 +164,10 @@ impl<'a> Session<'a> {
                     let runs = search::next_runs(&lines, &self.systems, trials, long);
                     lines.extend(self.measure(runs, stream.as_deref_mut()).await?);
                 }
+            }
+            if sweep.is_preset() {
+                let runs = preset::next_runs(sweep, &shape, &lines, trials);
+                lines.extend(self.measure(runs, stream.as_deref_mut()).await?);
             }
             self.progress.sweep_ended(sweep);
             if !lines.is_empty() {
@@ -168,7 +185,7 @@ impl<'a> Session<'a> {
     ) -> anyhow::Result<Vec<SweepLine>> {
         let mut lines = Vec::with_capacity(runs.len());
         for run in runs {
-            let seconds = run.workload.seconds(self.args.seconds());
+            let seconds = run.workload.seconds(self.args.seconds(run.workload.sweep));
             let line = match &mut stream {
                 Some(stream) => stream.measure(&run, seconds, self.header.now()).await?,
                 None => run::measure(&run, self.args, &self.header).await?,
@@ -180,6 +197,15 @@ impl<'a> Session<'a> {
             lines.push(line);
         }
         Ok(lines)
+    }
+}
+
+/// The runs that depend on no result.
+fn first_runs(sweep: Sweep, systems: &[System], args: &SweepArgs, shape: &Shape) -> Vec<Run> {
+    if sweep.is_preset() && systems.contains(&System::Felix) {
+        preset::first_runs(sweep, shape, args.trials)
+    } else {
+        plan::runs(sweep, systems, args.trials, args.long)
     }
 }
 

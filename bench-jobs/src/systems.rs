@@ -12,19 +12,16 @@ mod zmq;
 
 use std::ops::Range;
 use std::path::PathBuf;
-use std::sync::Arc;
 
+use felix_latency::engine::opening::open_all;
 use felix_latency::engine::publishers::Publishers;
 use felix_latency::engine::subscribers::Subscriber;
 use serde::{Deserialize, Serialize};
-use tokio::sync::Semaphore;
 
 use crate::plan::{Case, Target};
 use crate::servers::access::Access;
+use crate::servers::given::GivenStream;
 pub(crate) use felix::FelixStream;
-
-/// Maximum number of clients that connect at the same time, because handshakes are expensive.
-pub(crate) const CONCURRENT_CONNECTS_MAX: usize = 16;
 
 /// The idle subscriptions that share a connection.
 const IDLE_PER_CONNECTION: usize = 500;
@@ -34,15 +31,27 @@ const IDLE_PER_CONNECTION: usize = 500;
 pub(crate) enum Rendezvous {
     /// They connect to a server.
     Server(Access),
+    /// They connect to brokers that were already running.
+    Given(GivenStream),
     /// libzmq: the subscribers leave their endpoints in a folder.
     Folder(PathBuf),
 }
 
 impl Rendezvous {
+    /// The stream, if the target is Felix.
+    pub(crate) fn felix_stream(&self, case: &Case) -> anyhow::Result<FelixStream> {
+        match self {
+            Self::Server(access) => Ok(FelixStream::of(case, access)),
+            Self::Given(given) => FelixStream::given(case, given),
+            Self::Folder(_) => anyhow::bail!("this target has no server"),
+        }
+    }
+
     /// Returns once all subscribers are ready. Call it before [`Self::publishers`].
     pub(crate) async fn subscribers(&self, case: &Case) -> anyhow::Result<Vec<Subscriber>> {
         match self {
             Self::Server(access) => subscribers(case, access).await,
+            Self::Given(_) => self.felix_stream(case)?.subscribers(case).await,
             #[cfg(feature = "zmq")]
             Self::Folder(folder) => zmq::subscribers(case, folder),
             #[cfg(not(feature = "zmq"))]
@@ -53,6 +62,7 @@ impl Rendezvous {
     pub(crate) async fn publishers(&self, case: &Case) -> anyhow::Result<Publishers> {
         match self {
             Self::Server(access) => publishers(case, access).await,
+            Self::Given(_) => self.felix_stream(case)?.publishers(case).await,
             #[cfg(feature = "zmq")]
             Self::Folder(folder) => zmq::publishers(case, folder).await,
             #[cfg(not(feature = "zmq"))]
@@ -76,20 +86,6 @@ pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
     }
 }
 
-/// Connects this pod's subscribers to a given stream, and then its publishers.
-pub(crate) async fn on_stream(
-    case: &Case,
-    stream: &FelixStream,
-) -> anyhow::Result<(Publishers, Vec<Subscriber>)> {
-    let open = |numbers| {
-        let case = case.clone();
-        let stream = stream.clone();
-        async move { felix::subscribers(&case, &stream, numbers).await }
-    };
-    let subscribers = concurrently(case, open).await?;
-    Ok((felix::publishers(case, stream).await?, subscribers))
-}
-
 /// Connects all subscribers, in the order of their numbers. Each has a connection of its own, unless it is idle. Once this returns, the
 /// system knows of every one.
 pub(crate) async fn subscribers(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
@@ -111,21 +107,8 @@ where
     let active = (0..fanout).map(|number| number..number + 1);
     let idle = (fanout..all).step_by(IDLE_PER_CONNECTION);
     let idle = idle.map(|first| first..all.min(first + IDLE_PER_CONNECTION));
-    let permits = Arc::new(Semaphore::new(CONCURRENT_CONNECTS_MAX));
-    let open = |numbers| {
-        let connecting = connect(numbers);
-        let permits = permits.clone();
-        tokio::spawn(async move {
-            let _permit = permits.acquire().await?;
-            connecting.await
-        })
-    };
-    let opening: Vec<_> = active.chain(idle).map(open).collect();
-    let mut subscribers = Vec::with_capacity(all);
-    for opened in opening {
-        subscribers.extend(opened.await??);
-    }
-    Ok(subscribers)
+    let opened = open_all(active.chain(idle).map(connect)).await?;
+    Ok(opened.into_iter().flatten().collect())
 }
 
 /// Opens the subscribers of one connection. Only idle subscribers share one, so systems without topics get a single number.

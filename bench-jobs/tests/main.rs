@@ -10,9 +10,11 @@ mod experiments_are_missing;
 #[cfg(feature = "experiments")]
 mod experiments_run;
 mod intended_send_times;
+mod keys_and_shards_are_measured;
 mod patterns_are_measured;
 mod pods_measure_together;
 mod released;
 mod support;
 mod sweeps_are_measured;
 mod trials_are_resumed;
+mod wide_rows_end_soon;

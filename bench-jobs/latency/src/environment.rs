@@ -2,7 +2,7 @@
 
 use std::net::UdpSocket;
 
-use felix_client::Client;
+use felix_client::{Client, Publisher};
 use serde::{Deserialize, Serialize};
 
 /// Version and commit, as `--version` prints them.
@@ -58,6 +58,12 @@ pub struct Environment {
     /// The number of brokers behind the address that was measured, if it is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub brokers: Option<u32>,
+    /// The shards of the stream, once known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream_shards: Option<u32>,
+    /// Its codec or `none`, once known.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub stream_compression: Option<String>,
 }
 
 impl Tool {
@@ -94,6 +100,8 @@ impl Environment {
             }
             .into(),
             brokers: None,
+            stream_shards: None,
+            stream_compression: None,
         }
     }
 
@@ -103,6 +111,15 @@ impl Environment {
             self.mtu = stats.mtu_bytes.into();
             self.transport = Some(stats.transport.to_string());
         }
+    }
+
+    /// Notes the stream's shards, and the codec that a publisher has got for it.
+    pub fn note_stream(&mut self, shards: u32, publisher: &Publisher) {
+        self.stream_shards = Some(shards);
+        self.stream_compression = Some(match publisher.compression() {
+            Some(codec) => codec.name().into(),
+            None => "none".into(),
+        });
     }
 
     /// One line for people.

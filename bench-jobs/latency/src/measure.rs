@@ -8,6 +8,7 @@ use std::time::Duration;
 use anyhow::Context;
 use felix_client::{Client, Publisher};
 use serde::{Deserialize, Serialize};
+use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
 use crate::Class;
@@ -19,6 +20,7 @@ use crate::engine::audience::Audience;
 use crate::engine::felix::FelixSender;
 use crate::engine::load::{Load, Until};
 use crate::engine::meter::{Counted, Shared, Totals};
+use crate::engine::opening::open_all;
 use crate::engine::pace::{self, Marks, Pace, Report};
 use crate::engine::payload::Content;
 use crate::engine::publishers::{Publishers, Span};
@@ -65,6 +67,7 @@ struct Bench<'a> {
     fanout: u64,
     /// The class of the stream.
     class: Class,
+    shards: u32,
     /// Whether all records were published, and the wait for them has ended. Until then, one that is missing may never have been sent.
     is_complete: AtomicBool,
 }
@@ -100,6 +103,7 @@ pub(crate) async fn measure(options: &Options, trial: &Trial, seen: &mut Seen) -
     // Nothing is published before the subscribers of all pods are ready.
     let (bench, ends) = options.pods.barrier(opened).await?;
     seen.class = bench.class;
+    seen.environment.note_stream(bench.shards, &ends.publisher);
     let measured = bench.measure(trial, ends).await;
     seen.environment.note_connection(&bench.publisher);
     bench.close().await;
@@ -121,12 +125,14 @@ impl<'a> Bench<'a> {
         let place = options.pods.place();
         let publisher = target.connect().await.context("connecting the publisher")?;
         let target = target.like(&publisher);
-        let mut subscribers = Vec::new();
-        for _ in 0..connections(options, row, place) {
-            subscribers.push(target.connect().await.context("connecting a subscriber")?);
-        }
+        let connect = |_| {
+            let target = target.clone();
+            async move { target.connect().await.context("connecting a subscriber") }
+        };
+        let subscribers = open_all((0..connections(options, row, place)).map(connect)).await?;
         let bench = Self {
             class: class_of(&publisher, &options.stream).await?,
+            shards: publisher.metadata(&options.stream).await?.shards,
             options,
             publisher,
             subscribers,
@@ -296,11 +302,12 @@ impl<'a> Bench<'a> {
         }
     }
 
-    /// Closes all connections.
+    /// Closes all connections at once, because each lingers for several round trips.
     async fn close(self) {
-        for client in self.subscribers.iter().chain([&self.publisher]) {
-            client.close().await;
-        }
+        let clients = self.subscribers.into_iter().chain([self.publisher]);
+        JoinSet::from_iter(clients.map(|client| async move { client.close().await }))
+            .join_all()
+            .await;
     }
 
     fn lost_packets(&self) -> u64 {
@@ -311,19 +318,17 @@ impl<'a> Bench<'a> {
     async fn subscribe(&self, warnings: &mut Vec<String>) -> anyhow::Result<Vec<Subscriber>> {
         let stream = &self.options.stream;
         let wanted = self.options.policy.for_class(self.class);
-        let mut subscriptions: Vec<Subscriber> = Vec::with_capacity(self.fanout as usize);
         let asking = self.subscribers.first().unwrap_or(&self.publisher);
         let policy = allowed_policy(asking, stream, wanted, warnings).await?;
-        for client in self.subscribers.iter().cycle().take(self.fanout as usize) {
-            let opened = match policy {
-                Some(policy) => client.subscribe(stream).policy(policy).open().await,
-                None => client.subscribe(stream).open().await,
-            };
-            subscriptions.push(Box::new(
-                opened.with_context(|| format!("subscribing to stream {stream:?}"))?,
-            ));
-        }
-        Ok(subscriptions)
+        let open = |number: usize| {
+            let mut builder = self.subscribers[number % self.subscribers.len()].subscribe(stream);
+            if let Some(policy) = policy {
+                builder = builder.policy(policy);
+            }
+            async move { Ok(Box::new(builder.open().await?) as Subscriber) }
+        };
+        let opened = open_all((0..self.fanout as usize).map(open)).await;
+        opened.with_context(|| format!("subscribing to stream {stream:?}"))
     }
 }
 

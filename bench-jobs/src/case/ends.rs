@@ -91,7 +91,7 @@ pub(super) async fn publish(
     let span = Span {
         until: Until::Time(window.end_ns),
         pace,
-        times_acks: case.pattern == Pattern::Requests || case.outstanding.is_some(),
+        times_acks: case.pattern == Pattern::Requests || case.times_acks(),
         measured_from_ns: window.begin_ns,
     };
     let began = Instant::now();

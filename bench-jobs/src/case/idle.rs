@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use anyhow::Context;
 use felix_client::{Publisher, Subscription};
+use felix_latency::engine::opening::CONCURRENT_CONNECTS_MAX;
 use futures::{StreamExt, TryStreamExt, stream};
 
 use crate::plan::Case;
 use crate::plan::stream::IDLE_STREAM;
 use crate::servers::access::Access;
-use crate::systems::CONCURRENT_CONNECTS_MAX;
 
 /// An idle client pings every 15 s, and most runs end sooner. So one client in this many pings every second, which gives the broker as
 /// many pings as a crowd that has been there for long.

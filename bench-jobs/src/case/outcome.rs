@@ -6,6 +6,7 @@ use felix_latency::{Class, cpu};
 use felix_lossy_proxy::Counts;
 use serde_json::{Value, json};
 
+use super::backlog::CatchUp;
 use super::carried;
 use super::ends::{Delivered, Sent};
 use super::usage::Usage;
@@ -23,6 +24,8 @@ pub(super) struct Outcome {
     pub(super) compression_ratio: Option<f64>,
     /// The share of the bytes that TCP has carried, if the clients chose their transport.
     pub(super) tcp_share: Option<f64>,
+    /// How a backlog was read after the window, if the case has one.
+    pub(super) catch_up: Option<CatchUp>,
 }
 
 impl Outcome {
@@ -86,13 +89,15 @@ impl Outcome {
         }
         if case.outstanding.is_some() {
             object["acksPerSecond"] = (sent.round_trips.latencies as f64 / self.window.seconds()).into();
+        }
+        if case.times_acks() {
             object["ackP50Nanoseconds"] = sent.round_trips.p50_nanoseconds.into();
             object["ackP99Nanoseconds"] = sent.round_trips.p99_nanoseconds.into();
         }
         extend(&mut object, self.pattern_figures(case));
         let latencies = match case.pattern {
             Pattern::Requests => sent.round_trips,
-            Pattern::Broadcast | Pattern::Work | Pattern::Topics => delivered.latencies,
+            Pattern::Broadcast | Pattern::Work | Pattern::Topics | Pattern::Keyed => delivered.latencies,
         };
         if case.is_timed() {
             extend(&mut object, json!(latencies));
@@ -128,6 +133,13 @@ impl Outcome {
                     "workerDeviationOverMean": deviation / mean,
                 })
             }
+            Pattern::Keyed => {
+                let mut object = json!({"shards": case.keyed.shards, "keys": case.keyed.keys});
+                if let Some(catch_up) = &self.catch_up {
+                    object["catchUp"] = json!(catch_up);
+                }
+                object
+            }
             Pattern::Topics => json!({"topics": case.topics, "idle": case.idle}),
             Pattern::Requests => {
                 json!({"repliesPerSecond": self.sent.round_trips.latencies as f64 / self.window.seconds()})
@@ -138,6 +150,7 @@ impl Outcome {
     /// What a reader should know before trusting the figures.
     fn warnings(&self, case: &Case, published: u64) -> Vec<String> {
         let mut warnings = Vec::from_iter(self.usage.busy.clone());
+        warnings.extend(self.catch_up.iter().flat_map(CatchUp::warnings));
         if cfg!(debug_assertions) {
             warnings.push("a debug build".into());
         }

@@ -13,12 +13,13 @@ use felix_latency::engine::pace::{Pace, Report};
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::backlog::{self, CatchUp};
 use super::ends::{self, Delivered, Sent};
 use super::outcome::Outcome;
 use super::usage::Usage;
 use crate::job::Job;
 use crate::plan::{Case, Pattern};
-use crate::systems::{self, FelixStream};
+use crate::systems::FelixStream;
 
 /// One run, as pod 0 orders it.
 #[derive(Deserialize, Serialize)]
@@ -40,6 +41,7 @@ struct Share {
     window: Window,
     sent: Sent,
     got: Totals,
+    catch_up: Option<CatchUp>,
 }
 
 /// Pod 0 has all pods measure a run, and returns the object that `case` would print.
@@ -49,6 +51,7 @@ pub(crate) async fn lead(order: &Order, job: &Job) -> Result<Value, String> {
         window,
         mut sent,
         mut got,
+        catch_up,
     } = shares.next().ok_or("no pod has measured")?;
     for other in shares {
         sent = sent.plus(other.sent);
@@ -58,7 +61,9 @@ pub(crate) async fn lead(order: &Order, job: &Job) -> Result<Value, String> {
     // a foreign record counts as a wrong delivery.
     let foreign = match order.case.pattern {
         Pattern::Topics => 0,
-        Pattern::Broadcast | Pattern::Work | Pattern::Requests => std::mem::take(&mut got.foreign),
+        Pattern::Broadcast | Pattern::Work | Pattern::Requests | Pattern::Keyed => {
+            std::mem::take(&mut got.foreign)
+        }
     };
     let outcome = Outcome {
         window,
@@ -73,6 +78,7 @@ pub(crate) async fn lead(order: &Order, job: &Job) -> Result<Value, String> {
         },
         compression_ratio: None,
         tcp_share: None,
+        catch_up,
     };
     let has_no_reply = order.case.pattern == Pattern::Requests && outcome.sent.round_trips.latencies == 0;
     if (outcome.delivered.window_bytes == 0 || has_no_reply) && outcome.delivered.faults.none() {
@@ -109,10 +115,12 @@ async fn measure(order: &Order, job: &Job) -> Result<Share, String> {
             name: order.stream.clone(),
             group: order.group.clone(),
             policy: order.blocks.then_some(SlowPolicy::Block),
+            from: None,
         };
-        systems::on_stream(case, &stream).await
+        let subscribers = stream.subscribers(case).await?;
+        Ok((stream.publishers(case).await?, subscribers, stream))
     };
-    let (mut publishers, subscribers) = job.pods.barrier(unless_stopped(connect, job).await).await?;
+    let (mut publishers, subscribers, stream) = job.pods.barrier(unless_stopped(connect, job).await).await?;
     // Without a subscriber of its own, a pod is held back by its acks alone.
     let in_flight = if subscribers.is_empty() {
         u64::MAX
@@ -134,11 +142,21 @@ async fn measure(order: &Order, job: &Job) -> Result<Share, String> {
         .map(|sent| sent.counts.clone())
         .map_err(String::clone);
     let published = job.pods.gather(counts).await?.concat();
-    let got = unless_stopped(ends::drain(consumers, case, &published, order.stall), job).await?;
+    let mut got = unless_stopped(ends::drain(consumers, case, &published, order.stall), job).await?;
+    drop(publishers);
+    let mut catch_up = None;
+    if case.keyed.backlog_mib.is_some() {
+        let threads = tokio::runtime::Handle::current().metrics().num_workers();
+        let reading = backlog::measure(case, stream, Vec::new(), threads, order.stall);
+        let (measured, more) = unless_stopped(reading, job).await?;
+        got.faults = got.faults.plus(more.faults);
+        catch_up = Some(measured);
+    }
     Ok(Share {
         window,
         sent: sent?,
         got,
+        catch_up,
     })
 }
 

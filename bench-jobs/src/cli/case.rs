@@ -13,8 +13,10 @@ use super::{Class, bounded, clients, packet, seconds};
 use crate::host::disk;
 use crate::host::loopback::ETHERNET_MTU;
 use crate::plan::jetstream::JetStreamOptions;
+use crate::plan::keyed::Keyed;
 use crate::plan::stream::{Codec, Retention};
 use crate::plan::{Case, Pattern, Target, Transport, Way};
+use crate::servers::given::GivenStream;
 
 /// The fastest of 0, 64, 256 and 1,024 in three rounds at 256 B over TLS, although the differences were within the noise.
 const FLUSH_EVERY: u64 = 1024;
@@ -30,6 +32,27 @@ const NOT_ON_IP_PATH: [&str; 7] = [
     "clients_network",
 ];
 
+/// Flags for the servers that a case starts, and for the path to them.
+const NOT_WITH_ADDRESS: [&str; 17] = [
+    "class",
+    "shards",
+    "compression",
+    "retention_mib",
+    "copies",
+    "idle_connections",
+    "data_dir",
+    "broker",
+    "broker_arg",
+    "cluster",
+    "lost",
+    "late",
+    "twice",
+    "through_path",
+    "packet_loss",
+    "packet_delay",
+    "mtu",
+];
+
 /// A process of a case in layout 2.
 #[derive(Clone, Debug, Args)]
 pub struct RoleArgs {
@@ -40,6 +63,7 @@ pub struct RoleArgs {
 
 /// `felix-bench case`.
 #[derive(Clone, Debug, Args)]
+#[command(mut_arg("address", |address| address.conflicts_with_all(NOT_WITH_ADDRESS)))]
 pub struct CaseArgs {
     /// The system under test, between publisher and subscribers.
     #[arg(long, value_enum)]
@@ -82,10 +106,11 @@ pub struct CaseArgs {
     /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=65536))]
     pub batch: u64,
-    /// Subscribers, workers or responders, on a connection each.
+    /// Subscribers, consumers, workers or responders, on a connection each.
     #[arg(long, value_name = "SUBSCRIBERS", default_value_t = 1, value_parser = clients)]
     pub fanout: usize,
-    /// Tasks that share one connection; each publishes a record, waits for its ack, and publishes the next.
+    /// Tasks that share one connection; each publishes a record, waits for its ack, and publishes the next. With `--pattern keyed`
+    /// they do not wait.
     #[arg(long, value_name = "PUBLISHERS", default_value_t = 1, value_parser = clients)]
     pub publishers: usize,
     /// Records that each of these publishers may leave unacknowledged.
@@ -153,7 +178,7 @@ pub struct CaseArgs {
     #[arg(long)]
     pub pack: bool,
     /// Bytes of values that the publisher may be ahead of the slowest subscriber. Without it 8 MiB, and at most 64 MiB for
-    /// all subscribers together.
+    /// all subscribers together. With `--pattern keyed` 32 MiB.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
     pub in_flight: Option<u64>,
     /// Layout 2: threads of the publisher, of the subscribers, and of a relay. The workers of `--pattern work` are set by --fanout.
@@ -183,12 +208,22 @@ pub struct CaseArgs {
         long,
         value_name = "FILE",
         env = "FELIX_BENCH_CLIENTS_NETWORK",
-        conflicts_with = "mtu"
+        conflicts_with_all = ["mtu", "backlog_mib"]
     )]
     pub clients_network: Option<PathBuf>,
     /// NATS: the server's program; `dev/measure/nats/build` builds one.
     #[arg(long, value_name = "FILE", env = "FELIX_BENCH_NATS_SERVER")]
     pub nats_server: Option<PathBuf>,
+    /// Shards, keys and backlog.
+    #[command(flatten)]
+    pub keyed: Keyed,
+    /// The stream, if the brokers are already running.
+    #[command(flatten)]
+    pub given: GivenStream,
+    /// With --address and --backlog-mib: a broker's data folder on this machine. Its files are dropped from the page cache before the
+    /// backlog is read. May be repeated.
+    #[arg(long, value_name = "FOLDER", requires_all = ["address", "backlog_mib"], value_parser = folder)]
+    pub evict: Vec<PathBuf>,
     /// What the shard keeps.
     #[command(flatten)]
     pub retention: Retention,
@@ -217,6 +252,7 @@ impl CaseArgs {
             target: self.target,
             class: self.class,
             pattern: self.pattern,
+            keyed: self.keyed,
             topics: self.topics,
             idle: self.idle,
             idle_connections: self.idle_connections,
@@ -328,11 +364,22 @@ impl CaseArgs {
                     .into(),
             );
         }
-        self.case().check(self.layout())
+        if self.given.address.is_none() {
+            return self.case().check(self.layout());
+        }
+        if self.target != Target::Felix || self.layout != 2 || self.pattern == Pattern::Work {
+            return Err("--address needs --target felix, --layout 2, and another --pattern than work".into());
+        }
+        // The rest depends on the stream's class, which only the broker knows.
+        Ok(())
     }
 }
 
-fn payload(text: &str) -> Result<usize, String> {
+fn folder(text: &str) -> std::io::Result<PathBuf> {
+    std::fs::read_dir(text).map(|_| text.into())
+}
+
+pub(super) fn payload(text: &str) -> Result<usize, String> {
     bounded(text, 0, 1 << 20)
 }
 

@@ -82,8 +82,15 @@ pub(crate) fn over_trials(counted: &[&RowSummary], all: &[&RowSummary]) -> RowSu
 
 /// What only the row of a sweep has.
 #[derive(Clone, Debug, Serialize)]
+#[serde(rename_all = "camelCase")]
 pub(crate) struct SweepPoint {
     pub(crate) x: u64,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) ack_p99_nanoseconds: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up_per_second: Option<u64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up_ack_p99_nanoseconds: Option<u64>,
     pub(crate) backlog: bool,
     /// Whether a trial is invalid, and none is usable.
     pub(crate) invalid: bool,

@@ -23,6 +23,9 @@ pub(crate) struct SweepLine {
     /// The value of what the sweep varies.
     pub(crate) x: u64,
     pub(crate) x_label: String,
+    /// The shards, clients and records of a preset, for people.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) shape: Option<String>,
     pub(crate) system: System,
     pub(crate) promises: Promises,
     pub(crate) class: Class,
@@ -44,6 +47,11 @@ pub(crate) struct SweepLine {
 }
 
 impl SweepLine {
+    /// What is the same at all points of its sweep.
+    pub(crate) fn fixed(&self) -> &str {
+        self.shape.as_deref().unwrap_or(self.sweep.fixed())
+    }
+
     /// Whether its figures may be drawn and compared.
     pub(crate) const fn is_usable(&self) -> bool {
         self.failure.is_none() && self.invalid.is_none()
@@ -72,9 +80,18 @@ pub enum Sweep {
     Outstanding,
     /// Three record sizes, single and in batches, for each class.
     Shapes,
+    /// Felix with random keys on 100 shards: the highest rate, and the latencies at a half and at four fifths of it.
+    OpenMessaging,
+    /// The same at half of the highest rate, with consumers that stop and then catch up.
+    Backlog,
 }
 
 impl Sweep {
+    /// Whether its shape follows from flags, and its rates from the highest one that it has measured.
+    pub(crate) const fn is_preset(self) -> bool {
+        matches!(self, Self::OpenMessaging | Self::Backlog)
+    }
+
     /// Its name in flags and files.
     pub(crate) const fn name(self) -> &'static str {
         self.words().0
@@ -105,6 +122,8 @@ impl Sweep {
             Self::Work => ("work", "workers", "each record to one worker, 256 B, full speed"),
             Self::Outstanding => ("outstanding", "publishes in flight", "1 subscriber, 256 B"),
             Self::Shapes => ("shapes", "record size", "1 subscriber, full speed"),
+            Self::OpenMessaging => ("open-messaging", "% of the highest rate", "random keys"),
+            Self::Backlog => ("backlog", "% of the highest rate", "random keys"),
         }
     }
 
@@ -119,7 +138,9 @@ impl Sweep {
 
     /// The figures that it is run for, the most important first.
     pub(crate) const fn figures(self) -> &'static [Figure] {
-        use Figure::{AckP50, AckP99, Bytes, Cpu, Little, P50, P99, P999, Rate, Unevenness};
+        use Figure::{
+            AckP50, AckP99, Bytes, CatchUpAckP99, CatchUpRate, Cpu, Little, P50, P99, P999, Rate, Unevenness,
+        };
         match self {
             Self::Payload | Self::Shapes => &[Bytes, Rate],
             Self::Rate => &[P99, Rate, P50, P999],
@@ -129,6 +150,8 @@ impl Sweep {
             Self::Topics => &[P99, P50, Cpu],
             Self::Work => &[Rate, Unevenness],
             Self::Outstanding => &[AckP50, Little, AckP99, Rate],
+            Self::OpenMessaging => &[Rate, P50, P99, P999, AckP99],
+            Self::Backlog => &[Rate, CatchUpRate, AckP99, CatchUpAckP99],
         }
     }
 }
@@ -235,6 +258,10 @@ pub(crate) struct Figures {
     pub(crate) worker_deviation_over_mean: Option<f64>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) cpu_nanoseconds_per_record: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up_per_second: Option<f64>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) catch_up_ack_p99_nanoseconds: Option<f64>,
 }
 
 /// One of the [`Figures`].
@@ -257,6 +284,10 @@ pub(crate) enum Figure {
     Unevenness,
     /// Processor time of server and clients for a delivered record.
     Cpu,
+    /// Records delivered a second while a backlog is read.
+    CatchUpRate,
+    /// From a publish to its ack meanwhile.
+    CatchUpAckP99,
 }
 
 impl Figure {
@@ -273,6 +304,8 @@ impl Figure {
             Self::Little => figures.little_nanoseconds,
             Self::Unevenness => figures.worker_deviation_over_mean,
             Self::Cpu => figures.cpu_nanoseconds_per_record,
+            Self::CatchUpRate => figures.catch_up_per_second,
+            Self::CatchUpAckP99 => figures.catch_up_ack_p99_nanoseconds,
         }
     }
 
@@ -289,6 +322,8 @@ impl Figure {
             Self::Little => "Little's law",
             Self::Unevenness => "deviation of shares",
             Self::Cpu => "processor time/record",
+            Self::CatchUpRate => "catch-up records/s",
+            Self::CatchUpAckP99 => "catch-up ack p99",
         }
     }
 
@@ -296,12 +331,17 @@ impl Figure {
     pub(crate) fn show(self, value: f64) -> String {
         let whole = value.round() as u64;
         match self {
-            Self::Rate => units::count(whole),
+            Self::Rate | Self::CatchUpRate => units::count(whole),
             Self::Bytes => format!("{}/s", units::volume(whole)),
             Self::Unevenness => format!("{:.1} %", 100.0 * value),
-            Self::P50 | Self::P99 | Self::P999 | Self::AckP50 | Self::AckP99 | Self::Little | Self::Cpu => {
-                units::time(whole)
-            }
+            Self::P50
+            | Self::P99
+            | Self::P999
+            | Self::AckP50
+            | Self::AckP99
+            | Self::Little
+            | Self::Cpu
+            | Self::CatchUpAckP99 => units::time(whole),
         }
     }
 }
@@ -316,6 +356,7 @@ impl SweepLine {
             series: String::new(),
             x,
             x_label: sweep.x_label().into(),
+            shape: None,
             system,
             promises: system.promises(),
             class: Class::Memory,

@@ -34,7 +34,7 @@ pub(super) fn sweep_of(args: &SweepArgs) -> anyhow::Result<Sweep> {
         );
     }
     ensure!(
-        args.job.pods == 1 || !matches!(sweep, Sweep::Work | Sweep::Requests),
+        args.job.pods == 1 || !(sweep.is_preset() || matches!(sweep, Sweep::Work | Sweep::Requests)),
         "the sweep {name} needs one pod: only then is a record found that two members of its group have got. Leave out --pods"
     );
     Ok(sweep)
@@ -45,6 +45,7 @@ pub(super) struct StreamSweep<'a> {
     job: &'a Job,
     name: String,
     class: Class,
+    pub(super) shards: u32,
     content: Content,
     blocks: bool,
     /// One group serves all runs, since a stream has room for few and only an administrator can delete one.
@@ -68,17 +69,26 @@ impl<'a> StreamSweep<'a> {
             sweep != Sweep::Requests || class == Class::Memory,
             "the sweep requests needs a memory stream, and {name:?} has another class"
         );
+        ensure!(
+            sweep != Sweep::Backlog || class != Class::Memory,
+            "the sweep backlog needs a durable or quorum stream, and {name:?} is a memory stream"
+        );
+        let shards = client.metadata(name).await?.shards;
         let policy =
             allowed_policy(&client, name, PolicyChoice::Block.for_class(class), &mut warnings).await?;
         let publisher = client.publisher(name).open().await;
-        let content = content_for(&publisher.context("opening a publisher")?, &mut warnings);
+        let publisher = publisher.context("opening a publisher")?;
+        let content = content_for(&publisher, &mut warnings);
         let mut environment = job.pods.with_nodes(Environment::read());
         environment.note_connection(&client);
+        environment.note_stream(shards, &publisher);
+        drop(publisher);
         client.close().await;
         Ok(Self {
             job,
             name: name.clone(),
             class,
+            shards,
             content,
             blocks: policy.is_some(),
             group: format!("felix-bench-{:08x}", rand::random::<u32>()),
@@ -175,11 +185,8 @@ fn counts(case: &Case, object: &Value) -> RowSummary {
 
 /// The medians that the page shows for a point, and the sums of the faults of its trials.
 fn summary_row(point: &Point<'_>, counts: &[&RowSummary], trials: u32) -> SummaryRow {
-    let figure = |figure| {
-        point
-            .spread(figure)
-            .map_or(0, |spread| spread.median.round() as u64)
-    };
+    let median = |figure| point.spread(figure).map(|spread| spread.median.round() as u64);
+    let figure = |figure| median(figure).unwrap_or(0);
     SummaryRow {
         figures: RowSummary {
             p50_nanoseconds: figure(Figure::P50),
@@ -192,6 +199,9 @@ fn summary_row(point: &Point<'_>, counts: &[&RowSummary], trials: u32) -> Summar
         },
         point: Some(SweepPoint {
             x: point.x,
+            ack_p99_nanoseconds: median(Figure::AckP99),
+            catch_up_per_second: median(Figure::CatchUpRate),
+            catch_up_ack_p99_nanoseconds: median(Figure::CatchUpAckP99),
             backlog: point.has_backlog(),
             invalid: point.invalid() > 0 && !point.trials.iter().any(|trial| trial.is_usable()),
         }),

@@ -36,6 +36,8 @@ pub(crate) struct Workload {
     pub(crate) class: Class,
     /// The flags of `felix-bench case` that describe it, except for `--class`.
     pub(crate) flags: String,
+    /// The shape of a preset, for people.
+    pub(crate) shape: Option<String>,
 }
 
 /// One measurement.
@@ -47,7 +49,8 @@ pub(crate) struct Run {
     pub(crate) trial: u32,
 }
 
-/// The points of a sweep; more of them if it is `long`. `rate` gets further ones from the search for the knee.
+/// The points of a sweep; more of them if it is `long`. `rate` gets further ones from the search for the knee. Those of the
+/// presets are in [`preset`](super::preset).
 pub(crate) fn workloads(sweep: Sweep, long: bool) -> Vec<Workload> {
     let (usual, fine) = values(sweep);
     let values = if long { fine } else { usual };
@@ -98,6 +101,7 @@ const fn values(sweep: Sweep) -> Values {
         Sweep::Work => (&[1, 8, 32], &[1, 2, 4, 8, 16, 32]),
         Sweep::Outstanding => (&[1, 16, 256, 4096], &[1, 4, 16, 64, 256, 1024, 4096]),
         Sweep::Shapes => (&[256, 4 << 10, 64 << 10], &[256, 4 << 10, 64 << 10]),
+        Sweep::OpenMessaging | Sweep::Backlog => (&[], &[]),
     }
 }
 
@@ -116,6 +120,7 @@ fn flags(sweep: Sweep, x: u64, batch: u64) -> String {
         Sweep::Work => format!("--pattern work --payload 256 --batch 64 --fanout {x}"),
         Sweep::Outstanding => format!("--payload 256 --outstanding {x}"),
         Sweep::Shapes => format!("--payload {x} --batch {batch}"),
+        Sweep::OpenMessaging | Sweep::Backlog => "--pattern keyed --own-connections --transport auto".into(),
     }
 }
 
@@ -129,7 +134,14 @@ pub(crate) const fn needs_more_than_one_stream(sweep: Sweep) -> Option<&'static 
     match sweep {
         Sweep::Publishers => Some("it needs a stream for each publisher"),
         Sweep::Outstanding | Sweep::Shapes => Some("it needs a stream of each class"),
-        Sweep::Payload | Sweep::Rate | Sweep::Requests | Sweep::FanIn | Sweep::Topics | Sweep::Work => None,
+        Sweep::Payload
+        | Sweep::Rate
+        | Sweep::Requests
+        | Sweep::FanIn
+        | Sweep::Topics
+        | Sweep::Work
+        | Sweep::OpenMessaging
+        | Sweep::Backlog => None,
     }
 }
 
@@ -142,6 +154,7 @@ impl Workload {
             series: String::new(),
             x,
             class: Class::Memory,
+            shape: None,
             flags: flags(sweep, x, batch),
         }
     }

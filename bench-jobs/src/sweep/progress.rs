@@ -8,7 +8,8 @@ use felix_logging::{eprint, eprintln};
 
 use super::plan::{Run, Workload, workloads};
 use super::run::WARMUP_SHARE;
-use super::{search, table};
+use super::{preset, search, table};
+use crate::cli::SweepArgs;
 use crate::results::sweep::{Sweep, SweepLine};
 
 /// What is still to do.
@@ -17,15 +18,23 @@ pub(super) struct Progress {
     left: BTreeMap<Sweep, f64>,
     planned: usize,
     done: usize,
-    /// The length of a usual window.
-    seconds: f64,
 }
 
 impl Progress {
-    pub(super) fn new(runs: &[Run], seconds: f64, long: bool) -> Self {
+    pub(super) fn new(runs: &[Run], args: &SweepArgs) -> Self {
+        let long = args.long;
+        let mut planned = 0;
         let mut left = BTreeMap::new();
         for Run { workload, .. } in runs {
-            *left.entry(workload.sweep).or_default() += expected_seconds(workload, seconds);
+            let sweep = workload.sweep;
+            let count = if sweep.is_preset() {
+                1 + preset::shares(sweep).len()
+            } else {
+                1
+            };
+            let seconds = workload.seconds(args.seconds(sweep));
+            *left.entry(sweep).or_default() += count as f64 * expected_seconds(workload, seconds);
+            planned += count;
         }
         if let Some(left) = left.get_mut(&Sweep::Rate) {
             // The search is expected to add half of the rates that it may.
@@ -33,9 +42,8 @@ impl Progress {
         }
         Self {
             left,
-            planned: runs.len(),
+            planned,
             done: 0,
-            seconds,
         }
     }
 
@@ -50,7 +58,7 @@ impl Progress {
 
     pub(super) fn run_ended(&mut self, run: &Run, line: &SweepLine) {
         if let Some(left) = self.left.get_mut(&line.sweep) {
-            *left = (*left - expected_seconds(&run.workload, self.seconds)).max(0.0);
+            *left = (*left - expected_seconds(&run.workload, line.seconds)).max(0.0);
         }
         self.done += 1;
         let verdict = if line.failure.is_some() { " FAILED" } else { "" };
@@ -82,11 +90,13 @@ impl Progress {
 }
 
 /// Window and warm-up, and a rough time for starting servers, connecting and draining.
-fn expected_seconds(workload: &Workload, usual: f64) -> f64 {
+fn expected_seconds(workload: &Workload, seconds: f64) -> f64 {
     let around = match (workload.sweep, workload.class) {
         (Sweep::Rate, _) => 1.1,
+        // Every second run piles up a backlog and reads it.
+        (Sweep::Backlog, _) => 120.0,
         (_, Class::Quorum) => 0.5,
         _ => 0.15,
     };
-    workload.seconds(usual) * (1.0 + WARMUP_SHARE) + around
+    seconds * (1.0 + WARMUP_SHARE) + around
 }

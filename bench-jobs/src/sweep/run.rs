@@ -25,7 +25,7 @@ pub(super) fn warmup(seconds: f64) -> f64 {
 /// Measures once. Whatever goes wrong in the child is the line's failure.
 pub(super) async fn measure(run: &Run, args: &SweepArgs, header: &Header) -> anyhow::Result<SweepLine> {
     let header = header.now();
-    let seconds = run.workload.seconds(args.seconds());
+    let seconds = run.workload.seconds(args.seconds(run.workload.sweep));
     let mut command = Command::new(child::this_program()?);
     command
         .args(arguments(run, args, seconds)?)
@@ -92,6 +92,7 @@ pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> S
         series: workload.series.clone(),
         x: workload.x,
         x_label: workload.sweep.x_label().into(),
+        shape: workload.shape.clone(),
         system: run.system,
         promises: run.system.promises(),
         class: workload.class,
@@ -136,6 +137,8 @@ fn figures(run: &Run, object: &Value) -> Figures {
         worker_deviation_over_mean: number("shareDeviationOverMean"),
         // Seconds for a gigabyte are nanoseconds for a byte.
         cpu_nanoseconds_per_record: cpu.map(|(per_byte, bytes)| per_byte * bytes),
+        catch_up_per_second: object["catchUp"]["recordsPerSecond"].as_f64(),
+        catch_up_ack_p99_nanoseconds: object["catchUp"]["ackP99Nanoseconds"].as_f64(),
     }
 }
 

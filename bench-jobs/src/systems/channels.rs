@@ -80,7 +80,9 @@ impl Sender for Publisher {
             match self.pattern {
                 Pattern::Broadcast => return self.send_to(0, 1, &values).await,
                 Pattern::Topics => self.send_to(sequence % self.topics, self.topics, &next()).await?,
-                Pattern::Work => self.send_to(sequence % subscribers, subscribers, &next()).await?,
+                Pattern::Work | Pattern::Keyed => {
+                    self.send_to(sequence % subscribers, subscribers, &next()).await?
+                }
                 Pattern::Requests => self.request(sequence % subscribers, next()).await?,
             }
         }

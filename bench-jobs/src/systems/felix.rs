@@ -1,19 +1,25 @@
 //! Felix clients of a broker, or of the forwarder that stands in for one. Plain publishing and subscribing are part of the engine.
 
+mod keyed;
+
 use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
-use felix_client::{Builder, Client, GroupEvent, Member, Publisher, Record, Requester, SlowPolicy};
+use felix_client::{
+    Builder, Client, GroupEvent, Member, Position, Publisher, Record, Requester, SlowPolicy, SubscribeBuilder,
+};
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
 use felix_latency::engine::meter::Meter;
+use felix_latency::engine::opening::open_all;
 use felix_latency::engine::publishers::{Outgoing, Publishers, Sender};
 use felix_latency::engine::subscribers::{Consume, Subscriber};
 
 use crate::plan::stream::stream_of;
 use crate::plan::{Case, Pattern};
 use crate::servers::access::Access;
+use crate::servers::given::GivenStream;
 
 /// The session timeout of members. On a machine that the run itself keeps busy, the default could cause redeliveries.
 const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -27,6 +33,8 @@ pub(crate) struct FelixStream {
     pub(crate) group: String,
     /// What subscribers ask for.
     pub(crate) policy: Option<SlowPolicy>,
+    /// Where they begin. Without it, at the end.
+    pub(crate) from: Option<Position>,
 }
 
 impl FelixStream {
@@ -37,7 +45,51 @@ impl FelixStream {
             name: stream_of(case.copy),
             group: "workers".into(),
             policy: (case.class == Class::Memory).then_some(SlowPolicy::Block),
+            from: None,
         }
+    }
+
+    /// A stream of brokers that were already running.
+    pub(super) fn given(case: &Case, given: &GivenStream) -> anyhow::Result<Self> {
+        Ok(Self {
+            client: given.client(case.transport)?,
+            name: given.stream.clone(),
+            group: "felix-bench".into(),
+            policy: given.blocks.then_some(SlowPolicy::Block),
+            from: None,
+        })
+    }
+
+    fn subscribe(&self, client: &Client) -> SubscribeBuilder {
+        let mut builder = client.subscribe(&self.name);
+        if let Some(policy) = self.policy {
+            builder = builder.policy(policy);
+        }
+        if let Some(position) = &self.from {
+            builder = builder.resume(position.clone());
+        }
+        builder
+    }
+
+    /// The position after its last record.
+    pub(crate) async fn end(&self, case: &Case) -> anyhow::Result<Position> {
+        let client = connect(case, self).await?;
+        Ok(client.subscribe(&self.name).open().await?.position())
+    }
+
+    /// Connects this pod's publishers.
+    pub(crate) async fn publishers(&self, case: &Case) -> anyhow::Result<Publishers> {
+        publishers(case, self).await
+    }
+
+    /// Connects this pod's subscribers.
+    pub(crate) async fn subscribers(&self, case: &Case) -> anyhow::Result<Vec<Subscriber>> {
+        let open = |numbers| {
+            let case = case.clone();
+            let stream = self.clone();
+            async move { subscribers(&case, &stream, numbers).await }
+        };
+        super::concurrently(case, open).await
     }
 }
 
@@ -60,8 +112,12 @@ pub(super) async fn publishers(case: &Case, stream: &FelixStream) -> anyhow::Res
     let mut requesters = Vec::new();
     let mut senders = Vec::new();
     let own = case.load().own_publishers().len();
-    for _ in 0..case.publisher_connections().min(own) {
-        let client = connect(case, stream).await?;
+    let open = |_| {
+        let case = case.clone();
+        let stream = stream.clone();
+        async move { connect(&case, &stream).await }
+    };
+    for client in open_all((0..case.publisher_connections().min(own)).map(open)).await? {
         if case.pattern == Pattern::Requests {
             let requester = client.requester(&stream.name).open().await;
             requesters.push(Requests(requester.context("opening the requester")?));
@@ -76,6 +132,8 @@ pub(super) async fn publishers(case: &Case, stream: &FelixStream) -> anyhow::Res
     }
     Ok(if case.pattern == Pattern::Requests {
         Publishers::new(requesters.into_iter().cycle().take(own), case.load())
+    } else if case.pattern == Pattern::Keyed {
+        keyed::publishers(case, senders.into_iter().map(|sender| sender.publisher))
     } else if case.ignore_acks {
         let senders = senders.into_iter().map(|sender| IgnoringAcks(sender.publisher));
         Publishers::new(senders.cycle().take(own), case.load())
@@ -143,15 +201,13 @@ async fn subscriber(
     client: &Client,
     number: usize,
 ) -> anyhow::Result<Subscriber> {
-    let mut builder = client.subscribe(&stream.name);
-    if let Some(policy) = stream.policy {
-        builder = builder.policy(policy);
-    }
+    let mut builder = stream.subscribe(client);
     if let Some(topic) = case.audience().topic_of(number) {
         builder = builder.key(key_of(topic.number));
     }
     let member = match case.pattern {
         Pattern::Broadcast | Pattern::Topics => return Ok(Box::new(builder.open().await?)),
+        Pattern::Keyed => return keyed::consumer(case, stream, client, number).await,
         Pattern::Work => builder.group(&stream.group),
         Pattern::Requests => client.responder(&stream.name),
     };

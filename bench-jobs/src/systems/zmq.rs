@@ -22,7 +22,7 @@ use socket::{Kind, Message, Socket};
 const fn kinds(pattern: Pattern) -> (Kind, Kind) {
     match pattern {
         Pattern::Broadcast | Pattern::Topics => (Kind::XPub, Kind::Sub),
-        Pattern::Work => (Kind::Push, Kind::Pull),
+        Pattern::Work | Pattern::Keyed => (Kind::Push, Kind::Pull),
         Pattern::Requests => (Kind::Dealer, Kind::Router),
     }
 }

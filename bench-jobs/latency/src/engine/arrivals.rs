@@ -43,6 +43,11 @@ impl Arrivals {
         accounted
     }
 
+    /// The total of all subscribers so far.
+    pub fn accounted(&self) -> u64 {
+        self.accounted.load(Ordering::SeqCst)
+    }
+
     /// Records that a subscriber has failed, and wakes the waiter. The first reason is kept.
     pub fn fail(&self, why: String) {
         self.failure.set(why).ok();

@@ -1,5 +1,7 @@
 //! Which subscriber is to get which record. Pure.
 
+use super::keys::Keys;
+
 /// How records are routed to subscribers.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
 pub enum Routing {
@@ -7,6 +9,8 @@ pub enum Routing {
     Broadcast,
     /// Each record goes to one subscriber, in any order.
     Group,
+    /// Records have random keys. Each goes to the one subscriber that reads its shard, in the order of its key.
+    Keyed(Keys),
     /// The records of each publisher go to this many topics in turn, and the subscribers are spread over the topics.
     Topics(u64),
 }
@@ -67,7 +71,7 @@ impl Audience {
     pub const fn independent_readers(&self) -> usize {
         match self.routing {
             Routing::Broadcast | Routing::Topics(_) => self.subscribers,
-            Routing::Group => 1,
+            Routing::Group | Routing::Keyed(_) => 1,
         }
     }
 }

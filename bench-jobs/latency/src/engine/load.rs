@@ -40,6 +40,8 @@ pub struct Load {
     /// How long a publisher that is behind its schedule goes on after the end. Records that are never sent have no latency, so stopping
     /// at once would hide a pause at the end.
     pub catch_up_ns: u64,
+    /// With a rate, publishers wake only at multiples of this many ns, and send all that is due. The wait counts as latency.
+    pub tick_ns: u64,
 }
 
 impl Load {
@@ -59,6 +61,7 @@ impl Load {
             unanswered: 0,
             rate: None,
             catch_up_ns: CATCH_UP_NS,
+            tick_ns: 1,
         }
     }
 

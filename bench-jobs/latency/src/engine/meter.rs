@@ -14,7 +14,7 @@ use super::arrivals::Arrivals;
 use super::audience::{Audience, Routing};
 use super::load::Load;
 use super::pace::Marks;
-use super::payload::Pattern;
+use super::payload::{Pattern, Stamp};
 use super::verify::{Faults, Verifier};
 use crate::clock::now_ns;
 
@@ -153,6 +153,7 @@ impl Meter {
         let verifier = || Some(Verifier::new(shared.pattern.clone()?, shared.load.publishers));
         let group = match shared.audience.routing {
             Routing::Group => verifier().map(|verifier| Arc::new(Mutex::new(verifier.in_any_order()))),
+            Routing::Keyed(keys) => verifier().map(|verifier| Arc::new(Mutex::new(verifier.with_keys(keys)))),
             Routing::Broadcast | Routing::Topics(_) => None,
         };
         let meter = |number| Self {
@@ -201,9 +202,21 @@ impl Meter {
     /// A record arrived.
     #[inline]
     pub fn record(&mut self, shard: u32, value: &[u8], now_ns: u64) {
-        let Some(Some(stamp)) = self.check.with(|verifier| verifier.take(shard, value)) else {
-            return;
-        };
+        if let Some(Some(stamp)) = self.check.with(|verifier| verifier.take(shard, value)) {
+            self.verified(stamp, value, now_ns);
+        }
+    }
+
+    /// A record of [`Routing::Keyed`] arrived.
+    #[inline]
+    pub fn keyed_record(&mut self, shard: u32, key: Option<&[u8]>, value: &[u8], now_ns: u64) {
+        if let Some(Some(stamp)) = self.check.with(|verifier| verifier.take_keyed(shard, key, value)) {
+            self.verified(stamp, value, now_ns);
+        }
+    }
+
+    #[inline]
+    fn verified(&mut self, stamp: Stamp, value: &[u8], now_ns: u64) {
         // A record that a pause has delayed until after the window still has its latency counted.
         let (counts, was_due) = match self.shared.counted {
             Counted::In(window) => (window.contains(now_ns), window.contains(stamp.intended_ns)),
@@ -274,7 +287,7 @@ impl Meter {
         match self.shared.audience.routing {
             Routing::Broadcast => marks.moved(own_before, own_now),
             Routing::Topics(topics) => marks.moved(own_before * topics, own_now * topics),
-            Routing::Group => marks.moved(of_all - more, of_all),
+            Routing::Group | Routing::Keyed(_) => marks.moved(of_all - more, of_all),
         }
         self.reported = accounted;
         self.remote_reported = self.remote;

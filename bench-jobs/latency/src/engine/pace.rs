@@ -57,6 +57,11 @@ impl Pace {
         self.moved.notify_waiters();
     }
 
+    /// The records that publishers have begun to send.
+    pub fn admitted(&self) -> u64 {
+        self.admitted.load(Ordering::Relaxed)
+    }
+
     /// Waits until the limit allows this many more records.
     pub(super) async fn admit(&self, records: u64) -> anyhow::Result<()> {
         // Relaxed is enough: no other memory depends on this count.

@@ -34,6 +34,11 @@ pub trait Sender: Send + 'static {
 
     /// Waits until a batch is acknowledged. Returns its position in the system's log, or 0 if the system has none.
     fn wait(&mut self, pending: Self::Pending) -> impl Future<Output = anyhow::Result<u64>> + Send;
+
+    /// When the ack of the last [`Self::wait`] arrived. A sender whose acks are timed long after that has to note it.
+    fn acked_ns(&self) -> u64 {
+        now_ns()
+    }
 }
 
 /// A batch that is to be sent.
@@ -211,7 +216,9 @@ impl<S: Sender> Publisher<S> {
                 && now_ns() < schedule.next_ns()
             {
                 schedule.caught_up();
-                timer.sleep_until(schedule.next_ns()).await?;
+                timer
+                    .sleep_until(schedule.next_ns().next_multiple_of(self.load.tick_ns))
+                    .await?;
             }
             held(&mut schedule, span.pace.admit(end - self.sent)).await?;
             let now = now_ns();
@@ -249,7 +256,7 @@ impl<S: Sender> Publisher<S> {
             self.sender.wait(pending).await?;
             if span.times_acks && intended_ns >= span.measured_from_ns {
                 let latency = self.ack_latency.get_or_insert_with(latency_histogram);
-                latency.saturating_record(now_ns().saturating_sub(intended_ns));
+                latency.saturating_record(self.sender.acked_ns().saturating_sub(intended_ns));
             }
         }
         Ok(())

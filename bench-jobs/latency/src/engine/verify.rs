@@ -7,6 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use super::audience::Topic;
+use super::keys::Keys;
 use super::payload::{BadPayload, Pattern, Stamp};
 
 /// What was wrong with the deliveries, summed over subscribers.
@@ -19,7 +20,7 @@ pub struct Faults {
     pub lost: u64,
     /// Records that came more than once.
     pub duplicates: u64,
-    /// Records that came after a later one of the same publisher and shard.
+    /// Records that came after a later one of the same publisher and shard, or through another shard than the first of their key.
     pub reordered: u64,
     /// Records with a byte that is not as it was sent, or that are not benchmark records at all.
     pub corrupt: u64,
@@ -51,6 +52,8 @@ pub struct Verifier {
     topic: Option<Topic>,
     /// Whether the records of a shard must come in order.
     is_ordered: bool,
+    /// For each key, the shard of its first record. Empty unless records have random keys.
+    shards_of_keys: Vec<Option<u32>>,
     foreign: u64,
     faults: Faults,
 }
@@ -63,6 +66,7 @@ impl Verifier {
             publishers: vec![Sequences::default(); publishers],
             topic: None,
             is_ordered: true,
+            shards_of_keys: Vec::new(),
             foreign: 0,
             faults: Faults::default(),
         }
@@ -81,6 +85,28 @@ impl Verifier {
             is_ordered: false,
             ..self
         }
+    }
+
+    /// Expects random keys, through [`Self::take_keyed`].
+    #[must_use]
+    pub fn with_keys(self, keys: Keys) -> Self {
+        Self {
+            shards_of_keys: vec![None; keys.0 as usize],
+            ..self
+        }
+    }
+
+    /// [`Self::take`] for a record with a random key. Each shard is checked for its order, so a key is in order if it stays in one shard.
+    #[inline]
+    pub fn take_keyed(&mut self, shard: u32, key: Option<&[u8]>, value: &[u8]) -> Option<Stamp> {
+        let stamp = self.take(shard, value)?;
+        let number = Keys(self.shards_of_keys.len() as u32).of(stamp.publisher, stamp.sequence);
+        if key != Some(&number.to_be_bytes()) {
+            self.faults.corrupt += 1;
+        } else if *self.shards_of_keys[number as usize].get_or_insert(shard) != shard {
+            self.faults.reordered += 1;
+        }
+        Some(stamp)
     }
 
     /// Takes one delivered value. Returns its stamp if this is the first delivery of a record of this run.
@@ -335,6 +361,22 @@ mod tests {
                 ..Faults::default()
             }
         );
+    }
+
+    #[test]
+    fn a_key_must_be_unchanged_stay_in_its_shard_and_keep_its_order() {
+        let faults = |deliveries: [(u32, u64, u64); 2]| {
+            let mut verifier = Verifier::new(pattern(9), 1).with_keys(Keys(1));
+            for (shard, key, sequence) in deliveries {
+                verifier.take_keyed(shard, Some(&key.to_be_bytes()), &value(9, 0, sequence));
+            }
+            verifier.finish(&[2])
+        };
+        let none = Faults::default();
+        assert_eq!(faults([(3, 0, 0), (3, 0, 1)]), none);
+        assert_eq!(faults([(3, 0, 0), (3, 7, 1)]), Faults { corrupt: 1, ..none });
+        assert_eq!(faults([(3, 0, 1), (3, 0, 0)]), Faults { reordered: 1, ..none });
+        assert_eq!(faults([(3, 0, 1), (4, 0, 0)]), Faults { reordered: 1, ..none });
     }
 
     proptest! {

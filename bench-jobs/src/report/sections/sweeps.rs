@@ -102,6 +102,8 @@ impl<'a> SweepRun<'a> {
             Sweep::Work => "Work queue",
             Sweep::Outstanding => "Publishes in flight",
             Sweep::Shapes => "Sizes and batches",
+            Sweep::OpenMessaging => "Keys and shards",
+            Sweep::Backlog => "Reading a backlog",
         };
         format!("{title}{}", self.run.suffix)
     }
@@ -194,7 +196,7 @@ impl<'a> SweepRun<'a> {
         };
         format!(
             "{}.{sums}{setups}{place} {spread}{}",
-            capitalized(self.sweep.fixed()),
+            capitalized(self.run.lines[0].fixed()),
             outcomes.left_out()
         )
     }
@@ -295,7 +297,7 @@ impl<'a> SweepRun<'a> {
     fn scale(&self) -> Scale {
         let values = || self.points.iter().map(|point| point.x);
         let is_narrow = values().max() <= values().min().map(|low| low.saturating_mul(LINEAR_SPAN_MAX));
-        if self.sweep == Sweep::Rate && is_narrow {
+        if self.sweep.is_preset() || (self.sweep == Sweep::Rate && is_narrow) {
             Scale::Linear(self.x_unit())
         } else {
             Scale::Logarithmic(self.x_unit())
@@ -358,12 +360,14 @@ pub(super) fn outcomes(point: &points::Point<'_>) -> Outcomes {
 
 /// A figure of a point, over its usable trials.
 pub(super) fn figure(point: &points::Point<'_>, figure: sweep::Figure) -> Option<Figure> {
-    use sweep::Figure::{AckP50, AckP99, Bytes, Cpu, Little, P50, P99, P999, Rate, Unevenness};
+    use sweep::Figure::{
+        AckP50, AckP99, Bytes, CatchUpAckP99, CatchUpRate, Cpu, Little, P50, P99, P999, Rate, Unevenness,
+    };
     let unit = match figure {
-        Rate => Unit::PerSecond,
+        Rate | CatchUpRate => Unit::PerSecond,
         Bytes => Unit::BytesPerSecond,
         Unevenness => Unit::Share,
-        P50 | P99 | P999 | AckP50 | AckP99 | Little | Cpu => Unit::Nanoseconds,
+        P50 | P99 | P999 | AckP50 | AckP99 | Little | Cpu | CatchUpAckP99 => Unit::Nanoseconds,
     };
     let usable = point.trials.iter().filter(|trial| trial.is_usable());
     Figure::of_trials(unit, usable.filter_map(|trial| figure.of(&trial.figures)))
@@ -371,7 +375,9 @@ pub(super) fn figure(point: &points::Point<'_>, figure: sweep::Figure) -> Option
 
 /// What a figure is in this sweep.
 pub(super) fn figure_title(sweep: Sweep, figure: sweep::Figure) -> String {
-    use sweep::Figure::{AckP50, AckP99, Bytes, Cpu, Little, P50, P99, P999, Rate, Unevenness};
+    use sweep::Figure::{
+        AckP50, AckP99, Bytes, CatchUpAckP99, CatchUpRate, Cpu, Little, P50, P99, P999, Rate, Unevenness,
+    };
     match figure {
         Rate if sweep == Sweep::Requests => "Replies per second".into(),
         Rate if sweep == Sweep::Outstanding => "Acks per second".into(),
@@ -380,6 +386,8 @@ pub(super) fn figure_title(sweep: Sweep, figure: sweep::Figure) -> String {
         P50 | P99 | P999 => format!("Latency ({})", figure.label()),
         AckP50 => "Ack latency (p50)".into(),
         AckP99 => "Ack latency (p99)".into(),
+        CatchUpRate => "Deliveries per second while catching up".into(),
+        CatchUpAckP99 => "Ack latency (p99) while catching up".into(),
         Cpu => "Processor time per delivery".into(),
         Bytes | Little | Unevenness => capitalized(figure.label()),
     }
@@ -410,7 +418,7 @@ pub(super) fn peak<'p, 'a>(
 
 /// All conditions of a point, as a sentence.
 pub(super) fn conditions(point: &points::Point<'_>) -> String {
-    let parts = [&position(point), point.series, point.sweep.fixed()];
+    let parts = [&position(point), point.series, point.trials[0].fixed()];
     let parts: Vec<&str> = parts.into_iter().filter(|part| !part.is_empty()).collect();
     capitalized(&parts.join("; ")) + "."
 }

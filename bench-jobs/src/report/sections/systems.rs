@@ -31,7 +31,12 @@ fn figures(sweep: Sweep) -> &'static [Figure] {
         Sweep::Payload => &[Figure::Bytes, Figure::Rate],
         Sweep::Publishers => &[Figure::Bytes],
         Sweep::Requests | Sweep::FanIn | Sweep::Work => &[Figure::Rate],
-        Sweep::Rate | Sweep::Topics | Sweep::Outstanding | Sweep::Shapes => &[],
+        Sweep::Rate
+        | Sweep::Topics
+        | Sweep::Outstanding
+        | Sweep::Shapes
+        | Sweep::OpenMessaging
+        | Sweep::Backlog => &[],
     }
 }
 
