@@ -12,13 +12,14 @@ from scene import Scene
 STREAM = "wide"
 SHARDS = 100
 SHAPE = ("--pattern=keyed", "--payload=1024", "--publishers=4", "--own-connections", "--fanout=4", "--transport=auto")
-WARMUP_SECONDS = 2
+# The start of new clients must not decide the p99.
+WARMUP_SHARE = 0.15
 PROBE_SECONDS = 10
 PROBES = 3
 MAX_FILLING_PROBES = 12
-# A case gives one p99, so the load is a series of cases.
-LEAST_CASES = 120
-MAX_CASE_SECONDS = 30
+# A case gives one p99, so the load is a series of cases. Each block of the verdict gets about one.
+WINDOW_SHARE_OF_RUN = 1 / 80
+MAX_WINDOW_SECONDS = 45
 
 
 def create_stream(brokers: Brokers, retention_bytes: int) -> None:
@@ -46,7 +47,7 @@ def highest_rate(brokers: Brokers) -> int:
 
 def hold(rate: int, scene: Scene) -> None:
     for _ in scene.rounds(0):
-        result = case(scene.brokers, min(MAX_CASE_SECONDS, scene.seconds / LEAST_CASES), f"--rate={rate}")
+        result = case(scene.brokers, min(MAX_WINDOW_SECONDS, WINDOW_SHARE_OF_RUN * scene.seconds), f"--rate={rate}")
         scene.recorder.sample(
             scene.name,
             rate=result["deliveriesPerSecond"],
@@ -59,7 +60,7 @@ def hold(rate: int, scene: Scene) -> None:
 
 def case(brokers: Brokers, seconds: float, *flags: str) -> Any:
     given = (f"--address={brokers.address(1, 'quic')}", f"--ca={brokers.ca}", f"--stream={STREAM}")
-    times = (f"--warmup={min(WARMUP_SECONDS, seconds)}", f"--seconds={seconds}")
+    times = (f"--warmup={WARMUP_SHARE * seconds}", f"--seconds={seconds}")
     output = output_of([felix_program("felix-bench"), "case", "--target=felix", *SHAPE, *given, *times, *flags])
     result = json.loads(output.splitlines()[-1])
     if not result["verified"] or any(result["faults"].values()):

@@ -60,7 +60,7 @@ def usage(brokers: Brokers, number: int) -> dict[str, float]:
     except (FileNotFoundError, ProcessLookupError):
         status = {}
     if "RssAnon" not in status:
-        raise RunError(f"broker {number} has ended with status {process.wait()}; at the memory limit, that is -9")
+        raise RunError(f"broker {number} has ended with status {process.wait()}; see its log, and dmesg for a lack of memory")
     return {
         "memory_mib": int(status["RssAnon"]) / 1024,
         "files": files,
