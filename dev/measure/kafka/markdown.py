@@ -4,6 +4,7 @@ from itertools import product
 from typing import get_args
 
 import compressed
+import wide_targets
 from plan import BROKERS
 from results import (
     BASELINE,
@@ -16,10 +17,12 @@ from results import (
     Figure,
     Load,
     Results,
+    Shape,
     Spread,
     brokers_text,
     ratio,
 )
+from wide_plan import CLIENTS, LOW_RATE, REPLICAS, WideSide
 
 RATE: Figure = "megabytes_per_second"
 CPU: Figure = "cpu_seconds_per_gigabyte"
@@ -41,21 +44,67 @@ TRANSACTION_ROWS: tuple[tuple[Figure, str, str], ...] = (
     ("commit_to_consumer_p50_microseconds", "commit to consumer, µs", "≤ 1"),
     ("commit_to_consumer_p99_microseconds", "commit to consumer p99, µs", ""),
 )
+# The title of each figure, and its divisor.
+WIDE_COLUMNS: dict[Figure, tuple[str, int]] = {
+    "records_per_second": ("highest rate", 1),
+    "low_rate_p50_microseconds": (f"median at {LOW_RATE:,}/s, ms", 1000),
+    "half_rate_per_second": ("half of Kafka's rate", 1),
+    "half_rate_p99_microseconds": ("p99 there, ms", 1000),
+    "half_rate_ack_p99_microseconds": ("ack p99 there, ms", 1000),
+    "backlog_ack_p99_microseconds": ("ack p99 with a backlog, ms", 1000),
+    "backlog_records_per_second": ("rate of reading it", 1),
+    "backlog_seconds": ("seconds of reading", 1),
+}
 
 
 def report(results: Results) -> str:
     setup = results.setup
     baseline = f" The baseline is {setup.baseline}." if setup.baseline else ""
-    has_transactions = any(run.load == "transactions" for run in results.runs)
     return paragraphs(
         "# Felix beside Kafka",
         *verdict(results),
         f"Felix {setup.felix} and Kafka {setup.kafka} with {setup.java}, on {setup.machine}.{baseline} "
         f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
-        *([transactions_table(results)] if has_transactions else records_tables(results)),
+        *tables(results),
         jit_table(results),
         bullets(results.notes + warnings(results)),
     )
+
+
+def tables(results: Results) -> list[str]:
+    if results.setup.shape:
+        return wide_tables(results, results.setup.shape)
+    if any(run.load == "transactions" for run in results.runs):
+        return [transactions_table(results)]
+    return records_tables(results)
+
+
+def wide_tables(results: Results, shape: Shape) -> list[str]:
+    def cell(one: wide_targets.Quotient | None, target: wide_targets.Target | None = None) -> str:
+        if not one:
+            return "–"
+        pairs = f", pairs: {one.pairs}" if one.pairs < results.setup.rounds else ""
+        return ratio_text(one.ratio) + pairs + (", **missed**" if target and target.is_missed_by(one) else "")
+
+    def figures(side: str) -> list[str]:
+        return [
+            spread_text(Spread.of([value / divisor for value in results.series(side, REPLICAS, figure).values()]))
+            for figure, (_, divisor) in WIDE_COLUMNS.items()
+        ]
+
+    ratios = [
+        [target.name, *(cell(one, target) for one in target.measured.values()), target.bound_text()]
+        for target in wide_targets.targets(results, shape.shards)
+    ]
+    of_kafka = [cell(wide_targets.backlog_penalty(results, WideSide("Kafka", client, shape.shards))) for client in CLIENTS]
+    sides = sorted({run.side for run in results.runs})
+    return [
+        f"{shape.publishers} publishers send records of {shape.payload:,} B with {shape.keys:,} keys to {shape.consumers} "
+        f"consumers. A window lasts {shape.seconds} s, and the backlog has {shape.backlog_mib:,} MiB. "
+        "Beside Felix's client, Kafka has franz-go.",
+        table(["", *CLIENTS.values(), "Target"], [*ratios, ["the same for Kafka", *of_kafka, ""]]),
+        table(["", *(title for title, _ in WIDE_COLUMNS.values())], [[side, *figures(side)] for side in sides]),
+    ]
 
 
 def records_tables(results: Results) -> list[str]:
@@ -163,7 +212,7 @@ def compression_tables(results: Results) -> list[str]:
 
 def jit_table(results: Results) -> str:
     rows = []
-    kafkas = [compressed.with_codec(kafka, codec) for kafka in KAFKAS for codec in compressed.codecs_of(kafka)]
+    kafkas = sorted({run.side for run in results.runs if run.sample.jit_share is not None})
     for side, brokers, load in product(kafkas, BROKERS, get_args(Load)):
         if not (samples := results.samples(side, brokers, load).values()):
             continue
@@ -175,7 +224,11 @@ def jit_table(results: Results) -> str:
 
 
 def warnings(results: Results) -> list[str]:
-    told = [f"{run.side}, {brokers_text(run.brokers)}: {text}" for run in results.runs for text in run.sample.warnings]
+    told = [
+        f"{run.side}, {run.load if results.setup.shape else brokers_text(run.brokers)}: {text}"
+        for run in results.runs
+        for text in run.sample.warnings
+    ]
     return [f"{text} (runs: {told.count(text)})" for text in dict.fromkeys(told)]
 
 

@@ -56,6 +56,8 @@ from sides import FelixSide, KafkaSide, Listener, ListenerSide, Side
 DISK_BYTES = 16 << 30
 BEGAN = time.monotonic()
 
+AddOptions = Callable[[argparse.ArgumentParser], None]
+
 
 def elapsed() -> float:
     return time.monotonic() - BEGAN
@@ -65,14 +67,16 @@ def say(text: str) -> None:
     sys.stderr.write(f"    {elapsed():4.0f} s: {text}\n")
 
 
-def read_options() -> argparse.Namespace:
-    parser = argparse.ArgumentParser(prog="compare", usage="--help lists the options", add_help=False)
+def read_options(add_options: AddOptions) -> argparse.Namespace:
+    parser = argparse.ArgumentParser(prog="compare", usage="--help lists the options", add_help=False, allow_abbrev=False)
     for name in ("java", "jars", "client", "programs", "results"):
         parser.add_argument(f"--{name}", type=Path, required=True)
     sides = parser.add_mutually_exclusive_group()
     sides.add_argument("--baseline", type=Path)
     sides.add_argument("--only-listener", action="store_true")
     sides.add_argument("--transactions", action="store_true")
+    sides.add_argument("--wide", action="store_true")
+    add_options(parser)
     parser.add_argument("--warm-up", type=float)
     parser.add_argument("--data-dir", type=Path, default=Path("/var/tmp"))
     for form in ("tiny", "short", "long"):
@@ -227,8 +231,8 @@ def measure(options: argparse.Namespace) -> Results:
         return Results(setup, notes + more_notes, list(take_turns([*sides, *listeners, *kafkas], form, data)))
 
 
-def main(compare: Callable[[argparse.Namespace], Results]) -> int:
-    options = read_options()
+def main(compare: Callable[[argparse.Namespace], Results], add_options: AddOptions = lambda _: None) -> int:
+    options = read_options(add_options)
     for number in (signal.SIGTERM, signal.SIGHUP):
         signal.signal(number, signal.default_int_handler)
     try:

@@ -5,10 +5,12 @@ import statistics
 from dataclasses import asdict, dataclass, field
 from typing import Literal, get_args
 
-Load = Literal["throughput", "latency", "transactions"]
+Load = Literal["throughput", "latency", "transactions", "highest rate", "low rate", "half rate", "backlog"]
 TransactionFigure = Literal[
     "transactions_per_second", "commit_to_consumer_p50_microseconds", "commit_to_consumer_p99_microseconds"
 ]
+HalfRateFigure = Literal["half_rate_per_second", "half_rate_p99_microseconds", "half_rate_ack_p99_microseconds"]
+BacklogFigure = Literal["backlog_seconds", "backlog_records_per_second", "backlog_ack_p99_microseconds"]
 Figure = Literal[
     "megabytes_per_second",
     # Of the brokers.
@@ -24,10 +26,18 @@ Figure = Literal[
     "ack_p50_microseconds",
     "ack_p99_microseconds",
     TransactionFigure,
+    # Of the comparison with many shards. Its times count from the schedule.
+    "records_per_second",
+    "low_rate_p50_microseconds",
+    HalfRateFigure,
+    BacklogFigure,
 ]
 
 LOAD_OF: dict[Figure, Load] = {figure: "latency" if figure.startswith("ack_") else "throughput" for figure in get_args(Figure)}
 LOAD_OF.update(dict.fromkeys(get_args(TransactionFigure), "transactions"))
+LOAD_OF.update({"records_per_second": "highest rate", "low_rate_p50_microseconds": "low rate"})
+LOAD_OF.update(dict.fromkeys(get_args(HalfRateFigure), "half rate"))
+LOAD_OF.update(dict.fromkeys(get_args(BacklogFigure), "backlog"))
 
 FELIX = "Felix over TCP"
 FELIX_UDP = "Felix over UDP"
@@ -65,6 +75,21 @@ class Run:
 
 
 @dataclass(frozen=True)
+class Shape:
+    """The workload of the comparison with many shards."""
+
+    shards: int
+    publishers: int
+    consumers: int
+    keys: int
+    # Bytes of a value.
+    payload: int
+    # Of a window.
+    seconds: int
+    backlog_mib: int
+
+
+@dataclass(frozen=True)
 class Setup:
     form: str
     rounds: int
@@ -73,6 +98,7 @@ class Setup:
     kafka: str
     java: str
     machine: str
+    shape: Shape | None = None
 
 
 @dataclass(frozen=True)
@@ -99,7 +125,8 @@ class Results:
     def from_json(text: str) -> "Results":
         fields = json.loads(text)
         runs = [Run(**run | {"sample": Sample(**run["sample"])}) for run in fields["runs"]]
-        return Results(Setup(**fields["setup"]), fields["notes"], runs)
+        shape = fields["setup"].pop("shape", None)
+        return Results(Setup(**fields["setup"], shape=shape and Shape(**shape)), fields["notes"], runs)
 
     def is_trial(self) -> bool:
         """The tiny form cannot warm Kafka. Its runs count all the same, so that it tries the tables."""

@@ -130,10 +130,17 @@ func createUnlessExists(ctx context.Context, client *kgo.Client, request *kmsg.C
 
 // endWarmUp gives the topic the segments of server.properties.
 func endWarmUp(ctx context.Context, o options) {
-	topic := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: o.topic}
+	var settings []setting
 	for name := range warmUpSettings {
-		topic.Configs = append(topic.Configs, kmsg.IncrementalAlterConfigsRequestResourceConfig{Name: name, Op: kmsg.IncrementalAlterConfigOpDelete})
+		settings = append(settings, setting{Name: name, Op: kmsg.IncrementalAlterConfigOpDelete})
 	}
+	alterTopic(ctx, o, settings...)
+}
+
+type setting = kmsg.IncrementalAlterConfigsRequestResourceConfig
+
+func alterTopic(ctx context.Context, o options, settings ...setting) {
+	topic := kmsg.IncrementalAlterConfigsRequestResource{ResourceType: kmsg.ConfigResourceTypeTopic, ResourceName: o.topic, Configs: settings}
 	request := kmsg.NewPtrIncrementalAlterConfigsRequest()
 	request.Resources = append(request.Resources, topic)
 	response, err := newClient(o).SeedBrokers()[0].Request(ctx, request)

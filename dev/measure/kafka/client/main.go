@@ -1,4 +1,5 @@
 // A producer and a consumer of one Kafka partition, measured as `felix-bench case` measures Felix. It prints one JSON object.
+// With -mode=group, it has many partitions and takes commands.
 package main
 
 import (
@@ -15,12 +16,19 @@ import (
 // Garbage is collected only at this size, plus room for what is in flight. The client shares the processors with the brokers.
 const heapBytes = 128 << 20
 
+// A group that reads a backlog holds a response of each broker for each of its consumers.
+const groupHeapBytes = 1 << 30
+
+const modes = "create, end-warm-up, throughput, latency, transactions, create-wide, retain or group"
+
 type options struct {
 	mode       string
 	address    string
 	ca         string
 	topic      string
 	replicas   int
+	shards     int
+	retention  int
 	fsync      bool
 	payload    int
 	codec      string
@@ -35,11 +43,13 @@ type options struct {
 
 func readOptions() options {
 	var o options
-	flag.StringVar(&o.mode, "mode", "", "create, end-warm-up, throughput, latency or transactions")
+	flag.StringVar(&o.mode, "mode", "", modes)
 	flag.StringVar(&o.address, "address", "", "the partition's leader")
 	flag.StringVar(&o.ca, "ca", "", "the file of the brokers' CA, for TLS")
 	flag.StringVar(&o.topic, "topic", "", "the topic")
 	flag.IntVar(&o.replicas, "replicas", 1, "the replicas, which must all be in sync")
+	flag.IntVar(&o.shards, "shards", 1, "create-wide: the partitions")
+	flag.IntVar(&o.retention, "retention", -1, "retain: retention.bytes")
 	flag.BoolVar(&o.fsync, "fsync", false, "create: sync before each ack")
 	flag.IntVar(&o.payload, "payload", 1024, "bytes of a record, with its key")
 	flag.StringVar(&o.codec, "codec", "none", "none, lz4, snappy or zstd")
@@ -88,8 +98,15 @@ func main() {
 		result = measure(ctx, o)
 	case "transactions":
 		result = measureTransactions(ctx, o)
+	case "create-wide":
+		createWideTopic(ctx, o)
+	case "retain":
+		setRetention(ctx, o)
+	case "group":
+		debug.SetMemoryLimit(groupHeapBytes)
+		obeyCommands(ctx)
 	default:
-		must(fmt.Errorf("-mode is create, end-warm-up, throughput, latency or transactions, not %q", o.mode))
+		must(fmt.Errorf("-mode is %s, not %q", modes, o.mode))
 	}
 	must(json.NewEncoder(os.Stdout).Encode(result))
 }

@@ -1,0 +1,140 @@
+"""The runs of the comparison with many shards: those of Kafka's clients, and those of `felix-bench case`."""
+
+import json
+import time
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any
+
+from brokers import Brokers, wait_for
+from counts import Windows
+from group_client import HIGHEST_RATE, GroupClient
+from measure import settle
+from processes import RunError, output_of
+from results import Figure, Load, Sample, Shape
+from wide_plan import IN_FLIGHT_BYTES, LOW_RATE, overload_warnings, warmup_seconds
+from wide_sites import Site
+
+# Consumers have caught up when they lag by the records of this time, as in `felix-bench case`.
+CAUGHT_UP_SECONDS = 0.25
+# The publishers get this long to recover from the sync of an eviction.
+RECOVERY_SECONDS = 0.5
+NOT_CAUGHT_UP = "its consumers had not caught up at the end of the window"
+
+
+@dataclass(frozen=True)
+class KafkaClientRuns:
+    """The client must be open at the site."""
+
+    client: GroupClient
+    site: Site
+    shape: Shape
+
+    def highest_rate(self) -> Sample:
+        seen, sample = self._window(HIGHEST_RATE)
+        return replace(sample, figures={"records_per_second": seen.delivery_rate()})
+
+    def fill(self, total_bytes: float) -> None:
+        """Publishes until the session has sent so much, and leaves the brokers at rest."""
+        self.client.ask("rate", HIGHEST_RATE)
+        wait_for("the logs to fill", lambda: self.client.ask("count").sent * self.shape.payload >= total_bytes)
+        self.client.ask("rate", 0)
+        wait_for("all records to arrive", lambda: self.client.ask("count").lag <= 0)
+        settle(self.site.folder)
+
+    def half_rate_and_backlog(self, rate: int) -> dict[Load, Sample]:
+        shape = self.shape
+        self.fill((shape.backlog_mib << 20) - rate * shape.payload * (warmup_seconds(shape) + shape.seconds))
+        seen, sample = self._window(rate)
+        figures = half_rate_figures(rate, seen.p99_microseconds("delays"), seen.p99_microseconds("acks"))
+        before = replace(sample, figures=figures, warnings=overload_warnings(seen.delivery_rate(), rate))
+        return {"half rate": before, "backlog": self._backlog(rate)}
+
+    def _window(self, rate: int) -> tuple[Windows, Sample]:
+        self.client.ask("rate", rate)
+        time.sleep(warmup_seconds(self.shape))
+        # A cold JVM may need longer for its first records.
+        wait_for("the first record", lambda: self.client.ask("count").delivered)
+        cpu, first = self.site.cpu_seconds(), self.client.ask("count")
+        time.sleep(self.shape.seconds)
+        seen = Windows([(first, self.client.ask("count"))])
+        return seen, self._sample(seen, cpu)
+
+    def _backlog(self, rate: int) -> Sample:
+        """Reads it as often as it takes to fill a window. Going back spares the time in which a new one would pile up."""
+        shape, seen, cpu = self.shape, Windows([]), self.site.cpu_seconds()
+        small_lag = rate * CAUGHT_UP_SECONDS
+        while seen.seconds() < shape.seconds:
+            self.site.evict()
+            time.sleep(RECOVERY_SECONDS)
+            first = self.client.ask("count")
+            missing = (shape.backlog_mib << 20) // shape.payload - first.lag
+            last = self.client.ask("rewind", max(1, missing // shape.shards))
+            while last.lag > small_lag and last.seconds - first.seconds < shape.seconds:
+                time.sleep(0.1)
+                last = self.client.ask("count")
+            seen.ends.append((first, last))
+        figures = backlog_figures(seen.seconds(), seen.delivery_rate(), seen.p99_microseconds("acks"))
+        warnings = overload_warnings(seen.ack_rate(), rate) + ([NOT_CAUGHT_UP] if last.lag > small_lag else [])
+        return replace(self._sample(seen, cpu), figures=figures, warnings=warnings)
+
+    def _sample(self, seen: Windows, cpu_before: tuple[float, float]) -> Sample:
+        if not seen.delivery_rate() or not seen.ack_rate():
+            raise RunError("nothing arrived in the window")
+        return Sample(jit_share=jit_share(self.site, cpu_before) if self.site.compilers else None)
+
+
+def jit_share(site: Site, cpu_before: tuple[float, float]) -> float:
+    brokers, compilers = site.cpu_seconds()
+    return (compilers - cpu_before[1]) / (brokers - cpu_before[0])
+
+
+@dataclass(frozen=True)
+class OwnClientRuns:
+    bench: Path
+    brokers: Brokers
+    site: Site
+    shape: Shape
+
+    def highest_rate(self) -> Sample:
+        seen = self._case(f"--in-flight={IN_FLIGHT_BYTES}")
+        return Sample({"records_per_second": seen["deliveriesPerSecond"]}, warnings=seen["warnings"])
+
+    def low_rate(self) -> Sample:
+        seen = self._case(f"--rate={LOW_RATE}")
+        return Sample({"low_rate_p50_microseconds": seen["p50Nanoseconds"] / 1e3}, warnings=warnings_of(seen, LOW_RATE))
+
+    def half_rate_and_backlog(self, rate: int) -> dict[Load, Sample]:
+        seen = self._case(f"--rate={rate}", f"--backlog-mib={self.shape.backlog_mib}", f"--evict={self.site.folder}")
+        read = seen["catchUp"]
+        if not read["coldCache"]:
+            raise RunError("felix-bench could not drop the brokers' files from the page cache")
+        before = half_rate_figures(rate, seen["p99Nanoseconds"] / 1e3, seen["ackP99Nanoseconds"] / 1e3)
+        during = backlog_figures(read["seconds"], read["recordsPerSecond"], read["ackP99Nanoseconds"] / 1e3)
+        warnings = overload_warnings(read["publishedPerSecond"], rate) + ([] if read["caughtUp"] else [NOT_CAUGHT_UP])
+        return {"half rate": Sample(before, warnings=warnings_of(seen, rate)), "backlog": Sample(during, warnings=warnings)}
+
+    def _case(self, *more: str) -> dict[str, Any]:
+        shape = self.shape
+        flags = ["--target=felix", "--pattern=keyed", "--transport=auto", f"--payload={shape.payload}", f"--keys={shape.keys}"]
+        flags += [f"--publishers={shape.publishers}", "--own-connections", f"--fanout={min(shape.consumers, self.site.shards)}"]
+        flags += [f"--address={self.brokers.address(1, 'quic')}", f"--ca={self.brokers.ca}", f"--stream={self.site.topic}"]
+        flags += [f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
+        seen: dict[str, Any] = json.loads(output_of([self.bench, "case", *flags, *more]).splitlines()[-1])
+        if not seen["deliveriesPerSecond"]:
+            raise RunError("nothing arrived in the window")
+        return seen
+
+
+def warnings_of(seen: dict[str, Any], rate: int) -> list[str]:
+    """A run that sent late counts, as it does with Kafka's clients. Its delays include the lateness."""
+    late = ["the benchmark itself sent late, which its delays include"] if seen["invalid"] else []
+    return [*seen["warnings"], *late, *overload_warnings(seen["deliveriesPerSecond"], rate)]
+
+
+def half_rate_figures(rate: int, p99: float, ack_p99: float) -> dict[Figure, float]:
+    return {"half_rate_per_second": rate, "half_rate_p99_microseconds": p99, "half_rate_ack_p99_microseconds": ack_p99}
+
+
+def backlog_figures(seconds: float, rate: float, ack_p99: float) -> dict[Figure, float]:
+    return {"backlog_seconds": seconds, "backlog_records_per_second": rate, "backlog_ack_p99_microseconds": ack_p99}

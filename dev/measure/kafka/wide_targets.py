@@ -1,0 +1,73 @@
+"""The ratios that the comparison with many shards is judged by. Pure."""
+
+import statistics
+from dataclasses import dataclass
+
+from results import LOAD_OF, Figure, Results, Spread, ratio
+from wide_plan import CLIENTS, LOW_RATE, REPLICAS, WideSide, rival
+
+Term = tuple[WideSide, Figure]
+
+
+@dataclass(frozen=True)
+class Quotient:
+    """All three are medians over the rounds that have both terms."""
+
+    dividend: float
+    divisor: float
+    ratio: Spread
+    pairs: int
+
+
+@dataclass(frozen=True)
+class Target:
+    name: str
+    bound: float
+    is_minimum: bool
+    # By client.
+    measured: dict[str, Quotient | None]
+
+    def bound_text(self) -> str:
+        return f"{'≥' if self.is_minimum else '≤'} {self.bound:g}"
+
+    def is_missed_by(self, measured: Quotient) -> bool:
+        return measured.ratio.median < self.bound if self.is_minimum else measured.ratio.median > self.bound
+
+
+def quotient(results: Results, dividend: Term, divisor: Term) -> Quotient | None:
+    """There is none if the runs of either term must not be published."""
+    terms = (dividend, divisor)
+    above, below = (side.series(results, figure) for side, figure in terms)
+    spread, rounds = ratio(above, below), above.keys() & below.keys()
+    if not spread or any(results.refusals_of(side.name(), REPLICAS, LOAD_OF[figure]) for side, figure in terms):
+        return None
+    return Quotient(statistics.median(above[n] for n in rounds), statistics.median(below[n] for n in rounds), spread, len(rounds))
+
+
+def beside_kafka(results: Results, shards: int, client: str, figure: Figure) -> Quotient | None:
+    return quotient(results, (WideSide("Felix", client, shards), figure), (rival(client, shards), figure))
+
+
+def backlog_penalty(results: Results, side: WideSide) -> Quotient | None:
+    return quotient(results, (side, "backlog_ack_p99_microseconds"), (side, "half_rate_ack_p99_microseconds"))
+
+
+def targets(results: Results, shards: int) -> list[Target]:
+    def by_one_shard(figure: Figure) -> dict[str, Quotient | None]:
+        return {
+            client: quotient(results, (WideSide("Felix", client, shards), figure), (WideSide("Felix", client, 1), figure))
+            for client in CLIENTS
+        }
+
+    def by_kafka(figure: Figure) -> dict[str, Quotient | None]:
+        return {client: beside_kafka(results, shards, client, figure) for client in CLIENTS}
+
+    penalties = {client: backlog_penalty(results, WideSide("Felix", client, shards)) for client in CLIENTS}
+    delay = f"median delay at {LOW_RATE:,} records a second with {shards} shards, divided by that with one"
+    return [
+        Target(f"rate with {shards} shards, divided by that with one", 0.75, True, by_one_shard("records_per_second")),
+        Target(f"rate with {shards} shards, divided by Kafka's", 1.2, True, by_kafka("records_per_second")),
+        Target(delay, 2, False, by_one_shard("low_rate_p50_microseconds")),
+        Target("p99 at half of Kafka's highest rate, divided by Kafka's", 0.5, False, by_kafka("half_rate_p99_microseconds")),
+        Target("the publishers' p99 while a backlog is read, divided by that before", 2, False, penalties),
+    ]
