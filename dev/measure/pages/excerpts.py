@@ -3,12 +3,13 @@
 import re
 
 import compressed
+import many_shards
 import matrix
 import sweeps
 from comparisons import Comparison
 from measured import Measured, cell
 from method import LATER, NOT_MEASURED
-from overview import AUTO, KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, disturbed, label, mark, summary
+from overview import AUTO, KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, disturbed, label, mark, summary, wide_summary
 from results import FELIX, Spread
 from text import amount, digits, factor, listed, paragraphs, table
 
@@ -19,6 +20,7 @@ PLAIN_KAFKA = "kafka/default/3/udp"
 DEFEATS = {
     "layout2/1to1-.*/nats-(plain|packed).*": "Core NATS without TLS is up to {} times as fast.",
     "kafka/default/./(tcp|udp|listener)": "Kafka without TLS and fsync is up to {} times as fast.",
+    "wide/(rate|backlog)/.*": "With many shards, Kafka without fsync is up to {} times as fast.",
     "weaker/periodic/acked": "JetStream without fsync is {} times as fast for single records.",
 }
 
@@ -78,13 +80,16 @@ def speed_table(measured: Measured) -> str:
     def row(one: Comparison) -> list[str]:
         rival = re.split(" with | that ", one.against)[0]
         ratio = f"**{factor(one.ratio.median)}**" + (" (unclear)" if one.verdict() == "unclear" else "") + mark(one)
-        return [one.workload, rate(one.felix, one.unit), f"{rate(one.other, one.unit)}, {rival}", ratio]
+        return [label(one), rate(one.felix, one.unit), f"{rate(one.other, one.unit)}, {rival}", ratio]
 
-    rows = summary(measured)
+    header = ["workload", "Felix:", "other side", "ratio:"]
+    rows, wide_rows = summary(measured), wide_summary(measured)
     later = f"{LATER} These rows are from [a later run](docs/src/figures.md#the-machine). Compare only their ratios with others."
     return paragraphs(
-        table(["workload", "Felix:", "other side", "ratio:"], map(row, rows)),
-        disturbed(rows),
+        table(header, map(row, rows)),
+        many_shards.workload(measured.wide) if measured.wide else "",
+        table(header, map(row, wide_rows)),
+        disturbed(rows + wide_rows),
         later if any(one.is_later for one in rows) else "",
     )
 

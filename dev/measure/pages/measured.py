@@ -6,6 +6,7 @@ import tarfile
 from dataclasses import dataclass, field
 from pathlib import Path
 
+import many_shards
 from comparisons import Comparison, Line, first_of_each_origin, of_disk, of_kafka, of_line
 from results import Results
 from text import amount
@@ -22,6 +23,8 @@ class Measured:
     lines: list[Line] = field(default_factory=list)
     comparisons: list[Comparison] = field(default_factory=list)
     kafka: Results | None = None
+    # The comparison with Kafka that has many shards.
+    wide: Results | None = None
     # By the names of their files, without the ending.
     tables: dict[str, list[Row]] = field(default_factory=dict)
     charts: set[str] = field(default_factory=set)
@@ -57,12 +60,15 @@ def read(folder: Path) -> Measured:
                 comparisons.append(of_disk(path.stem, parsed))
     firsts = first_of_each_origin(lines)
     comparisons += [of_line(line, firsts[0]) for line in lines if line["kind"] == "comparison" and line["measured"]]
-    kafka = Results.from_json(files["kafka.json"]) if "kafka.json" in files else None
+    kafka, wide = (Results.from_json(files[name]) if name in files else None for name in ("kafka.json", "wide.json"))
+    comparisons += of_kafka(kafka) if kafka else []
+    comparisons += many_shards.comparisons(wide) if wide else []
     return Measured(
         setup=dict(line.split("=", 1) for line in files["setup"].splitlines()),
         lines=lines,
-        comparisons=comparisons + (list(of_kafka(kafka)) if kafka else []),
+        comparisons=comparisons,
         kafka=kafka,
+        wide=wide,
         tables={path.stem: list(csv.DictReader(path.read_text("utf-8").splitlines())) for path in folder.glob("*.csv")},
         charts={path.stem for path in folder.glob("*.svg")},
     )

@@ -5,6 +5,7 @@ from dataclasses import replace
 
 import compressed
 import disk
+import many_shards
 import matrix
 import sweeps
 from comparisons import Comparison, has_busy_warning
@@ -36,6 +37,8 @@ SUMMARY = {
     KAFKA_TCP: "three replicas, records of 1 KiB, over TCP",
     "patterns/work/8": "work queue in memory, 8 workers, records of 256 B, over UDP",
 }
+# These differ from another row only in the transport, and make room for the rows with many shards.
+REPEATED = (UDP, TCP, "kafka/synced/1/tcp", KAFKA_TCP)
 
 # The title of each section, the name of its CSV file, and how its sides differ.
 SECTIONS = {
@@ -84,7 +87,15 @@ NAMED_FIGURES = ("ns", "s/GB", "records")
 
 
 def summary(measured: Measured) -> list[Comparison]:
-    return [replace(one, workload=workload) for name, workload in SUMMARY.items() if (one := measured.comparison(name))]
+    names = [name for name in SUMMARY if not (measured.wide and name in REPEATED)]
+    return [replace(one, workload=SUMMARY[name]) for name in names if (one := measured.comparison(name))]
+
+
+def wide_summary(measured: Measured) -> list[Comparison]:
+    rows = []
+    for name, clients in many_shards.SUMMARY:
+        rows += [one for client in clients if (one := measured.comparison(f"{many_shards.SECTION}/{name}/{client}"))][:1]
+    return rows
 
 
 def page(measured: Measured) -> str:
@@ -100,6 +111,8 @@ Beside NATS, which gets a message for each record, Felix publishes batches of 64
 and its best result counts. A rate such as 1,000/s counts records.""",
         comparison_table(summary(measured)) or NOT_MEASURED,
         how_to_read(measured),
+        many_shards.workload(measured.wide) if measured.wide else "",
+        comparison_table(wide_summary(measured)),
         disturbed(measured.comparisons),
         "Three further pages have the other figures:",
         bullets(further_pages(measured)),
@@ -109,6 +122,7 @@ and its best result counts. A rate such as 1,000/s counts records.""",
         "## Kafka",
         kafka(measured),
         compression(measured),
+        wide(measured),
         "## The method",
         method(measured),
     )
@@ -224,7 +238,6 @@ def kafka(measured: Measured) -> str:
     results = measured.kafka
     if not results:
         return NOT_MEASURED
-    refusals = [capitalized(reason.partition("; give")[0]) for reason in results.refusals()]
     return paragraphs(
         f"""Kafka {results.setup.kafka} has one partition, and Felix one shard: a durable one on one broker, or a quorum
 shard on three. Records have 1 KiB. Felix always encrypts and syncs. Kafka with default settings does neither, and so
@@ -235,7 +248,28 @@ favours Felix.""",
 s. Its range is in brackets.""",
         kafka_doubts(results),
         comparison_table(one for one in measured.comparisons if one.section == "kafka"),
-        paragraphs("These runs are not valid, so their rows are missing:", bullets(map(quoted, refusals))) if refusals else "",
+        refused(results),
+    )
+
+
+def refused(results: Results) -> str:
+    refusals = [capitalized(reason.partition("; give")[0]) for reason in results.refusals()]
+    return paragraphs("These runs are not valid, so their rows are missing:", bullets(map(quoted, refusals))) if refusals else ""
+
+
+def wide(measured: Measured) -> str:
+    results = measured.wide
+    if not results:
+        return ""
+    return paragraphs(
+        "## Many shards and a backlog",
+        "This is the workload of the [summary's](#summary) second table, with each client.",
+        many_shards.method(results),
+        kafka_doubts(results),
+        comparison_table(one for one in measured.comparisons if one.section == many_shards.SECTION),
+        many_shards.targets_table(results),
+        many_shards.warnings(results),
+        refused(results),
     )
 
 

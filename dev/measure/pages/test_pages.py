@@ -7,6 +7,7 @@ import pytest
 
 import disk
 import excerpts
+import many_shards
 import overview
 import sweeps
 import write
@@ -15,6 +16,7 @@ from measured import Measured, Row, read
 from method import LATER, machine, trials
 from results import FELIX, KAFKA_SYNCED, Spread
 from test_results import COLD, WITH_CODECS, made_up, with_sample
+from test_wide import made_up_wide
 from text import NO_BREAK, amount, factor
 
 CHECKOUT = Path(__file__).parents[3]
@@ -177,6 +179,21 @@ def test_the_pages_tell_of_a_busy_machine() -> None:
         measured = Measured(SETUP, comparisons=list(of_kafka(results)), kafka=results)
         assert ("The machine was not idle" in overview.kafka(measured)) == is_busy
         assert (overview.DISTURBED in excerpts.speed_table(measured)) == is_busy
+
+
+def test_many_shards_take_the_place_of_repeated_rows() -> None:
+    wide = made_up_wide("felix", "java")
+    measured = Measured(SETUP, comparisons=[*of_kafka(made_up()), *many_shards.comparisons(wide)], wide=wide)
+    texts = write.documents(measured, CHECKOUT)
+    readme, page = plain(texts[CHECKOUT / "README.md"]), plain(texts[CHECKOUT / "docs/src/figures.md"])
+    assert "highest rate, with Felix's client | 40,000 records/s | 80,000 records/s, Kafka | **0.50** |" in readme
+    assert "ack: 100 shards, while a backlog is read, with Java's client | 15.0 ms | 200 ms, Kafka |" in readme
+    assert "With many shards, Kafka without fsync is up to 2.0 times as fast." in readme
+    assert "divided by Kafka's | 0.50 (0.50–0.50)<br>**missed** |  | 0.50 " in page
+    assert "from the disk, with Felix's client" not in page
+    repeated = overview.SUMMARY[overview.KAFKA_TCP]
+    assert repeated not in readme
+    assert repeated in excerpts.speed_table(replace(measured, wide=None))
 
 
 def test_the_book_lists_each_page_once() -> None:
