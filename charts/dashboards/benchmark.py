@@ -16,7 +16,7 @@ DROPPED = "felix_benchmark_dropped_records"
 QUANTILES = {"p50": 'quantile="0.5"', "p99": 'quantile="0.99"', "p999": 'quantile="0.999"'}
 # The labels of a run and of a row, with the titles of their columns.
 RUN = {"namespace": "Namespace", "benchmark": "Benchmark"}
-ROW = {"payload": "Payload bytes", "fanout": "Fan-out", "batch": "Batch"}
+ROW = {"payload": "Payload bytes", "fanout": "Fan-out", "batch": "Batch", "repeat": "Repeat"}
 
 
 def build() -> Layout:
@@ -82,6 +82,11 @@ def with_bytes(query: str) -> str:
     )
 
 
+def with_suffix(query: str) -> str:
+    """Adds a text that tells a row from an earlier one of the same payload, fan-out and batch. Other rows get none."""
+    return f'label_replace({query}, "suffix", " (repeat $1)", "repeat", "(.+)")'
+
+
 def condition(*matchers: str) -> str:
     """Conditions of the chosen benchmarks. A run that has failed may have no other metric."""
     return selector("felix_resource_condition", 'kind="FelixBenchmark"', 'name=~"$benchmark"', *matchers)
@@ -135,7 +140,7 @@ def tiles() -> list[Panel]:
 def latency_bars(quantile: str) -> Panel:
     order = ["batch", "bytes", "fanout"]
     rows = with_bytes(with_run(of_rows(chosen(LATENCY, QUANTILES[quantile]))))
-    named = with_text(rows, "row", "$2 B, fan-out $3, batch $1", *order)
+    named = with_text(with_suffix(rows), "row", "$2 B, fan-out $3, batch $1$4", *order, "suffix")
     return bars(
         f"Delivery latency {quantile}",
         "Time from the publish call to the subscriber, on a logarithmic scale. In batches, most of it is waiting in buffers.",
@@ -164,7 +169,7 @@ def matrix() -> Panel:
 
 def beside_the_run_before() -> Panel:
     row = ", ".join(ROW)
-    pairs = f"max by (namespace, benchmark, previous, {row}) ({chosen('felix_benchmark_previous_run')})"
+    pairs = with_class(f"max by (namespace, benchmark, previous, {row}) ({chosen('felix_benchmark_previous_run')})")
 
     def compared(title: str, unit: str, metric: str, *matchers: str) -> list[Column]:
         # The run before need not be among the chosen ones.
@@ -179,10 +184,10 @@ def beside_the_run_before() -> Panel:
 
     return figures(
         "Beside the run before",
-        "Each row of each benchmark beside the last earlier run on the same cluster in which that row passed; one on the same "
-        "stream if there is any. A change of latency above 0 is slower, and one of the rate above 0 is faster. Single runs vary: "
-        "use several trials.",
-        {**RUN, "previous": "Run before", **ROW},
+        "Each row of each benchmark beside the last earlier run on the same cluster in which that row passed with the same "
+        "class, shards, codec, transport, load pods and records; one on the same stream if there is any. A change of latency "
+        "above 0 is slower, and one of the rate above 0 is faster. Single runs vary: use several trials.",
+        {**RUN, "previous": "Run before", "class": "Class", "transport": "Transport", **ROW},
         [
             *compared("p50", units.Seconds, LATENCY, QUANTILES["p50"]),
             *compared("p99", units.Seconds, LATENCY, QUANTILES["p99"]),
@@ -197,7 +202,8 @@ def sweep() -> list[Panel]:
         points = f"max by (namespace, benchmark, x) ({series})"
         description = (
             "x is what the sweep varies: bytes in payload, offered records per second in rate, clients in requests, publishers "
-            "in fan-in, topics in topics, and workers in work. A sweep at full speed measures no latency."
+            "in fan-in, topics in topics, workers in work, and percent of the highest rate in open-messaging and backlog. "
+            "A sweep at full speed measures no latency."
         )
         return curves(title, description, f"max by (run, x) ({with_run(points)})", unit).no_value("not measured")
 
@@ -210,7 +216,7 @@ def sweep() -> list[Panel]:
 
 def over_time() -> list[Panel]:
     def each_row(series: str) -> dict[str, str]:
-        return {"{{benchmark}}: {{bytes}} B, fan-out {{fanout}}, batch {{batch}}": with_bytes(of_rows(series))}
+        return {"{{benchmark}}: {{bytes}} B, fan-out {{fanout}}, batch {{batch}}{{suffix}}": with_suffix(with_bytes(of_rows(series)))}
 
     return [
         *(

@@ -141,7 +141,7 @@ def test_units_fit_the_metrics(name: str) -> None:
             shown = [panel["fieldConfig"]["defaults"]["unit"]] * len(queries)
         for query, unit in zip(queries, shown, strict=True):
             # These only contribute labels.
-            measured = re.sub(r"felix_(broker_info|benchmark_previous_run)", "", query)
+            measured = re.sub(r"felix_(broker_info|benchmark_info|benchmark_previous_run)", "", query)
             assert unit in fitting_units(measured), panel["title"]
 
 

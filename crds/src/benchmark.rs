@@ -4,7 +4,7 @@ mod status;
 mod unchanged;
 
 use kube::{CustomResource, KubeSchema};
-use schemars::JsonSchema;
+use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 pub use self::status::{
@@ -13,6 +13,7 @@ pub use self::status::{
 use crate::{
     cluster::SchedulingSpec,
     duration::DurationText,
+    quantity::{byte_count_schema, optional_byte_count},
     shared::{ClusterReference, ResourceSpec},
 };
 
@@ -60,8 +61,8 @@ use crate::{
 #[x_kube(validation = Rule::new(
     "has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)"
 ).message("sweep and scheduling cannot be added or removed: create another FelixBenchmark instead"))]
-#[x_kube(validation = Rule::new("self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])").message(
-    "spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod"
+#[x_kube(validation = Rule::new("self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work', 'open-messaging', 'backlog'])").message(
+    "spec.pods: set it to 1; in the sweeps requests, work, open-messaging and backlog, both ends of a record must be in one pod"
 ))]
 #[x_kube(validation = Rule::new(
     "!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320"
@@ -204,17 +205,49 @@ pub struct LatencyRow {
 }
 
 /// A sweep, which varies one parameter of the load.
-#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+#[x_kube(validation = Rule::new(
+    "self.name in ['open-messaging', 'backlog'] || !(has(self.publishers) || has(self.consumers) || has(self.keys) || has(self.payloadBytes))"
+).message("sweep: leave out publishers, consumers, keys and payloadBytes; only open-messaging and backlog take them"))]
+#[x_kube(validation = Rule::new("self.name == 'backlog' || !has(self.backlogBytes)").message(
+    "sweep.backlogBytes: leave it out, or choose the sweep backlog"
+))]
 pub struct SweepSpec {
-    /// One of payload, rate, requests, fan-in, topics and work. requests needs a memory stream; requests and work need pods: 1.
+    /// One of payload, rate, fan-in, topics, requests, work, open-messaging and backlog. The last four need pods: 1. requests needs a
+    /// memory stream, and backlog a durable or quorum stream.
     #[schemars(length(min = 1, max = 32))]
     #[x_kube(validation = Rule::new(
-        "self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work']"
+        "self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work', 'open-messaging', 'backlog']"
     ).message(
-        "sweep.name: choose payload, rate, requests, fan-in, topics or work; publishers, outstanding and shapes need more than \
-         one stream, so run those by hand with felix-bench sweep"
+        "sweep.name: choose payload, rate, requests, fan-in, topics, work, open-messaging or backlog; publishers, outstanding and \
+         shapes need more than one stream, so run those by hand with felix-bench sweep"
     ))]
     pub name: String,
+    /// In open-messaging and backlog, the number of publishers. 4 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub publishers: Option<i32>,
+    /// In open-messaging and backlog, the number of consumers, which divide the stream's shards among them. 4 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1000))]
+    pub consumers: Option<i32>,
+    /// In open-messaging and backlog, each record gets one of this many keys at random. 100000 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 1_000_000))]
+    pub keys: Option<i32>,
+    /// In open-messaging and backlog, the size of a record in bytes. 1024 by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 1_047_552))]
+    pub payload_bytes: Option<i32>,
+    /// In backlog, how much piles up before the consumers catch up. Choose several times the memory limit of a broker. 3Gi by default.
+    #[serde(
+        default,
+        skip_serializing_if = "Option::is_none",
+        deserialize_with = "optional_byte_count"
+    )]
+    #[schemars(schema_with = "backlog")]
+    pub backlog_bytes: Option<i64>,
 }
 
 /// How the load pods connect to the brokers.
@@ -228,6 +261,10 @@ pub enum BenchmarkTransport {
     Udp,
     /// QUIC over TCP.
     Tcp,
+}
+
+fn backlog(_: &mut SchemaGenerator) -> Schema {
+    byte_count_schema(1 << 20, 64 << 30)
 }
 
 fn one() -> i32 {

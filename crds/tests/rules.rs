@@ -860,6 +860,18 @@ fn sweep(name: &str) -> Value {
 fn a_benchmark_takes_either_latency_or_a_sweep_that_one_stream_can_serve() {
     check(&benchmark(&with(sweep("fan-in"), "/pods", json!(3)))).unwrap();
     check(&benchmark(&sweep("work"))).unwrap();
+    check(&benchmark(&with(
+        sweep("open-messaging"),
+        "/sweep/keys",
+        json!(1),
+    )))
+    .unwrap();
+    check(&benchmark(&with(
+        sweep("backlog"),
+        "/sweep/backlogBytes",
+        json!("6Gi"),
+    )))
+    .unwrap();
     let rows = json!({ "rows": vec![json!({ "payloadBytes": 0, "fanout": 1, "batch": 1 }); 64] });
     let many_rows = with(small_benchmark(), "/latency", rows);
     check(&benchmark(&with(many_rows.clone(), "/trials", json!(5)))).unwrap();
@@ -872,6 +884,18 @@ fn a_benchmark_takes_either_latency_or_a_sweep_that_one_stream_can_serve() {
         (sweep("Payload"), "choose payload"),
         (sweep("shapes"), "more than one stream"),
         (with(sweep("work"), "/pods", json!(2)), "spec.pods: set it to 1"),
+        (
+            with(sweep("backlog"), "/pods", json!(2)),
+            "spec.pods: set it to 1",
+        ),
+        (
+            with(sweep("rate"), "/sweep/consumers", json!(2)),
+            "only open-messaging and backlog",
+        ),
+        (
+            with(sweep("open-messaging"), "/sweep/backlogBytes", json!("1Gi")),
+            "choose the sweep backlog",
+        ),
         (with(many_rows, "/trials", json!(6)), "fewer trials or rows"),
     ] {
         refused(&benchmark(&spec), message);

@@ -149,6 +149,18 @@ pub struct LatencyResult {
     /// In a sweep, whether the load pods themselves were too late for the latencies to count.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub invalid: Option<bool>,
+    /// In open-messaging and backlog, the 99th percentile of the time to a publisher's ack while the consumers keep up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub ack_p99_nanoseconds: Option<i64>,
+    /// In backlog, the records delivered per second while the consumers catch up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub catch_up_per_second: Option<i64>,
+    /// In backlog, the 99th percentile of the time to a publisher's ack while the consumers catch up.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
+    pub catch_up_ack_p99_nanoseconds: Option<i64>,
 }
 
 /// Where a run took place.
@@ -199,6 +211,14 @@ pub struct BenchmarkEnvironment {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
     pub stream_class: Option<String>,
+    /// Number of shards of the stream.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 65_535))]
+    pub stream_shards: Option<i32>,
+    /// Codec of the stream, or none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 16))]
+    pub stream_compression: Option<String>,
 }
 
 /// An object that holds raw results.

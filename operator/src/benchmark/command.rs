@@ -1,6 +1,6 @@
 //! The part of felix-bench's command line that follows from the spec of a FelixBenchmark. Pure.
 
-use felix_crds::{BenchmarkTransport, FelixBenchmarkSpec, LatencySpec};
+use felix_crds::{BenchmarkTransport, FelixBenchmarkSpec, LatencySpec, SweepSpec};
 
 /// The subcommand, with the name of its sweep.
 pub(crate) fn subcommand(spec: &FelixBenchmarkSpec) -> Vec<String> {
@@ -15,6 +15,7 @@ pub(crate) fn subcommand(spec: &FelixBenchmarkSpec) -> Vec<String> {
 /// Defaults give no flag, because the image may be of a release that does not know it.
 pub(crate) fn flags(spec: &FelixBenchmarkSpec, attempt: &str) -> Vec<String> {
     let mut flags: Vec<String> = spec.latency.iter().flat_map(rows).collect();
+    flags.extend(spec.sweep.iter().flat_map(shape));
     // A sweep that is run by hand has several trials by default.
     if spec.trials > 1 || spec.sweep.is_some() {
         flags.push(format!("--trials={}", spec.trials));
@@ -34,6 +35,22 @@ pub(crate) fn flags(spec: &FelixBenchmarkSpec, attempt: &str) -> Vec<String> {
         BenchmarkTransport::Tcp => flags.push("--transport=tcp".to_owned()),
     }
     flags
+}
+
+fn shape(sweep: &SweepSpec) -> impl Iterator<Item = String> {
+    let counts = [
+        ("publishers", sweep.publishers),
+        ("consumers", sweep.consumers),
+        ("keys", sweep.keys),
+        ("payload", sweep.payload_bytes),
+    ];
+    let backlog = sweep
+        .backlog_bytes
+        .map(|bytes| format!("--backlog-mib={}", bytes >> 20));
+    let flags = counts
+        .into_iter()
+        .filter_map(|(flag, count)| Some(format!("--{flag}={}", count?)));
+    flags.chain(backlog)
 }
 
 fn rows(latency: &LatencySpec) -> impl Iterator<Item = String> {
@@ -73,6 +90,11 @@ mod tests {
         assert_eq!(
             line(json!({ "sweep": { "name": "fan-in" }, "transport": "udp" })),
             "sweep fan-in --trials=1 --transport=udp"
+        );
+        let sweep = json!({ "name": "backlog", "publishers": 2, "consumers": 3, "keys": 4, "payloadBytes": 5, "backlogBytes": "6Gi" });
+        assert_eq!(
+            line(json!({ "sweep": sweep })),
+            "sweep backlog --publishers=2 --consumers=3 --keys=4 --payload=5 --backlog-mib=6144 --trials=1"
         );
     }
 }

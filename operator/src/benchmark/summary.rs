@@ -95,6 +95,8 @@ struct Environment {
     udp_send_granted_bytes: i64,
     mtu: i64,
     transport: String,
+    stream_shards: Option<u16>,
+    stream_compression: String,
 }
 
 /// The Job leaves unknown values empty or 0, and the status omits them.
@@ -112,6 +114,8 @@ fn environment(tool: Tool, found: Environment, class: String) -> BenchmarkEnviro
         udp_send_granted_bytes: Some(found.udp_send_granted_bytes).filter(|n| *n > 0),
         mtu_bytes: i32::try_from(found.mtu).ok().filter(|n| (1..=65_535).contains(n)),
         transport: text(found.transport, 16),
+        stream_shards: found.stream_shards.map(i32::from),
+        stream_compression: text(found.stream_compression, 16),
         stream_class: text(class, 16),
     }
 }

@@ -180,16 +180,21 @@ fn inherited_scheduling(cluster: &FelixCluster) -> SchedulingSpec {
     scheduling
 }
 
-/// Only memory streams carry requests.
+/// Only memory streams carry requests, and only the others keep a backlog.
 fn check_class(benchmark: &FelixBenchmark, stream: &FelixStream) -> Result<(), Progress> {
-    let sweep = benchmark.spec.sweep.as_ref();
-    if sweep.is_some_and(|sweep| sweep.name == "requests") && stream.spec.class != StreamClass::Memory {
-        return Err(invalid(format!(
-            "spec.streamRef: the sweep requests needs a stream of class memory, and FelixStream {} has another class",
-            stream.name_any()
-        )));
-    }
-    Ok(())
+    let Some(sweep) = &benchmark.spec.sweep else {
+        return Ok(());
+    };
+    let needed = match (sweep.name.as_str(), stream.spec.class == StreamClass::Memory) {
+        ("requests", false) => "memory",
+        ("backlog", true) => "durable or quorum",
+        _ => return Ok(()),
+    };
+    Err(invalid(format!(
+        "spec.streamRef: the sweep {} needs a stream of class {needed}, and FelixStream {} has another class",
+        sweep.name,
+        stream.name_any()
+    )))
 }
 
 /// A run waits until an access rule allows it. The operator adds none, because then anybody who may create a benchmark could

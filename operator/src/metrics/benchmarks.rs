@@ -1,7 +1,9 @@
 //! Exports the results of finished benchmarks as metrics. A Job's own endpoint is gone by then, so the operator exports them for
 //! as long as the FelixBenchmark exists.
 
-use std::{collections::BTreeMap, fmt};
+mod likeness;
+
+use std::fmt;
 
 use felix_crds::{FelixBenchmark, LatencyResult};
 use kube::ResourceExt;
@@ -9,6 +11,7 @@ use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
 };
 
+use self::likeness::{RowId, identified_rows, previous_run};
 use crate::k8s::stores::Stores;
 
 /// Nanoseconds of a second.
@@ -106,8 +109,10 @@ fn encode(benchmarks: &[FelixBenchmark], mut encoder: DescriptorEncoder<'_>) -> 
     }
     encode_info(benchmarks, &mut encoder)?;
     let matrices = Vec::from_iter(benchmarks.iter().filter(|run| run.spec.sweep.is_none()));
-    let rows = matrices.iter().flat_map(|run| rows_of(run));
-    let rows = Vec::from_iter(rows.map(|(run, row)| (row_labels(run, row), row)));
+    let mut rows = Vec::new();
+    for run in &matrices {
+        rows.extend(identified_rows(run).map(|(id, row)| (row_labels(run, id), row)));
+    }
     encode_figures("felix_benchmark", &rows, &mut encoder)?;
     DROPPED.encode("felix_benchmark", &rows, &mut encoder)?;
     encode_previous(&matrices, &mut encoder)?;
@@ -163,8 +168,7 @@ fn encode_figures(
         .try_for_each(|rate| rate.encode(prefix, rows, encoder))
 }
 
-/// Names for each row the last earlier run on the same cluster in which it passed, because PromQL cannot order runs. A run on the
-/// same stream comes first; `kubectl felix bench` has a new stream each time.
+/// Names for each row the run to compare it with, because PromQL cannot order runs.
 fn encode_previous(
     benchmarks: &[&FelixBenchmark],
     encoder: &mut DescriptorEncoder<'_>,
@@ -172,23 +176,13 @@ fn encode_previous(
     let help = "The run before this one that measured the same row";
     let mut family =
         encoder.encode_descriptor("felix_benchmark_previous_run", help, None, MetricType::Gauge)?;
-    let mut last = BTreeMap::<_, String>::new();
-    for benchmark in benchmarks {
-        let keys = |row: &LatencyResult| {
-            let cluster = &benchmark.spec.cluster_ref.name;
-            let row = (row.payload_bytes, row.fanout, row.batch);
-            [Some(&benchmark.spec.stream_ref.name), None]
-                .map(|stream| (benchmark.namespace(), cluster, stream, row))
-        };
-        for (_, row) in rows_of(benchmark) {
-            if let Some(previous) = keys(row).iter().find_map(|key| last.get(key)) {
-                let mut labels = row_labels(benchmark, row);
-                labels.push(("previous", previous.clone()));
+    for (index, benchmark) in benchmarks.iter().enumerate() {
+        for (id, row) in identified_rows(benchmark) {
+            if let Some(previous) = previous_run(&benchmarks[..index], benchmark, id, row.records) {
+                let mut labels = row_labels(benchmark, id);
+                labels.push(("previous", previous.name_any()));
                 family.encode_family(&labels)?.encode_gauge(&1_i64)?;
             }
-        }
-        for (_, row) in rows_of(benchmark).filter(|(_, row)| row.passed) {
-            last.extend(keys(row).map(|key| (key, benchmark.name_any())));
         }
     }
     Ok(())
@@ -209,13 +203,17 @@ fn run_labels(benchmark: &FelixBenchmark) -> Vec<(&'static str, String)> {
     ]
 }
 
-fn row_labels(benchmark: &FelixBenchmark, row: &LatencyResult) -> Vec<(&'static str, String)> {
+fn row_labels(benchmark: &FelixBenchmark, row: RowId) -> Vec<(&'static str, String)> {
     let mut labels = run_labels(benchmark);
     labels.extend([
         ("payload", row.payload_bytes.to_string()),
         ("fanout", row.fanout.to_string()),
         ("batch", row.batch.to_string()),
     ]);
+    // The first row keeps the labels that were released.
+    if row.repeat > 0 {
+        labels.push(("repeat", row.repeat.to_string()));
+    }
     labels
 }
 
@@ -238,12 +236,13 @@ fn seconds(nanoseconds: i64) -> f64 {
 mod tests {
     use kube::runtime::{reflector, watcher};
     use prometheus_client::encoding::text;
+    use serde_json::json;
 
     use super::*;
     use crate::k8s::stores::Guarded;
 
     fn benchmark(name: &str, rows: Vec<LatencyResult>) -> Guarded<FelixBenchmark> {
-        let mut benchmark: FelixBenchmark = serde_json::from_value(serde_json::json!({
+        let mut benchmark: FelixBenchmark = serde_json::from_value(json!({
             "apiVersion": "felix.dev/v1alpha1", "kind": "FelixBenchmark",
             "metadata": { "name": name, "namespace": "team-a" },
             "spec": {
@@ -331,6 +330,55 @@ mod tests {
     }
 
     #[test]
+    fn a_run_is_compared_only_with_one_that_measured_the_same() {
+        let is_compared = |changes: &[(&str, serde_json::Value)]| {
+            let [before, after] = ["a", "b"].map(|name| {
+                let row = LatencyResult { passed: true, ..LatencyResult::default() };
+                let mut run = json!(benchmark(name, vec![row]).0.unwrap());
+                run["status"]["environment"] = json!({ "streamClass": "memory", "transport": "udp", "streamShards": 1, "streamCompression": "none" });
+                for (pointer, value) in changes.iter().filter(|_| name == "a") {
+                    *run.pointer_mut(pointer).unwrap() = value.clone();
+                }
+                kube::core::DeserializeGuard(Ok(serde_json::from_value(run).unwrap()))
+            });
+            scrape(vec![before, after]).contains(r#"previous="a""#)
+        };
+        for change in [
+            ("/status/environment/streamClass", json!("quorum")),
+            ("/status/environment/transport", json!("tcp")),
+            ("/status/environment/streamShards", json!(100)),
+            ("/status/environment/streamCompression", json!("zstd")),
+            ("/status/rows/0/records", json!(7)),
+            ("/spec/pods", json!(2)),
+            ("/spec/resources/limits/cpu", json!("1")),
+            ("/spec/clusterRef/name", json!("other")),
+            ("/metadata/namespace", json!("other")),
+        ] {
+            let pointer = change.0;
+            assert!(!is_compared(&[change]), "{pointer}");
+        }
+        let changes = [
+            ("/spec/streamRef/name", json!("other")),
+            ("/status/environment/streamShards", json!(null)),
+        ];
+        assert!(is_compared(&changes[..1]) && is_compared(&changes[1..]));
+        assert!(!is_compared(&changes));
+    }
+
+    #[test]
+    fn rows_of_the_same_payload_fanout_and_batch_have_series_of_their_own() {
+        let rows = [50, 5000, 5000].map(|records| LatencyResult {
+            records,
+            passed: true,
+            ..LatencyResult::default()
+        });
+        let text = scrape(vec![benchmark("a", rows.to_vec()), benchmark("b", rows.to_vec())]);
+        let series = Vec::from_iter(text.lines().filter_map(|line| Some(line.split_once('}')?.0)));
+        assert_eq!(std::collections::BTreeSet::from_iter(&series).len(), series.len());
+        assert!(text.contains(r#"batch="0",repeat="2",previous="a""#), "{text}");
+    }
+
+    #[test]
     fn a_sweep_shows_its_usable_points_under_names_of_its_own() {
         let points = [(1000, true, false), (2500, false, false), (6000, true, true)];
         let points = points.map(|(x, passed, invalid)| LatencyResult {
@@ -344,6 +392,7 @@ mod tests {
         let mut sweep = benchmark("knee", points.into());
         sweep.0.as_mut().unwrap().spec.sweep = Some(felix_crds::SweepSpec {
             name: "rate".to_owned(),
+            ..Default::default()
         });
         let text = scrape(vec![sweep]);
         let point = r#"namespace="team-a",benchmark="knee",sweep="rate",x="1000""#;

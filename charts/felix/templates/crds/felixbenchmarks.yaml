@@ -436,18 +436,57 @@ spec:
               sweep:
                 description: A sweep to run in place of the latency matrix. It measures Felix alone, on the one stream. It cannot change.
                 properties:
+                  backlogBytes:
+                    description: In backlog, how much piles up before the consumers catch up. Choose several times the memory limit of a broker. 3Gi by default.
+                    maxLength: 24
+                    maximum: 68719476736.0
+                    minimum: 1048576.0
+                    x-kubernetes-int-or-string: true
+                    x-kubernetes-validations:
+                    - message: write bytes from 1Mi to 64Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
+                      rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('1Mi')) >= 0 && quantity(self).compareTo(quantity('64Gi')) <= 0)
+                  consumers:
+                    description: In open-messaging and backlog, the number of consumers, which divide the stream's shards among them. 4 by default.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    type: integer
+                  keys:
+                    description: In open-messaging and backlog, each record gets one of this many keys at random. 100000 by default.
+                    format: int32
+                    maximum: 1000000.0
+                    minimum: 1.0
+                    type: integer
                   name:
-                    description: 'One of payload, rate, requests, fan-in, topics and work. requests needs a memory stream; requests and work need pods: 1.'
+                    description: |-
+                      One of payload, rate, fan-in, topics, requests, work, open-messaging and backlog. The last four need pods: 1. requests needs a
+                      memory stream, and backlog a durable or quorum stream.
                     maxLength: 32
                     minLength: 1
                     type: string
                     x-kubernetes-validations:
-                    - message: 'sweep.name: choose payload, rate, requests, fan-in, topics or work; publishers, outstanding and shapes need more than one stream, so run those by hand with felix-bench sweep'
-                      rule: self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work']
+                    - message: 'sweep.name: choose payload, rate, requests, fan-in, topics, work, open-messaging or backlog; publishers, outstanding and shapes need more than one stream, so run those by hand with felix-bench sweep'
+                      rule: self in ['payload', 'rate', 'requests', 'fan-in', 'topics', 'work', 'open-messaging', 'backlog']
+                  payloadBytes:
+                    description: In open-messaging and backlog, the size of a record in bytes. 1024 by default.
+                    format: int32
+                    maximum: 1047552.0
+                    minimum: 0.0
+                    type: integer
+                  publishers:
+                    description: In open-messaging and backlog, the number of publishers. 4 by default.
+                    format: int32
+                    maximum: 1000.0
+                    minimum: 1.0
+                    type: integer
                 required:
                 - name
                 type: object
                 x-kubernetes-validations:
+                - message: 'sweep: leave out publishers, consumers, keys and payloadBytes; only open-messaging and backlog take them'
+                  rule: self.name in ['open-messaging', 'backlog'] || !(has(self.publishers) || has(self.consumers) || has(self.keys) || has(self.payloadBytes))
+                - message: 'sweep.backlogBytes: leave it out, or choose the sweep backlog'
+                  rule: self.name == 'backlog' || !has(self.backlogBytes)
                 - message: 'sweep cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               transport:
@@ -480,8 +519,8 @@ spec:
               rule: has(self.latency) != has(self.sweep)
             - message: 'sweep and scheduling cannot be added or removed: create another FelixBenchmark instead'
               rule: has(self.sweep) == has(oldSelf.sweep) && has(self.scheduling) == has(oldSelf.scheduling)
-            - message: 'spec.pods: set it to 1; in the sweeps requests and work, both ends of a record must be in one pod'
-              rule: self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work'])
+            - message: 'spec.pods: set it to 1; in the sweeps requests, work, open-messaging and backlog, both ends of a record must be in one pod'
+              rule: self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work', 'open-messaging', 'backlog'])
             - message: 'spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together'
               rule: '!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320'
           status:
@@ -573,6 +612,16 @@ spec:
                     description: 'Class of the stream: memory, durable or quorum.'
                     maxLength: 16
                     type: string
+                  streamCompression:
+                    description: Codec of the stream, or none.
+                    maxLength: 16
+                    type: string
+                  streamShards:
+                    description: Number of shards of the stream.
+                    format: int32
+                    maximum: 65535.0
+                    minimum: 0.0
+                    type: integer
                   toolCommit:
                     description: Commit that the benchmark was built from.
                     maxLength: 64
@@ -661,6 +710,12 @@ spec:
                 items:
                   description: The figures of one row.
                   properties:
+                    ackP99Nanoseconds:
+                      description: In open-messaging and backlog, the 99th percentile of the time to a publisher's ack while the consumers keep up.
+                      format: int64
+                      maximum: 9007199254740991.0
+                      minimum: 0.0
+                      type: integer
                     backlog:
                       description: In a sweep, whether the brokers held the publishers back from their intended rate.
                       type: boolean
@@ -668,6 +723,18 @@ spec:
                       description: Records in a batch.
                       format: int32
                       maximum: 1000000.0
+                      minimum: 0.0
+                      type: integer
+                    catchUpAckP99Nanoseconds:
+                      description: In backlog, the 99th percentile of the time to a publisher's ack while the consumers catch up.
+                      format: int64
+                      maximum: 9007199254740991.0
+                      minimum: 0.0
+                      type: integer
+                    catchUpPerSecond:
+                      description: In backlog, the records delivered per second while the consumers catch up.
+                      format: int64
+                      maximum: 9007199254740991.0
                       minimum: 0.0
                       type: integer
                     deliveredBytesPerSecond:
