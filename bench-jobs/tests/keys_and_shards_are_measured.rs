@@ -79,13 +79,7 @@ async fn slow_test_the_presets_measure_a_given_stream_at_shares_of_its_highest_r
         let rows = summary["rows"].as_array().unwrap();
         assert_eq!(Value::from_iter(rows.iter().map(|row| row["x"].clone())), shares);
         assert_eq!(summary["environment"]["streamShards"], 5);
-        // On a busy machine the generator may be late, and then only the line has the figures.
-        assert!(
-            rows[0][figure].is_u64() || rows[0]["invalid"] == true,
-            "{summary}"
-        );
-        let half = &lines(&folder.path().join("results.jsonl"))[1];
-        assert!(half[figure].as_f64() > Some(0.0), "{half}");
+        assert!(rows[0][figure].as_u64() > Some(0), "{summary}");
     }
 }
 

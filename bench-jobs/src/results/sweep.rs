@@ -49,7 +49,7 @@ pub(crate) struct SweepLine {
 impl SweepLine {
     /// What is the same at all points of its sweep.
     pub(crate) fn fixed(&self) -> &str {
-        self.shape.as_deref().unwrap_or(self.sweep.fixed())
+        self.shape.as_deref().unwrap_or_else(|| self.sweep.fixed())
     }
 
     /// Whether its figures may be drawn and compared.

@@ -86,6 +86,14 @@ fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<Os
 /// The result line of a run, from the object that `case` or `limits` has printed.
 pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> SweepLine {
     let workload = &run.workload;
+    let mut invalid = object["invalid"].as_str().map(String::from);
+    let mut warnings = Vec::from_iter(printed::warnings(object));
+    // A preset keeps the brokers busy on purpose, so publishers on the same cores are often late. Its rates hold all the same.
+    if workload.sweep.is_preset() && invalid.take().is_some() {
+        warnings.push(
+            "the benchmark itself sent late, which the latencies include: give it cores of its own".into(),
+        );
+    }
     SweepLine {
         header,
         sweep: workload.sweep,
@@ -105,9 +113,9 @@ pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> S
         seconds,
         figures: figures(run, object),
         backlog: object["backlog"] == true,
-        invalid: object["invalid"].as_str().map(String::from),
+        invalid,
         failure: (object["verified"] == false).then(|| format!("faulty deliveries: {}", object["faults"])),
-        warnings: printed::warnings(object).collect(),
+        warnings,
     }
 }
 
@@ -171,6 +179,14 @@ mod tests {
             (figures.little_nanoseconds, figures.records_per_second),
             (None, Some(7000.0))
         );
+    }
+
+    #[test]
+    fn a_late_generator_only_causes_a_warning_in_a_preset() {
+        let [preset, other] =
+            [Sweep::Backlog, Sweep::Rate].map(|sweep| line_of(sweep, 50, &json!({"invalid": "late"})));
+        assert!(preset.is_usable() && preset.warnings[0].contains("sent late"));
+        assert!(!other.is_usable());
     }
 
     #[test]

@@ -10,7 +10,7 @@ use crate::results::text_table::{self, TextTable};
 pub(crate) fn table(sweep: Sweep, lines: &[SweepLine]) -> String {
     let mut points = points(lines);
     let systems: BTreeSet<_> = points.iter().map(|point| point.system).collect();
-    let fixed = lines.first().map_or(sweep.fixed(), SweepLine::fixed);
+    let fixed = lines.first().map_or_else(|| sweep.fixed(), SweepLine::fixed);
     let mut text = format!("{}: {fixed}\n", sweep.name());
     for system in &systems {
         text += &format!("  {}: {}\n", system.label(), system.promises().words());
