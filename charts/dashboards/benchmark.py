@@ -216,7 +216,9 @@ def sweep() -> list[Panel]:
 
 def over_time() -> list[Panel]:
     def each_row(series: str) -> dict[str, str]:
-        return {"{{benchmark}}: {{bytes}} B, fan-out {{fanout}}, batch {{batch}}{{suffix}}": with_suffix(with_bytes(of_rows(series)))}
+        return {
+            "{{benchmark}}: {{bytes}} B, fan-out {{fanout}}, batch {{batch}}{{suffix}}": with_suffix(with_bytes(of_rows(series)))
+        }
 
     return [
         *(
