@@ -1,12 +1,16 @@
 //! One replica of a quorum shard on this broker, whether it leads or follows: its slot, and the names by which it is found.
 
-use std::{collections::BTreeMap, sync::Arc};
+use std::{
+    collections::BTreeMap,
+    sync::{Arc, Weak},
+};
 
 use felix_catalogue::{ReplicaStatus, ShardRef, StreamSpec};
 use felix_core::ShardConfig;
 use felix_log::{ShardKey, ShardLog, Volume};
 use felix_replication::{Driver, Replica, ReplicaConfig};
 use felix_wire::{Offset, Reached, Term};
+use parking_lot::Mutex;
 
 use super::LocalReplicas;
 use crate::shards::{
@@ -24,6 +28,8 @@ pub(crate) struct LocalReplica {
     pub(crate) name: ShardRef,
     pub(crate) log: Arc<ShardLog>,
     slot: Arc<ShardSlot>,
+    /// The clients of a term share one handle, by which they recognize the term.
+    handle: Mutex<Weak<ShardHandle>>,
 }
 
 /// The shard for which a replica is opened.
@@ -76,12 +82,24 @@ impl LocalReplica {
                 assignment,
             )))
         });
-        Arc::new(Self { key, name, log, slot })
+        Arc::new(Self {
+            key,
+            name,
+            log,
+            slot,
+            handle: Mutex::default(),
+        })
     }
 
-    /// A handle for the clients of the present term, while this replica serves.
+    /// The handle for the clients of the present term, while this replica serves.
     pub(crate) fn served(&self) -> Option<Arc<ShardHandle>> {
-        ShardHandle::of(&self.slot)
+        let mut shared = self.handle.lock();
+        if let Some(handle) = shared.upgrade().filter(|handle| !handle.has_ended()) {
+            return Some(handle);
+        }
+        let handle = ShardHandle::of(&self.slot)?;
+        *shared = Arc::downgrade(&handle);
+        Some(handle)
     }
 
     /// The offset below which its log has only committed batches.
