@@ -12,9 +12,11 @@ mod spare_buffers;
 #[cfg(test)]
 mod tests;
 
-use std::collections::VecDeque;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    collections::VecDeque,
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use felix_wire::{
@@ -22,9 +24,11 @@ use felix_wire::{
     ProducerEpoch, ProducerId, PushError, SealedBatch, Sequence, ShardId,
 };
 
-use crate::ack::{Ack, BatchAck, UnreportedFailures};
-use crate::error::PublishError;
-use crate::record::{self, Record};
+use crate::{
+    ack::{Ack, BatchAck, UnreportedFailures},
+    error::PublishError,
+    record::{self, Record},
+};
 use decision::Progress;
 use pacing::Pacing;
 pub(crate) use rehash::Unsent;
@@ -41,7 +45,7 @@ pub(crate) struct Limits {
     pub(crate) sealed_bytes: usize,
     /// Maximum number of records in a batch that the outbox forms from single records.
     pub(crate) batch_records: u32,
-    /// The open batch is sent at once while fewer bytes than this are unacknowledged.
+    /// While fewer bytes than this are unacknowledged in all shards, the open batch does not wait for the acks of earlier ones.
     pub(crate) eager_bytes: usize,
     /// Maximum bytes that the outbox holds, in the sealed batches and the open one together. Above it, senders wait.
     pub(crate) buffer_bytes: usize,
@@ -111,6 +115,8 @@ pub(crate) struct Outbox {
     /// How the next batches are compressed. Sealed ones do not change, because a retry repeats their bytes.
     compression: Option<Compression>,
     pacing: Pacing,
+    /// What the publisher's other shards hold.
+    bytes_of_others: usize,
     open: Option<Open>,
     /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`], and those that were [adopted](Self::adopt).
     sealed: VecDeque<Sealed>,
@@ -150,6 +156,7 @@ impl Outbox {
             incarnation,
             limits,
             compression: None,
+            bytes_of_others: 0,
             pacing: Pacing::default(),
             open: None,
             sealed: VecDeque::new(),
@@ -168,6 +175,11 @@ impl Outbox {
     pub(crate) fn adopt_limits(&mut self, batch_bytes: u32, record_bytes: u32) {
         self.limits.sealed_bytes = batch_bytes as usize;
         self.limits.record_bytes = record_bytes as usize;
+    }
+
+    /// These count towards [`Limits::eager_bytes`]. One of many shards would never reach that limit alone, so each record would be a batch.
+    pub(crate) const fn set_bytes_of_others(&mut self, bytes: usize) {
+        self.bytes_of_others = bytes;
     }
 
     /// Adopts the stream's compression. Requests stay plain.
@@ -320,11 +332,9 @@ impl Outbox {
     /// Whether the open batch should be sent now, because it is full, or has lingered and few bytes are unacknowledged.
     pub(crate) fn is_due(&self) -> bool {
         // At the rate limit an early batch would not arrive earlier, and its header would use up the limit.
-        let little = if self.pacing.is_throttled {
-            self.sealed.is_empty()
-        } else {
-            self.sealed_bytes < self.limits.eager_bytes
-        };
+        let is_eager =
+            !self.pacing.is_throttled && self.sealed_bytes + self.bytes_of_others < self.limits.eager_bytes;
+        let little = self.sealed.is_empty() || is_eager;
         self.open
             .as_ref()
             .is_some_and(|open| (little && !open.is_lingering) || self.is_full(open, 0))

@@ -6,25 +6,31 @@ mod ids;
 mod state;
 mod sticky;
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
-use std::time::Duration;
+use std::{
+    sync::{
+        Arc,
+        atomic::{AtomicU64, AtomicUsize, Ordering},
+    },
+    time::Duration,
+};
 
 use felix_wire::{
     BatchBuilder, Compression, HEADER_LEN, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, Nanos, Partitioner,
     ProducerId, PushError, ShardId, StreamName,
 };
 
-use crate::ack::{Ack, more_severe};
-use crate::client::Client;
-use crate::error::{PublishError, debug_is_display};
-use crate::outbox::{Limits, NotAccepted};
-use crate::record::{self, Record};
-use crate::shard_publisher::{PendingReply, PublisherParams, PublisherSet, RecordLimits, ShardPublisher};
+use crate::{
+    ack::{Ack, more_severe},
+    client::Client,
+    error::{PublishError, debug_is_display},
+    outbox::{Limits, NotAccepted},
+    record::{self, Record},
+    shard_publisher::{PendingReply, PublisherParams, PublisherSet, RecordLimits, ShardPublisher},
+};
 use choice::{set_after, shard_of_batch};
 use sticky::StickyShard;
 
-/// The open batch is sent at once while fewer bytes of its shard are unacknowledged. On loopback, all values from 64 to 256 KiB
+/// The open batch is sent at once while fewer bytes of all shards are unacknowledged. On loopback, all values from 64 to 256 KiB
 /// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
 const EAGER_BYTES: usize = 128 << 10;
 

@@ -78,6 +78,11 @@ impl SendWindow {
         self.used < self.size()
     }
 
+    /// The bytes that the other shards have claimed.
+    pub(crate) const fn used_beside(&self, claim: &Claim) -> usize {
+        self.used - claim.counted
+    }
+
     /// Grants `more` bytes to a shard that has `held` bytes, if there is room.
     pub(crate) fn try_claim(&mut self, claim: &mut Claim, held: usize, more: usize) -> bool {
         self.set(claim, held);

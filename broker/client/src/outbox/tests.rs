@@ -4,14 +4,15 @@ mod compression;
 mod pacing;
 mod rehash;
 
-use std::future::Future;
-use std::task::{Context, Poll, Waker};
-use std::time::Duration;
+use std::{
+    future::Future,
+    task::{Context, Poll, Waker},
+    time::Duration,
+};
 
 use felix_wire::{Ack as WireAck, AckEntry, ErrorCode, ErrorKind, Offset, Reached, Refusal};
 
-use super::retry::refused;
-use super::*;
+use super::{retry::refused, *};
 
 const INCARNATION: Incarnation = Incarnation(1);
 const TIMEOUT: Duration = Duration::from_secs(10);
@@ -104,6 +105,19 @@ fn a_batch_leaves_at_once_while_little_is_unacknowledged_and_grows_afterwards() 
     assert!(outbox.seal_due(), "an ack freed space");
     assert_eq!(outbox.sealed.back().unwrap().batch.records(), 3);
     drop(acks);
+}
+
+#[test]
+fn beside_busy_shards_a_batch_waits_only_for_the_acks_of_its_own_shard() {
+    let mut outbox = outbox(limits());
+    outbox.set_bytes_of_others(1000);
+    let _first = push(&mut outbox, b"x").unwrap();
+    assert!(outbox.seal_due());
+    let _second = push(&mut outbox, b"x").unwrap();
+    assert!(!outbox.seal_due());
+    write_all(&mut outbox);
+    outbox.answer(stored(0));
+    assert!(outbox.seal_due());
 }
 
 #[test]

@@ -1,12 +1,12 @@
 //! How the shards of a publisher share its [`SendWindow`]. The window's lock is taken under that of a shard.
 
-use std::sync::{Arc, Mutex, Weak};
-use std::time::{Duration, Instant};
+use std::{
+    sync::{Arc, Mutex, Weak},
+    time::{Duration, Instant},
+};
 
 use super::{ShardPublisher, State};
-use crate::lock::lock;
-use crate::outbox::NotAccepted;
-use crate::send_window::SendWindow;
+use crate::{lock::lock, outbox::NotAccepted, send_window::SendWindow};
 
 /// A shard that cannot be opened for this long is absent. A quick reopening must not let a loop fill the whole buffer.
 const ABSENT_AFTER: Duration = Duration::from_secs(1);
@@ -81,6 +81,9 @@ impl ShardPublisher {
     fn try_claim(&self, state: &mut State, held: usize, size: usize) -> bool {
         let mut shared = lock(&self.window.0);
         let has_room = shared.window.try_claim(&mut state.claim, held, size);
+        state
+            .outbox
+            .set_bytes_of_others(shared.window.used_beside(&state.claim));
         let shard = self.shard().0 as usize;
         if !has_room && held == 0 && !shared.waiting.contains(&shard) {
             shared.waiting.push(shard);
@@ -101,6 +104,7 @@ impl ShardPublisher {
             waiting,
         } = &mut *lock(&self.window.0);
         window.set(&mut state.claim, held);
+        state.outbox.set_bytes_of_others(window.used_beside(&state.claim));
         if !window.is_open() {
             return Vec::new();
         }
