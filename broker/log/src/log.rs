@@ -8,5 +8,6 @@ pub(crate) mod segments;
 pub(crate) mod shard_log;
 
 mod commit_order;
+mod commit_size;
 mod seek;
 mod segment_age;

@@ -34,11 +34,26 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn push(&self, item: T) {
+        self.add(item, VecDeque::push_back);
+    }
+
+    /// The item passes all that wait.
+    pub(crate) fn push_front(&self, item: T) {
+        self.add(item, VecDeque::push_front);
+    }
+
+    /// Whether an item waits because all threads are busy.
+    pub(crate) fn has_backlog(&self) -> bool {
+        let state = lock(&self.state);
+        state.items.len() > state.waiting
+    }
+
+    fn add(&self, item: T, insert: fn(&mut VecDeque<T>, T)) {
         let mut state = lock(&self.state);
         if state.closed {
             return;
         }
-        state.items.push_back(item);
+        insert(&mut state.items, item);
         let wakes = state.items.len() <= state.waiting;
         drop(state);
         if wakes {

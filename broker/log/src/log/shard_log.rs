@@ -34,22 +34,26 @@ use crate::{
     formats::{
         control_runs::ControlRuns, frame::FramedBatch, hard_state::HardState, hints::Hint, paths::ShardKey,
     },
-    log::{commit_order::MAX_IN_FLIGHT, listener::LogListener, retention::Retention, segments::Segments},
+    log::{
+        commit_order::MAX_IN_FLIGHT, commit_size::CommitSize, listener::LogListener, retention::Retention,
+        segments::Segments,
+    },
 };
-pub use commit::PendingCommit;
-pub(crate) use commit::SegmentCommit;
-pub use inbox::{BatchKind, ReserveError};
 use inbox::{Inbox, Tasks};
-pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
 use space::NextSnapshot;
-pub use space::{LogSize, SnapshotSpace, SpaceHold};
 use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;
-pub use truncate::Truncation;
 use unwritten::Unwritten;
-pub(crate) use write_slot::WriteSlot;
 use writer::Writer;
+
+pub use commit::PendingCommit;
+pub(crate) use commit::SegmentCommit;
+pub use inbox::{BatchKind, ReserveError};
+pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
+pub use space::{LogSize, SnapshotSpace, SpaceHold};
+pub use truncate::Truncation;
+pub(crate) use write_slot::WriteSlot;
 
 /// The log of one shard.
 pub struct ShardLog {
@@ -430,12 +434,22 @@ impl ShardLog {
             return;
         }
         shared.write_slot_requested_at = Some(self.disk.machine.monotonic_time());
+        // A large last commit alone must not send a small one of an idle volume through the other queue.
+        let expected = bytes.max(shared.inbox.expected_bytes.min(self.disk.sizes.small_commit));
+        let needs_space = shared.inbox.tasks.reserve;
         drop(shared);
-        if has_tasks || is_large {
+        if needs_space {
+            // A batch that waits for space holds up all later batches of its Kafka connection, also those for other shards.
+            self.queues.segments.push_front(Arc::clone(self));
+        } else if has_tasks || self.commit_size(expected) != CommitSize::Small {
             self.queues.segments.push(Arc::clone(self));
         } else {
             self.queues.journal.push(Some(Arc::clone(self)));
         }
+    }
+
+    fn commit_size(&self, bytes: u64) -> CommitSize {
+        CommitSize::of(bytes, &self.disk.sizes, || self.queues.segments.has_backlog())
     }
 
     /// Called when a thread is done with a log that it took from a queue. Queues the log again if more work is pending.

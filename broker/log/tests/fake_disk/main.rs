@@ -5,6 +5,7 @@
 mod ages;
 mod allowance;
 mod broker;
+mod busy_volume;
 mod corruption;
 mod damage;
 mod deleted_records;

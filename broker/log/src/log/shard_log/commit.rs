@@ -13,7 +13,10 @@ use crate::{
     base::machine::{Access, File, clone_error, is_resource_exhausted},
     files::disk::{CommitFile, write_at_locations},
     formats::frame::{FramedBatch, SegmentKey},
-    log::commit_order::{Decision, Progress},
+    log::{
+        commit_order::{Decision, Progress},
+        commit_size::CommitSize,
+    },
 };
 
 /// The file operations of one commit. Each runs once, on the first thread that needs its result. Other threads wait for that one.
@@ -128,12 +131,13 @@ impl WriteSlot<'_> {
             return Ok(None);
         }
         let mut shared = self.log.shared();
-        let is_large = shared.inbox.journal_bytes() > self.log.disk.sizes.small_commit;
+        let bytes = shared.inbox.journal_bytes();
         let batches = shared.inbox.take_batches();
         drop(shared);
         if batches.is_empty() {
             return Ok(None);
         }
+        let is_large = self.log.commit_size(bytes) == CommitSize::Large;
         let is_direct = is_large && self.align(&batches)?;
         let writer = self.writer()?;
         let batches = writer.frame(batches, is_large);

@@ -67,6 +67,8 @@ pub(super) struct Inbox {
     batches: Vec<Batch>,
     /// The space that the batches would need in the journal.
     journal_bytes: u64,
+    /// The size that the next commit is expected to reach while it waits for a thread: that of the last one.
+    pub(super) expected_bytes: u64,
     /// Bytes that are reserved in the segment and not yet given to a batch.
     pub(super) capacity: u64,
     /// More space is reserved when `capacity` falls below this, so that publishers need not wait for it.
@@ -129,7 +131,7 @@ impl Inbox {
     }
 
     pub(super) fn take_batches(&mut self) -> Vec<Batch> {
-        self.journal_bytes = 0;
+        self.expected_bytes = std::mem::take(&mut self.journal_bytes);
         self.commits_in_flight += usize::from(!self.batches.is_empty());
         std::mem::take(&mut self.batches)
     }

@@ -22,7 +22,7 @@ use crate::{
 pub(crate) struct Queues {
     /// Logs with a small commit. `None` wakes the thread without a log, for queued hard states.
     pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
-    /// Logs with a large commit, or with [`Tasks`](super::inbox::Tasks).
+    /// Logs with a medium or large commit, or with [`Tasks`](super::inbox::Tasks).
     pub(crate) segments: Queue<Arc<ShardLog>>,
     /// Logs with work that no commit should wait for: recovery, state files and retention.
     pub(crate) maintenance: Queue<Arc<ShardLog>>,

@@ -12,6 +12,7 @@ use crate::{
     files::disk::CommitFile,
     formats::{end::End, frame::FramedBatch},
     log::{
+        commit_size::CommitSize,
         retention::{Age, ClockReading},
         shard_log::writer::Writer,
     },
@@ -73,7 +74,7 @@ impl ShardLog {
 }
 
 impl WriteSlot<'_> {
-    /// Does all pending work, except that a small commit is left to the journal. A large commit is only begun: the caller
+    /// Does all pending work, except that a small commit is left to the journal. A larger one is only begun: the caller
     /// finishes it after it has released the write slot.
     pub(crate) fn work(&mut self) -> Option<PendingCommit> {
         if self.log.shared().waits_for_retry() {
@@ -106,9 +107,17 @@ impl WriteSlot<'_> {
             self.write_unwritten()?;
             self.prepare_state_file();
         }
-        if self.waiting_bytes() > self.log.disk.sizes.small_commit {
+        let bytes = self.waiting_bytes();
+        let is_for_segment = if self.log.is_committing() {
+            bytes > self.log.disk.sizes.small_commit
+        } else {
+            self.log.commit_size(bytes) != CommitSize::Small
+        };
+        if is_for_segment {
             return self.begin_commit();
         }
+        // The commit has stayed small, so the log must go to the journal next, and not wait here again.
+        self.log.shared().inbox.expected_bytes = 0;
         Ok(None)
     }
 

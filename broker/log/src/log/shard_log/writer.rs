@@ -39,7 +39,7 @@ pub(crate) struct Writer {
     reserved: u64,
     /// Whether a segment has to be begun before anything is written.
     needs_segment: bool,
-    /// The bytes that small commits have added to the segment since the log was opened, and those of large commits.
+    /// The bytes that small and medium commits have added to the segment since the log was opened, and those of large commits.
     small_bytes: u64,
     large_bytes: u64,
     pub(crate) in_flight: CommitOrder<Arc<SegmentCommit>>,
