@@ -161,7 +161,7 @@ pub struct FelixStreamSpec {
     /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compacted: Option<bool>,
-    /// How long a compacted stream keeps deletions, such as 7d. For ever by default.
+    /// How long a compacted stream keeps deletions, such as 7d. For ever by default. With partitioner felix, it rules out growth.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "deletion_age")]
     pub deletion_retention: Option<String>,
@@ -394,6 +394,10 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub lost_incarnation: Option<String>,
+    /// How long a durable or quorum stream keeps its records, such as 7d or forever.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40))]
+    pub retention_age: Option<String>,
     /// The FelixCluster's limits.defaultRetentionBytes when the stream was created, while it applies in place of
     /// spec.retention.bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]

@@ -218,3 +218,18 @@ def test_consumers_that_repeat_a_lost_parent_repeat_the_added_shards_too(cluster
     expect_rounds(cluster, [1, 2], ORDERED)
     # The name has lost its commit with the volume.
     expect_rounds(cluster, [0, 1, 2], NAME)
+
+
+def test_restored_shards_inherit_their_ids_again(broker: Brokers, store: Store) -> None:
+    def publish_ids(count: int) -> str:
+        return felix(broker, "publish", "orders", "--id-prefix=line-", given="value\n" * count)
+
+    felix(broker, "streams", "create", "orders", "--class=durable", "--deduplication-window=1000")
+    for shards in (2, 4):
+        publish_ids(10 * shards)
+        grow(broker, shards)
+    publish_ids(60)
+    store.run(broker, "backup", "URL")
+    replace_by_backup(broker, store)
+    publish_ids(70)
+    assert felix(broker, "tail", "orders", "--exit").count("value") == 70

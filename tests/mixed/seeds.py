@@ -121,6 +121,7 @@ NAMED = {
     "growth": Plan(
         [
             KeyOrder("quorum", 1),
+            Ids("quorum", 1),
             Records("durable", 1, Retention(MIB), reader_pause_seconds=0.2),
             Backups("quorum", "durable", keep="5s", timeout="5s", new_brokers=3),
         ],

@@ -170,6 +170,7 @@ async fn forward(buffer: &mut BytesMut, hub: &Hub, acks: &mut Vec<AckEntry>) -> 
             base_offset: from,
             reached: Reached::InMemory,
             duplicate: false,
+            ancestor: None,
         }));
     }
     if !joined.is_empty() {
@@ -206,6 +207,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         end: Some(from),
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
+        has_passed_cuts: false,
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

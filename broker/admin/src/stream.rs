@@ -107,6 +107,9 @@ pub struct Growth {
     /// For each former shard, the offset below which the records of its moved keys lie; `None` until its leader has reported that.
     /// The list is empty if the growth does not keep the order of keys.
     pub cuts: Vec<Option<u64>>,
+    /// Whether the added shards inherit the ids of their parents.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub keeps_ids: bool,
 }
 
 impl<Spec: Default> Stream<Spec> {
@@ -241,6 +244,19 @@ impl StreamSpec {
             .saturating_sub(self.retention_age())
             .saturating_add(age_seconds);
         (moved < MAX_AGE_SECONDS).then_some(moved)
+    }
+
+    /// This spec with the defaults of its ages written out. [`MAX_AGE_SECONDS`] stands for no limit.
+    #[must_use]
+    pub fn with_ages_in_force(&self) -> Self {
+        let mut spec = self.clone();
+        spec.retention.age_seconds = Some(self.retention_age());
+        if let Some(compaction) = &mut spec.compaction {
+            compaction
+                .deletion_retention_seconds
+                .get_or_insert(MAX_AGE_SECONDS);
+        }
+        spec
     }
 
     /// For how many seconds a durable or quorum stream keeps all its records.

@@ -10,7 +10,7 @@ use felix_wire::ErrorKind;
 
 use crate::error::PublishError;
 use crate::lock::lock;
-use crate::record::{IdReceipt, Receipt};
+use crate::record::{IdReceipt, Receipt, StreamHash};
 
 /// Resolves when the broker has acknowledged or refused the record, or when it is clear that the outcome will stay unknown.
 ///
@@ -111,6 +111,7 @@ impl IdAck {
         let outcome = batch.outcome.get();
         IdReceipt {
             duplicate: matches!(outcome, Some(Outcome::Stored(ack)) if ack.duplicate),
+            stream: batch.stream,
             ..receipt.into()
         }
     }
@@ -203,6 +204,7 @@ pub(crate) fn more_severe(one: PublishError, other: PublishError) -> PublishErro
 /// The shared state of a batch's acknowledgements.
 #[derive(Debug)]
 pub(crate) struct BatchAck {
+    stream: Option<StreamHash>,
     shard: u32,
     outcome: OnceLock<Outcome>,
     wakers: Mutex<Wakers>,
@@ -230,8 +232,13 @@ struct Wakers {
 }
 
 impl BatchAck {
-    pub(crate) fn new(shard: u32, unreported: Arc<UnreportedFailures>) -> Arc<Self> {
+    pub(crate) fn new(
+        stream: Option<StreamHash>,
+        shard: u32,
+        unreported: Arc<UnreportedFailures>,
+    ) -> Arc<Self> {
         Arc::new(Self {
+            stream,
             shard,
             outcome: OnceLock::new(),
             wakers: Mutex::new(Wakers::default()),
@@ -241,7 +248,7 @@ impl BatchAck {
 
     /// The state for a batch that takes records of this one to `shard`.
     pub(crate) fn for_shard(&self, shard: u32) -> Arc<Self> {
-        Self::new(shard, self.unreported.clone())
+        Self::new(self.stream, shard, self.unreported.clone())
     }
 
     /// Makes each record's future wait for another batch, in which it has the given index.
@@ -267,6 +274,7 @@ impl BatchAck {
             base_offset,
             reached,
             duplicate: false,
+            ancestor: None,
         });
     }
 
@@ -298,7 +306,7 @@ impl BatchAck {
     fn receipt(&self, index: u32) -> Option<Result<Receipt, PublishError>> {
         match self.outcome.get()? {
             Outcome::Stored(ack) => Some(Ok(Receipt {
-                shard: self.shard,
+                shard: ack.ancestor.map_or(self.shard, u32::from),
                 offset: ack.base_offset.plus(index.into()).0,
                 reached: ack.reached,
             })),
@@ -360,7 +368,7 @@ mod tests {
     fn every_waiting_record_is_woken_once_and_gets_its_own_offset() {
         let counts: Vec<_> = (0..3).map(|_| Arc::new(Count(AtomicUsize::new(0)))).collect();
         let wakers: Vec<Waker> = counts.iter().map(|count| Waker::from(count.clone())).collect();
-        let batch = BatchAck::new(4, Arc::default());
+        let batch = BatchAck::new(None, 4, Arc::default());
         let mut acks: Vec<_> = (0..3).map(|index| Ack::new(batch.clone(), index, 1)).collect();
         for (ack, waker) in acks.iter_mut().zip(&wakers) {
             assert!(poll(ack, waker).is_pending());
@@ -380,7 +388,7 @@ mod tests {
     fn a_moved_future_wakes_its_new_task() {
         let old = Arc::new(Count(AtomicUsize::new(0)));
         let new = Arc::new(Count(AtomicUsize::new(0)));
-        let batch = BatchAck::new(0, Arc::default());
+        let batch = BatchAck::new(None, 0, Arc::default());
         let mut acks = [Ack::new(batch.clone(), 0, 1), Ack::new(batch.clone(), 1, 1)];
         for ack in &mut acks {
             assert!(poll(ack, &old.clone().into()).is_pending());
@@ -395,7 +403,7 @@ mod tests {
 
     #[test]
     fn a_dropped_future_leaves_the_others_alone() {
-        let batch = BatchAck::new(0, Arc::default());
+        let batch = BatchAck::new(None, 0, Arc::default());
         let mut kept = Ack::new(batch.clone(), 1, 1);
         let mut dropped = Ack::new(batch.clone(), 0, 1);
         assert!(poll(&mut dropped, Waker::noop()).is_pending());
@@ -413,7 +421,7 @@ mod tests {
     fn a_failure_is_reported_once_by_the_ack_or_by_the_next_flush() {
         let unreported = Arc::new(UnreportedFailures::default());
         let fail = |records| {
-            let batch = BatchAck::new(0, unreported.clone());
+            let batch = BatchAck::new(None, 0, unreported.clone());
             batch.failed(PublishError::Closed, records);
             batch
         };

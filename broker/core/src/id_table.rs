@@ -6,12 +6,11 @@
 use alloc::collections::VecDeque;
 use alloc::vec::Vec;
 use core::hash::BuildHasher;
+use core::ops::Range;
 
 use bytes::{Buf, BufMut, TryGetError};
 use felix_wire::{IdHash, IdWindow, Nanos, Offset};
 use hashbrown::{DefaultHashBuilder, HashTable};
-
-use crate::summary::{IDS, write_section};
 
 /// Bytes of memory that a remembered id takes at most: 40 in a queue with its spare capacity, and 23 in the index.
 pub const ID_BYTES: u64 = 64;
@@ -42,10 +41,6 @@ pub(crate) struct IdTable {
 impl IdTable {
     pub(crate) fn len(&self) -> usize {
         self.entries.len()
-    }
-
-    pub(crate) fn bytes(&self) -> u64 {
-        self.len() as u64 * ID_BYTES
     }
 
     /// When the record of the oldest id was appended.
@@ -79,15 +74,6 @@ impl IdTable {
         });
     }
 
-    /// Takes a batch of a producer from the log.
-    #[inline]
-    pub(crate) fn replay(&mut self, id: Option<IdHash>, window: IdWindow, offset: Offset, time: Nanos) {
-        if let Some(id) = id {
-            self.push(id, offset, time);
-        }
-        self.trim(window, Offset(u64::MAX));
-    }
-
     /// Forgets the ids before the `window`. Only records below `synced` push others out, because a crash may undo the later ones.
     #[inline]
     pub(crate) fn trim(&mut self, window: IdWindow, synced: Offset) {
@@ -106,30 +92,31 @@ impl IdTable {
         self.shrink();
     }
 
-    /// Appends the section of a summary with the ids below `synced`, unless the table is empty. `docs/src/log.md` has the format.
-    pub(crate) fn write_summary(&self, synced: Offset, out: &mut Vec<u8>) {
-        if self.entries.is_empty() {
-            return;
-        }
-        write_section(out, IDS, |out| {
-            out.reserve(self.len() * size_of::<Entry>());
-            for entry in self.entries.iter().take_while(|entry| entry.offset < synced) {
-                out.put_slice(&entry.id.0);
-                out.put_u64_le(entry.offset.0);
-                out.put_u64_le(entry.time.0);
-            }
-        });
+    pub(crate) fn count_below(&self, offset: Offset) -> usize {
+        self.entries.partition_point(|entry| entry.offset < offset)
     }
 
-    pub(crate) fn from_summary(mut section: &[u8]) -> Self {
-        let mut table = Self::default();
-        while let Ok(Entry { id, offset, time }) = read_entry(&mut section) {
-            table.push(id, offset, time);
+    /// Appends up to `max_ids` of the entries at these offsets. Returns the offset of the first that is left out.
+    pub(crate) fn write(&self, offsets: Range<Offset>, max_ids: usize, out: &mut Vec<u8>) -> Option<Offset> {
+        let rest = self.entries.range(self.count_below(offsets.start)..);
+        out.reserve(rest.len().min(max_ids) * size_of::<Entry>());
+        let mut entries = rest.take_while(|entry| entry.offset < offsets.end);
+        for entry in entries.by_ref().take(max_ids) {
+            out.put_slice(&entry.id.0);
+            out.put_u64_le(entry.offset.0);
+            out.put_u64_le(entry.time.0);
         }
-        table
+        entries.next().map(|entry| entry.offset)
     }
 
-    fn remove_first(&mut self) {
+    /// Adds the entries that [`Self::write`] has written.
+    pub(crate) fn read(&mut self, mut bytes: &[u8]) {
+        while let Ok(Entry { id, offset, time }) = read_entry(&mut bytes) {
+            self.push(id, offset, time);
+        }
+    }
+
+    pub(crate) fn remove_first(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.unindex(entry.id, self.first);
             self.first = self.first.wrapping_add(1);
@@ -186,7 +173,11 @@ mod tests {
                 table.push(id(offset), Offset(offset), Nanos(0));
                 table.trim(IdWindow::at_least(window), Offset(u64::MAX));
                 let taken = table.entries.capacity() * size_of::<Entry>() + table.index.allocation_size();
-                assert!(taken as u64 <= table.bytes() + 512, "{taken} for {}", table.len());
+                assert!(
+                    taken as u64 <= table.len() as u64 * ID_BYTES + 512,
+                    "{taken} for {}",
+                    table.len()
+                );
                 let oldest = offset + 1 - table.len() as u64;
                 assert_eq!(
                     table.offset_of(id(oldest)),

@@ -66,6 +66,7 @@ mod history;
 mod id_table;
 mod key_index;
 mod key_lists;
+mod known_ids;
 mod limits;
 mod named_subscriptions;
 mod pins;
@@ -97,10 +98,11 @@ pub use groups::{
     Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES, GroupConfig, GroupLogLimits,
     GroupLookup, GroupRefusal, GroupReport, Groups, JobRun, MAX_GROUPS, MAX_MEMBERS, MAX_PENDING_REQUESTS,
     MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress, MemoryPressure, NotRedriven,
-    PartlyFailedBatch, Redrive, ScheduledJobs, Scheduling, StallLimit, UnfinishedJobs,
+    PartlyFailedBatch, Redrive, ScheduledJobs, Scheduling, StallLimit, StuckKeyReport, UnfinishedJobs,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;
+pub use known_ids::{ID_PAGE_KEY, IdCursor};
 pub use limits::{BATCH_OVERHEAD, Limits, MAX_BATCHES_PER_POLL, filter_bytes};
 pub use named_subscriptions::{
     Claim, MAX_NAMED_SUBSCRIPTIONS, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NameStart, NamedSubscriptions,

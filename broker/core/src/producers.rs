@@ -10,6 +10,7 @@ use felix_wire::{
     ErrorCode, MAX_UNACKED_BATCHES, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal, Sequence,
 };
 
+use crate::known_ids::FirstRecord;
 pub(crate) use forgotten::Forgotten;
 
 /// What to do with a batch, decided by its producer, epoch, sequence number and id.
@@ -19,8 +20,8 @@ pub(crate) enum Verdict {
     Next,
     /// It is stored already, from this offset on.
     Duplicate(Offset),
-    /// Another batch has stored a record with its id, at this offset.
-    KnownId(Offset),
+    /// Another batch has stored a record with its id.
+    KnownId(FirstRecord),
     /// It is refused.
     Refuse(Refusal),
 }

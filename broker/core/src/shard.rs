@@ -28,7 +28,7 @@ use crate::effect::{Effect, PublisherId};
 use crate::filters::Filters;
 use crate::groups::Groups;
 use crate::history::History;
-use crate::id_table::IdTable;
+use crate::known_ids::KnownIds;
 use crate::limits::Limits;
 use crate::producers::{Producers, Verdict};
 use crate::ring::cost;
@@ -128,7 +128,7 @@ pub struct Shard {
     /// The offset up to which every replica of a quorum shard has synced.
     synced_by_all: Offset,
     producers: Producers,
-    ids: IdTable,
+    ids: KnownIds,
     /// See [`Self::let_ids_grow`].
     ids_may_grow: bool,
     control: ControlStates,
@@ -153,7 +153,7 @@ impl Shard {
             last_append_time: Nanos(0),
             synced_by_all: Offset::ZERO,
             producers: Producers::new(config.limits.max_producers),
-            ids: IdTable::default(),
+            ids: KnownIds::default(),
             ids_may_grow: true,
             control: ControlStates::default(),
             acks: Acks::default(),
@@ -566,6 +566,7 @@ impl Shard {
             base_offset,
             reached: self.config.reached,
             duplicate: false,
+            ancestor: None,
         })
     }
 

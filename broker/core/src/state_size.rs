@@ -1,7 +1,7 @@
 //! How much memory one copy of a shard's state takes.
 
 use crate::control::ControlStates;
-use crate::id_table::IdTable;
+use crate::known_ids::KnownIds;
 use crate::producers::Producers;
 
 /// The bytes of each kind of state that a shard holds beside its records.
@@ -19,7 +19,7 @@ pub struct StateSize {
 }
 
 impl StateSize {
-    pub(crate) fn of(control: &ControlStates, ids: &IdTable, producers: &Producers) -> Self {
+    pub(crate) fn of(control: &ControlStates, ids: &KnownIds, producers: &Producers) -> Self {
         let postponed = control.groups.postponed_bytes();
         let ended = control.transactions.ended_bytes();
         Self {

@@ -732,6 +732,7 @@ fn stored(base: u64) -> AckEntry {
         base_offset: Offset(base),
         reached: Reached::InMemory,
         duplicate: false,
+        ancestor: None,
     })
 }
 

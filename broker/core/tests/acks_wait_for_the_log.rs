@@ -34,6 +34,7 @@ fn stored(offset: u64) -> AckEntry {
         base_offset: Offset(offset),
         reached: Reached::InMemory,
         duplicate: false,
+        ancestor: None,
     })
 }
 

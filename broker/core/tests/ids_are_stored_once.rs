@@ -19,7 +19,7 @@ use crate::support::{batch, config, origin, shard_with_publishers};
 const WINDOW: usize = 16;
 const PRODUCERS: usize = 3;
 
-fn with_id(origin: Origin, id: u8) -> IncomingBatch {
+pub(crate) fn with_id(origin: Origin, id: u8) -> IncomingBatch {
     let mut builder = BatchBuilder::new(BytesMut::new(), 1 << 16);
     let header = Header {
         name: ID_HEADER,

@@ -9,6 +9,7 @@ mod a_shard_recovers_from_its_log;
 mod a_slow_subscription_loses_what_its_policy_says;
 mod a_table_survives_crashes;
 mod acks_wait_for_the_log;
+mod added_shards_inherit_ids;
 mod committed_offsets_survive_crashes;
 mod deleted_records_stay_deleted;
 mod groups;

@@ -4,6 +4,7 @@ import asyncio
 from collections.abc import Iterable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from itertools import islice
+from typing import Literal
 
 import felix
 import pytest
@@ -50,7 +51,9 @@ def test_stopped_readers_get_each_key_in_order(admin: felix.Admin, client: felix
     client.member("visits", "ledger", ordered=True).close()
     publish_through_growths(admin, client.publisher("visits"))
 
-    assert_in_key_order(client.subscribe("visits", resume=position), range(300))
+    resumed = client.subscribe("visits", resume=position)
+    assert client.state().waiting_for_parents == {"visits": {1: 0, 2: 0, 3: 1, 4: 0, 5: 1}}
+    assert_in_key_order(resumed, range(300))
     for key in range(10):
         assert_in_key_order(client.subscribe("visits", resume=position, keys=[str(key)]), range(key, 300, KEYS))
     assert_in_key_order(client.subscribe("visits", name="audit"), range(300))
@@ -108,8 +111,11 @@ def test_an_id_finds_its_shard_after_a_growth(admin: felix.Admin, client: felix.
         assert {ack.result().duplicate for ack in acks} == {is_duplicate}
 
 
-def test_a_table_has_the_latest_value_of_a_key_that_has_moved(admin: felix.Admin, client: felix.Client) -> None:
-    admin.create_stream("menu", stream_class="durable", compacted=True, partitioner="kafka")
+@pytest.mark.parametrize("partitioner", ["felix", "kafka"])
+def test_a_table_has_the_latest_value_of_a_key_that_has_moved(
+    admin: felix.Admin, client: felix.Client, partitioner: Literal["felix", "kafka"]
+) -> None:
+    admin.create_stream("menu", stream_class="durable", compacted=True, partitioner=partitioner)
     publisher, table = client.publisher("menu"), client.table("menu")
     for shards in (1, 2, 4):
         admin.update_stream("menu", shards=shards)
@@ -154,13 +160,9 @@ def test_requests_reach_the_added_shards(admin: felix.Admin, client: felix.Clien
         pool.submit(respond)
         requester = client.requester("orders", timeout=60)
         admin.update_stream("orders", shards=3, discard_records=True)
-        shards, codes = set[bytes](), set[str | None]()
+        shards = set[bytes]()
         while shards != {b"0", b"1", b"2"}:
-            try:
-                shards.add(requester.request("which shard?"))
-            except (felix.RetryError, felix.UnknownOutcomeError) as error:
-                codes.add(error.code)
-        assert "ShardsGrown" not in codes
+            shards.add(requester.request("which shard?"))
 
 
 async def test_tasks_get_jobs_of_several_keys_but_one_of_each(broker: Broker) -> None:

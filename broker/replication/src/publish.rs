@@ -40,10 +40,10 @@ pub fn reserve_and_publish<R>(
 }
 
 /// How much of a volume's margin a batch with this [control key](felix_wire::Batch::control_key) may use. The parts of a snapshot
-/// must leave something for the batches that let retention go on.
+/// and inherited ids must leave something for the batches that let retention go on.
 pub fn batch_kind(control_key: Option<&[u8]>) -> BatchKind {
     match control_key {
-        None => BatchKind::Records,
+        None | Some(felix_core::ID_PAGE_KEY) => BatchKind::Records,
         Some(felix_core::PART_KEY) => BatchKind::Snapshot,
         Some(_) => BatchKind::Control,
     }

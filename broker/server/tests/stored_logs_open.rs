@@ -9,6 +9,7 @@
 //! `restored-compacted` comes from `backup-compacted`, and has no snapshot yet.
 //! `ids-1` has the ids `a` and `b` in its state file, and `c` in the log behind that.
 //! `grown-1` has grown from one shard to two, after the name `billing` and two records.
+//! `grown-ids-1` had the ids `a` to `h` when it grew from one shard to two. Its window is 16, and shard 0 has forgotten them since.
 //! `transactions-1` has 261 transactions of one record, and a page of aborted ones. 1 and 258 are committed, and the last is open.
 //! `transactions-2` has 74 such transactions, whose batches have the attribute for that, and the coordinator's entry for the open one.
 //! `cutoffs-1` has a transaction with the records 1 and 3. The name `billing` and the group `workers` began at `latest` after the plain record 2.
@@ -253,6 +254,28 @@ async fn stored_cutoffs_hide_the_plain_record_before_the_start() {
         let job = next_job(&member).await;
         assert_eq!(number_and_attempt(&job).0, number);
         job.ack();
+    }
+}
+
+#[tokio::test]
+async fn inherited_ids_are_known_with_and_without_their_state_file() {
+    for has_state_file in [true, false] {
+        let directory = copy("grown-ids-1");
+        if !has_state_file {
+            for folder in fs::read_dir(directory.path().join("logs")).unwrap() {
+                fs::remove_file(folder.unwrap().path().join("state")).unwrap();
+            }
+        }
+        let broker = process::start(directory.path(), None).await;
+        let publisher = within(broker.client().await.publisher(STREAM).open())
+            .await
+            .unwrap();
+        for (offset, id) in (0..).zip(["a", "b", "c", "d", "e", "f", "g", "h"]) {
+            let has_moved = felix_wire::shard_of_key(id.as_bytes(), 2).0 == 1;
+            let receipt = crate::records_with_ids::publish_id(&publisher, id).await.unwrap();
+            assert_eq!((receipt.shard, receipt.duplicate), (0, has_moved));
+            assert_eq!(receipt.offset == offset, has_moved);
+        }
     }
 }
 

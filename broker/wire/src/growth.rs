@@ -14,6 +14,9 @@ use crate::session::Metadata;
 /// The feature bit of a client that follows a growth. A stream that has grown refuses all others.
 pub const FEATURE_GROWTH: u64 = 1 << 15;
 
+/// The feature bit of a client that reads [`Ack::ancestor`](crate::Ack::ancestor).
+pub const FEATURE_INHERITED_IDS: u64 = 1 << 20;
+
 /// One rise of a stream's number of shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Growth {
@@ -68,6 +71,27 @@ impl Growths {
     /// Whether the stream had this number of shards before a growth.
     pub fn had(&self, count: u32) -> bool {
         self.0.iter().any(|growth| growth.from == count)
+    }
+}
+
+/// Tells a member of an ordered group why an added shard has no jobs for it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct AwaitedParent {
+    /// The ancestor whose cut the group has yet to reach; `None` if the wait is over.
+    pub shard: Option<ShardId>,
+}
+
+impl AwaitedParent {
+    pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
+        let mut fields = Fields::new(body);
+        let waits = fields.flag("waits")?;
+        let shard = waits.then_some(ShardId(fields.u32("shard")?));
+        Ok(Self { shard })
+    }
+
+    pub(crate) fn encode(self, out: &mut BytesMut) {
+        out.put_u8(self.shard.is_some().into());
+        out.put_u32_le(self.shard.map_or(0, |shard| shard.0));
     }
 }
 

@@ -48,6 +48,7 @@ mod hash;
 mod header;
 mod ids;
 mod jobs;
+mod key_order;
 mod limits;
 mod name;
 mod named;
@@ -81,13 +82,16 @@ pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_f
 pub use group::{
     Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
 };
-pub use growth::{FEATURE_GROWTH, GrownMetadata, Growth, Growths, Parent};
+pub use growth::{
+    AwaitedParent, FEATURE_GROWTH, FEATURE_INHERITED_IDS, GrownMetadata, Growth, Growths, Parent,
+};
 pub use hash::{FEATURE_PARTITIONER, KEY_HASH_SEED, Partitioner, shard_of_key};
 pub use header::{BatchHeader, HEADER_LEN, Origin, Stamp};
 pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
 };
 pub use jobs::{FetchIsolated, GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement};
+pub use key_order::{BeginJob, Isolation, JobTerms, MemberOptions, StuckKey, backoff_after};
 pub use limits::*;
 pub use name::{FEATURE_PUNCTUATED_NAMES, NameError, StreamName};
 pub use named::{

@@ -170,6 +170,26 @@ pub struct Ack {
     pub reached: Reached,
     /// Another batch has stored a record with the same id. The offset is that record's.
     pub duplicate: bool,
+    /// The shard of that record, if it was stored before a growth has moved its key. Only a shard below 128 can be a parent.
+    pub ancestor: Option<u8>,
+}
+
+impl Ack {
+    /// Makes it an ack for a client without [`FEATURE_INHERITED_IDS`](crate::FEATURE_INHERITED_IDS). That client would take an ancestor's
+    /// offset for one of this shard, and its table could wait for it for ever.
+    pub const fn hide_ancestor(&mut self) {
+        if self.ancestor.take().is_some() {
+            self.base_offset = Offset::ZERO;
+        }
+    }
+
+    const fn flags(self) -> u8 {
+        match self.ancestor {
+            Some(shard) => IN_ANCESTOR | shard,
+            None if self.duplicate => DUPLICATE,
+            None => 0,
+        }
+    }
 }
 
 /// A batch is not stored, or that is unknown; the code's kind says which.
@@ -199,6 +219,8 @@ pub struct Acks(Vec<AckEntry>);
 const ENTRY_LEN: usize = 12;
 /// The flag for [`Ack::duplicate`].
 const DUPLICATE: u8 = 1;
+/// The flag for a duplicate with an [`Ack::ancestor`], whose number takes the other bits.
+const IN_ANCESTOR: u8 = 0x80;
 
 impl Acks {
     /// The first entries, as many as a frame holds; the others stay in `entries`.
@@ -243,11 +265,7 @@ impl Acks {
             };
             out.put_u16_le(code);
             out.put_u8(reached);
-            out.put_u8(if entry.is_ok_and(|ack| ack.duplicate) {
-                DUPLICATE
-            } else {
-                0
-            });
+            out.put_u8(entry.map_or(0, Ack::flags));
             out.put_u64_le(number);
         }
     }
@@ -278,7 +296,8 @@ fn decode_entry(body: &mut Bytes) -> Result<AckEntry, DecodeError> {
     Ok(Ok(Ack {
         base_offset: Offset(number),
         reached,
-        duplicate: flags & DUPLICATE != 0,
+        duplicate: flags & (DUPLICATE | IN_ANCESTOR) != 0,
+        ancestor: flags.checked_sub(IN_ANCESTOR),
     }))
 }
 

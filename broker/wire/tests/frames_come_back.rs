@@ -2,13 +2,13 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, Brokers, Commit, Compression, Credit, DecodeError, Deliver, ErrorCode, ErrorFrame,
-    FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway, Hello, Incarnation,
-    KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES,
-    MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch, ProducerId,
-    PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention, Routes, Selection, ShardId,
-    Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed,
-    SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome, take_frame,
+    Ack, Acks, AuthMethod, AwaitedParent, Brokers, Commit, Compression, Credit, DecodeError, Deliver,
+    ErrorCode, ErrorFrame, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway,
+    Hello, Incarnation, KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS,
+    MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch,
+    ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention, Routes,
+    Selection, ShardId, Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed,
+    Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -46,6 +46,9 @@ fn pacing_frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
         any::<u64>().prop_map(|seconds| Frame::Retention(Retention { seconds })),
         any::<u64>().prop_map(|open_ms| Frame::Waiting(Waiting { open_ms })),
+        any::<Option<u32>>().prop_map(|shard| Frame::AwaitedParent(AwaitedParent {
+            shard: shard.map(ShardId)
+        })),
         any::<u64>().prop_map(|bytes_per_second| Frame::Throttled(Throttled { bytes_per_second })),
         option::of(1..=u64::MAX)
             .prop_map(|bytes_per_second| Frame::RateLimit(RateLimit { bytes_per_second })),
@@ -121,10 +124,11 @@ fn session() -> impl Strategy<Value = Frame> {
 fn publishing() -> impl Strategy<Value = Frame> {
     let reached = select(vec![Reached::InMemory, Reached::Synced, Reached::Quorum]);
     let entry = prop_oneof![
-        (any::<(u64, bool)>(), reached).prop_map(|((base, duplicate), reached)| Ok(Ack {
+        (any::<(u64, bool, u8)>(), reached).prop_map(|((base, duplicate, shard), reached)| Ok(Ack {
             base_offset: Offset(base),
             reached,
-            duplicate
+            duplicate,
+            ancestor: (duplicate && shard < 128).then_some(shard),
         })),
         (code(), any::<u64>()).prop_map(|(code, detail)| Err(Refusal { code, detail })),
     ];
@@ -303,6 +307,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     end: end.map(Offset),
                     first_horizon: Offset::ZERO,
                     cutoff: Offset::ZERO,
+                    has_passed_cuts: false,
                 })
             }
         ),
@@ -510,6 +515,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             base_offset,
             reached,
             duplicate: false,
+            ancestor: None,
         })]))
     };
     for (number, reached) in [
@@ -542,6 +548,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             end: None,
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
+            has_passed_cuts: false,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

@@ -28,6 +28,8 @@ mod group_values;
 mod growth_frames;
 #[path = "support/id_frames.rs"]
 mod id_frames;
+#[path = "support/key_order_frames.rs"]
+mod key_order_frames;
 #[path = "support/frames.rs"]
 mod made;
 #[path = "support/transaction_frames.rs"]
@@ -107,6 +109,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-opened-limits", 0x11461042),
     ("publish-id", 0x7ececde5),
     ("deliver-id", 0x27805ee4),
+    ("acks-ancestor", 0x448413ff),
     ("acks-duplicate", 0xb31cd723),
     ("retention", 0x9e31180d),
     ("throttled", 0x3c7b1804),
@@ -128,6 +131,14 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribe-cutoff", 0x2c8f651d),
     ("subscribed-cutoff", 0x914094ce),
     ("waiting", 0xa3f1744e),
+    ("member-options", 0x7b2934ae),
+    ("key-order", 0x96152ee7),
+    ("job-terms", 0xc9f10cd6),
+    ("begin-job", 0x3626a2c5),
+    ("stuck-key", 0x5c29c3c7),
+    ("new-holder", 0x53d27e27),
+    ("awaited-parent", 0xe4397042),
+    ("subscribed-passed", 0xdd5ccd6c),
 ];
 
 fn folder() -> PathBuf {

@@ -192,6 +192,9 @@ impl StreamReconciler {
         }
         let wanted = &mut wanted.with_rules(stream, is_enforced);
         wanted.settings.shards = growth::shards_before(stream, found.as_ref());
+        if let Some(found) = &found {
+            wanted.keep_longer_retention(&found.stream.spec);
+        }
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => Ok(grown(stream, wanted, held, shared).await?),
             Plan::Put(request) => {
@@ -379,7 +382,7 @@ fn refuses_a_field(error: &BrokerApiError) -> bool {
     matches!(error, BrokerApiError::Rejected { status: 422, .. })
         || matches!(
             error.code(),
-            Some("UpgradeInProgress" | "NotLeader" | "OverBudget" | "NoRoom")
+            Some("UpgradeInProgress" | "NotLeader" | "OverBudget" | "NoRoom" | "GrowthRefused")
         )
 }
 
@@ -412,7 +415,8 @@ async fn confirmed_by_list(
 ) -> Option<Outcome> {
     let incarnation = status::incarnation_in_status(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
-    let wanted = &wanted.with_rules(stream, !broker.is_open);
+    let wanted = &mut wanted.with_rules(stream, !broker.is_open);
+    wanted.keep_longer_retention(&held.spec);
     if !plan::is_up_to_date(wanted, &held) || held.incarnation != incarnation || held.is_growing() {
         return None;
     }
@@ -484,6 +488,7 @@ fn ready(
         incarnation: held.incarnation,
         losses: held.losses,
         is_restored: held.restored_at.is_some(),
+        retention_age: (wanted.class != StreamClass::Memory).then(|| held.spec.retention_age()),
         default_retention_bytes: held.default_retention_bytes,
         default_max_bytes: held.default_max_bytes,
         charge: held.charge,

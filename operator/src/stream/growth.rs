@@ -35,18 +35,25 @@ impl Shortfall {
             "OlderClients" | "Growing" => Self::Waiting(message),
             "Immutable" if lacks_consent => Self::NeedsConsent,
             "Immutable" => Self::BrokerTooOld,
-            "GrowthRefused" | "UpgradeInProgress" | "Invalid" => Self::Refused(message),
+            // A growth for which the readers have no room would succeed while they are stopped.
+            "GrowthRefused" => Self::Refused(format!(
+                "{message}. Until then, set spec.shards back, or the stream grows at any moment at which this does not apply"
+            )),
+            "UpgradeInProgress" | "Invalid" => Self::Refused(message),
             "OverBudget" => Self::OverBudget(message),
             "NoRoom" => Self::NoRoom(message),
             _ => return None,
         })
     }
 
-    /// `None` if the refusal is not about a team's budget or the room on the volumes.
+    /// `None` if the refusal is not about a team's budget, the room on the volumes, or a field that a grown stream cannot have.
     pub(super) fn of_size(error: &BrokerApiError) -> Option<Self> {
         let BrokerApiError::Rejected { body, .. } = error else {
             return None;
         };
+        if body.code == "GrowthRefused" {
+            return Some(Self::Refused(body.message.clone()));
+        }
         Self::of(body, false).filter(|shortfall| matches!(shortfall, Self::OverBudget(_) | Self::NoRoom(_)))
     }
 

@@ -2,7 +2,7 @@
 
 import threading
 import time
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from functools import partial
 from random import Random
 
@@ -36,9 +36,8 @@ class Ids(Workload):
         return cls(draw_class(chance), chance.randint(1, 3), chance.choice([100, 5000]), retention)
 
     def streams(self) -> list[Stream]:
-        return [
-            Stream(NAME, self.stream_class, self.shards, self.retention, deduplication_window=self.window, has_one_writer=False)
-        ]
+        stream = Stream(NAME, self.stream_class, self.shards, self.retention, has_one_writer=False, may_grow=True)
+        return [replace(stream, deduplication_window=self.window)]
 
     def run(self, scene: Scene, ready: threading.Event) -> None:
         history = scene.histories[NAME]

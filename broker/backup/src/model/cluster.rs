@@ -206,6 +206,7 @@ impl Clusters {
                 from: from as u32,
                 to: 2 * from as u32,
                 at_ms: self.now().as_millisecond() as u64,
+                keeps_ids: false,
                 cuts: stream.logs.iter().map(|log| Some(log.offsets.end)).collect(),
             });
             stream.logs.resize(2 * from, Log::default());

@@ -168,6 +168,7 @@ mod tests {
             from,
             to: 2 * from,
             at_ms: u64::from(from) * 10_000,
+            keeps_ids: false,
             cuts,
         })
     }

@@ -5,8 +5,11 @@
 
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError, PutStream, ShardEntry, ShardRef, StreamEntry};
-use crate::{MAX_SHARDS, Partitioner, Requirement, SpecError, StreamClass, StreamSpec};
+use super::{Catalogue, ChangeError, PutStream, ShardEntry, ShardRef, StreamEntry, is_default};
+use crate::{MAX_SHARDS, Partitioner, Release, Requirement, SpecError, StreamClass, StreamSpec};
+
+/// Bytes that an inherited id takes in a log.
+const STORED_ID_BYTES: u64 = 32;
 
 /// One rise of a stream's number of shards.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -23,6 +26,9 @@ pub struct Growth {
     /// The cut of each former shard; `None` until its leader has reported it. The list is empty if the growth does not keep the order
     /// of keys.
     pub cuts: Vec<Option<u64>>,
+    /// Whether the added shards inherit the ids of their parents.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub keeps_ids: bool,
 }
 
 /// Why a stream does not get another number of shards.
@@ -39,23 +45,23 @@ pub enum GrowthRefusal {
         wanted: u16,
     },
     /// An added shard would get keys of several others.
-    #[error("spec.shards is {wanted}, but must be a multiple of the present {present} to keep each key in order; {}", nearest_counts(*.present, *.wanted))]
+    #[error("spec.shards is {wanted}, but must be a multiple of the present {present} to keep each key in order and each id known; {}", nearest_counts(*.present, *.wanted))]
     NoMultiple {
         /// The number that the stream has.
         present: u16,
         /// The number in the request.
         wanted: u16,
     },
-    /// The stream has a window of ids, or would get one.
+    /// The inherited ids, which take this many bytes, would leave an added shard too little room for records.
     #[error(
-        "spec.shards cannot rise with a deduplicationWindow, because added shards would not know the stored ids; remove the window, then raise shards, then set the window again"
+        "each added shard stores up to {0} bytes of its parent's ids, which is more than half of spec.maxBytes; raise that, or lower spec.deduplicationWindow"
     )]
-    HasIds,
-    /// The stream is compacted, and has Felix's partitioner.
+    IdsExceedMaxBytes(u64),
+    /// A compacted stream with Felix's partitioner would have both a growth and deletions that expire.
     #[error(
-        "spec.shards of a compacted stream cannot rise, because a moved key's old value would stay in its former shard; create a stream with more shards, and copy the records"
+        "a compacted stream cannot have both added shards and a deletionRetention, because a moved key's old value would come back from its former shard when its deletion expires; keep deletions for ever, or copy the records to a new stream"
     )]
-    Compacted,
+    DeletionsExpire,
     /// The request lacks the consent that a memory stream needs.
     #[error(
         "a memory stream discards its records when spec.shards rises, and its readers get a gap; allow that with discardRecords=true"
@@ -70,6 +76,19 @@ pub enum GrowthRefusal {
         to: u16,
         /// The first shard without a cut.
         shard: usize,
+    },
+    /// This shard could not store its fence, so the shards that get its keys would take no records.
+    #[error(
+        "spec.shards cannot rise while shard {0} has no leader that can write; try again when all brokers run"
+    )]
+    NoLeader(u32),
+    /// The present readers could not open all added shards.
+    #[error("spec.shards cannot rise to {wanted}, because the stream's readers would not fit: {lack}")]
+    TooManyReaders {
+        /// The number in the request.
+        wanted: u16,
+        /// The sum that is too high, and the remedy.
+        lack: String,
     },
     /// These clients could not go on.
     #[error(
@@ -86,7 +105,7 @@ impl GrowthRefusal {
     pub const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::InProgress { .. } | Self::OlderClients(_) | Self::Unanswered(_)
+            Self::InProgress { .. } | Self::NoLeader(_) | Self::OlderClients(_) | Self::Unanswered(_)
         )
     }
 }
@@ -110,6 +129,24 @@ fn cut_count(class: StreamClass, from: u16, to: u16) -> usize {
         from.into()
     } else {
         0
+    }
+}
+
+const fn keeps_ids(spec: &StreamSpec) -> bool {
+    spec.class.has_logs() && spec.deduplication_window.is_some()
+}
+
+impl Growth {
+    /// The release that this growth of a stream needs.
+    pub(super) fn requirement(&self, spec: &StreamSpec) -> Requirement {
+        if self.keeps_ids {
+            Requirement::new("more shards for a stream with ids", Release::V0_7)
+        } else if spec.compaction.is_some() && spec.partitioner == Partitioner::Felix {
+            // An older broker would let its deletions expire.
+            Requirement::new("more shards for a compacted stream", Release::V0_7)
+        } else {
+            Requirement::GROWTH
+        }
     }
 }
 
@@ -138,6 +175,11 @@ impl StreamEntry {
         self.growths.iter().find(has_added)
     }
 
+    /// Whether a shard needs the ids of its parent before it takes publishers.
+    pub fn inherits_ids(&self, shard: u32) -> bool {
+        keeps_ids(&self.spec) && self.growth_of(shard).is_some_and(|growth| growth.keeps_ids)
+    }
+
     /// Gives a stream that is being restored the growths of its backup.
     ///
     /// # Errors
@@ -159,6 +201,9 @@ impl StreamEntry {
             if growth.to < self.spec.shards && growth.cuts.contains(&None) {
                 return invalid("may lack cuts only in the last growth");
             }
+            if growth.keeps_ids && growth.cuts.is_empty() {
+                return invalid("may have `keepsIds` only together with cuts");
+            }
             growth.version = 0;
             count = growth.from;
         }
@@ -173,18 +218,20 @@ impl StreamEntry {
         if wanted < present {
             return Err(GrowthRefusal::Fewer { present, wanted });
         }
+        // Kafka's tools expect Kafka's rules.
+        let is_felix = next.partitioner == Partitioner::Felix;
+        let expires_deletions = next.compaction.unwrap_or_default().deletion_retention.is_some();
+        if is_felix && expires_deletions && (wanted > present || !self.growths.is_empty()) {
+            return Err(GrowthRefusal::DeletionsExpire);
+        }
         // A memory stream begins anew, so it has no order and no ids to keep.
         if wanted > present && next.class.has_logs() {
-            // Kafka's tools expect Kafka's rules.
-            let is_felix = next.partitioner == Partitioner::Felix;
-            if is_felix && next.compaction.is_some() {
-                return Err(GrowthRefusal::Compacted);
-            }
-            if is_felix && !wanted.is_multiple_of(present) {
+            if (is_felix || keeps_ids(next)) && !wanted.is_multiple_of(present) {
                 return Err(GrowthRefusal::NoMultiple { present, wanted });
             }
-            if self.spec.deduplication_window.is_some() || next.deduplication_window.is_some() {
-                return Err(GrowthRefusal::HasIds);
+            let id_bytes = u64::from(next.deduplication_window.unwrap_or(0)) * STORED_ID_BYTES;
+            if next.max_bytes.is_some_and(|max_bytes| id_bytes > max_bytes / 2) {
+                return Err(GrowthRefusal::IdsExceedMaxBytes(id_bytes));
             }
         }
         // A shard without a cut still takes keys that are about to move, and their ids would stay behind.
@@ -212,20 +259,28 @@ impl Catalogue {
         let to = put.spec.shards;
         if class == StreamClass::Memory {
             put.incarnation.clone_into(&mut entry.incarnation);
-            entry.shards.clear();
+            // Shard 0 stays on its broker, which hands the stream's groups to the new incarnation.
+            entry.shards.truncate(1);
+            entry.shards[0].incarnation_version = 0;
         }
         entry.shards.resize(to.into(), ShardEntry::NEW);
         if class == StreamClass::Quorum {
             self.place_replicas(&mut entry.shards, version, unreachable)?;
         }
-        self.check_finalized(put.requirements().into_iter().chain([Requirement::GROWTH]))?;
-        entry.growths.push(Growth {
+        let growth = Growth {
             from,
             to,
             version,
             at_ms: put.now_ms,
             cuts: vec![None; cut_count(class, from, to)],
-        });
+            keeps_ids: keeps_ids(&put.spec),
+        };
+        self.check_finalized(
+            put.requirements()
+                .into_iter()
+                .chain([growth.requirement(&put.spec)]),
+        )?;
+        entry.growths.push(growth);
         entry.owner = Some(put.owner.to_owned());
         entry.set_spec(put.spec);
         self.streams.insert(put.name.to_owned(), entry);

@@ -151,14 +151,14 @@ impl Catalogue {
         } else if begin.epochs.len() != usize::from(spec.shards) {
             return invalid("ends", "must have one offset for each shard");
         }
-        let growth = (!begin.growths.is_empty()).then_some(Requirement::GROWTH);
+        let growths = begin.growths.iter().map(|growth| growth.requirement(&spec));
         self.check_finalized(
             begin
                 .put
                 .requirements()
                 .into_iter()
                 .chain([Requirement::RESTORES])
-                .chain(growth),
+                .chain(growths),
         )?;
         let mut next = self.clone();
         next.cancel_restore(name);

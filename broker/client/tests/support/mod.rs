@@ -643,6 +643,7 @@ impl World {
                 base_offset: *base_offset,
                 reached: Reached::InMemory,
                 duplicate: false,
+                ancestor: None,
             });
         }
         let expected = match shard.producers.get(&origin.producer) {
@@ -675,6 +676,7 @@ impl World {
             base_offset,
             reached: Reached::InMemory,
             duplicate: false,
+            ancestor: None,
         })
     }
 }
@@ -735,6 +737,7 @@ async fn subscriber(
         end,
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
+        has_passed_cuts: false,
     })
     .encode(&mut out);
     if world.lock().unwrap().withholds_deliveries {

@@ -5,8 +5,8 @@ use core::ops::Range;
 use core::time::Duration;
 
 use felix_wire::{
-    Generation, IdWindow, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId, Refusal,
-    SubscriptionName,
+    Generation, IdWindow, IncomingBatch, KeyFilter, Nanos, Offset, Origin, ProducerEpoch, ProducerId,
+    Refusal, SubscriptionName,
 };
 
 use super::{Admission, GroupAccess, Shard, UnreadBatch};
@@ -72,7 +72,7 @@ impl<'a> ClientAccess<'a> {
     }
 
     /// See [`Shard::refuse_fenced`].
-    pub fn refuse_fenced(self, publisher: PublisherId, batch: UnreadBatch) {
+    pub fn refuse_fenced(self, publisher: PublisherId, batch: &IncomingBatch) {
         self.shard.refuse_fenced(publisher, batch, self.effects);
     }
 
@@ -119,6 +119,11 @@ impl<'a> ClientAccess<'a> {
         offset: Offset,
     ) -> Result<(), NameRefusal> {
         self.shard.commit_offset(name, generation, offset)
+    }
+
+    /// See [`NamedSubscriptions::has_passed_cuts`](crate::NamedSubscriptions::has_passed_cuts). The next control batch stores it.
+    pub fn pass_cuts(self, name: &SubscriptionName) {
+        self.shard.control.named_subscriptions.pass_cuts(name);
     }
 
     /// The subscriber of a name has found only aborted records and control batches at these offsets, so they need no commit.

@@ -87,6 +87,7 @@ impl Shard {
     pub fn append_control(&mut self, batch: IncomingBatch, now: Nanos) -> Batch {
         let batch = self.append(batch, now);
         self.control.apply(&batch, self.tail());
+        self.ids.apply_control(&batch, self.tail());
         batch
     }
 

@@ -2,7 +2,7 @@
 
 use alloc::vec::Vec;
 
-use felix_wire::{ErrorCode, Nanos, Refusal};
+use felix_wire::{ErrorCode, IncomingBatch, Nanos, Refusal};
 
 use super::{Shard, UnreadBatch};
 use crate::effect::{Effect, PublisherId};
@@ -25,15 +25,26 @@ impl Shard {
     ///
     /// The publisher then sends the records to other shards. So the refusal waits until the fence is synced: before that, another
     /// leader could still store the batch.
-    pub fn refuse_fenced(&mut self, publisher: PublisherId, batch: UnreadBatch, effects: &mut Vec<Effect>) {
+    pub fn refuse_fenced(
+        &mut self,
+        publisher: PublisherId,
+        batch: &IncomingBatch,
+        effects: &mut Vec<Effect>,
+    ) {
+        let first = batch.id().and_then(|id| self.ids.find(id));
+        let batch = UnreadBatch::of(batch.header());
         let fence = self.control.fences.last;
         match self.producers.check_sequence(batch.origin, batch.records) {
             Verdict::Duplicate(base) => {
                 self.respond(publisher, base.plus(batch.records), self.stored(base), effects);
             }
-            Verdict::Refuse(own) if own.code != ErrorCode::SequenceGap => {
-                self.refuse(publisher, own, effects)
-            }
+            Verdict::Refuse(own) if own.code != ErrorCode::SequenceGap => match first {
+                // It was a duplicate before the fence, and that ack was lost.
+                Some(first) if own.code == ErrorCode::DuplicateForgotten => {
+                    self.respond_with_first(publisher, first, effects)
+                }
+                Some(_) | None => self.refuse(publisher, own, effects),
+            },
             Verdict::Refuse(_) | Verdict::Next | Verdict::KnownId(_) => {
                 let grown = Refusal {
                     code: ErrorCode::ShardsGrown,

@@ -9,6 +9,7 @@ use felix_wire::{Ack, ErrorCode, IdHash, IdWindow, IncomingBatch, Nanos, Offset,
 
 use super::{Publish, Shard};
 use crate::effect::{Effect, PublisherId};
+use crate::known_ids::{FirstRecord, IdCursor};
 use crate::producers::Verdict;
 
 impl Shard {
@@ -40,6 +41,18 @@ impl Shard {
         self.ids.oldest()
     }
 
+    /// Where an added shard needs the next page of its parent's ids; `None` once it has all. Until then it must get no record with an id.
+    pub fn next_id_page(&self) -> Option<IdCursor> {
+        self.ids.next_page()
+    }
+
+    /// A page of the ids from before `cut`, which a child appends with the key [`ID_PAGE_KEY`](crate::ID_PAGE_KEY). This shard must have
+    /// synced its fence, and must have all ids that it inherits itself.
+    pub fn id_page(&self, from: IdCursor, cut: Offset, max_ids: usize) -> Vec<u8> {
+        self.ids
+            .page(self.config.shard, from, cut.min(self.tail()), max_ids)
+    }
+
     /// The verdict on a batch with an id, after that on its sequence.
     pub(super) fn check_id(&mut self, id: IdHash, verdict: Verdict) -> Verdict {
         let window = self.config.limits.id_window;
@@ -53,7 +66,7 @@ impl Shard {
             return Verdict::Refuse(ErrorCode::IdsNotAllowed.into());
         }
         self.ids.trim(window, self.tail());
-        match (code, self.ids.offset_of(id)) {
+        match (code, self.ids.find(id)) {
             // A sequence that is used and has no offset is that of a duplicate which is sent again.
             (None | Some(ErrorCode::DuplicateForgotten), Some(first)) => Verdict::KnownId(first),
             (None, None) if !self.ids_may_grow && self.ids.len() < window.ids() => {
@@ -77,21 +90,31 @@ impl Shard {
         &mut self,
         publisher: PublisherId,
         batch: IncomingBatch,
-        first: Offset,
+        first: FirstRecord,
         effects: &mut Vec<Effect>,
     ) -> Publish {
-        if first >= self.tail() {
+        if first.synced_at() > self.tail() {
             return self.make_wait(batch);
         }
         let origin = batch.header().origin;
         let sequence = origin.sequence.plus(1);
         self.producers.skip_to(Origin { sequence, ..origin });
+        self.respond_with_first(publisher, first, effects);
+        Publish::Known
+    }
+
+    pub(super) fn respond_with_first(
+        &mut self,
+        publisher: PublisherId,
+        first: FirstRecord,
+        effects: &mut Vec<Effect>,
+    ) {
         let ack = Ack {
-            base_offset: first,
+            base_offset: first.offset,
             reached: self.config.reached,
             duplicate: true,
+            ancestor: first.ancestor,
         };
-        self.respond(publisher, self.tail(), Ok(ack), effects);
-        Publish::Known
+        self.respond(publisher, first.synced_at().max(self.tail()), Ok(ack), effects);
     }
 }

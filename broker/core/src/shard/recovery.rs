@@ -8,9 +8,9 @@ use felix_wire::{Batch, Nanos, Offset, Term};
 use super::Shard;
 use crate::control::ControlStates;
 use crate::history::History;
-use crate::id_table::IdTable;
+use crate::known_ids::KnownIds;
 use crate::producers::Producers;
-use crate::summary::{IDS, PRODUCERS, read_section, write_section};
+use crate::summary::{IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
 
 impl Shard {
     /// A summary of the producers, the ids and the control state, as of the synced batches.
@@ -31,12 +31,12 @@ impl Shard {
     /// over.
     pub fn load_summary(&mut self, mut summary: &[u8]) {
         self.producers = Producers::new(self.config.limits.max_producers);
-        self.ids = IdTable::default();
+        self.ids = KnownIds::default();
         self.control = ControlStates::default();
         while let Some((tag, section)) = read_section(&mut summary) {
             match tag {
                 PRODUCERS => self.producers.read_summary(section),
-                IDS => self.ids = IdTable::from_summary(section),
+                IDS | INHERITED_IDS => self.ids.read_summary(tag, section),
                 _ => self.control.read_summary(tag, section),
             }
         }
@@ -50,6 +50,7 @@ impl Shard {
             self.replay_hole();
         } else if header.control {
             self.control.replay(batch);
+            self.ids.apply_control(batch, batch.base_offset());
         } else {
             let offset = batch.base_offset();
             let time = batch.append_time();

@@ -9,11 +9,11 @@ use super::{Publish, Shard, ShardConfig, leader_batch};
 use crate::control::{ControlState, ControlStates};
 use crate::effect::{Effect, PublisherId};
 use crate::history::History;
-use crate::id_table::IdTable;
+use crate::known_ids::KnownIds;
 use crate::limits::Limits;
 use crate::producers::{Forgotten, Producers};
 use crate::state_size::StateSize;
-use crate::summary::{FORGOTTEN, IDS, PRODUCERS, read_section, write_section};
+use crate::summary::{FORGOTTEN, IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
 
 /// The part of a batch that [`ReplicatedState`] needs. It does not keep the records in memory.
 #[derive(Clone, Debug)]
@@ -62,7 +62,7 @@ impl StateUpdate {
 #[derive(Clone, Debug)]
 pub struct ReplicatedState {
     producers: Producers,
-    ids: IdTable,
+    ids: KnownIds,
     control: ControlStates,
 }
 
@@ -70,14 +70,14 @@ impl ReplicatedState {
     /// Reads what [`Self::summarize`] wrote. An empty summary is that of an empty log.
     pub fn from_summary(mut summary: &[u8], limits: Limits) -> Self {
         let mut producers = Producers::new(limits.max_producers);
-        let mut ids = IdTable::default();
+        let mut ids = KnownIds::default();
         let mut control = ControlStates::default();
         producers.forgotten = Some(Forgotten::default());
         while let Some((tag, section)) = read_section(&mut summary) {
             match tag {
                 FORGOTTEN => producers.forgotten = Some(Forgotten::from_bytes(section)),
                 PRODUCERS => producers.read_summary(section),
-                IDS => ids = IdTable::from_summary(section),
+                IDS | INHERITED_IDS => ids.read_summary(tag, section),
                 _ => control.read_summary(tag, section),
             }
         }
@@ -126,7 +126,10 @@ impl ReplicatedState {
                 self.producers.forgotten = Some(Forgotten::anybody());
                 self.apply_hole();
             }
-            StateUpdate::Control(batch) => self.control.replay(batch),
+            StateUpdate::Control(batch) => {
+                self.control.replay(batch);
+                self.ids.apply_control(batch, batch.base_offset());
+            }
         }
     }
 

@@ -25,12 +25,15 @@ use felix_broker_service::{
     access::{Detail, Grant},
     close_code,
     memory::Permit,
-    publish::{Added, BeyondRetention, ShardPublisher, Unfit, check_requests_allowed, max_batch_bytes},
+    publish::{
+        Added, BeyondRetention, ShardPublisher, Unfit, check_requests_allowed, max_batch_bytes,
+        wait_for_responders,
+    },
 };
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_PACING, FEATURE_PARTITIONER, Frame,
-    HEADER_LEN, OpenPublish, PublishOpened, Refusal,
+    AckEntry, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_INHERITED_IDS, FEATURE_PACING,
+    FEATURE_PARTITIONER, Frame, HEADER_LEN, OpenPublish, PublishOpened, Refusal,
 };
 use tokio::time;
 
@@ -150,7 +153,7 @@ async fn open_and_serve(
     let is_revoked = served.as_ref().is_err_and(|refused| {
         matches!(
             refused.refusal.code,
-            ErrorCode::Forbidden | ErrorCode::UnsupportedVersion
+            ErrorCode::Forbidden | ErrorCode::UnsupportedVersion | ErrorCode::ShardsGrown
         )
     });
     // The publisher leaves the shard before its client sees the end of the QUIC stream.
@@ -197,8 +200,10 @@ async fn open_for_publisher(
     .await?;
     // Boxed, so that its state is freed once the publisher is open.
     Box::pin(growth::wait_for_cut(&opened.stream, open)).await?;
+    Box::pin(growth::wait_for_ids(context, &opened.shard, open)).await?;
     if is_requester {
         check_requests_allowed(context, &opened.stream)?;
+        Box::pin(wait_for_responders(context, &opened.stream, &opened.shard)).await;
     }
     Ok(opened)
 }
@@ -220,6 +225,8 @@ struct Publisher {
     compression: Option<Compression>,
     /// Whether the client can compress.
     knows_codecs: bool,
+    /// Whether the client reads [`felix_wire::Ack::ancestor`].
+    knows_ancestors: bool,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
@@ -253,6 +260,7 @@ impl Publisher {
             retention: stream.job_retention(),
             compression: stream.compression(),
             knows_codecs: features & FEATURE_COMPRESSION != 0,
+            knows_ancestors: features & FEATURE_INHERITED_IDS != 0,
             inner,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
@@ -263,13 +271,16 @@ impl Publisher {
 
     /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.
     async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
-        let mut pending = PendingAcks::new();
+        let mut pending = PendingAcks::new(self.knows_ancestors);
         let ending = self.take_batches(send, reader, &mut pending, grant).await?;
         self.flush_acks(send, &mut pending).await?;
         if self.refuses_requests() {
             Box::pin(self.write_replies(send, &mut pending)).await?;
         }
-        ending
+        ending.map_err(|mut refused| {
+            growth::explain_end(self.inner.stream(), &mut refused.refusal);
+            refused
+        })
     }
 
     /// Reads batches and sends their acks; neither waits for the other. Returns how the QUIC stream is to end, or fails if no ack

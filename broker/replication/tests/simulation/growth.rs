@@ -1,5 +1,5 @@
 //! A stream that grows from one shard to two, and then to four. Each broker learns of that late, and at its own time. Each acknowledged
-//! record is stored once, and subscriptions and ordered groups get each key in order.
+//! record and each id is stored once, and subscriptions and ordered groups get each key in order.
 
 use std::{
     collections::{BTreeMap, BTreeSet},
@@ -7,12 +7,14 @@ use std::{
 };
 
 use felix_core::{FenceStep, PublisherId};
-use felix_wire::{AckEntry, Growth, Growths, Nanos, Offset, ShardId, Term, shard_of_key};
+use felix_wire::{AckEntry, Growth, Growths, IdHash, Nanos, Offset, ShardId, Term, shard_of_key};
 
 use crate::{
     cluster::Cluster,
     dice::Dice,
     groups::Group,
+    ids::ENDLESS,
+    inheritance::Inheritance,
     model::Shard,
     producer::{Producer, label_of},
     replica::SimReplica,
@@ -28,6 +30,7 @@ const WINDOW: usize = 8;
 /// A record, which has its index in [`GrowingStream::sent`] as its number.
 struct Sent {
     key: [u8; 1],
+    id: Option<u64>,
     publisher: usize,
     /// The records before it that had no outcome when it was sent.
     concurrent: BTreeSet<u64>,
@@ -46,6 +49,8 @@ pub(crate) struct GrowingStream {
     sent: Vec<Sent>,
     /// How many records were sent again after `ShardsGrown`.
     rehashed: usize,
+    /// `None` if the stream has no ids.
+    inheritance: Option<Inheritance>,
 }
 
 fn count_of(growths: &Growths) -> u32 {
@@ -54,7 +59,12 @@ fn count_of(growths: &Growths) -> u32 {
 
 fn new_producers(shards: u32, dice: &mut Dice) -> Vec<Producer> {
     let id = dice.any();
-    (0..shards).map(|_| Producer::among(shards, id)).collect()
+    let new_producer = |shard| {
+        let mut producer = Producer::among(shards, ShardId(shard), id);
+        producer.id_window = ENDLESS;
+        producer
+    };
+    (0..shards).map(new_producer).collect()
 }
 
 impl GrowingStream {
@@ -66,8 +76,19 @@ impl GrowingStream {
         {
             return;
         }
+        let number = self.sent.len();
+        // An id comes again while its first record is in flight, or after both growths.
+        let distance = 1 + dice.index(number + 1).min(dice.pick(&[3, usize::MAX]));
+        let (key, id) = match number.checked_sub(distance).filter(|_| dice.one_in(3)) {
+            Some(earlier) => (self.sent[earlier].key, self.sent[earlier].id),
+            None => {
+                let has_id = self.inheritance.is_some() && !dice.one_in(4);
+                ([dice.below(KEYS) as u8], has_id.then_some(number as u64))
+            }
+        };
         self.sent.push(Sent {
-            key: [dice.below(KEYS) as u8],
+            key,
+            id,
             publisher,
             concurrent: self
                 .publishers
@@ -76,14 +97,16 @@ impl GrowingStream {
                 .flat_map(Producer::open_numbers)
                 .collect(),
         });
-        self.send(self.sent.len() as u64 - 1, now);
+        self.send(number as u64, now);
     }
 
     fn send(&mut self, number: u64, now: u64) {
-        let Sent { key, publisher, .. } = &self.sent[number as usize];
+        let Sent {
+            key, id, publisher, ..
+        } = &self.sent[number as usize];
         let producers = &mut self.publishers[*publisher];
         let shard = shard_of_key(key, producers.len() as u32);
-        producers[shard.0 as usize].add_keyed(key, number, now);
+        producers[shard.0 as usize].add_keyed(key, *id, number, now);
     }
 
     fn grow_if_due(&mut self, now: u64) {
@@ -139,7 +162,10 @@ impl GrowingStream {
         {
             self.catalogue.0[view.0.len() - 1].cuts[shard].get_or_insert(cut);
         }
-        if view.takes_records(ShardId(shard as u32)) {
+        let id = ShardId(shard as u32);
+        let inheritance = self.inheritance.as_mut();
+        let has_ids = inheritance.is_none_or(|pages| pages.contact_leader(replica, id, view, dice));
+        if has_ids && view.takes_records(id) {
             let all = self.publishers.iter_mut().chain(&mut self.replaced);
             for producer in all.filter_map(|own| own.get_mut(shard)) {
                 producer.contact_leader(replica, term, dice);
@@ -217,6 +243,10 @@ impl GrowingStream {
                 }
             }
         }
+        let mut stored_ids = BTreeSet::new();
+        for id in stored.keys().filter_map(|number| self.sent[*number as usize].id) {
+            assert!(stored_ids.insert(id), "an id is stored twice");
+        }
         for (&number, &place @ (shard, offset)) in &stored {
             if !shards[shard.0 as usize].outcomes.acks.contains_key(&offset) {
                 continue;
@@ -235,9 +265,30 @@ impl GrowingStream {
         }
         self.rehashed
     }
+
+    /// Each duplicate's receipt names the record with its id. Returns how many of those are in an ancestor.
+    pub(crate) fn check_receipts(&self, shards: &[Shard]) -> usize {
+        let mut inherited = 0;
+        let publishers = self.publishers.iter().chain(&self.replaced);
+        for (own, producer) in publishers.flat_map(|producers| producers.iter().enumerate()) {
+            for (number, shard, offset) in &producer.keyed_duplicates {
+                let shard = &shards[shard.0 as usize];
+                let id = self.sent[*number as usize]
+                    .id
+                    .map(|id| IdHash::of(&id.to_le_bytes()));
+                let first = shard.read_batches.get(offset);
+                assert!(
+                    first.map_or(shard.may_have_gaps, |first| first.id() == id),
+                    "a receipt names another record"
+                );
+                inherited += usize::from(shard.number != own);
+            }
+        }
+        inherited
+    }
 }
 
-fn try_fence(replica: &SimReplica, shards: u32) -> Option<Offset> {
+pub(crate) fn try_fence(replica: &SimReplica, shards: u32) -> Option<Offset> {
     replica.drive(|driver| {
         match driver.replica().core().prepare_fence(shards, Nanos(1)) {
             FenceStep::Done(cut) => return Some(cut),
@@ -261,7 +312,11 @@ impl Cluster {
             replaced: Vec::new(),
             sent: Vec::new(),
             rehashed: 0,
+            inheritance: (!dice.one_in(3)).then(Inheritance::default),
         });
+        for producer in self.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
+            producer.id_window = ENDLESS;
+        }
         if dice.one_in(2) {
             let groups = (0..FINAL_SHARDS).map(|shard| Group::ordered(Dice::new(dice.any()), shard > 0));
             self.groups = groups.collect();
@@ -289,7 +344,7 @@ impl Cluster {
 /// A cluster of one shard whose first producer knows of no growth. Broker 0 leads.
 fn with_outdated_producer() -> Cluster {
     let mut cluster = started(without_failures(0, 3, 1));
-    cluster.shards[0].producers[0] = Producer::among(1, 9);
+    cluster.shards[0].producers[0] = Producer::among(1, ShardId(0), 9);
     cluster
 }
 
@@ -298,7 +353,7 @@ fn a_fence_without_a_majority_refuses_nothing() {
     let mut cluster = with_outdated_producer();
     cluster.isolate(0);
     assert_eq!(try_fence(&cluster.replica(0, 0).unwrap(), 2), None);
-    cluster.shards[0].producers[0].add_keyed(b"k", 0, cluster.now);
+    cluster.shards[0].producers[0].add_keyed(b"k", None, 0, cluster.now);
     cluster.run_until("the next leader's ack", |cluster| {
         let producer = &cluster.shards[0].producers[0];
         assert!(
@@ -317,7 +372,7 @@ fn a_fence_binds_a_leader_that_knows_of_no_growth() {
     });
     cluster.kill(0, None, u64::MAX);
     pass(&mut cluster, SECOND);
-    cluster.shards[0].producers[0].add_keyed(b"k", 0, cluster.now);
+    cluster.shards[0].producers[0].add_keyed(b"k", None, 0, cluster.now);
     cluster.run_until("the refusal", |cluster| {
         cluster.shards[0].producers[0].is_fenced()
     });

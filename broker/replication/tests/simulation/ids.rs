@@ -7,7 +7,7 @@ use felix_wire::{IdWindow, Offset};
 use crate::{model::Shard, producer::Label};
 
 /// More ids than a run sends.
-const ENDLESS: IdWindow = IdWindow(1000);
+pub(crate) const ENDLESS: IdWindow = IdWindow(1000);
 
 impl Shard {
     /// Retention can hide records from the model, which then cannot count how far apart two are. So it gets the endless window.
@@ -19,6 +19,7 @@ impl Shard {
         };
         for producer in &mut self.producers {
             producer.id_window = window;
+            producer.has_ids = true;
         }
     }
 

@@ -37,6 +37,7 @@ mod fuzz;
 mod groups;
 mod growth;
 mod ids;
+mod inheritance;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

@@ -38,6 +38,7 @@ pub(crate) struct Counts {
     pub(crate) checked_tables: usize,
     pub(crate) expiry_gaps: usize,
     pub(crate) rehashed_records: usize,
+    pub(crate) inherited_duplicates: usize,
 }
 
 pub(crate) struct Shard {
@@ -251,7 +252,7 @@ impl Shard {
         self.check_ids(&all);
         let mut next = BTreeMap::new();
         // A duplicate takes a sequence that the log does not have.
-        for (_, batch) in read().filter(|_| !self.may_have_gaps && self.outcomes.ids.is_empty()) {
+        for (_, batch) in read().filter(|_| !self.may_have_gaps && self.producers[0].id_window.ids() == 0) {
             let origin = batch.header().origin;
             let behind = origin.sequence.plus(batch.header().offsets());
             let expected = next.insert((origin.producer, origin.epoch), behind);

@@ -95,8 +95,12 @@ pub(crate) struct Producer {
     pub(crate) schedules: bool,
     /// Whether it has a codec for most batches. It changes all the time, also while batches wait for their retry.
     pub(crate) compresses: bool,
-    /// Unless this is 0, most batches have an id. Only leaders learn it, as if followers lagged behind the catalogue.
+    /// Only leaders learn it, as if followers lagged behind the catalogue.
     pub(crate) id_window: IdWindow,
+    /// Whether most batches have an id.
+    pub(crate) has_ids: bool,
+    /// The number of each [keyed](Self::add_keyed) duplicate, with the place in its receipt.
+    pub(crate) keyed_duplicates: Vec<(u64, ShardId, Offset)>,
 }
 
 fn time(step: u64) -> Instant {
@@ -106,6 +110,11 @@ fn time(step: u64) -> Instant {
 
 impl Producer {
     pub(crate) fn new(id: u64) -> Self {
+        Self::among(0, ShardId(0), id)
+    }
+
+    /// A producer whose publisher places its keys among this number of shards.
+    pub(crate) fn among(shards: u32, shard: ShardId, id: u64) -> Self {
         let id = ProducerId(id.into());
         let bytes = 1 << 20;
         let limits = Limits {
@@ -119,8 +128,8 @@ impl Producer {
         };
         Self {
             id,
-            outbox: Outbox::new(ShardId(0), id, INCARNATION, limits),
-            shards: 0,
+            outbox: Outbox::new(shard, id, INCARNATION, limits),
+            shards,
             is_fenced: false,
             batches: 0,
             open: VecDeque::new(),
@@ -133,14 +142,8 @@ impl Producer {
             schedules: false,
             compresses: false,
             id_window: IdWindow(0),
-        }
-    }
-
-    /// A producer whose publisher places its keys among this number of shards.
-    pub(crate) fn among(shards: u32, id: u64) -> Self {
-        Self {
-            shards,
-            ..Self::new(id)
+            has_ids: false,
+            keyed_duplicates: Vec::new(),
         }
     }
 
@@ -155,10 +158,18 @@ impl Producer {
     }
 
     /// Adds a batch of one record.
-    pub(crate) fn add_keyed(&mut self, key: &[u8], number: u64, now: u64) {
+    pub(crate) fn add_keyed(&mut self, key: &[u8], id: Option<u64>, number: u64, now: u64) {
         let mut builder = self.outbox.builder();
+        if id.is_some() {
+            builder.announce_id();
+        }
+        let id = id.map(u64::to_le_bytes);
+        let headers = id.iter().map(|value| Header {
+            name: ID_HEADER,
+            value,
+        });
         builder
-            .push(Nanos(1), Some(key), [].into_iter(), &number.to_le_bytes())
+            .push(Nanos(1), Some(key), headers, &number.to_le_bytes())
             .unwrap();
         if let Ok(ack) = self.outbox.push_batch(&mut Some(builder), time(now)) {
             self.open.push_back(((self.id, number), 1, ack.into()));
@@ -183,7 +194,7 @@ impl Producer {
         let mut builder = self.outbox.builder();
         let records = dice.pick(&[1, 1, 3]);
         // The producers send about as many batches, so they often have the same id in flight.
-        let id = (self.id_window.ids() > 0 && records == 1)
+        let id = (self.has_ids && records == 1)
             .then(|| self.batches.saturating_sub(dice.pick(&[0, 0, 1, 2, 9, 30])));
         let id_bytes = id.map(u64::to_le_bytes);
         if id.is_some() {
@@ -356,6 +367,10 @@ impl Producer {
             && let Some(outcome) = ack.try_take()
         {
             match outcome {
+                Ok(receipt) if receipt.duplicate && self.shards > 0 => {
+                    self.keyed_duplicates
+                        .push((label.1, ShardId(receipt.shard), Offset(receipt.offset)));
+                }
                 Ok(receipt) if receipt.duplicate => {
                     outcomes.duplicates.push((Offset(receipt.offset), *label))
                 }
@@ -397,8 +412,7 @@ impl Stream {
                         .refuse_unread(self.publisher, unread, refusal.into())
                 });
             } else if is_fenced {
-                let unread = UnreadBatch::of(batch.header());
-                replica.drive(|driver| driver.client_access().refuse_fenced(self.publisher, unread));
+                replica.drive(|driver| driver.client_access().refuse_fenced(self.publisher, &batch));
             } else if let Publish::Wait(_) =
                 replica.drive(|driver| driver.publish(self.publisher, batch, Nanos(1)))
             {

@@ -74,6 +74,7 @@ fn two_growths_store_each_record_once_and_keep_each_key_in_order() {
     if let Some(counts) = run_seeds(DEFAULT_SEEDS_WITH_GROWTH, Streams::Growing) {
         let cases = [
             counts.rehashed_records,
+            counts.inherited_duplicates,
             counts.stored_group_acks,
             counts.truncations,
         ];
@@ -295,6 +296,7 @@ fn finish(mut cluster: Cluster) -> Counts {
     cluster.check_history();
     if let Some(stream) = &cluster.stream {
         cluster.counts.rehashed_records += stream.check_records(&cluster.shards);
+        cluster.counts.inherited_duplicates += stream.check_receipts(&cluster.shards);
     }
     cluster.check_tables();
     for broker in &cluster.brokers {

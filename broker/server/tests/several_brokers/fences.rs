@@ -1,8 +1,9 @@
 //! The brokers' side of a stream's growth, seen with raw frames: fences, cuts, and the clients that cannot follow.
 
 use felix_wire::{
-    ErrorCode, FEATURE_GROUPS, FEATURE_GROWTH, FEATURE_ORDERED_GROUPS, Frame, GroupKind, MetadataRequest,
-    Outcome, ShardId, Start, StreamName,
+    BatchBuilder, ErrorCode, FEATURE_GROUPS, FEATURE_GROWTH, FEATURE_INHERITED_IDS, FEATURE_ORDERED_GROUPS,
+    Frame, GroupKind, Header, ID_HEADER, MetadataRequest, Nanos, Origin, Outcome, ProducerId, ShardId, Start,
+    StreamName,
 };
 use hyper::Method;
 use quinn::{Connection, RecvStream, SendStream};
@@ -15,6 +16,7 @@ use super::{
 use crate::support::{
     STREAM,
     member::{RawMember, join_request},
+    syncs::Syncs,
     wire::{batch, encoded, greeted, greeted_with, open_publish, read_frame, responses, subscribe},
     within,
 };
@@ -164,12 +166,24 @@ async fn the_next_leader_acknowledges_what_lies_before_the_fence_and_refuses_the
 
 #[tokio::test]
 async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_down() {
-    let (mut cluster, leader) = with_stream("durable").await;
+    let mut cluster = TestCluster::new().with_faulty_disks().with_three_brokers().await;
+    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
+    let leader = cluster.leaders(0, STREAM).await[0];
     // The first growth finalizes the upgrade, which needs all brokers.
     grow(&cluster, leader, "durable", 2).await;
     until_cut(&cluster, leader).await;
     cluster.kill(leader).await;
     let other = (leader + 1) % 3;
+    until(
+        async || try_grow(&cluster, other, "durable", 4).await,
+        |refusal| refusal["code"] == "Growing" && refusal.to_string().contains("shard 0 has no leader"),
+    )
+    .await;
+
+    // The parent passes the check, and fails before it has synced its fence.
+    cluster.start(leader).await;
+    cluster.until_healthy().await;
+    cluster.set_syncs(leader, Syncs::Hang);
     grow(&cluster, other, "durable", 4).await;
     let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[other], FEATURES).await;
     assert!(publish(&connection, &publisher_of(3, 4), 1).await[0].is_ok());
@@ -179,6 +193,8 @@ async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_dow
         "{refused:?}"
     );
     assert_eq!(try_grow(&cluster, other, "durable", 8).await["code"], "Growing");
+    cluster.kill(leader).await;
+    cluster.set_syncs(leader, Syncs::Normal);
     cluster.start(leader).await;
     assert!(publish(&connection, &publisher_of(2, 4), 1).await[0].is_ok());
 }
@@ -244,7 +260,7 @@ async fn a_memory_stream_begins_anew_and_refuses_an_outdated_publisher() {
     let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[leader], FEATURES).await;
     let (_, _send, mut recv) = open(&connection, &publisher_of(0, 1)).await;
     grow(&cluster, leader, "memory", 5).await;
-    assert_eq!(code(&read_frame(&mut recv).await), Some(ErrorCode::StreamEnded));
+    assert_eq!(code(&read_frame(&mut recv).await), Some(ErrorCode::ShardsGrown));
     for shard in 0..5 {
         assert_eq!(publish(&connection, &publisher_of(shard, 5), 1).await, [Ok(0)]);
     }
@@ -264,4 +280,34 @@ async fn growth_is_refused_while_formats_are_held() {
         try_grow(&cluster, 0, "durable", 2).await["code"],
         "UpgradeInProgress"
     );
+}
+
+#[tokio::test]
+async fn slow_test_only_a_client_that_knows_ancestors_gets_the_offset_of_an_inherited_id() {
+    let cluster = TestCluster::new().with_three_brokers().await;
+    let spec = |shards| json!({"class": "durable", "shards": shards, "deduplicationWindow": 100});
+    cluster.put_stream(0, STREAM, spec(1)).await;
+    let publisher = super::records::publisher(&cluster[0].client().await, STREAM).await;
+    for id in ["a", "b"] {
+        crate::records_with_ids::publish_id(&publisher, id).await.unwrap();
+    }
+    cluster.put_stream(0, STREAM, spec(2)).await;
+    let mut builder = BatchBuilder::new(bytes::BytesMut::new(), 1 << 16);
+    let id = Header {
+        name: ID_HEADER,
+        value: b"b",
+    };
+    builder.push(Nanos(1), None, [id].into_iter(), b"").unwrap();
+    builder.announce_id();
+    let origin = Origin {
+        producer: ProducerId(PRODUCER),
+        ..Origin::default()
+    };
+    let duplicate = builder.seal(origin).unwrap();
+    for (feature, offset) in [(0, 0), (FEATURE_INHERITED_IDS, 1)] {
+        let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[0], FEATURES | feature).await;
+        let (_, mut send, mut recv) = open(&connection, &publisher_of(1, 2)).await;
+        within(send.write_all(duplicate.frame())).await.unwrap();
+        assert_eq!(responses(&mut recv, 1).await, [Ok(offset)]);
+    }
 }

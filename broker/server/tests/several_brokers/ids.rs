@@ -1,5 +1,5 @@
-//! Publishers race with the same ids while brokers are killed at random, shards move and retention removes records. Each id is
-//! stored once, and every receipt names that record.
+//! Publishers race with the same ids while brokers are killed at random, shards move, streams grow and retention removes records.
+//! Each id is stored once, and every receipt names that record.
 //!
 //! `FELIX_FAULTS` sets the number of faults.
 
@@ -12,7 +12,7 @@ use std::{
 
 use felix_client::{Client, Delivery, ErrorKind, ID_HEADER, IdReceipt, Record, Start};
 use hyper::Method;
-use serde_json::json;
+use serde_json::{Value, json};
 use tokio::{sync::watch, task::JoinSet};
 
 use super::{
@@ -153,6 +153,10 @@ async fn read(client: Client, stream: &str, history: &Mutex<History>) {
     }
 }
 
+fn spec(class: &str, shards: u32) -> Value {
+    json!({"class": class, "shards": shards, "deduplicationWindow": WINDOW, "retention": {"bytes": 1 << 20}})
+}
+
 struct Race {
     histories: [Arc<Mutex<History>>; 2],
     target: watch::Sender<u64>,
@@ -161,7 +165,7 @@ struct Race {
 }
 
 impl Race {
-    async fn start(cluster: &TestCluster) -> Self {
+    async fn start(cluster: &TestCluster, shards: u32) -> Self {
         let mut race = Self {
             histories: Default::default(),
             target: watch::Sender::new(0),
@@ -169,10 +173,7 @@ impl Race {
             tasks: JoinSet::new(),
         };
         for (stream, history) in STREAMS.into_iter().zip(&race.histories) {
-            let retention = json!({"bytes": 1 << 20});
-            let spec =
-                json!({"class": stream, "shards": 4, "deduplicationWindow": WINDOW, "retention": retention});
-            cluster.put_stream(0, stream, spec).await;
+            cluster.put_stream(0, stream, spec(stream, shards)).await;
             for broker in 0..3 {
                 let client = within(
                     cluster[broker]
@@ -234,7 +235,7 @@ async fn racing_publishers_store_each_id_once_under_kills_moves_and_retention() 
     cluster
         .flags
         .insert("advertised-tls-name", "localhost".to_owned());
-    let mut race = Race::start(&cluster).await;
+    let mut race = Race::start(&cluster, 4).await;
     // The fourth broker gets shards, and gives them back whenever it is drained.
     cluster.start(3).await;
     for fault in 0..faults {
@@ -278,6 +279,43 @@ async fn racing_publishers_store_each_id_once_under_kills_moves_and_retention() 
             "{stream}: {ids} ids in {faults} kills and moves, {} read, {duplicates} duplicates, {failures} repeated",
             read.len()
         );
+    }
+    assert!(
+        race.tasks.try_join_next().is_none(),
+        "a racer or a reader has failed"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn slow_test_racing_publishers_store_each_id_once_through_two_growths_and_kills() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    let mut race = Race::start(&cluster, 1).await;
+    for shards in [2, 6] {
+        race.release(8 * ROUND).await;
+        for stream in STREAMS {
+            let path = format!("streams/{stream}");
+            let body = json!({"owner": "test", "spec": spec(stream, shards)});
+            let grow = async || cluster.change(0, Method::PUT, &path, Some(body.clone())).await.1;
+            until(grow, |response| response["code"].is_null()).await;
+        }
+        let victim = rand::random_range(0..3);
+        cluster.kill(victim).await;
+        cluster.start(victim).await;
+        race.until_done().await;
+    }
+    for broker in 0..3 {
+        cluster.kill(broker).await;
+        cluster.start(broker).await;
+    }
+    let ids = *race.target.borrow();
+    for (stream, history) in STREAMS.into_iter().zip(&race.histories) {
+        let late = publisher(&cluster[0].client().await, stream).await;
+        for id in 0..ids {
+            let receipt = publish_id(&late, &id.to_string()).await.unwrap();
+            assert!(receipt.duplicate);
+            history.lock().unwrap().take(id, receipt);
+        }
+        until(async || history.lock().unwrap().unread(), |unread| *unread == 0).await;
     }
     assert!(
         race.tasks.try_join_next().is_none(),

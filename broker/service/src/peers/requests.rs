@@ -11,7 +11,7 @@ use felix_admin::{
     ClientList, FirstOffset, Group, RedriveGroup, Redriven, Restore, ShardList, Storage, Subscription,
     UnfinishedJobs,
 };
-use felix_catalogue::BrokerStatus;
+use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -85,6 +85,8 @@ pub(crate) enum Request {
     Group(GroupQuery),
     /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
     Cut(CutQuery),
+    /// Asks the leader of an added shard's parent for a page of its ids, in Base64. The response is `null` until it has all of them.
+    IdPage(IdPageQuery),
     Admin(AdminRequest),
     /// The same, but the receiver refuses it unless it leads these shards. Brokers before 0.6.0 do not know it.
     AdminForShards(ExpectedShards, AdminRequest),
@@ -104,6 +106,7 @@ request!(pub(crate) ConfirmClaim { stream: String, incarnation: String, name: St
 request!(pub(crate) ListTraces { stream: String, incarnation: String, name: String } -> BTreeMap<usize, Trace>, Request::Traces);
 request!(pub(crate) GroupQuery { stream: String, incarnation: String, shard: u32, name: String } -> GroupResponse, Request::Group);
 request!(pub(crate) CutQuery { stream: String, incarnation: String, shard: u32, name: String, generation: u64, cut: u64 } -> bool, Request::Cut);
+request!(pub(crate) IdPageQuery { stream: String, incarnation: String, child: u32, from: (u32, u64) } -> Option<String>, Request::IdPage);
 request!(pub(crate) StatusQuery { version: u64 } -> BrokerStatus, Request::BrokerStatus);
 request!(pub(crate) CountFullyReplicated -> usize, Request::FullyReplicatedShards);
 
@@ -136,10 +139,13 @@ pub(crate) enum AdminRequest {
     UnfinishedJobs(ListJobs),
     /// Names some clients that use a stream, and could not follow its growth.
     OlderClients(ListOlderClients),
+    /// Counts the readers of a stream that is to grow. Brokers before 0.7.0 do not know it.
+    Readers(CountReaders),
 }
 
 request!(pub(crate) ListClients -> ClientList, AdminRequest::Clients);
 request!(pub(crate) ListOlderClients(String) -> BTreeSet<String>, AdminRequest::OlderClients);
+request!(pub(crate) CountReaders { stream: String, growth: PlannedGrowth } -> ReaderLoad, AdminRequest::Readers);
 request!(pub(crate) CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
 request!(pub(crate) ListShards(String) -> ShardList, AdminRequest::Shards);
 request!(pub ListNames(String) -> Vec<Subscription>, AdminRequest::Names);

@@ -2,22 +2,50 @@
 //! shards that it leads, and reports their cuts. Every step may be repeated, so the next leader finishes what a lost one has begun.
 
 mod consumers;
+pub(crate) mod ids;
 
 use std::{collections::BTreeSet, future::pending, sync::Arc, time::Duration};
 
 use felix_catalogue::{Catalogue, ShardRef};
-use felix_wire::{Incarnation, ShardId};
+use felix_core::GroupReport;
+use felix_wire::{GroupKind, Incarnation, ShardId};
 use tokio::time;
 
-use crate::{context::BrokerContext, shards::lookup::find_shard};
+use super::local_shard::LocalShard;
+use crate::{
+    context::BrokerContext,
+    shards::{lookup::find_shard, streams::Stream},
+};
 
 /// While a cut is missing, the pause between two attempts begins at this, and doubles. Publishers wait for the cut.
 const FIRST_PAUSE: Duration = Duration::from_millis(5);
 const LONGEST_PAUSE: Duration = Duration::from_millis(200);
+/// How long after a growth the responders may take to join the new shards.
+const REJOIN_TIME: Duration = Duration::from_secs(2);
 
 /// Never returns.
 pub(crate) async fn run(context: &BrokerContext) {
-    tokio::join!(follow_catalogue(context), consumers::run(context));
+    tokio::join!(
+        follow_catalogue(context),
+        consumers::run(context),
+        ids::run(context)
+    );
+}
+
+/// Holds a requester back just after a growth, until the shard has a responder again. Its requests would fail otherwise.
+pub async fn wait_for_responders(context: &BrokerContext, stream: &Stream, LocalShard(shard): &LocalShard) {
+    let catalogue = context.catalogue.current();
+    let entry = catalogue.streams().get(stream.name().as_str());
+    let grown_at = entry
+        .and_then(|entry| entry.growths.last())
+        .map_or(0, |growth| growth.at_ms);
+    let age = Duration::from_nanos(context.clock.now().0).saturating_sub(Duration::from_millis(grown_at));
+    let deadline = time::Instant::now() + REJOIN_TIME.saturating_sub(age);
+    let responds = |group: &GroupReport| group.kind == GroupKind::Responders && !group.members.is_empty();
+    while time::Instant::now() < deadline && !shard.has_ended() && !shard.group_reports().iter().any(responds)
+    {
+        time::sleep(FIRST_PAUSE).await;
+    }
 }
 
 async fn follow_catalogue(context: &BrokerContext) {

@@ -4,6 +4,7 @@
 mod growth;
 mod id_memory;
 mod max_bytes;
+mod readiness;
 
 use std::{
     hash::{DefaultHasher, Hasher},
@@ -206,6 +207,7 @@ impl<'a> StreamManager<'a> {
             mode: PutMode::Grow,
         };
         if validate_only {
+            id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
             let put = new.to_put(context, &entry.incarnation);
             return growth::check(context, &catalogue, &put, new.mode).await;
         }

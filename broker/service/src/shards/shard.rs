@@ -6,6 +6,7 @@ mod deletion;
 mod fence;
 mod filter;
 mod groups;
+mod inherited_ids;
 mod log;
 mod named_subscriptions;
 mod snapshot;
@@ -254,8 +255,7 @@ impl ShardHandle {
     ) -> Publish {
         self.offer((own, out), bytes_of(&batch), now, |backend| {
             if backend.core().is_fenced(shards) {
-                let unread = UnreadBatch::of(batch.header());
-                backend.client_access().refuse_fenced(own.publisher, unread);
+                backend.client_access().refuse_fenced(own.publisher, &batch);
                 // If the core acknowledges the batch, an earlier try has stored it.
                 return Publish::Known;
             }

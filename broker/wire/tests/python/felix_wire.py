@@ -159,7 +159,8 @@ def _acks(body: Fields) -> Values:
     entries = []
     while not body.is_at_end():
         error, reached = body.u16(), body.u8()
-        duplicate = nonzero("duplicate", body.u8() & 1)
+        flags = body.u8()
+        duplicate = {"duplicate": 1, "ancestor": flags - 128} if flags >= 128 else nonzero("duplicate", flags & 1)
         if error == 0 and reached < 16:
             raise Refused("an ack does not say what was reached")
         entries.append({"error": error, "reached": reached, "number": body.u64()} | duplicate)
@@ -200,6 +201,11 @@ def _waiting(body: Fields) -> Values:
     return {"open for": body.u64()}
 
 
+def _awaited_parent(body: Fields) -> Values:
+    waits, shard = bounded(body.u8(), 0, 1, "waits"), body.u32()
+    return {"shard": shard if waits else None}
+
+
 def _snapshot(body: Fields) -> Values:
     return {"horizon": body.u64(), "first horizon": body.u64()}
 
@@ -225,7 +231,10 @@ def _subscribed(body: Fields) -> Values:
         is_present, end = bounded(body.u8(), 0, 1, "present"), body.u64()
         if is_present:
             values["end"] = end
-    return values | _offset_or_nothing(body, "first horizon") | _offset_or_nothing(body, "cutoff")
+    values |= _offset_or_nothing(body, "first horizon") | _offset_or_nothing(body, "cutoff")
+    if not body.is_at_end() and bounded(body.u8(), 0, 1, "passed cuts"):
+        values["passed cuts"] = 1
+    return values
 
 
 def _deliver(body: Fields) -> Values:
@@ -378,6 +387,28 @@ def _assignment(body: Fields) -> Values:
     return {"generation": body.u64(), "shards": _shard_set(body)}
 
 
+def _flags(body: Fields, *names: str) -> Values:
+    return {name: bounded(body.u8(), 0, 1, name) for name in names}
+
+
+def _member_options(body: Fields) -> Values:
+    return _flags(body, "key order", "new holder")
+
+
+def _job_terms(body: Fields) -> Values:
+    values: Values = {"from": body.u64(), "to": body.u64(), "delay": body.u32()}
+    return values | {"isolation": bounded(body.u8(), 0, 2, "the isolation")} | _flags(body, "claimed")
+
+
+def _begin_job(body: Fields) -> Values:
+    return {"offset": body.u64()}
+
+
+def _stuck_key(body: Fields) -> Values:
+    values: Values = {"offset": body.u64(), "records": body.u32()} | _flags(body, "idle", "full")
+    return values | {"key": body.raw(bounded(body.u8(), 0, 128, "the length of the key")).hex()}
+
+
 def _no_fields(_body: Fields) -> Values:
     return {}
 
@@ -432,11 +463,18 @@ _FRAMES = {
     0x46: ("group status", _group_status),
     0x47: ("assignment", _assignment),
     0x48: ("leave group", _no_fields),
+    0x61: ("key order", _no_fields),
+    0x62: ("job terms", _job_terms),
+    0x63: ("begin job", _begin_job),
+    0x64: ("stuck key", _stuck_key),
+    0x65: ("new holder", _no_fields),
     0x8016: ("throttled", _rate),
     0x8029: ("snapshot", _snapshot),
     0x802A: ("waiting", _waiting),
+    0x802B: ("awaited parent", _awaited_parent),
     0x8049: ("shed", _shed),
     0x804B: ("may postpone", _no_fields),
     0x804C: ("retention", _retention),
     0x804F: ("postponed limit", _no_fields),
+    0x8060: ("member options", _member_options),
 }

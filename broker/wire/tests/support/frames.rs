@@ -189,6 +189,7 @@ fn publishing() -> Vec<(&'static str, Frame)> {
         base_offset: Offset(offset),
         reached,
         duplicate: false,
+        ancestor: None,
     };
     let mut acks = vec![
         Ok(ack(1000, Reached::InMemory)),
@@ -288,6 +289,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 end: None,
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
+                has_passed_cuts: false,
             }),
         ),
         (
@@ -301,6 +303,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 end: Some(Offset(1234)),
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
+                has_passed_cuts: false,
             }),
         ),
         (
@@ -314,6 +317,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 end: Some(Offset(1234)),
                 first_horizon: Offset(1200),
                 cutoff: Offset::ZERO,
+                has_passed_cuts: false,
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -353,6 +357,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             end: None,
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
+            has_passed_cuts: false,
         },
     };
     let commit = Commit {
@@ -416,6 +421,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         end: None,
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
+        has_passed_cuts: false,
     };
     let leaders = Leaders {
         stream: StreamName::new("orders").unwrap(),
@@ -511,6 +517,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::compressed_frames::frames(),
         super::growth_frames::frames(),
         super::transaction_frames::frames(),
+        super::key_order_frames::frames(),
     ]
     .concat()
 }

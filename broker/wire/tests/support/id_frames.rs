@@ -59,6 +59,11 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         base_offset: Offset(1000),
         reached: Reached::Quorum,
         duplicate: true,
+        ancestor: None,
+    };
+    let inherited = Ack {
+        ancestor: Some(6),
+        ..ack
     };
     vec![
         ("open-publish-answered", Frame::OpenPublish(open)),
@@ -67,5 +72,9 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         ("publish-id", Frame::Publish(sent)),
         ("deliver-id", deliver(stored.into_bytes(), Selection::All)),
         ("acks-duplicate", Frame::Acks(Acks::take_from(&mut vec![Ok(ack)]))),
+        (
+            "acks-ancestor",
+            Frame::Acks(Acks::take_from(&mut vec![Ok(inherited)])),
+        ),
     ]
 }

@@ -65,7 +65,11 @@ pub(crate) fn of(frame: &Frame) -> Value {
             if subscribed.first_horizon.0 > 0 {
                 values["first horizon"] = subscribed.first_horizon.0.into();
             }
+            let values = with_nonzero("passed cuts", subscribed.has_passed_cuts.into(), values);
             with_nonzero("cutoff", subscribed.cutoff.0, values)
+        }
+        Frame::AwaitedParent(awaited) => {
+            json!({ "frame": "awaited parent", "shard": awaited.shard.map(|shard| shard.0) })
         }
         Frame::GrownMetadata(grown) => grown_metadata(grown),
         Frame::OpenPublish(open) => with_nonzero("known shards", open.shards.into(), publishing(frame)),
@@ -225,8 +229,11 @@ fn publishing(frame: &Frame) -> Value {
 fn entry(entry: &AckEntry) -> Value {
     match entry {
         Ok(ack) => {
-            let values =
+            let mut values =
                 json!({ "error": 0, "reached": 16 * (ack.reached as u8 + 1), "number": ack.base_offset.0 });
+            if let Some(ancestor) = ack.ancestor {
+                values["ancestor"] = ancestor.into();
+            }
             with_nonzero("duplicate", ack.duplicate.into(), values)
         }
         Err(refusal) => json!({ "error": refusal.code.to_wire(), "reached": 0, "number": refusal.detail }),

@@ -40,7 +40,12 @@ async fn a_stream_is_ready_when_its_growth_is_complete_and_stays_with_its_owner(
 #[tokio::test]
 async fn a_refused_growth_holds_up_no_other_field_and_can_be_taken_back() {
     for (code, reason, words) in [
-        ("GrowthRefused", "GrowthRefused", "the way out"),
+        (
+            "GrowthRefused",
+            "GrowthRefused",
+            "the way out. Until then, set spec.shards back",
+        ),
+        ("Growing", "GrowthWaiting", "the way out"),
         ("UpgradeInProgress", "GrowthRefused", "the way out"),
         ("OlderClients", "GrowthWaiting", "the way out"),
         ("Immutable", "BrokerTooOld", "spec.image"),
@@ -92,4 +97,20 @@ async fn a_stream_that_is_restored_from_before_its_growth_is_adopted_and_grows_a
     lab.edit(&path(NAME), "/status", Value::Null);
     write(&lab, 12, "pace").await;
     assert_status(&lab, "Serving", 12);
+}
+
+#[tokio::test]
+async fn a_field_that_a_grown_stream_cannot_have_leaves_it_usable() {
+    let lab = lab_with(1, |asked| {
+        let refusal = json!({ "code": "GrowthRefused", "field": "spec.shards", "message": "the way out" });
+        (asked.body["spec"]["overload"] == "shed").then_some((409, refusal))
+    })
+    .await;
+    write(&lab, 2, "pace").await;
+    write(&lab, 2, "shed").await;
+    assert_status(&lab, "GrowthRefused", 2);
+    assert!(
+        lab.message(NAME)
+            .contains("only its access rules follow the spec: the way out")
+    );
 }

@@ -34,16 +34,16 @@ fn orders(catalogue: &Catalogue) -> StreamEntry {
 #[test]
 fn a_refusal_names_the_way_out() {
     let durable = json!({"class": "durable"});
-    let with_ids = json!({"class": "durable", "deduplicationWindow": 1000});
-    let compacted = json!({"class": "durable", "compaction": {}});
+    let with_ids = json!({"class": "durable", "deduplicationWindow": 1000, "partitioner": "kafka"});
+    let small = json!({"class": "durable", "deduplicationWindow": 131_072, "maxBytes": 4 << 20});
     for (spec, present, wanted, advice) in [
         (&durable, 3, 2, "keep 3,"),
         (&durable, 3, 4, "keep 3, or use 6"),
         (&durable, 3, 10, "use 9 or 12"),
         (&durable, 100, 256, "; use 200"),
         (&durable, 200, 256, "no multiple is within the limit"),
-        (&with_ids, 3, 6, "remove the window"),
-        (&compacted, 3, 6, "copy the records"),
+        (&with_ids, 3, 4, "keep 3, or use 6"),
+        (&small, 3, 6, "half of spec.maxBytes; raise that"),
     ] {
         let refused = put(&mut with_stream(spec, present), spec, wanted).unwrap_err();
         assert!(refused.to_string().contains(advice), "{refused}");
@@ -86,6 +86,33 @@ fn memory_streams_and_topics_take_any_higher_count_without_cuts() {
         assert_eq!((after.shards.len(), after.is_growing()), (4, false));
         assert_eq!(after.incarnation != before.incarnation, begins_anew);
     }
+}
+
+#[test]
+fn streams_with_ids_and_compacted_streams_grow_at_level_7() {
+    let with_ids = json!({"class": "durable", "deduplicationWindow": 1000});
+    let compacted = json!({"class": "durable", "compaction": {}});
+    for (spec, inherits) in [(with_ids, true), (compacted, false)] {
+        let mut catalogue = with_stream(&spec, 1);
+        let refused = put(&mut catalogue, &spec, 2);
+        assert!(matches!(refused, Err(ChangeError::NotFinalized(needed)) if needed.release == Release::V0_7));
+        catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
+        put(&mut catalogue, &spec, 2).unwrap();
+        let entry = orders(&catalogue);
+        assert_eq!([0, 1].map(|shard| entry.inherits_ids(shard)), [false, inherits]);
+    }
+}
+
+#[test]
+fn deletions_expire_neither_at_a_growth_nor_after_it() {
+    let keeping = json!({"class": "durable", "compaction": {}});
+    let expiring = json!({"class": "durable", "compaction": {"deletionRetentionSeconds": 86_400}});
+    let mut catalogue = with_stream(&expiring, 1);
+    catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
+    let refused = Err(GrowthRefusal::DeletionsExpire.into());
+    assert_eq!(put(&mut catalogue, &expiring, 2), refused);
+    put(&mut catalogue, &keeping, 2).unwrap();
+    assert_eq!(put(&mut catalogue, &expiring, 2), refused);
 }
 
 #[test]
@@ -134,6 +161,7 @@ fn a_restore_takes_only_growths_that_lead_to_its_shards() {
         to,
         version: 9,
         at_ms: 7,
+        keeps_ids: false,
         cuts: cuts.to_vec(),
     };
     let mut entry = orders(&with_stream(&json!({"class": "durable"}), 4));

@@ -232,6 +232,7 @@ fn a_grown_stream_waits_for_its_level_and_gets_cuts_within_its_logs() {
                 to: 2,
                 version: 0,
                 at_ms: 3,
+                keeps_ids: false,
                 cuts: vec![cut],
             }],
         };

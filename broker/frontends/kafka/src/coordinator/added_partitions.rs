@@ -97,6 +97,7 @@ mod tests {
             to,
             version,
             at_ms: 100 * version,
+            keeps_ids: false,
             cuts: Vec::new(),
         });
         for (handled_version, oldest_version, subscribed_at_ms, expected) in [

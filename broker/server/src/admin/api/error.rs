@@ -236,10 +236,11 @@ impl From<GrowthRefusal> for ApiError {
         let code = match refusal {
             // Releases without growth answer these requests with the same code.
             GrowthRefusal::Fewer { .. } | GrowthRefusal::NeedsConsent => "Immutable",
-            GrowthRefusal::NoMultiple { .. } | GrowthRefusal::HasIds | GrowthRefusal::Compacted => {
-                "GrowthRefused"
-            }
-            GrowthRefusal::InProgress { .. } => "Growing",
+            GrowthRefusal::TooManyReaders { .. }
+            | GrowthRefusal::NoMultiple { .. }
+            | GrowthRefusal::IdsExceedMaxBytes(_)
+            | GrowthRefusal::DeletionsExpire => "GrowthRefused",
+            GrowthRefusal::InProgress { .. } | GrowthRefusal::NoLeader(_) => "Growing",
             GrowthRefusal::OlderClients(_) | GrowthRefusal::Unanswered(_) => "OlderClients",
         };
         let kind = if refusal.is_transient() {

@@ -92,6 +92,7 @@ fn to_stored(growth: felix_admin::Growth) -> Growth {
         to: count(growth.to),
         version: 0,
         at_ms: growth.at_ms,
+        keeps_ids: growth.keeps_ids,
         cuts: growth.cuts,
     }
 }

@@ -178,6 +178,7 @@ fn describe(
         from: growth.from.into(),
         to: growth.to.into(),
         at_ms: growth.at_ms,
+        keeps_ids: growth.keeps_ids,
         cuts: growth.cuts.clone(),
     });
     Stream {

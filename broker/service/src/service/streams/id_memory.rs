@@ -29,8 +29,8 @@ pub(super) fn check(context: &BrokerContext, new: &NewStream<'_>) -> Result<(), 
     let limits = context.catalogue.streams().memory().state_limits();
     let free = (limits.average_for_windows() * brokers).saturating_sub(all - before);
     let on_average = free / spec.bytes_for_each_id();
-    let more = limits.room_for_windows() / bytes_on_one_broker(spec, brokers);
-    let beside_groups = more.saturating_add(known.map_or(0, window));
+    let taken = known.map_or(0, |known| window(known) * bytes_on_one_broker(known, brokers));
+    let beside_groups = limits.room_for_windows().saturating_add(taken) / bytes_on_one_broker(spec, brokers);
     // A restore ignores groups. They may have grown after the window was accepted, and the order of restores must not matter.
     if window(spec) <= on_average && (is_restore || window(spec) <= beside_groups) {
         return Ok(());
