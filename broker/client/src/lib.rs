@@ -71,7 +71,7 @@ pub use felix_wire::{
     ID_HEADER, Incarnation, Lost, Metadata, NameError, Nanos, PushError, Reached, SlowPolicy, StreamClass,
     StreamName,
 };
-pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError, SettleError};
+pub use group::{GroupBuilder, GroupEvent, Job, Member, ReplyError, SettleError, ShardChange};
 pub use position::{ParsePositionError, Position};
 pub use publisher::{Batch, Publisher, PublisherBuilder, PushBatchError, TrySendError};
 pub use received::{BatchDelivery, ReceivedBatch, ReceivedRef};
@@ -80,7 +80,7 @@ pub use requester::{Requester, RequesterBuilder};
 pub use state::{ClientState, Reachability, StateChanges, TransactionWaits, WaitLog};
 pub use subscription::{Start, SubscribeBuilder, Subscription};
 pub use table::{Change, Changes, Table, TableBuilder};
-pub use transport::{ParseTransportError, Transport};
+pub use transport::{ParseTransportError, SlowTcp, Transport};
 
 /// Asserts that these types are `Send` and `Sync`, so that a task may hold a reference to them across an `await`.
 const _: () = {

@@ -11,6 +11,7 @@ mod renewal;
 mod replacement;
 mod standby;
 
+use std::collections::BTreeMap;
 use std::future::Future;
 use std::net::SocketAddr;
 use std::pin::pin;
@@ -41,7 +42,7 @@ use crate::state::{Observer, TrackedShards};
 use crate::token::Tokens;
 use control::{CONTROL_QUEUE, Control, Request, Response};
 use leaders::LeaderLinks;
-use replacement::Holdoff;
+use replacement::{Comparison, Holdoff};
 
 /// Timeout for closing a connection. The close is sent at once, and is retransmitted within this time if it gets lost.
 const CLOSING_TIMEOUT: Duration = Duration::from_secs(3);
@@ -93,6 +94,8 @@ struct Slot {
     last_error: Option<ConnectError>,
     leaders: LeaderLinks,
     holdoff: Holdoff,
+    /// How UDP and TCP compare on the way to each address.
+    paths: BTreeMap<SocketAddr, Comparison>,
     /// The connection that has responded in place of a silent one. Later requests use it.
     responsive: Weak<Link>,
     /// The brokers that were last reported as alive.

@@ -12,6 +12,7 @@ use std::time::{Duration, Instant};
 
 use crate::link::Links;
 use crate::lock::lock;
+use crate::transport::SlowTcp;
 pub(crate) use observer::Observer;
 pub(crate) use shards::{Reopening, TrackedShard, TrackedShards};
 pub use waits::{TransactionWaits, WaitLog};
@@ -37,6 +38,11 @@ pub struct ClientState {
     /// For each stream, the shards in which a subscription, table or member of this client waits for an open transaction, in ascending
     /// order. The client is healthy all the same.
     pub waiting_for_transactions: BTreeMap<String, Vec<u32>>,
+    /// For each stream that has grown, the added shards that a subscription, table or ordered member of this client does not read yet.
+    /// Each maps to the shard whose earlier records have to be finished first. The client is healthy all the same.
+    pub waiting_for_parents: BTreeMap<String, BTreeMap<u32, u32>>,
+    /// The addresses of the brokers to which the transport `auto` avoids TCP for now, because it was slower than UDP.
+    pub slow_tcp: BTreeMap<String, SlowTcp>,
 }
 
 impl ClientState {
@@ -66,9 +72,11 @@ impl ClientState {
             is_connected: link.is_some(),
             unreachable_shards,
             round_trip: link.map(|link| link.connection.stats().path.rtt),
+            slow_tcp: links.slow_tcp(),
             reconnects: links.reconnects(),
             unacknowledged_bytes: links.waiting().unacknowledged_bytes(),
             waiting_for_transactions,
+            waiting_for_parents: waiting_for_parents(links),
         }
     }
 
@@ -81,9 +89,22 @@ impl ClientState {
     fn is_change_from(&self, former: &Self) -> bool {
         self.is_connected != former.is_connected
             || self.reconnects != former.reconnects
+            || self.slow_tcp != former.slow_tcp
             || self.unreachable_shards != former.unreachable_shards
             || self.waiting_for_transactions != former.waiting_for_transactions
+            || self.waiting_for_parents != former.waiting_for_parents
     }
+}
+
+fn waiting_for_parents(links: &Links) -> BTreeMap<String, BTreeMap<u32, u32>> {
+    let mut waiting = BTreeMap::<_, BTreeMap<_, _>>::new();
+    for tracked in links.shards().all() {
+        if let Some(parent) = tracked.awaited_parent().filter(|_| !links.is_closed()) {
+            let shards = waiting.entry(tracked.stream.to_string()).or_default();
+            shards.insert(tracked.shard.0, parent.0);
+        }
+    }
+    waiting
 }
 
 /// Keeps the shards that are unreachable. A closed client uses no shards.
@@ -116,8 +137,8 @@ impl StateChanges {
         }
     }
 
-    /// The first call returns the present state. Each later one waits until `is_connected`, `unreachable_shards`, `reconnects` or
-    /// `waiting_for_transactions` differs from the last result. Returns `None` once the client is closed. Dropping the future loses nothing.
+    /// The first call returns the present state. Each later one waits until `is_connected`, `slow_tcp`, `unreachable_shards`, `reconnects` or
+    /// what readers wait for differs from the last result. Returns `None` once the client is closed. Dropping the future loses nothing.
     ///
     /// States are not queued, so a slow caller gets the newest one. A very short outage may show only in `reconnects`.
     pub async fn next(&mut self) -> Option<ClientState> {

@@ -4,6 +4,7 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
+use felix_quic::Purpose;
 use felix_wire::ErrorKind;
 use tokio::time::{Instant, sleep, sleep_until};
 
@@ -14,6 +15,10 @@ const UDP_HEAD_START: Duration = Duration::from_millis(300);
 /// The head start of UDP once it has worked. It is then more likely that a restarted broker is busy with many
 /// handshakes than that UDP is blocked, and a client over UDP takes a third of that broker's memory for one over TCP.
 const KNOWN_UDP_HEAD_START: Duration = Duration::from_secs(2);
+/// The longest keep-alive of a connection for bulk over TCP. There are few of them, and they end after a quiet minute.
+const BULK_KEEP_ALIVE: Duration = Duration::from_secs(1);
+/// That of a fallback to TCP, of which a broker may have thousands.
+const FALLBACK_KEEP_ALIVE: Duration = Duration::from_secs(4);
 
 /// What carries the QUIC packets of a client. Encryption, authentication and all guarantees are the same.
 #[derive(Clone, Copy, Debug, Default, Eq, Hash, PartialEq)]
@@ -23,7 +28,7 @@ pub enum Transport {
     /// anew, but UDP gets 2 s if the client's last connection used it. Such a connection over TCP is replaced as soon as UDP works.
     ///
     /// A connection that carries 10 MB/s in small packets to or from a nearby broker moves to TCP, which is faster there. It returns
-    /// after a quiet minute.
+    /// after a quiet minute, or within seconds if TCP turns out [slower](SlowTcp).
     #[default]
     Auto,
     /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.
@@ -49,6 +54,16 @@ impl fmt::Display for Transport {
     }
 }
 
+/// The rates with which [`Transport::Auto`] has found that TCP is slower than UDP on the way to a broker.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
+pub struct SlowTcp {
+    /// The rate after the return to UDP.
+    pub udp_bytes_per_second: u64,
+    /// The rate before it.
+    pub tcp_bytes_per_second: u64,
+}
+
 /// A text that names no [`Transport`].
 #[derive(Clone, Debug, Eq, PartialEq, thiserror::Error)]
 #[error("{0:?} is not a transport; use auto, udp or tcp")]
@@ -63,6 +78,17 @@ impl FromStr for Transport {
             .into_iter()
             .find(|transport| text.trim().eq_ignore_ascii_case(transport.name()))
             .ok_or_else(|| ParseTransportError(text.to_owned()))
+    }
+}
+
+/// The keep-alive of a connection over TCP. A user who has not chosen TCP has had no reason to fit the `configured` one to a proxy.
+pub(crate) fn tcp_keep_alive(configured: Duration, transport: Transport, purpose: Purpose) -> Duration {
+    if purpose.is_bulk() {
+        configured.min(BULK_KEEP_ALIVE)
+    } else if transport == Transport::Auto {
+        configured.min(FALLBACK_KEEP_ALIVE)
+    } else {
+        configured
     }
 }
 
@@ -120,6 +146,21 @@ mod tests {
         }
         let refused = "quic".parse::<Transport>().unwrap_err().to_string();
         assert!(refused.contains("auto, udp or tcp"), "{refused}");
+    }
+
+    #[test]
+    fn tcp_that_the_user_has_not_chosen_is_never_idle_for_long() {
+        for (configured, transport, purpose, seconds) in [
+            (15, Transport::Tcp, Purpose::BulkOverTcp, 1),
+            (15, Transport::Auto, Purpose::Ordinary, 4),
+            (2, Transport::Auto, Purpose::Ordinary, 2),
+            (15, Transport::Tcp, Purpose::Ordinary, 15),
+        ] {
+            assert_eq!(
+                tcp_keep_alive(Duration::from_secs(configured), transport, purpose).as_secs(),
+                seconds
+            );
+        }
     }
 
     type Outcome = Result<Transport, ConnectError>;

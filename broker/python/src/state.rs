@@ -12,11 +12,20 @@ use crate::errors::ClosedError;
 use crate::operation::Operation;
 
 /// The fields of `felix.ClientState`, in their order.
-pub(crate) type Fields = (bool, Shards, Option<f64>, u64, u64, Shards);
+pub(crate) type Fields = (bool, Shards, Option<f64>, u64, u64, Shards, Parents, Rates);
 
 type Shards = BTreeMap<String, Vec<u32>>;
+type Rates = BTreeMap<String, BTreeMap<&'static str, u64>>;
+type Parents = BTreeMap<String, BTreeMap<u32, u32>>;
 
 pub(crate) fn fields(state: ClientState) -> Fields {
+    let slow_tcp = state.slow_tcp.into_iter().map(|(address, found)| {
+        let rates = [
+            ("udp_bytes_per_second", found.udp_bytes_per_second),
+            ("tcp_bytes_per_second", found.tcp_bytes_per_second),
+        ];
+        (address, rates.into())
+    });
     (
         state.is_connected,
         state.unreachable_shards,
@@ -24,6 +33,8 @@ pub(crate) fn fields(state: ClientState) -> Fields {
         state.reconnects,
         state.unacknowledged_bytes,
         state.waiting_for_transactions,
+        state.waiting_for_parents,
+        slow_tcp.collect(),
     )
 }
 

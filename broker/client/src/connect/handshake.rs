@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout};
 
 use super::{Dialer, STEP_TIMEOUT};
 use crate::error::ConnectError;
-use crate::transport::{Transport, udp_head_start, udp_or_tcp};
+use crate::transport::{Transport, tcp_keep_alive, udp_head_start, udp_or_tcp};
 use crate::{credit, mtu};
 
 /// The requested size of both socket buffers, in bytes. What is granted depends on the machine; see the broker's settings.
@@ -106,7 +106,8 @@ impl Handshake<'_> {
     }
 
     async fn over_tcp(&self, stream: TcpStream) -> Established {
-        let mut settings = common_settings(self.dialer.keep_alive);
+        let keep_alive = tcp_keep_alive(self.dialer.keep_alive, self.dialer.transport, self.dialer.purpose);
+        let mut settings = common_settings(keep_alive);
         tcp::configure(&mut settings);
         let (endpoint, connecting) = self.begin(Endpoint::tcp_client(stream), settings)?;
         self.dialer.step(self.finish(&endpoint, &connecting)).await

@@ -3,8 +3,11 @@
 //!
 //! Shards move to the new connection as they move to their leader, so nothing is lost. The former one is closed when it is unused.
 
+mod comparison;
 mod policy;
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
 use std::time::Instant;
@@ -13,11 +16,32 @@ use felix_quic::{Connection, ConnectionStats};
 use felix_wire::FEATURE_BULK;
 use tokio::time::sleep;
 
-use super::{Connector, Link};
+use super::{Connector, Link, Links, Slot};
 use crate::backoff::Backoff;
 use crate::connect::Dialer;
+use crate::transport::SlowTcp;
+pub(super) use comparison::Comparison;
 pub(super) use policy::Holdoff;
 use policy::{Kind, Policy, Sample, Thresholds};
+
+impl Links {
+    /// See [`ClientState::slow_tcp`](crate::ClientState::slow_tcp).
+    pub(crate) fn slow_tcp(&self) -> BTreeMap<String, SlowTcp> {
+        let now = Instant::now();
+        let slot = self.connector.lock();
+        let paths = slot.paths.iter();
+        paths
+            .filter_map(|(address, path)| Some((address.to_string(), path.finding(now)?)))
+            .collect()
+    }
+}
+
+impl Slot {
+    fn path(&mut self, address: SocketAddr, now: Instant) -> &mut Comparison {
+        self.paths.retain(|_, path| !path.is_stale(now));
+        self.paths.entry(address).or_insert_with(|| Comparison::new(now))
+    }
+}
 
 impl Connector {
     /// Starts the task that watches a new connection. It ends with that connection.
@@ -55,10 +79,7 @@ impl Connector {
         loop {
             sleep(policy.pause()).await;
             let link = link.upgrade().filter(|link| link.is_usable())?;
-            let sample = sample(&link.connection);
-            let allows_bulk =
-                link.welcome.features & FEATURE_BULK != 0 && self.lock().holdoff.has_passed(sample.at);
-            let Some(wanted) = policy.check(sample, allows_bulk) else {
+            let Some(wanted) = self.check(&link, &mut policy) else {
                 continue;
             };
             // Boxed, because most connections never need the state of an attempt.
@@ -70,10 +91,38 @@ impl Connector {
                 "tried to replace a connection"
             );
             if is_replaced {
+                let now = Instant::now();
+                let address = link.connection.remote_address();
+                policy.record_success(wanted, now, self.lock().path(address, now));
                 return Some(link);
             }
             policy.record_failure(wanted, Instant::now(), rand::random());
         }
+    }
+
+    /// Takes a sample, and returns the connection to try now.
+    fn check(&self, link: &Link, policy: &mut Policy) -> Option<Kind> {
+        if link.connection.is_over_tcp() && link.dialer.purpose.is_bulk() {
+            // A client that only receives would hardly measure its round trip.
+            link.connection.ping();
+        }
+        let sample = sample(&link.connection);
+        let address = link.connection.remote_address();
+        let mut slot = self.lock();
+        let allows_bulk = link.welcome.features & FEATURE_BULK != 0 && slot.holdoff.has_passed(sample.at);
+        let path = slot.path(address, sample.at);
+        let was_known = path.finding(sample.at).is_some();
+        let wanted = policy.check(sample, allows_bulk, path);
+        let found = path.finding(sample.at).filter(|_| !was_known);
+        drop(slot);
+        if let Some(found) = found {
+            tracing::warn!(
+                "TCP to {address} has carried {:.1} MB/s and UDP {:.1} MB/s, so the client stays on UDP for ten minutes or more; look for a proxy that only TCP passes, or choose the transport udp",
+                found.tcp_bytes_per_second as f64 / 1e6,
+                found.udp_bytes_per_second as f64 / 1e6,
+            );
+        }
+        wanted
     }
 
     /// Makes one attempt. Traffic stays on `former` meanwhile, so a failure costs the program nothing.
@@ -124,6 +173,7 @@ fn sample(connection: &Connection) -> Sample {
         sent_bytes: stats.udp_tx.bytes,
         received_bytes: stats.udp_rx.bytes,
         round_trip: stats.path.min_rtt,
+        smoothed_round_trip: stats.path.rtt,
         mtu: stats.path.current_mtu,
     }
 }

@@ -24,6 +24,10 @@ class ClientState:
     """What all publishers hold until it is acknowledged, before compression and with the headers of their batches."""
     waiting_for_transactions: dict[str, list[int]] = field(default_factory=dict)
     """For each stream, the shards in which a reader of the client waits for an open transaction. The client stays healthy."""
+    waiting_for_parents: dict[str, dict[int, int]] = field(default_factory=dict)
+    """For each grown stream, the added shards that a reader does not read yet, each with the shard that it has to finish first."""
+    slow_tcp: dict[str, dict[str, int]] = field(default_factory=dict)
+    """The addresses to which `auto` avoids TCP as slower. Each has `udp_bytes_per_second` and `tcp_bytes_per_second`."""
 
     @property
     def is_healthy(self) -> bool:
@@ -34,7 +38,7 @@ class ClientState:
 class StateChanges:
     """Yields a client's present state, and then each change, until the client is closed.
 
-    Only `is_connected`, `unreachable_shards`, `reconnects` and `waiting_for_transactions` count as changes.
+    Only `is_connected`, `unreachable_shards`, `reconnects`, `slow_tcp` and what readers wait for count as changes.
     A slow reader gets the newest state.
     """
 

@@ -8,6 +8,7 @@ use std::time::{Duration, Instant};
 
 use felix_quic::Purpose;
 
+use super::comparison::{Comparison, Load};
 use crate::transport::Transport;
 
 /// The pause between two samples grows with the connection's age, so that a short job gains too, and an idle client costs little.
@@ -85,6 +86,7 @@ pub(super) struct Sample {
     pub(super) received_bytes: u64,
     /// The shortest one so far, which queues do not lengthen.
     pub(super) round_trip: Duration,
+    pub(super) smoothed_round_trip: Duration,
     pub(super) mtu: u16,
 }
 
@@ -95,6 +97,8 @@ pub(super) struct Policy {
     kind: Kind,
     began: Instant,
     last: Sample,
+    /// The load before that sample.
+    load: Load,
     /// The connection for bulk that the last sample has called for.
     unconfirmed: Option<Kind>,
     quiet_since: Instant,
@@ -104,7 +108,7 @@ pub(super) struct Policy {
 }
 
 impl Policy {
-    pub(super) const fn new(
+    pub(super) fn new(
         thresholds: &'static Thresholds,
         configured: Transport,
         kind: Kind,
@@ -116,6 +120,7 @@ impl Policy {
             kind,
             began: first.at,
             last: first,
+            load: Load::default(),
             unconfirmed: None,
             quiet_since: first.at,
             next_return: first.at,
@@ -136,7 +141,7 @@ impl Policy {
     }
 
     /// Takes the next sample, and returns the connection to try now.
-    pub(super) fn check(&mut self, sample: Sample, allows_bulk: bool) -> Option<Kind> {
+    pub(super) fn check(&mut self, sample: Sample, allows_bulk: bool, path: &mut Comparison) -> Option<Kind> {
         let now = sample.at;
         let before = std::mem::replace(&mut self.last, sample);
         let seconds = (now - before.at).max(SHORTEST_PAUSE).as_secs_f64();
@@ -146,18 +151,29 @@ impl Policy {
         if rate >= self.thresholds.quiet_rate {
             self.quiet_since = now;
         }
+        self.load = Load {
+            time: now - before.at,
+            rate,
+            smoothed_round_trip: sample.smoothed_round_trip,
+        };
+        if !self.kind.is_over_tcp {
+            path.sample_udp(self.load, now);
+        } else if self.kind.purpose.is_bulk() {
+            path.sample_tcp(self.load, now);
+        }
+        let is_slow = self.kind.is_over_tcp && path.should_leave_tcp();
         let seen = self.unconfirmed.take();
         if allows_bulk && now >= self.next_bulk {
-            self.unconfirmed = self.for_bulk(rate, send_rate);
+            self.unconfirmed = self.for_bulk(rate, send_rate, path.allows_tcp(now));
         }
         if seen.is_some() && seen == self.unconfirmed {
             return self.unconfirmed.take();
         }
-        self.ordinary().filter(|_| now >= self.next_return)
+        self.ordinary(is_slow).filter(|_| now >= self.next_return)
     }
 
     /// The connection that would carry these rates better.
-    fn for_bulk(&self, rate: f64, send_rate: f64) -> Option<Kind> {
+    fn for_bulk(&self, rate: f64, send_rate: f64, allows_tcp: bool) -> Option<Kind> {
         if self.kind.purpose == Purpose::LargeWindows {
             return None;
         }
@@ -165,7 +181,7 @@ impl Policy {
         let suits_tcp = rate >= thresholds.bulk_rate
             && self.last.mtu <= thresholds.small_mtu
             && self.last.round_trip <= thresholds.short_round_trip;
-        if suits_tcp && self.configured == Transport::Auto && !self.kind.is_over_tcp {
+        if suits_tcp && allows_tcp && self.configured == Transport::Auto && !self.kind.is_over_tcp {
             return Some(Kind {
                 is_over_tcp: true,
                 purpose: Purpose::BulkOverTcp,
@@ -179,11 +195,11 @@ impl Policy {
         })
     }
 
-    /// The connection that costs the broker less, if this one is not needed. A fallback to TCP never is: otherwise a moment without
-    /// UDP would leave a broker with clients that take three times the memory.
-    fn ordinary(&self) -> Option<Kind> {
+    /// The connection that costs the broker less, if this one is slow or not needed. A fallback to TCP is never needed: otherwise a
+    /// moment without UDP would leave a broker with clients that take three times the memory.
+    fn ordinary(&self, is_slow: bool) -> Option<Kind> {
         let is_bulk = self.kind.purpose.is_bulk();
-        if is_bulk && self.last.at - self.quiet_since < self.thresholds.quiet_time {
+        if is_bulk && !is_slow && self.last.at - self.quiet_since < self.thresholds.quiet_time {
             return None;
         }
         if self.configured == Transport::Auto && self.kind.is_over_tcp {
@@ -196,6 +212,15 @@ impl Policy {
             purpose: Purpose::Ordinary,
             ..self.kind
         })
+    }
+
+    /// Tells the path that this connection has been replaced.
+    pub(super) fn record_success(&self, new: Kind, now: Instant, path: &mut Comparison) {
+        match new.purpose {
+            Purpose::BulkOverTcp => path.record_move_to_tcp(self.load),
+            Purpose::ReturnToUdp => path.record_return(now),
+            Purpose::Ordinary | Purpose::LargeWindows => {}
+        }
     }
 
     /// Delays the next attempt at such a connection. `random` is from 0 to 1.
@@ -239,6 +264,6 @@ impl Holdoff {
     }
 }
 
-fn doubled(pause: Duration, times: u32) -> Duration {
+pub(super) fn doubled(pause: Duration, times: u32) -> Duration {
     pause * (1 << times.min(MAX_DOUBLINGS))
 }

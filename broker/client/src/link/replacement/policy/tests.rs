@@ -10,6 +10,9 @@ struct Path {
     sample: Sample,
     allows_bulk: bool,
     refuses: bool,
+    comparison: Comparison,
+    /// The MB a second that TCP carries. More than that fills a queue.
+    tcp_limit: u64,
 }
 
 impl Path {
@@ -19,6 +22,7 @@ impl Path {
             sent_bytes: 0,
             received_bytes: 0,
             round_trip: Duration::from_millis(round_trip_ms),
+            smoothed_round_trip: Duration::from_millis(round_trip_ms),
             mtu,
         };
         let kind = Kind {
@@ -30,11 +34,21 @@ impl Path {
             sample,
             allows_bulk: true,
             refuses: false,
+            comparison: Comparison::new(sample.at),
+            tcp_limit: u64::MAX,
         }
     }
 
     fn nearby() -> Self {
         Self::new(Auto, 1, 1452)
+    }
+
+    /// The MB a second of UDP and of TCP, if that was found slower.
+    fn finding(&self) -> Option<[u64; 2]> {
+        let found = self.comparison.finding(self.sample.at)?;
+        Some(
+            [found.udp_bytes_per_second, found.tcp_bytes_per_second].map(|rate| (rate + 500_000) / 1_000_000),
+        )
     }
 
     /// Carries these MB a second, and returns the attempts.
@@ -44,15 +58,27 @@ impl Path {
         while self.sample.at < end {
             let pause = self.policy.pause();
             self.sample.at += pause;
-            self.sample.sent_bytes += sent * pause.as_micros() as u64;
-            self.sample.received_bytes += received * pause.as_micros() as u64;
-            let Some(wanted) = self.policy.check(self.sample, self.allows_bulk) else {
+            let limit = if self.policy.kind.is_over_tcp {
+                self.tcp_limit
+            } else {
+                u64::MAX
+            };
+            let is_queued = sent.max(received) >= limit;
+            self.sample.smoothed_round_trip = self.sample.round_trip * if is_queued { 50 } else { 1 };
+            self.sample.sent_bytes += sent.min(limit) * pause.as_micros() as u64;
+            self.sample.received_bytes += received.min(limit) * pause.as_micros() as u64;
+            let Some(wanted) = self
+                .policy
+                .check(self.sample, self.allows_bulk, &mut self.comparison)
+            else {
                 continue;
             };
             attempts.push((wanted.transport(), wanted.purpose));
             if self.refuses {
                 self.policy.record_failure(wanted, self.sample.at, 1.0);
             } else {
+                self.policy
+                    .record_success(wanted, self.sample.at, &mut self.comparison);
                 self.policy = Policy::new(&Thresholds::USUAL, self.policy.configured, wanted, self.sample);
             }
         }
@@ -145,4 +171,46 @@ fn repeated_losses_double_the_holdoff_until_an_hour_has_none() {
         (now - lost).as_secs() / 60
     });
     assert_eq!(minutes, [1, 2, 4, 8, 16, 32, 64, 64, 1]);
+}
+
+const THERE_AND_BACK: [(Transport, Purpose); 2] = [(Tcp, BulkOverTcp), (Udp, ReturnToUdp)];
+
+#[test]
+fn a_slower_tcp_is_left_and_tried_ever_more_rarely() {
+    for (sent, received, tcp_limit) in [(20, 0, 3), (0, 20, 3), (100, 0, 70)] {
+        let mut path = Path {
+            tcp_limit,
+            ..Path::nearby()
+        };
+        assert_eq!(path.carry(5, sent, received), THERE_AND_BACK);
+        assert_eq!(path.carry(590, sent, received), []);
+        assert_eq!(path.finding(), Some([sent.max(received), tcp_limit]));
+        assert_eq!(path.carry(1200, sent, received), THERE_AND_BACK);
+        path.tcp_limit = u64::MAX;
+        assert_eq!(path.carry(3600, sent, received), [(Tcp, BulkOverTcp)]);
+        assert_eq!(path.finding(), None);
+    }
+}
+
+#[test]
+fn a_tcp_that_becomes_slower_is_left_unless_that_is_brief() {
+    let mut path = Path::nearby();
+    path.carry(5, 20, 0);
+    for (seconds, tcp_limit) in [(2, 3), (60, 19)].repeat(3) {
+        path.tcp_limit = tcp_limit;
+        assert_eq!(path.carry(seconds, 20, 0), []);
+    }
+    path.tcp_limit = 3;
+    assert_eq!(path.carry(60, 20, 0), [(Udp, ReturnToUdp)]);
+}
+
+#[test]
+fn a_broker_that_has_become_slower_is_not_blamed_on_tcp() {
+    let mut path = Path::nearby();
+    path.carry(5, 50, 0);
+    path.tcp_limit = 30;
+    assert_eq!(path.carry(10, 30, 0), [(Udp, ReturnToUdp)]);
+    assert_eq!(path.finding(), None);
+    assert_eq!(path.carry(5, 30, 0), [(Tcp, BulkOverTcp)]);
+    assert_eq!(path.carry(600, 30, 0), []);
 }
