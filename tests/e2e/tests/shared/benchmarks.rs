@@ -93,7 +93,13 @@ fn three_benchmarks_that_are_applied_together_take_turns() -> Result<()> {
         times.sort();
         eprintln!("turns: {times:?}");
         ensure!(times.concat().is_sorted(), "the runs overlap: {times:?}");
-        Ok(())
+        // Only runs that are alike are compared.
+        let prometheus = Prometheus::install(space).await?;
+        check_dashboards(&prometheus, |query| {
+            query.contains("felix_benchmark_previous_run")
+        })
+        .await
+        .map(drop)
     })
 }
 

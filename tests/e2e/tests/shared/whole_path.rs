@@ -90,11 +90,12 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
     })
 }
 
-/// The scenario `benchmarks` checks the panels of sweeps, and `teams` those of teams. `dev/check/dashboards-drawn` checks those of
-/// backups, Kafka's clients, ids and failing conditions.
+/// The scenario `benchmarks` checks the panels of sweeps, `turns` those that compare runs, and `teams` those of teams.
+/// `dev/check/dashboards-drawn` checks those of backups, Kafka's clients, ids and failing conditions.
 fn has_data_here(query: &str) -> bool {
     let elsewhere = [
         "$sweep",
+        "felix_benchmark_previous_run",
         "$team",
         "BackedUp",
         "felix_backup_",
