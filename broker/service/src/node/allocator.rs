@@ -1,6 +1,9 @@
 //! Lets glibc's allocator keep freed memory. By default it returns the memory of batches to the kernel and takes it again, which costs
 //! a page fault for each 4 KiB.
-#![allow(unsafe_code, reason = "no library has mallopt")]
+#![allow(unsafe_code, reason = "no library has mallopt and malloc_trim")]
+
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod trimming;
 
 use crate::{
     base::{
@@ -26,6 +29,8 @@ pub fn tune_allocator(settings: &Settings) {
     if let Some(tuning) = Tuning::new(lanes::count(settings), reserve) {
         tuning.apply();
     }
+    #[cfg(all(target_os = "linux", target_env = "gnu"))]
+    trimming::start();
 }
 
 /// How much free memory the allocator keeps.
