@@ -39,6 +39,9 @@ pub struct Group {
     pub postponed: u64,
     /// Ordered by shard number.
     pub shards: Vec<GroupShard>,
+    /// At most one for each shard, ordered by shard number.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub stuck_keys: Vec<StuckKey>,
 }
 
 /// How the members of a group share its records.
@@ -75,6 +78,25 @@ pub struct GroupShard {
     pub postponed: u64,
     /// Number of redeliveries since the shard got its leader.
     pub redeliveries: u64,
+    /// Set while an ordered group gets nothing of this added shard, because it has to finish the earlier records of that one.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub waits_for_shard: Option<u32>,
+}
+
+/// The key behind which the most records of an ordered group wait in a shard. Members with `keys_at_once` report it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct StuckKey {
+    /// The number of the shard.
+    pub shard: usize,
+    /// The first 128 bytes of the key. It is empty for records without a key.
+    pub key_base64: String,
+    /// The key's first record, which has failed, is slow, or is not due yet.
+    pub offset: u64,
+    /// Number of the key's records that the member holds.
+    pub records: u32,
+    /// The records of stuck keys have reached their limit, so the other keys of the shard wait too.
+    pub holds_up_shard: bool,
 }
 
 /// The body of `POST /api/v1/streams/{name}/groups/{group}/reset`.

@@ -7,6 +7,7 @@
 mod catalogue;
 mod charge;
 mod file;
+mod reader_room;
 mod reserve;
 mod spec;
 mod status;
@@ -23,6 +24,7 @@ pub use catalogue::{
 pub use charge::{CHARGE_PER_ID, Resources};
 pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};
+pub use reader_room::{ConnectionLimits, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
     Compaction, Compression, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,

@@ -2,9 +2,11 @@
 //!
 //! Listings fetch plain JSON, so that `--json` also shows the fields of newer brokers.
 
+pub(crate) mod access;
 pub(crate) mod brokers;
 pub(crate) mod clients;
 pub(crate) mod delete_records;
+mod group_waits;
 pub(crate) mod groups;
 pub(crate) mod limits;
 pub(crate) mod redrive;
@@ -62,16 +64,20 @@ impl Conflicts {
     }
 }
 
-/// `felix streams list` and `felix groups list`. Released versions take `list` for the name of a stream, so if such a
+/// `felix streams list` and `felix groups list`, or `ls`. Released versions take that `word` for the name of a stream, so if such a
 /// stream exists, the command is about that stream.
-pub(crate) async fn list(listed: Listed, connection: &Connection, options: Options) -> Result<(), Failure> {
-    const NAME: &str = "list";
-    let stream = get(&connection.admin(options)?, &paths::stream(NAME)).await?;
+pub(crate) async fn list(
+    listed: Listed,
+    word: &str,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let stream = get(&connection.admin(options)?, &paths::stream(word)).await?;
     match (listed, stream) {
         (Listed::Streams, None) => streams::list(connection, options).await,
-        (Listed::Streams, Some(_)) => streams::show(NAME, connection, options).await,
+        (Listed::Streams, Some(_)) => streams::show(word, connection, options).await,
         (Listed::Groups, None) => groups::list_all(connection, options).await,
-        (Listed::Groups, Some(_)) => groups::list(NAME, connection, options).await,
+        (Listed::Groups, Some(_)) => groups::list(word, connection, options).await,
     }
 }
 
@@ -132,6 +138,14 @@ fn typed<'a, T: Deserialize<'a>>(json: &'a Value) -> Result<T, Failure> {
             "the response of the admin API cannot be read: {error}; use the felix of the broker's version"
         ))
     })
+}
+
+/// Joins a flag or field to the broker's message about it. Many of these messages begin with their verb.
+fn about(subject: &str, message: &str) -> String {
+    match message.split_once(' ') {
+        Some(("is" | "has" | "must" | "cannot" | "refuses" | "would", _)) => format!("{subject} {message}"),
+        Some(_) | None => format!("{subject}: {message}"),
+    }
 }
 
 fn not_a_broker() -> Failure {

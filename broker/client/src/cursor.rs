@@ -245,6 +245,7 @@ mod tests {
             end: None,
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
+            has_passed_cuts: false,
         }
     }
 

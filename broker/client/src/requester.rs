@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use felix_wire::ErrorKind;
 
 use crate::client::Client;
 use crate::error::PublishError;
@@ -75,28 +76,39 @@ impl Requester {
     /// that has waited too long for one fails with [`RespondersOverloaded`](PublishError::RespondersOverloaded).
     ///
     /// After an error of the kind [`Unknown`](crate::ErrorKind::Unknown), the request may have been processed. If its responder is
-    /// lost, another one gets the request, so it may also be processed twice.
+    /// lost or the stream grows, the request is delivered again, so it may also be processed twice.
     pub async fn request(&self, record: Record<'_>) -> Result<Bytes, PublishError> {
         let waited = self.timeout;
         let mut is_sent = false;
+        let mut was_discarded = false;
         let replied = tokio::time::timeout(waited, async {
             loop {
                 match self.request_once(&record, &mut is_sent).await {
                     Err(error) if error.is_grown() => is_sent = false,
-                    outcome => return outcome,
+                    Ok(Some(reply)) => return Ok(reply),
+                    Ok(None) => was_discarded = true,
+                    // A responder may have got the first attempt.
+                    Err(error) if was_discarded && error.kind() != ErrorKind::Unknown => {
+                        return Err(PublishError::ReplyLost);
+                    }
+                    Err(error) => return Err(error),
                 }
             }
         });
         match replied.await {
             Ok(reply) => reply,
-            Err(_) if is_sent => Err(PublishError::NoReply { waited }),
+            Err(_) if is_sent || was_discarded => Err(PublishError::NoReply { waited }),
             Err(_) => Err(PublishError::NotSent {
                 reason: format!("the requester's buffer stayed full for {waited:?}"),
             }),
         }
     }
 
-    async fn request_once(&self, record: &Record<'_>, is_sent: &mut bool) -> Result<Bytes, PublishError> {
+    async fn request_once(
+        &self,
+        record: &Record<'_>,
+        is_sent: &mut bool,
+    ) -> Result<Option<Bytes>, PublishError> {
         let reply = tokio::select! {
             biased;
             reply = self.publisher.send_request(record) => reply?,

@@ -176,6 +176,12 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
+        if self.until_end && self.start == Start::Latest && self.position.is_none() && self.name.is_none() {
+            tracing::warn!(
+                stream = %self.stream,
+                "this subscription yields no stored record, because it starts at latest and has until_end; set its start to earliest"
+            );
+        }
         self.client.when_ready(|| self.open_through_growth()).await
     }
 
@@ -276,6 +282,8 @@ impl SubscribeBuilder {
         let numbers = filter::shards_to_read(params)?;
         let reader = |&shard: &u32| {
             let cursor = match &self.position {
+                None if self.start == Start::Latest => filter::at_last_cut(params, ShardId(shard))
+                    .unwrap_or_else(|| Cursor::new(self.start.into())),
                 None => Cursor::new(self.start.into()),
                 Some(position) => {
                     // A shard that the position does not know is read from its beginning. If the position is of a former
@@ -492,7 +500,9 @@ impl Subscription {
             Some((reader.shard, next.min(Offset(limit(reader.shard.0)))))
         };
         let positions: Vec<_> = self.shards.iter().filter_map(position).collect();
-        let committed = named.commit(&self.params, &positions).await;
+        let committed = named
+            .commit(&self.params, &positions, &self.newly_released(named))
+            .await;
         if let Err(error) = &committed
             && error.kind() == ErrorKind::DoNotRetry
             && !self.ended
@@ -505,14 +515,16 @@ impl Subscription {
 
     /// Whether a broker served each of its shards when it was last polled.
     pub(crate) fn are_all_shards_open(&self) -> bool {
-        self.shards.iter().all(ShardReader::is_open)
+        self.shards
+            .iter()
+            .all(|reader| reader.is_open() || reader.is_passed())
     }
 
     /// The next offset of each shard; `None` while no broker serves it. A shard that is not read has nothing left to yield, and so
     /// has the highest offset.
     pub(crate) fn open_offsets(&self) -> Vec<Option<u64>> {
         let mut offsets = vec![Some(u64::MAX); self.layout().shards() as usize];
-        for reader in &self.shards {
+        for reader in self.shards.iter().filter(|reader| !reader.is_passed()) {
             let position = reader.position().filter(|_| reader.is_open());
             offsets[reader.shard.0 as usize] = position.map(|position| position.next.0);
         }

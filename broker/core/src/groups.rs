@@ -21,6 +21,8 @@ mod deliver_at;
 mod dispatch;
 mod failed_records;
 mod group;
+mod handover;
+mod key_order;
 mod load;
 mod losses;
 mod member;
@@ -39,13 +41,11 @@ mod stall;
 mod stored;
 mod unconfirmed_gap;
 
-use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::{ops::Range, time::Duration};
 
 use felix_wire::{
-    ErrorCode, GROUP_IS_NEW_FOR, Generation, GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start,
+    ErrorCode, GROUP_IS_NEW_FOR, Generation, GroupKind, MemberId, Nanos, Offset, ShardId, SlowPolicy, Start,
     SubscriptionName,
 };
 
@@ -55,6 +55,7 @@ use clocks::{Clocks, since_1970};
 pub use deliver_at::Scheduling;
 pub use failed_records::{FailedRecords, PartlyFailedBatch};
 pub(crate) use group::{Context, Group};
+pub use key_order::StuckKeyReport;
 pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
@@ -156,6 +157,10 @@ pub struct GroupReport {
     pub highest_attempt: u32,
     /// How many records this leader has dispatched again after a nack or the loss of a member.
     pub redeliveries: u64,
+    /// What a member with key order has last reported.
+    pub stuck_key: Option<StuckKeyReport>,
+    /// The shard whose cut an ordered group has to reach before this added one dispatches.
+    pub awaited_ancestor: Option<ShardId>,
 }
 
 /// Why an operation on a group is refused.
@@ -188,8 +193,8 @@ pub enum GroupRefusal {
     /// A reply names this offset, which is no request.
     #[error("the record at offset {0} is not a request; ack it instead of replying")]
     NotARequest(Offset),
-    /// Only a shared group postpones and redrives.
-    #[error("a group of the kind `{}` can neither postpone nor redrive records; use a shared group", .0.as_str())]
+    /// Only a shared group postpones. An ordered one redrives too, once key order is allowed.
+    #[error("a group of the kind `{}` cannot take records back for later; use a shared group", .0.as_str())]
     NotShared(GroupKind),
     /// A reset needs a group without members.
     #[error("the group has members; stop them before the reset")]
@@ -226,6 +231,8 @@ pub struct Groups {
     /// The format that is written.
     format: Format,
     scheduling: Scheduling,
+    /// See [`GroupAccess::allow_key_order`](crate::GroupAccess::allow_key_order).
+    pub(crate) allows_key_order: bool,
     clocks: Clocks,
     /// The first offset of the log, as the caller has last told it.
     pub(crate) log_start: Offset,
@@ -257,6 +264,24 @@ impl Groups {
     pub fn position(&self, name: &SubscriptionName, generation: Generation) -> Option<Offset> {
         let group = self.groups.get(name)?;
         (group.config.generation >= generation).then(|| group.position())
+    }
+
+    /// The stream's number of shards when a group got its first member here. The [start](GroupConfig::start) of a new group is meant
+    /// for those.
+    pub fn first_shards(&self, name: &SubscriptionName) -> Option<u32> {
+        self.groups.get(name)?.first_shards
+    }
+
+    /// The groups for the next incarnation of a memory shard, each with the time of its latest operation. They have no start, so their
+    /// members get a gap there.
+    pub fn successors(&self) -> impl Iterator<Item = (SubscriptionName, GroupConfig, Duration)> {
+        self.groups.iter().map(|(name, group)| {
+            let config = GroupConfig {
+                start: None,
+                ..group.config
+            };
+            (name.clone(), config, group.now())
+        })
     }
 
     /// Whether a group has this member, connected or not.
@@ -311,6 +336,7 @@ impl Groups {
         self.is_live = true;
         let group = self.groups.get_mut(name).ok_or(GroupRefusal::Unknown)?;
         group.set_scheduling(self.scheduling, self.format);
+        group.allows_key_order = self.allows_key_order && group.is_ordered();
         group.advance(now, self.clocks, context);
         Ok(group)
     }
@@ -400,11 +426,15 @@ impl Groups {
         self.is_live |= !self.is_empty();
         self.groups.retain(|_, group| {
             group.set_scheduling(self.scheduling, self.format);
+            group.allows_key_order = self.allows_key_order && group.is_ordered();
             group.advance(now, self.clocks, context);
+            group.tidy_sent_records(context);
             group.dispatch(context);
             group.tidy_schedule();
             group.drop_postponed_batches();
-            group.records.compact(&group.runs, &group.schedule, group.next);
+            group
+                .records
+                .compact(&group.runs, &group.schedule, group.next, group.sent_to);
             group.has_log() || !group.members.is_empty() || now < group.idle_since + MAX_IDLE
         });
     }
@@ -413,9 +443,13 @@ impl Groups {
     pub(crate) fn take_partly_failed(&mut self) -> Vec<(SubscriptionName, PartlyFailedBatch)> {
         let mut all = Vec::new();
         for (name, group) in &mut self.groups {
-            let batches = group
-                .records
-                .take_partly_failed(true, &group.runs, &group.schedule, group.next);
+            let batches = group.records.take_partly_failed(
+                true,
+                &group.runs,
+                &group.schedule,
+                group.next,
+                group.sent_to,
+            );
             all.extend(batches.into_iter().map(|whole| (name.clone(), whole)));
         }
         all

@@ -73,6 +73,8 @@ struct SubscriptionState {
     first_horizon: Offset,
     /// See [`NamedSubscriptions::cutoff`].
     cutoff: Offset,
+    /// See [`NamedSubscriptions::has_passed_cuts`].
+    has_passed_cuts: bool,
 }
 
 /// Where a name that is new in a shard begins.
@@ -151,6 +153,21 @@ impl NamedSubscriptions {
         entry.map_or(Offset::ZERO, |entry| entry.state.cutoff)
     }
 
+    /// Whether a name has read the ancestors of this added shard up to their cuts. Its committed offset does not tell, because that
+    /// begins anywhere, and moves past control batches by itself.
+    pub fn has_passed_cuts(&self, name: &SubscriptionName) -> bool {
+        self.entries
+            .get(name)
+            .is_some_and(|entry| entry.state.has_passed_cuts)
+    }
+
+    pub(crate) fn pass_cuts(&mut self, name: &SubscriptionName) {
+        if let Some(entry) = self.entries.get_mut(name) {
+            entry.due |= !entry.state.has_passed_cuts;
+            entry.state.has_passed_cuts = true;
+        }
+    }
+
     /// See [`Shard::lower_first_horizons`](crate::Shard::lower_first_horizons).
     pub(crate) fn lower_first_horizons(&mut self, offset: Offset) {
         for entry in self.entries.values_mut() {
@@ -223,6 +240,7 @@ impl NamedSubscriptions {
             committed: self.skip_control_batches(start.offset),
             first_horizon: start.first_horizon,
             cutoff: start.cutoff,
+            has_passed_cuts: self.committed_offset(name, claim).is_some() && self.has_passed_cuts(name),
         };
         Ok(self.prepare(name, Some(state), now))
     }

@@ -33,6 +33,7 @@ pub use crate::{
 /// Publishing to a shard, through a [`ShardPublisher`](publish::ShardPublisher).
 pub mod publish {
     pub use crate::{
+        service::growth::wait_for_responders,
         service::publisher::{Added, Charge, SentBatch, ShardPublisher, Unfit, batch_limit, max_batch_bytes},
         shards::{replies::Replies, shard::WakeGroup, streams::BeyondRetention, token_bucket::RateLimited},
         subscriptions::groups::check_requests_allowed,
@@ -114,9 +115,9 @@ pub mod memory {
     pub use crate::{
         base::{
             memory::{
-                Budget, CONNECTION_BYTES, ConnectionShare, KERNEL_BYTES, NAME_BYTES, OWN_BYTES, Overcommit,
-                SMALL_BUFFER_BYTES, STREAM_BYTES, SUBSCRIPTION_BYTES, SocketKind, SocketMemory, fullest,
-                shares,
+                Budget, CONNECTION_BYTES, ConnectionShare, KERNEL_BYTES, MAX_QUIC_STREAMS, OWN_BYTES,
+                Overcommit, SMALL_BUFFER_BYTES, STREAM_BYTES, SUBSCRIPTION_BYTES, SocketKind, SocketMemory,
+                fullest, shares,
             },
             pool::{IdleHolder, IdleHolders, Permit, Pool},
         },

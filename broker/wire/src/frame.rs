@@ -3,24 +3,27 @@
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 
-use crate::batch_error::BatchError;
-use crate::deliver_at::Retention;
-use crate::error::ErrorCode;
-use crate::filter::FilterError;
-use crate::group::{Assignment, GroupJoined, JoinGroup};
-use crate::growth::GrownMetadata;
-use crate::jobs::{FetchIsolated, GroupStatus, Jobs, MemberCredit, Settle};
-use crate::name::NameError;
-use crate::named::{Commit, SubscribeNamed, SubscribedNamed};
-use crate::pacing::{RateLimit, Reserve, Skipped};
-use crate::publish::{Acks, OpenPublish, PublishOpened, Throttled};
-use crate::request::{OpenRequest, Reply, Shed};
-use crate::route::{Brokers, Leaders, Routes};
-use crate::session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome};
-use crate::snapshot::Snapshot;
-use crate::subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed};
-use crate::token::RenewToken;
-use crate::waiting::Waiting;
+use crate::{
+    batch_error::BatchError,
+    deliver_at::Retention,
+    error::ErrorCode,
+    filter::FilterError,
+    group::{Assignment, GroupJoined, JoinGroup},
+    growth::{AwaitedParent, GrownMetadata},
+    jobs::{FetchIsolated, GroupStatus, Jobs, MemberCredit, Settle},
+    key_order::{BeginJob, JobTerms, MemberOptions, StuckKey},
+    name::NameError,
+    named::{Commit, SubscribeNamed, SubscribedNamed},
+    pacing::{RateLimit, Reserve, Skipped},
+    publish::{Acks, OpenPublish, PublishOpened, Throttled},
+    request::{OpenRequest, Reply, Shed},
+    route::{Brokers, Leaders, Routes},
+    session::{ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, Welcome},
+    snapshot::Snapshot,
+    subscribe::{Credit, Deliver, Gap, Subscribe, Subscribed},
+    token::RenewToken,
+    waiting::Waiting,
+};
 
 /// Length of a frame's head in bytes: the kind as `u16` and the body's length as `u32`, little-endian.
 pub const FRAME_HEAD_LEN: usize = 6;
@@ -155,8 +158,22 @@ frame_kinds! {
     Snapshot = 0x8029,
     /// [`Waiting`], broker to subscriber or member. Older clients skip it.
     Waiting = 0x802a,
+    /// [`AwaitedParent`], broker to member. Older clients skip it.
+    AwaitedParent = 0x802b,
     /// [`Retention`], broker to member. Older clients skip it.
     Retention = 0x804c,
+    /// [`MemberOptions`], member to broker. Older brokers skip it.
+    MemberOptions = 0x8060,
+    /// The shard leaves the order of keys to the member, broker to member. It has no fields.
+    KeyOrder = 0x61,
+    /// [`JobTerms`], broker to member.
+    JobTerms = 0x62,
+    /// [`BeginJob`], in both directions.
+    BeginJob = 0x63,
+    /// [`StuckKey`], member to broker.
+    StuckKey = 0x64,
+    /// The shard's records go to this member now, broker to member. It has no fields.
+    NewHolder = 0x65,
 }
 
 /// The head of a frame, which precedes its body.
@@ -259,6 +276,8 @@ pub enum Frame {
     Snapshot(Snapshot),
     /// An open transaction holds the reader up.
     Waiting(Waiting),
+    /// See [`AwaitedParent`].
+    AwaitedParent(AwaitedParent),
     /// Records.
     Deliver(Deliver),
     /// Records that the subscription will not get.
@@ -293,6 +312,18 @@ pub enum Frame {
     GroupStatus(GroupStatus),
     /// For how long the stream keeps the records of a member's jobs.
     Retention(Retention),
+    /// What a member of an ordered group asks of the shard.
+    MemberOptions(MemberOptions),
+    /// From here on, the shard sends each unacknowledged record once, and the member keeps it until it is acknowledged.
+    KeyOrder,
+    /// When the member may begin records of the next `jobs` frame.
+    JobTerms(JobTerms),
+    /// Announces the job of an isolated record, or responds to that.
+    BeginJob(BeginJob),
+    /// The key behind which the most records wait.
+    StuckKey(StuckKey),
+    /// The shard's records go to this member now, and another member may have had the earlier ones.
+    NewHolder,
     /// The shards of a member of an ordered group.
     Assignment(Assignment),
     /// The member leaves, and releases all records that it holds on this shard.
@@ -343,6 +374,7 @@ impl Frame {
             FrameKind::Reply => Self::Reply(Reply::decode(body)?),
             FrameKind::Snapshot => Self::Snapshot(Snapshot::decode(body)?),
             FrameKind::Waiting => Self::Waiting(Waiting::decode(body)?),
+            FrameKind::AwaitedParent => Self::AwaitedParent(AwaitedParent::decode(body)?),
             FrameKind::Shed => Self::Shed(Shed::decode(body)?),
             FrameKind::Subscribe => Self::Subscribe(Subscribe::decode(body)?),
             FrameKind::Subscribed => Self::Subscribed(Subscribed::decode(body)?),
@@ -362,6 +394,12 @@ impl Frame {
             FrameKind::MemberCredit => Self::MemberCredit(MemberCredit::decode(body)?),
             FrameKind::FetchIsolated => Self::FetchIsolated(FetchIsolated::decode(body)?),
             FrameKind::Retention => Self::Retention(Retention::decode(body)?),
+            FrameKind::MemberOptions => Self::MemberOptions(MemberOptions::decode(body)?),
+            FrameKind::JobTerms => Self::JobTerms(JobTerms::decode(body)?),
+            FrameKind::BeginJob => Self::BeginJob(BeginJob::decode(body)?),
+            FrameKind::StuckKey => Self::StuckKey(StuckKey::decode(body)?),
+            FrameKind::KeyOrder => Self::KeyOrder,
+            FrameKind::NewHolder => Self::NewHolder,
             FrameKind::GroupStatus => Self::GroupStatus(GroupStatus::decode(body)?),
             FrameKind::Assignment => Self::Assignment(Assignment::decode(body)?),
             FrameKind::LeaveGroup => Self::LeaveGroup,
@@ -398,6 +436,7 @@ impl Frame {
             Self::Reply(_) => FrameKind::Reply,
             Self::Snapshot(_) => FrameKind::Snapshot,
             Self::Waiting(_) => FrameKind::Waiting,
+            Self::AwaitedParent(_) => FrameKind::AwaitedParent,
             Self::Shed(_) => FrameKind::Shed,
             Self::Subscribe(_) => FrameKind::Subscribe,
             Self::Subscribed(_) => FrameKind::Subscribed,
@@ -417,6 +456,12 @@ impl Frame {
             Self::MemberCredit(_) => FrameKind::MemberCredit,
             Self::FetchIsolated(_) => FrameKind::FetchIsolated,
             Self::Retention(_) => FrameKind::Retention,
+            Self::MemberOptions(_) => FrameKind::MemberOptions,
+            Self::JobTerms(_) => FrameKind::JobTerms,
+            Self::BeginJob(_) => FrameKind::BeginJob,
+            Self::StuckKey(_) => FrameKind::StuckKey,
+            Self::KeyOrder => FrameKind::KeyOrder,
+            Self::NewHolder => FrameKind::NewHolder,
             Self::GroupStatus(_) => FrameKind::GroupStatus,
             Self::Assignment(_) => FrameKind::Assignment,
             Self::LeaveGroup => FrameKind::LeaveGroup,
@@ -453,6 +498,7 @@ impl Frame {
             Self::Reply(frame) => frame.encode(out),
             Self::Snapshot(frame) => frame.encode(out),
             Self::Waiting(frame) => frame.encode(out),
+            Self::AwaitedParent(frame) => frame.encode(out),
             Self::Shed(frame) => frame.encode(out),
             Self::Subscribe(frame) => frame.encode(out),
             Self::Subscribed(frame) => frame.encode(out),
@@ -467,6 +513,8 @@ impl Frame {
             | Self::Committed
             | Self::LeaveGroup
             | Self::MayPostpone
+            | Self::KeyOrder
+            | Self::NewHolder
             | Self::PostponedLimit => {}
             Self::Error(frame) => frame.encode(out),
             Self::GoAway(frame) => frame.encode(out),
@@ -477,6 +525,10 @@ impl Frame {
             Self::MemberCredit(frame) => frame.encode(out),
             Self::FetchIsolated(frame) => frame.encode(out),
             Self::Retention(frame) => frame.encode(out),
+            Self::MemberOptions(frame) => frame.encode(out),
+            Self::JobTerms(frame) => frame.encode(out),
+            Self::BeginJob(frame) => frame.encode(out),
+            Self::StuckKey(frame) => frame.encode(out),
             Self::GroupStatus(frame) => frame.encode(out),
             Self::Assignment(frame) => frame.encode(out),
             Self::Throttled(frame) => frame.encode(out),

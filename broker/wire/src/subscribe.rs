@@ -286,6 +286,8 @@ pub struct Subscribed {
     pub first_horizon: Offset,
     /// The subscription's [cutoff](Subscribe::cutoff), if it begins below that for the sake of a transaction; otherwise 0.
     pub cutoff: Offset,
+    /// The subscription's name has committed in this added shard, so it has passed the cuts of the shard's ancestors.
+    pub has_passed_cuts: bool,
 }
 
 impl Subscribed {
@@ -300,6 +302,7 @@ impl Subscribed {
             end: fields.trailing(Fields::optional_u64, "end")?.map(Offset),
             first_horizon: Offset(fields.trailing(Fields::u64, "first horizon")?),
             cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
+            has_passed_cuts: fields.trailing(Fields::flag, "passed cuts")?,
         })
     }
 
@@ -308,7 +311,7 @@ impl Subscribed {
         out.put_u64_le(self.from.0);
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
-        let has_cutoff = self.cutoff > Offset::ZERO;
+        let has_cutoff = self.cutoff > Offset::ZERO || self.has_passed_cuts;
         let has_horizon = self.first_horizon > Offset::ZERO || has_cutoff;
         let has_end = self.end.is_some() || has_horizon;
         if let Some(owner) = &self.owner {
@@ -324,6 +327,9 @@ impl Subscribed {
         }
         if has_cutoff {
             out.put_u64_le(self.cutoff.0);
+        }
+        if self.has_passed_cuts {
+            out.put_u8(1);
         }
     }
 }

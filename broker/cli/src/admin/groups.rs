@@ -5,7 +5,7 @@ use std::time::Duration;
 use felix_admin::{Client, Error, StreamClass, paths};
 use serde_json::{Value, json};
 
-use super::{get, get_of_stream, is_empty, not_a_broker};
+use super::{get, get_of_stream, group_waits, is_empty, not_a_broker};
 use crate::{
     command::{DeleteGroup, Options, Origin, ResetGroup},
     connection::Connection,
@@ -91,6 +91,9 @@ pub(crate) async fn list_all(connection: &Connection, mut options: Options) -> R
 async fn rows(api: &Client, stream: &str, groups: &[Value]) -> Result<Vec<Vec<String>>, Failure> {
     if groups.is_empty() {
         return Ok(Vec::new());
+    }
+    for note in group_waits::notes(stream, groups) {
+        output::note(&note);
     }
     let found = api.stream(stream).await?;
     // The lag is exact only in a memory stream, where all offsets are records.

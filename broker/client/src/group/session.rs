@@ -1,33 +1,40 @@
 //! [`Session`]: the task of a member for one shard. It joins the group there, moves frames between the QUIC stream and the member's
 //! state, and joins again when the stream ends or the shard has a better route.
 
-use std::pin::pin;
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    pin::pin,
+    sync::{Arc, Once},
+    time::{Duration, Instant},
+};
 
 use felix_quic::SendStream;
 use felix_wire::{
-    Batch, ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
-    Jobs, JoinGroup, MAX_FRAME_BYTES, MemberId, Offset, Owner, ShardId, SlowPolicy, Start, StreamName,
-    Subscribe, SubscriptionName,
+    ErrorCode, ErrorKind, Frame, GROUP_IS_NEW_FOR, Generation, GroupJoined, GroupKind, Incarnation,
+    JoinGroup, MAX_FRAME_BYTES, MemberId, Offset, Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe,
+    SubscriptionName,
 };
-use tokio::sync::{Semaphore, oneshot, watch};
-use tokio::time::timeout;
+use tokio::{
+    sync::{Semaphore, oneshot, watch},
+    time::timeout,
+};
 
-use super::deliver_at::postponement;
-use super::shared::Shared;
-use super::state::{Arrival, Postponing, Prefetched, Settings};
-use super::writer::FrameWriter;
-use crate::backoff::Backoff;
-use crate::error::{GroupError, SubscribeError, is_missing};
-use crate::frames::{FrameReader, ReadEnd};
-use crate::layout::Layout;
-use crate::link::{Link, Links};
-use crate::received::ReceivedBatch;
-use crate::record::Gap;
-use crate::reopen::{OpenFailure, ReopenBackoff, present_layout};
-use crate::route::{OpenRoute, Route};
-use crate::state::{Reopening, TrackedShard};
+use super::{
+    arrival::decode,
+    shared::Shared,
+    state::{Arrival, Postponing, Settings},
+    writer::FrameWriter,
+};
+use crate::{
+    backoff::Backoff,
+    error::{GroupError, SubscribeError, is_missing},
+    frames::{FrameReader, ReadEnd},
+    layout::Layout,
+    link::{Link, Links},
+    record::Gap,
+    reopen::{OpenFailure, ReopenBackoff, present_layout},
+    route::{OpenRoute, Route},
+    state::{Reopening, TrackedShard},
+};
 
 /// What a member says when it joins. It is the same for every shard and every reconnect.
 pub(super) struct JoinParams {
@@ -44,6 +51,8 @@ pub(super) struct JoinParams {
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     pub(super) settings: Settings,
+    /// A member warns once that it gets scheduled records early.
+    pub(super) early_warning: Once,
     /// How long the first join may take, and how long the stream or the right to it may be missing later.
     pub(super) delivery_timeout: Duration,
 }
@@ -133,6 +142,7 @@ impl Session {
             tracked.set_open(&joined.send);
             let served = self.serve(&mut joined, open_route, &tracked).await;
             tracked.set_lost();
+            tracked.set_awaited_parent(None);
             // A leave that meets a change of the leader is repeated, or the next leader would wait for this member.
             if self.shared.update(|state| state.disconnected(self.index())) && joined.is_finished {
                 return Ok(());
@@ -333,7 +343,8 @@ impl Session {
         })
     }
 
-    /// Reads and writes frames until the QUIC stream ends. `Ok` means that the shard has a better route.
+    /// Reads and writes frames until the QUIC stream ends. `Ok` means that the shard has a better route, or that the
+    /// member gives its records back.
     async fn serve(
         &self,
         joined: &mut Joined,
@@ -349,7 +360,12 @@ impl Session {
             tokio::select! {
                 biased;
                 // The reason for a failed write is on the receive side.
-                () = &mut writing, if is_writable => is_writable = false,
+                () = &mut writing, if is_writable => {
+                    if self.has_to_rejoin() {
+                        return Ok(());
+                    }
+                    is_writable = false;
+                }
                 _ = &mut change => return Ok(()),
                 frame = joined.reader.next() => {
                     joined.is_finished = matches!(frame, Err(ReadEnd::Finished));
@@ -359,11 +375,26 @@ impl Session {
         }
     }
 
-    /// Returns when a write has failed.
+    fn has_to_rejoin(&self) -> bool {
+        self.params.settings.keys_at_once > 1 && self.shared.update(|state| state.has_to_rejoin(self.index()))
+    }
+
+    fn warn_of_early_records(&self, arrival: &Arrival) {
+        let params = &self.params;
+        if !params.settings.waits_for_deliver_at
+            && arrival.records.iter().any(|record| record.due_at.is_some())
+        {
+            params.early_warning.call_once(|| {
+tracing::warn!(stream = %params.stream, group = %params.group, "an ordered group gets a record before its deliver_at; open its members with wait_for_deliver_at");
+});
+        }
+    }
+
+    /// Returns when a write has failed, or the member has to join again.
     async fn write_due_frames(&self, mut writer: FrameWriter<'_>) {
         let mut frames = Vec::new();
         let due = self.shared.due(self.index());
-        while writer.write(&mut frames).await.is_ok() {
+        while writer.write(&mut frames).await.is_ok() && !self.has_to_rejoin() {
             if self.shared.kind == GroupKind::Responders {
                 self.shared.update(|state| state.frames_written(self.index()));
             }
@@ -383,12 +414,19 @@ impl Session {
         let shard = self.index();
         match frame {
             Frame::Jobs(jobs) => {
-                let arrival = decode(self.shard, jobs, &self.params).map_err(OpenFailure::Final)?;
+                let arrival = decode(self.shard, jobs, self.params.kind, &self.params.settings)
+                    .map_err(OpenFailure::Final)?;
+                self.warn_of_early_records(&arrival);
                 let now = Instant::now();
                 shared.update(|state| state.receive(shard, arrival, now));
             }
             Frame::GroupStatus(status) => shared.update(|state| state.status(shard, status)),
             Frame::Waiting(waiting) => self.params.links.shards().set_waiting(tracked, waiting),
+            Frame::AwaitedParent(awaited) => tracked.set_awaited_parent(awaited.shard),
+            Frame::KeyOrder => shared.update(|state| state.begin_key_order(shard)),
+            Frame::JobTerms(terms) => shared.update(|state| state.add_terms(shard, terms)),
+            Frame::BeginJob(job) => shared.update(|state| state.confirm_job(shard, job)),
+            Frame::NewHolder => shared.update(|state| state.become_holder(shard)),
             Frame::MayPostpone => shared.update(|state| state.set_postponing(shard, Postponing::Allowed)),
             Frame::PostponedLimit => shared.update(|state| state.set_postponing(shard, Postponing::AtLimit)),
             Frame::Assignment(assignment) => shared.update(|state| state.assign(&assignment.shards)),
@@ -398,44 +436,6 @@ impl Session {
         }
         Ok(())
     }
-}
-
-/// Checks the batches of a frame and splits them into records, outside of the member's lock.
-fn decode(shard: ShardId, jobs: Jobs, params: &JoinParams) -> Result<Arrival, SubscribeError> {
-    let mut records = Vec::new();
-    let mut early = Vec::new();
-    let mut bytes = 0;
-    for entry in jobs.batches {
-        bytes += entry.batch.len() as u64;
-        let batch = Batch::check(entry.batch).map_err(SubscribeError::damaged)?;
-        let batch = batch.into_plain().map_err(SubscribeError::damaged)?;
-        let stored_at = batch.append_time();
-        records.reserve(batch.record_count() as usize);
-        for record in ReceivedBatch::whole(shard, batch).records() {
-            let record = record?.to_received();
-            if !record.headers.is_empty()
-                && params.kind == GroupKind::Shared
-                && let Some(until) = postponement(&record)
-            {
-                early.push((record.offset, until));
-                continue;
-            }
-            records.push(Prefetched {
-                key_hash: params.settings.key_hash(&record),
-                record,
-                stored_at,
-                attempt: entry.attempt,
-                expires_in_ms: entry.expires_in_ms,
-            });
-        }
-    }
-    Ok(Arrival {
-        is_isolated: jobs.isolated,
-        backlog: jobs.backlog,
-        bytes,
-        records,
-        early,
-    })
 }
 
 /// Whether the broker knows another number of shards than the member.

@@ -74,12 +74,22 @@ impl Outbox {
     /// Records that the broker has ended the QUIC stream with `Forbidden`. It has answered all batches that it accepted, so the
     /// others are not stored, unless they were also sent on an earlier QUIC stream.
     pub(crate) fn revoked(&mut self) -> Next {
+        self.hold_unanswered();
+        Next::Stop(refused(ErrorCode::Forbidden.into()))
+    }
+
+    /// The same for `ShardsGrown`, with which a memory stream ends its publishers when it grows.
+    pub(crate) fn ended_by_growth(&mut self) -> Next {
+        self.hold_unanswered();
+        Next::Grown
+    }
+
+    fn hold_unanswered(&mut self) {
         for sealed in &mut self.sealed {
             if sealed.progress == Progress::Sent {
                 sealed.progress = Progress::Held;
             }
         }
-        Next::Stop(refused(ErrorCode::Forbidden.into()))
     }
 
     fn refuse(&mut self, refusal: Refusal) -> Next {

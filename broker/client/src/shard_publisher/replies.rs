@@ -10,9 +10,9 @@ use tokio::sync::oneshot;
 use crate::ack::Ack;
 use crate::error::PublishError;
 
-/// Receives the reply to a request, or the reason why there is none.
-pub(crate) type PendingReply = oneshot::Receiver<Result<Bytes, PublishError>>;
-type Caller = oneshot::Sender<Result<Bytes, PublishError>>;
+/// Receives the reply to a request, or the reason why there is none. `None` means that a growth has discarded the request.
+pub(crate) type PendingReply = oneshot::Receiver<Result<Option<Bytes>, PublishError>>;
+type Caller = oneshot::Sender<Result<Option<Bytes>, PublishError>>;
 
 /// The requests of one shard that wait for their replies.
 #[derive(Default)]
@@ -79,7 +79,7 @@ impl Replies {
             .acknowledged
             .binary_search_by_key(&reply.offset.0, |(offset, _)| *offset);
         if let Some((_, caller)) = index.ok().and_then(|index| self.acknowledged.remove(index)) {
-            caller.send(Ok(reply.value)).ok();
+            caller.send(Ok(Some(reply.value))).ok();
         }
     }
 
@@ -98,6 +98,14 @@ impl Replies {
         self.advance();
         for (_, caller) in self.acknowledged.drain(..) {
             caller.send(Err(PublishError::ReplyLost)).ok();
+        }
+    }
+
+    /// Tells the callers of the acknowledged requests that a growth has discarded them.
+    pub(super) fn discarded(&mut self) {
+        self.advance();
+        for (_, caller) in self.acknowledged.drain(..) {
+            caller.send(Ok(None)).ok();
         }
     }
 
@@ -120,7 +128,7 @@ mod tests {
     use crate::ack::BatchAck;
 
     fn batch<const N: usize>(replies: &mut Replies) -> (Arc<BatchAck>, [PendingReply; N]) {
-        let batch = BatchAck::new(0, Arc::default());
+        let batch = BatchAck::new(None, 0, Arc::default());
         let pending = std::array::from_fn(|index| replies.add(Ack::new(batch.clone(), index as u32, 1)));
         (batch, pending)
     }
@@ -141,8 +149,8 @@ mod tests {
         for offset in [9, 3, 7, 9] {
             replies.reply(reply(offset));
         }
-        assert_eq!(first.try_recv().unwrap().unwrap(), "7");
-        assert_eq!(third.try_recv().unwrap().unwrap(), "9");
+        assert_eq!(first.try_recv().unwrap().unwrap().unwrap(), "7");
+        assert_eq!(third.try_recv().unwrap().unwrap().unwrap(), "9");
         assert!(second.try_recv().is_err() && !replies.is_idle());
         replies.stream_ended();
         assert_eq!(second.try_recv().unwrap().unwrap_err().kind(), ErrorKind::Unknown);

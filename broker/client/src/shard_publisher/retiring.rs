@@ -19,6 +19,9 @@ impl ShardPublisher {
         if let Some(limits) = earlier.limits() {
             self.assume_limits(limits);
         }
+        // An added shard takes no records while its parent is unavailable, so records without a key avoid it too.
+        let unavailable = earlier.lock().unavailable.clone();
+        self.set_unavailable(unavailable);
         let unreported = earlier.unreported();
         let mut state = self.lock();
         state.outbox.share_unreported(unreported);

@@ -456,7 +456,9 @@ impl ShardPublisher {
                 Next::Continue => {}
                 Next::Reopen => return Poll::Ready(StreamEnd::Later(None)),
                 Next::Grown => {
-                    self.lock().must_count_shards = true;
+                    let mut state = self.lock();
+                    state.must_count_shards = true;
+                    state.replies.discarded();
                     return Poll::Ready(StreamEnd::Later(None));
                 }
                 Next::Stop(error) => return Poll::Ready(StreamEnd::Stopped(error)),
@@ -511,6 +513,11 @@ impl ShardPublisher {
                 let mut state = self.lock();
                 state.stream = None;
                 state.outbox.revoked()
+            }
+            Ok(Frame::Error(error)) if error.code == ErrorCode::ShardsGrown => {
+                let mut state = self.lock();
+                state.stream = None;
+                state.outbox.ended_by_growth()
             }
             Ok(Frame::Error(error)) => match ended_by(error.code, error.detail) {
                 StreamEnd::Stopped(error) => Next::Stop(error),

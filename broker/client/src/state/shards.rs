@@ -1,4 +1,4 @@
-//! Tracks whether each shard of a publisher, subscription or member is open at a broker, and whether a transaction holds it up.
+//! Tracks whether each shard of a publisher, subscription or member is open at a broker, and what holds it up.
 
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
@@ -42,6 +42,7 @@ impl TrackedShards {
             shard,
             reopening,
             status: Mutex::new(Status::lost(Instant::now())),
+            awaited_parent: Mutex::default(),
         });
         let mut all = lock(&self.all);
         if all.len() == all.capacity() {
@@ -75,6 +76,7 @@ pub(crate) struct TrackedShard {
     pub(super) shard: ShardId,
     reopening: Reopening,
     status: Mutex<Status>,
+    awaited_parent: Mutex<Option<ShardId>>,
 }
 
 enum Status {
@@ -130,6 +132,16 @@ impl TrackedShard {
     /// The shard is closed on purpose.
     pub(crate) fn set_unneeded(&self) {
         *lock(&self.status) = Status::Unneeded;
+    }
+
+    /// The reader gets nothing of this added shard until it has reached the cut in that one.
+    pub(crate) fn set_awaited_parent(&self, parent: Option<ShardId>) {
+        *lock(&self.awaited_parent) = parent;
+    }
+
+    pub(super) fn awaited_parent(&self) -> Option<ShardId> {
+        let is_needed = !matches!(*lock(&self.status), Status::Unneeded);
+        lock(&self.awaited_parent).filter(|_| is_needed)
     }
 
     pub(super) fn record_probe(&self, has_passed: bool) {

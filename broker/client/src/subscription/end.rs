@@ -116,6 +116,7 @@ mod tests {
                 end: told.map(Offset),
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
+                has_passed_cuts: false,
             });
         }
         end

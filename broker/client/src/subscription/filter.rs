@@ -3,11 +3,15 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use felix_wire::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Partitioner, ShardId, shard_of_key};
+use felix_wire::{
+    FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Offset, Partitioner, ShardId, shard_of_key,
+};
 
-use super::{SubscribeBuilder, opening::SubscribeParams};
+use super::{SubscribeBuilder, opening::SubscribeParams, order};
+use crate::cursor::Cursor;
 use crate::error::SubscribeError;
 use crate::link::Link;
+use crate::position::ShardPosition;
 
 impl SubscribeBuilder {
     /// Delivers only the records with this key. Further calls of this method and of [`prefix`](Self::prefix) add to the filter,
@@ -49,6 +53,20 @@ pub(super) fn shards_of_keys(params: &SubscribeParams) -> Option<BTreeSet<ShardI
     }
     let shards = keys.iter().map(|key| shard_of_key(key.bytes(), layout.shards()));
     Some(shards.collect())
+}
+
+/// See [`order::last_cut`]. A shard that the program has chosen stays open.
+pub(super) fn last_cut(params: &SubscribeParams, shard: ShardId) -> Option<Offset> {
+    if params.only_shard.is_some() || !params.layout.has_grown() {
+        return None;
+    }
+    order::last_cut(&params.layout, &shards_of_keys(params)?, shard)
+}
+
+/// The end of a shard that the filter's keys have left. It is known without the shard's leader.
+pub(super) fn at_last_cut(params: &SubscribeParams, shard: ShardId) -> Option<Cursor> {
+    let cut = last_cut(params, shard)?;
+    Some(Cursor::at(ShardPosition::new(params.incarnation, cut)))
 }
 
 /// The shards to read, in ascending order: those that can have a matching record, or the one of them that the program has chosen.

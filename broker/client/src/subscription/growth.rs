@@ -8,6 +8,7 @@ use std::task::{Context, Poll};
 
 use felix_wire::{Offset, Parent, ShardId, Start};
 
+use super::named::Named;
 use super::opening::SubscribeParams;
 use super::order::awaited_ancestors;
 use super::reader::{ShardReader, open_together};
@@ -97,25 +98,57 @@ impl Subscription {
             return false;
         }
         let mut has_released = false;
+        let named = self.params.named.as_deref();
         for index in 0..self.shards.len() {
             if !self.shards[index].is_held {
                 continue;
             }
             let position = |shard| self.reader(shard)?.position();
-            let awaited = awaited_ancestors(&self.params.layout, self.shards[index].shard, position).next();
+            let has_passed_cuts = |shard| named.is_some_and(|named| named.has_passed_cuts(shard));
+            let awaited = awaited_ancestors(
+                &self.params.layout,
+                self.shards[index].shard,
+                position,
+                has_passed_cuts,
+            )
+            .next();
             match awaited {
                 // The subscription stops before the cut, so it opened before this shard took records.
                 Some(parent) if self.has_stopped_in(&parent) => self.shards[index].set_newer_than_opening(),
-                Some(_) => {
+                Some(parent) => {
+                    self.shards[index].tracked.set_awaited_parent(Some(parent.shard));
                     self.has_held_shards = true;
                     continue;
                 }
                 None => {}
             }
             self.shards[index].is_held = false;
+            self.shards[index].tracked.set_awaited_parent(None);
             has_released = true;
         }
+        if has_released {
+            self.shards.iter_mut().for_each(ShardReader::close_if_passed);
+        }
         has_released
+    }
+
+    /// The added shards whose leaders do not know yet that the name has passed their cuts. A commit tells them, even without records.
+    pub(super) fn newly_released(&self, named: &Named) -> Vec<ShardId> {
+        let layout = &self.params.layout;
+        let position = |shard| self.reader(shard)?.position();
+        let is_new = |shard: &ShardId| {
+            layout.growths.parent(*shard).is_some()
+                && !named.has_passed_cuts(*shard)
+                && awaited_ancestors(layout, *shard, position, |_| false)
+                    .next()
+                    .is_none()
+        };
+        // An unavailable shard must not fail a commit that has no records of it.
+        let open = self
+            .shards
+            .iter()
+            .filter(|reader| reader.is_open() || reader.is_finished());
+        open.map(|reader| reader.shard).filter(is_new).collect()
     }
 
     fn has_stopped_in(&self, parent: &Parent) -> bool {
@@ -143,7 +176,7 @@ pub(super) async fn open_at_last_records(
         let cursor = if is_searched {
             Cursor::new(Start::Latest)
         } else {
-            Cursor::at_very_end()
+            filter::at_last_cut(params, shard).unwrap_or_else(Cursor::at_very_end)
         };
         let mut reader = ShardReader::new(params.clone(), shard, cursor);
         open_together(std::slice::from_mut(&mut reader), false, unavailable).await?;

@@ -1,6 +1,6 @@
 //! The additional state of a named subscription: its generation, and its committed offsets.
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 
 use felix_wire::{
@@ -32,6 +32,8 @@ struct Confirmed {
     positions: Vec<Option<Offset>>,
     /// For each shard that has been open, a committed offset that no crash can lose.
     synced: HashMap<ShardId, Offset>,
+    /// The shards that know that the name has passed the cuts of their ancestors.
+    passed: HashSet<ShardId>,
 }
 
 impl Named {
@@ -41,6 +43,7 @@ impl Named {
             former_generation: Generation(0),
             positions: vec![None; shards as usize],
             synced: HashMap::new(),
+            passed: HashSet::new(),
         });
         Self { name, confirmed }
     }
@@ -85,17 +88,28 @@ impl Named {
         confirmed.generation = answer.generation;
         confirmed.positions[shard.0 as usize].get_or_insert(answer.subscribed.from);
         confirmed.synced.entry(shard).or_insert(answer.subscribed.from);
+        if answer.subscribed.has_passed_cuts {
+            confirmed.passed.insert(shard);
+        }
     }
 
-    /// Commits the offsets that have advanced. Each leader gets its own commit, so that an unavailable one does not block the
-    /// others.
+    /// See [`Subscribed::has_passed_cuts`](felix_wire::Subscribed::has_passed_cuts).
+    pub(super) fn has_passed_cuts(&self, shard: ShardId) -> bool {
+        lock(&self.confirmed).passed.contains(&shard)
+    }
+
+    /// Commits the offsets that have advanced, and those of the `released` shards. Each leader gets its own commit, so that an
+    /// unavailable one does not block the others.
     pub(super) async fn commit(
         &self,
         params: &SubscribeParams,
         reached: &[(ShardId, Offset)],
+        released: &[ShardId],
     ) -> Result<(), SubscribeError> {
         let mut positions = reached.to_vec();
-        positions.retain(|(shard, offset)| lock(&self.confirmed).positions[shard.0 as usize] < Some(*offset));
+        positions.retain(|(shard, offset)| {
+            lock(&self.confirmed).positions[shard.0 as usize] < Some(*offset) || released.contains(shard)
+        });
         let mut by_leader = HashMap::<_, Vec<_>>::new();
         for (shard, offset) in positions {
             by_leader
@@ -166,6 +180,7 @@ impl Named {
             for (shard, offset) in some {
                 let position = &mut confirmed.positions[shard.0 as usize];
                 *position = Some(*offset).max(*position);
+                confirmed.passed.insert(*shard);
             }
         }
         Ok(())

@@ -11,9 +11,9 @@ use felix_wire::{ErrorCode, ErrorKind, FrameKind, Offset, ShardId, Subscribed, W
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 
-use super::Take;
 use super::end::End;
 use super::opening::{Opened, SubscribeParams, open_again, open_once};
+use super::{Take, filter, order};
 use crate::backoff::Backoff;
 use crate::credit::CreditLine;
 use crate::cursor::Cursor;
@@ -34,6 +34,8 @@ enum State {
     Open(Box<StreamHalves>),
     /// The shard has been read to the end at which the subscription stops.
     Finished,
+    /// The keys of the filter have moved to added shards, and their records here have been read.
+    Passed,
 }
 
 /// The two sides of a QUIC stream: the receive side has the records, and the send side renews the credit.
@@ -71,7 +73,7 @@ impl ShardReader {
             .links
             .shards()
             .track(&params.stream, shard, Reopening::WhenRead);
-        Self {
+        let mut reader = Self {
             params,
             shard,
             cursor,
@@ -86,7 +88,9 @@ impl ShardReader {
             moving: Move::None,
             replaced: None,
             state: State::Opening(opening),
-        }
+        };
+        reader.close_if_passed();
+        reader
     }
 
     /// A reader for a shard that the stream has got since the subscription opened.
@@ -109,9 +113,28 @@ impl ShardReader {
     /// Takes the parameters for a new layout. An open QUIC stream is read until the broker ends it.
     pub(super) fn set_params(&mut self, params: Arc<SubscribeParams>) {
         self.params = params;
-        if matches!(self.state, State::Opening(_)) {
+        // A passed shard is needed again in another incarnation of the stream.
+        if matches!(self.state, State::Opening(_) | State::Passed) {
             self.resume_after(Duration::ZERO);
         }
+        self.close_if_passed();
+    }
+
+    /// Closes the shard if it can have no further record that matches the filter.
+    pub(super) fn close_if_passed(&mut self) {
+        let cut = filter::last_cut(&self.params, self.shard);
+        if self
+            .position()
+            .is_some_and(|at| order::has_reached(&self.params.layout, at, cut))
+        {
+            self.close(State::Passed);
+        }
+    }
+
+    fn close(&mut self, state: State) {
+        self.tracked.set_unneeded();
+        self.state = state;
+        self.moving = Move::None;
     }
 
     /// Waits until the broker has opened the subscription. After an error the next attempt is prepared: for the next call of this
@@ -152,7 +175,7 @@ impl ShardReader {
     }
 
     pub(super) fn is_caught_up(&self) -> Result<bool, SubscribeError> {
-        self.end.is_reached(self.position())
+        Ok(self.is_passed() || self.end.is_reached(self.position())?)
     }
 
     /// Fails if the end recedes faster than the shard is read. The next call counts anew.
@@ -173,15 +196,17 @@ impl ShardReader {
     }
 
     pub(super) fn is_finished(&self) -> bool {
-        matches!(self.state, State::Finished)
+        matches!(self.state, State::Finished | State::Passed)
+    }
+
+    pub(super) fn is_passed(&self) -> bool {
+        matches!(self.state, State::Passed)
     }
 
     /// Closes the QUIC stream if the subscription stops here. Left unread, it would hold credit and could block publishers.
     fn finish_at_end(&mut self) {
         if self.params.until_end && !self.is_finished() && matches!(self.is_caught_up(), Ok(true)) {
-            self.tracked.set_unneeded();
-            self.state = State::Finished;
-            self.moving = Move::None;
+            self.close(State::Finished);
         }
     }
 
@@ -210,7 +235,7 @@ impl ShardReader {
             self.finish_at_end();
             ready!(self.poll_move(cx));
             match &mut self.state {
-                State::Finished => return Poll::Pending,
+                State::Finished | State::Passed => return Poll::Pending,
                 State::Opening(opening) => {
                     let opened = ready!(opening.as_mut().poll(cx)).inspect_err(|_| {
                         // Unless the error is final, the next call tries again after a pause.

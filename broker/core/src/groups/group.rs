@@ -1,29 +1,27 @@
 //! The state of one group in one shard, and its timers. The files beside this one add its operations.
 
-use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
-
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::{ops::Range, time::Duration};
 use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, SubscriptionName};
 
-use super::clocks::{Clocks, to_nanos};
-use super::deliver_at::{Scheduling, Search};
-use super::member::Member;
-use super::order::AncestorWait;
-use super::postponed::AtLimit;
-use super::records::Records;
-use super::requests::Requests;
-use super::runs::{ALL_OFFSETS, Run, Runs, State};
-use super::schedule::Schedule;
-use super::stored::Storage;
-use super::unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap};
-use super::{GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED, MemoryPressure};
-use crate::compaction::Snapshot;
-use crate::cursors::Cursors;
-use crate::effect::Effect;
-use crate::history::History;
-use crate::transactions::Transactions;
+use super::{
+    GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED, MemoryPressure,
+    clocks::{Clocks, to_nanos},
+    deliver_at::{Scheduling, Search},
+    handover::Handover,
+    member::Member,
+    order::AncestorWait,
+    postponed::AtLimit,
+    records::Records,
+    requests::Requests,
+    runs::{ALL_OFFSETS, Run, Runs, State},
+    schedule::Schedule,
+    stored::Storage,
+    unconfirmed_gap::{FormerIncarnationGap, UnconfirmedGap},
+};
+use crate::{
+    compaction::Snapshot, cursors::Cursors, effect::Effect, history::History, transactions::Transactions,
+};
 
 /// Bytes of memory for a run or a batch of requests: its entries in trees whose nodes may be half empty.
 pub(super) const RANGE_BYTES: u64 = 192;
@@ -82,7 +80,16 @@ pub(crate) struct Group {
     pub(super) cutoff: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
     pub(super) last_holder: Option<MemberId>,
+    /// If that member has key order, it has got the unacknowledged records below this offset. Otherwise 0.
+    pub(super) sent_to: Offset,
+    /// Whether this is an ordered group, and all brokers know key order.
+    pub(super) allows_key_order: bool,
+    pub(super) handover: Handover,
+    /// What [`Context::deleted_below`] was at the last tick.
+    pub(super) deleted_below: Offset,
     pub(super) ancestor_wait: AncestorWait,
+    /// See [`Groups::first_shards`](super::Groups::first_shards).
+    pub(super) first_shards: Option<u32>,
     /// The value of `next` before acks were undone. Members may still have jobs below it.
     pub(super) former_next: Offset,
     /// Where the group has begun in this incarnation of the shard. `None` once the loss of a former one was reported.
@@ -145,7 +152,12 @@ impl Group {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
             last_holder: None,
+            sent_to: Offset::ZERO,
+            allows_key_order: false,
+            handover: Handover::default(),
+            deleted_below: Offset::ZERO,
             ancestor_wait: AncestorWait::NotBegun,
+            first_shards: None,
             former_next: Offset::ZERO,
             began_at: None,
             former_gap: None,
@@ -283,6 +295,8 @@ impl Group {
         self.config.start = None;
         self.begins_at = time_of(start, wall);
         self.last_holder = None;
+        self.sent_to = Offset::ZERO;
+        self.handover = Handover::default();
         self.ancestor_wait = AncestorWait::NotBegun;
         self.runs = Runs::default();
         self.schedule = Schedule::default();
@@ -366,6 +380,8 @@ impl Group {
             unacknowledged,
             highest_attempt: open.map(Run::attempt).max().unwrap_or(0),
             redeliveries: self.redeliveries,
+            stuck_key: self.stuck_key(tail),
+            awaited_ancestor: self.awaited_ancestor(),
         }
     }
 }

@@ -1,18 +1,19 @@
 //! How members join a group, leave it, and are lost.
 
 use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
+use felix_wire::{
+    Frame, GroupKind, Incarnation, JoinGroup, MemberCredit, MemberId, Offset, ShardId, SlowPolicy,
+};
 
-use felix_wire::{GroupKind, Incarnation, JoinGroup, MemberCredit, MemberId, Offset, ShardId, SlowPolicy};
-
-use super::group::{Context, Group};
-use super::member::{Claims, Connection, Consumer, ConsumerId, Member};
-use super::runs::{ALL_OFFSETS, Hold, Run, State};
-use super::unconfirmed_gap::FormerIncarnationGap;
-use super::{GroupRefusal, MAX_MEMBERS};
-use crate::cursor::CursorId;
-use crate::shard::ShardConfig;
+use super::{
+    GroupRefusal, MAX_MEMBERS,
+    group::{Context, Group},
+    member::{Claims, Connection, Consumer, ConsumerId, Member},
+    runs::{ALL_OFFSETS, Hold, Run, State},
+    unconfirmed_gap::FormerIncarnationGap,
+};
+use crate::{cursor::CursorId, shard::ShardConfig};
 
 impl Group {
     /// Fails unless the member may join.
@@ -55,8 +56,10 @@ impl Group {
             (true, false) => Claims::Valid,
             (true, true) => Claims::Stale,
         };
-        let mut connection = Connection::new(id, claims);
+        let session_timeout = Duration::from_millis(join.session_timeout_ms.into());
+        let mut connection = Connection::new(id, claims, session_timeout);
         self.report_former_incarnation(is_stale);
+        self.first_shards.get_or_insert(shards);
         self.close_connection(join.member, context);
         self.runs.update_held(ALL_OFFSETS, |run, mut hold| {
             hold.is_unclaimed |= hold.member == join.member;
@@ -64,7 +67,6 @@ impl Group {
         });
         self.shorten_wait_for_claims();
 
-        let session_timeout = Duration::from_millis(join.session_timeout_ms.into());
         let was_present = self.members.get(&join.member).is_some_and(Member::is_present);
         let member = self
             .members
@@ -249,7 +251,7 @@ impl Group {
     }
 
     /// Ends the member's QUIC stream, if it has one. Its task is woken to find that out.
-    fn close_connection(&mut self, id: MemberId, context: &mut Context<'_>) {
+    pub(super) fn close_connection(&mut self, id: MemberId, context: &mut Context<'_>) {
         self.recall_unsent(id);
         let Some(member) = self.members.get_mut(&id) else {
             return;
@@ -267,6 +269,8 @@ impl Group {
 
     /// Releases the records and gaps that were dispatched to the member, but not yet written to it.
     fn recall_unsent(&mut self, id: MemberId) {
+        self.end_key_order(id);
+        self.handover.told.take_if(|told| *told == id);
         let Some(connection) = self
             .members
             .get_mut(&id)
@@ -279,7 +283,15 @@ impl Group {
             connection.gap_in_write.take(),
             outbox.gap.and_then(|gap| Some(gap.from..gap.to?)),
         ];
-        let jobs = outbox.jobs.into_iter().map(|jobs| jobs.range);
+        // The member is working on the records that it has claimed.
+        let is_claimed = |range: &Range<Offset>| {
+            outbox.notices.iter().any(|frame| matches!(frame, Frame::JobTerms(terms) if terms.is_claimed && terms.offsets == *range))
+        };
+        let jobs = outbox
+            .jobs
+            .into_iter()
+            .map(|jobs| jobs.range)
+            .filter(|range| !is_claimed(range));
         for range in jobs.chain(gaps.into_iter().flatten()) {
             self.release(id, range, |_| true);
         }

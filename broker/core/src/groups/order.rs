@@ -3,39 +3,55 @@
 
 use alloc::vec::Vec;
 
-use felix_wire::MemberId;
+use felix_wire::{MemberId, ShardId};
 
-use super::group::Group;
-use super::runs::{ALL_OFFSETS, Run, State};
-use super::{Consumer, GroupRefusal};
+use super::{
+    Consumer, GroupRefusal,
+    group::Group,
+    runs::{ALL_OFFSETS, Run, State},
+};
 
-/// Whether a group waits for the ancestors of its shard. It is not stored, so each leader asks them again.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+/// Whether a group waits for the ancestors of its shard. Only the end of the wait is stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum AncestorWait {
     NotBegun,
-    Waiting,
+    /// It has reached the cuts of all ancestors before this one.
+    Waiting(ShardId),
     Over,
 }
 
 impl Group {
     /// See [`GroupAccess::wait_for_ancestors`](crate::GroupAccess::wait_for_ancestors).
-    pub(crate) fn wait_for_ancestors(&mut self) -> bool {
-        if self.is_ordered() && self.ancestor_wait == AncestorWait::NotBegun {
-            self.ancestor_wait = AncestorWait::Waiting;
+    pub(crate) fn wait_for_ancestors(
+        &mut self,
+        consumer: &Consumer,
+        from: ShardId,
+    ) -> Result<Option<ShardId>, GroupRefusal> {
+        if self.is_ordered() && self.ancestor_wait < AncestorWait::Waiting(from) {
+            self.connection(consumer)?;
+            self.ancestor_wait = AncestorWait::Waiting(from);
         }
-        self.awaits_ancestors()
+        Ok(self.awaited_ancestor())
     }
 
     /// See [`GroupAccess::end_wait_for_ancestors`](crate::GroupAccess::end_wait_for_ancestors).
     pub(crate) fn end_wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<(), GroupRefusal> {
         // A reset removes all members, so an answer from before it ends no later wait.
         self.connection(consumer)?;
+        self.storage.is_due |= self.awaits_ancestors();
         self.ancestor_wait = AncestorWait::Over;
         Ok(())
     }
 
     pub(super) fn awaits_ancestors(&self) -> bool {
-        self.ancestor_wait == AncestorWait::Waiting
+        self.awaited_ancestor().is_some()
+    }
+
+    pub(super) const fn awaited_ancestor(&self) -> Option<ShardId> {
+        match self.ancestor_wait {
+            AncestorWait::Waiting(shard) => Some(shard),
+            AncestorWait::NotBegun | AncestorWait::Over => None,
+        }
     }
 
     /// Whether the member's acks count only for the records that it holds, because another member has got records since. That one
@@ -46,16 +62,21 @@ impl Group {
 
     /// Has to be called before records are dispatched as `run`.
     pub(super) fn keep_order(&mut self, run: Run) {
-        if let State::Held(hold) = run.state
-            && self.is_ordered()
-            && self.last_holder.replace(hold.member).is_none()
-            && self.has_log()
-        {
+        let State::Held(hold) = run.state else {
+            return;
+        };
+        if !self.is_ordered() {
+            return;
+        }
+        self.tell_holder(hold.member);
+        self.sent_to = self.sent_to(hold.member);
+        let is_first = self.last_holder.replace(hold.member).is_none();
+        if is_first && self.has_log() && (!self.allows_key_order || self.handover.may_lack_acks) {
             self.undo_acks_after_position();
         }
     }
 
-    /// Makes all records after the group's position unacknowledged again. A former leader may have lost the acks of one member, while
+    /// Makes all records after the group's position unacknowledged again. Damage, or a leader before 0.7.0, may have lost the acks of one member, while
     /// those of the next member were stored or sent again. The earlier records cannot count as acknowledged instead, because that
     /// would skip an unconfirmed gap, or the replay after a reset.
     fn undo_acks_after_position(&mut self) {

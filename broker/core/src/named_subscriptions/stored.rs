@@ -19,6 +19,16 @@ const DELETED: SubscriptionState = SubscriptionState {
     committed: Offset::ZERO,
     first_horizon: Offset::ZERO,
     cutoff: Offset::ZERO,
+    has_passed_cuts: false,
+};
+
+/// The first entry of a name that has passed the cuts. Release 0.6.0 reads it as a state, and replaces it with the name's own.
+const PASSED_CUTS: SubscriptionState = SubscriptionState {
+    claim: Claim {
+        created: Generation::NEW,
+        generation: Generation(u64::MAX),
+    },
+    ..DELETED
 };
 
 /// The entries that store a state. If the first horizon lies above the committed offset, it gets an entry without a generation,
@@ -34,7 +44,9 @@ fn entries_of(state: SubscriptionState) -> impl Iterator<Item = SubscriptionStat
         has_horizon.then_some(state.first_horizon.max(Offset(1))),
     ];
     let entry = |committed| SubscriptionState { committed, ..DELETED };
-    offsets.into_iter().flatten().map(entry).chain([state])
+    let offsets = offsets.into_iter().flatten().map(entry);
+    let passed = state.has_passed_cuts.then_some(PASSED_CUTS);
+    passed.into_iter().chain(offsets).chain([state])
 }
 
 /// Reverses [`entries_of`]: takes the entries of the next name. `take_rest` takes what follows the state in each.
@@ -44,15 +56,21 @@ fn take_state<T>(
 ) -> Option<(SubscriptionName, SubscriptionState, T)> {
     let mut first_horizon = Offset::ZERO;
     let mut cutoff = Offset::ZERO;
+    let mut has_passed_cuts = false;
     loop {
         let (name, state) = take_name(rest)?;
         let more = take_rest(rest)?;
+        if state == PASSED_CUTS {
+            has_passed_cuts = true;
+            continue;
+        }
         if state.claim != DELETED.claim || state == DELETED {
             return Some((
                 name,
                 SubscriptionState {
                     first_horizon,
                     cutoff,
+                    has_passed_cuts,
                     ..state
                 },
                 more,
@@ -89,6 +107,7 @@ pub(crate) fn restored<'a>(
         committed,
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
+        has_passed_cuts: false,
     };
     let changes = names.map(|(name, committed)| (name, Some(state(committed))));
     (KEY, encode_changes(changes))
@@ -170,6 +189,7 @@ fn take_name(rest: &mut &[u8]) -> Option<(SubscriptionName, SubscriptionState)> 
         committed: Offset(take_u64(rest)?),
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
+        has_passed_cuts: false,
     };
     Some((name, state))
 }
@@ -180,6 +200,8 @@ fn take_u64(rest: &mut &[u8]) -> Option<u64> {
 
 #[cfg(test)]
 mod tests {
+    use felix_wire::{Nanos, Stamp};
+
     use super::*;
 
     #[test]
@@ -200,5 +222,28 @@ mod tests {
         assert_eq!(state.first_horizon, Offset(300));
         assert_eq!(state.committed, Offset(7));
         assert_eq!(encode_changes([(&name, Some(state))].into_iter()), bytes);
+    }
+
+    #[test]
+    fn passed_cuts_have_the_first_entry_and_outlast_a_takeover_but_not_the_name() {
+        let entry = |numbers: [u64; 3]| [&[1, b'a'][..], &numbers.map(u64::to_le_bytes).concat()].concat();
+        let entries = [entry([0, u64::MAX, 0]), entry([0, 0, 300]), entry([5, 6, 7])];
+        let bytes = entries.concat();
+        let (name, state, ()) = take_state(&mut &bytes[..], |_| Some(())).unwrap();
+        assert_eq!((state.has_passed_cuts, state.first_horizon), (true, Offset(300)));
+        assert_eq!(encode_changes([(&name, Some(state))].into_iter()), bytes);
+
+        let summary = [&[0; 16][..], &entries.join(&[0; 9][..]), &[0; 9]].concat();
+        let names = decode_summary(&summary).unwrap();
+        for (created, is_kept) in [(5, true), (9, false)] {
+            let claim = Claim {
+                created: Generation(created),
+                generation: Generation(9),
+            };
+            let batch = names.prepare_claim(&name, claim, Offset::ZERO.into(), Nanos(0));
+            let batch = batch.unwrap().unwrap().stamp(&Stamp::default());
+            let (_, state) = decode_changes(&batch).last().unwrap();
+            assert_eq!(state.unwrap().has_passed_cuts, is_kept);
+        }
     }
 }

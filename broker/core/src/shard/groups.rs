@@ -3,19 +3,21 @@
 
 use alloc::vec::Vec;
 use core::time::Duration;
-
 use felix_wire::{
-    ErrorCode, FetchIsolated, Generation, Incarnation, IncomingBatch, JoinGroup, MemberCredit, Nanos, Offset,
-    Reply, Settlement, Start, SubscriptionName,
+    BeginJob, ErrorCode, FetchIsolated, Generation, Incarnation, IncomingBatch, JoinGroup, MemberCredit,
+    MemberOptions, Nanos, Offset, Reply, Settlement, ShardId, Start, StuckKey, SubscriptionName,
 };
 
 use super::{Publish, RequestTime, Shard, UnreadBatch};
-use crate::attach::Attach;
-use crate::cursor::Delivery;
-use crate::effect::{Effect, PublisherId};
-use crate::groups::{
-    Consumer, ConsumerId, Context, FailedRecords, Group, GroupConfig, GroupLogLimits, GroupRefusal, Groups,
-    MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, Scheduling, StallLimit,
+use crate::{
+    attach::Attach,
+    cursor::Delivery,
+    effect::{Effect, PublisherId},
+    groups::{
+        Consumer, ConsumerId, Context, FailedRecords, Group, GroupConfig, GroupLogLimits, GroupRefusal,
+        Groups, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, Scheduling,
+        StallLimit,
+    },
 };
 
 /// The publisher of requests.
@@ -62,6 +64,12 @@ impl GroupAccess<'_> {
         self.shard.control.groups.set_scheduling(scheduling);
     }
 
+    /// Lets members of ordered groups keep the order of each key by themselves, and lets those groups redrive. The caller does this once no
+    /// broker before 0.7.0 can lead the shard.
+    pub const fn allow_key_order(&mut self) {
+        self.shard.control.groups.allows_key_order = true;
+    }
+
     /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or
     /// a higher one. Like a reset, it goes back to the [beginning of transactions](Shard::reader_start).
     pub fn create(
@@ -94,7 +102,7 @@ impl GroupAccess<'_> {
         })
     }
 
-    /// Makes records of a shared group due again, without failures. It may be repeated. The caller stores the group before it responds.
+    /// Makes records of a group due again, without failures. It may be repeated. The caller stores the group before it responds.
     pub fn redrive(
         &mut self,
         name: &SubscriptionName,
@@ -156,10 +164,17 @@ impl GroupAccess<'_> {
         })
     }
 
-    /// Lets an ordered group dispatch nothing until [`Self::end_wait_for_ancestors`], and returns whether it still waits. In a shard
-    /// that has a parent, the caller does this between each join and the member's first frame.
-    pub fn wait_for_ancestors(&mut self, consumer: &Consumer) -> Result<bool, GroupRefusal> {
-        self.with_group(&consumer.group, |group, _| Ok(group.wait_for_ancestors()))
+    /// Lets an ordered group dispatch nothing until [`Self::end_wait_for_ancestors`], and returns the ancestor that it waits for. It has
+    /// reached the cuts of those below `from`. In a shard that has a parent, the caller does this between each join and the member's
+    /// first frame.
+    pub fn wait_for_ancestors(
+        &mut self,
+        consumer: &Consumer,
+        from: ShardId,
+    ) -> Result<Option<ShardId>, GroupRefusal> {
+        self.with_group(&consumer.group, |group, _| {
+            group.wait_for_ancestors(consumer, from)
+        })
     }
 
     /// The group's synced position has reached the cut in each ancestor of the shard.
@@ -217,6 +232,21 @@ impl GroupAccess<'_> {
     /// Handles a `fetch isolated` frame.
     pub fn fetch_isolated(&mut self, consumer: &Consumer, fetch: FetchIsolated) -> Result<(), GroupRefusal> {
         self.on_frame(consumer, |group, _| group.request_isolated(consumer, fetch))
+    }
+
+    /// Handles a `member options` frame.
+    pub fn set_options(&mut self, consumer: &Consumer, options: MemberOptions) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, _| group.set_options(consumer, options))
+    }
+
+    /// Handles a `begin job` frame.
+    pub fn begin_job(&mut self, consumer: &Consumer, job: BeginJob) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, _| group.begin_job(consumer, job))
+    }
+
+    /// Handles a `stuck key` frame.
+    pub fn set_stuck_key(&mut self, consumer: &Consumer, stuck: StuckKey) -> Result<(), GroupRefusal> {
+        self.on_frame(consumer, |group, _| group.set_stuck_key(consumer, stuck))
     }
 
     /// Handles a `leave group` frame. The member polls on until [`MemberOutput::has_left`].

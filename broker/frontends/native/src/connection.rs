@@ -4,7 +4,12 @@ use std::{net::SocketAddr, sync::Arc, time::Duration};
 
 use bytes::Bytes;
 use felix_broker_service::{
-    BrokerContext, RequestError, access::Admission, close_code, memory::Permit, metrics::Limit, read::Named,
+    BrokerContext, RequestError,
+    access::Admission,
+    close_code,
+    memory::{MAX_QUIC_STREAMS, Permit},
+    metrics::Limit,
+    read::Named,
     sockets::FIRST_STREAMS,
 };
 use felix_quic::{Connection, RecvStream, SendStream, wake_affinity};
@@ -33,8 +38,6 @@ const FIRST_FRAME_TIMEOUT: Duration = Duration::from_secs(10);
 const GROW_RETRY_DELAY: Duration = Duration::from_secs(1);
 /// Bytes that QUIC reserves for each stream that the client may open.
 const CLOSED_STREAM_BYTES: usize = 100;
-/// Maximum number of publishers and subscriptions of one connection.
-const MAX_STREAMS: u32 = 4096;
 
 /// Serves a connection until it ends. If `forwarded_for` is set, another broker has opened it for the client at that address.
 pub async fn serve(
@@ -132,7 +135,7 @@ impl StreamLimit {
 
     /// Whether three quarters of the limit are used, and it can still grow.
     const fn is_short(&self, open: usize) -> bool {
-        self.streams < MAX_STREAMS && open >= self.streams as usize / 4 * 3
+        self.streams < MAX_QUIC_STREAMS && open >= self.streams as usize / 4 * 3
     }
 
     /// Doubles the limit, if there are enough permits.

@@ -25,7 +25,7 @@ use felix_broker_service::{
     BrokerContext, Feature, LocalShard, Phase, RequestError,
     access::authorize_consumer,
     close_code,
-    memory::{Batches, NAME_BYTES, Permit, SUBSCRIPTION_BYTES},
+    memory::{Batches, Permit, STREAM_BYTES},
     metrics::Limit,
     read::{Named, ReadCredit, ShardSubscription, Subscriber},
     sockets::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
@@ -170,11 +170,10 @@ async fn open_and_serve(
     grant.show(subscription.inner.detail());
     subscription.record_report();
     let may_block = subscription.inner.blocking().is_some();
-    if !may_block && !subscription.inner.is_filtered() {
-        let of_name = if named.is_some() { NAME_BYTES } else { 0 };
+    if subscription.inner.bytes() < STREAM_BYTES {
         caller
             .connection
-            .shrink_permit(memory, SUBSCRIPTION_BYTES + of_name);
+            .shrink_permit(memory, subscription.inner.bytes());
     }
     let stall_timeout = may_block.then(|| Box::pin(subscription.stall_timeout(send.connection().clone())));
     let served = tokio::select! {

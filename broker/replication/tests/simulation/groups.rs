@@ -301,7 +301,10 @@ impl Group {
     fn run_member(&mut self, number: usize, leader: &Leader<'_>, shard: &Shard) -> Result<(), GroupRefusal> {
         let member = &mut self.members[number];
         let stream = member.stream.as_mut().unwrap();
-        let waits = self.has_parent && leader.groups(|groups| groups.wait_for_ancestors(&stream.consumer))?;
+        let waits = self.has_parent
+            && leader
+                .groups(|groups| groups.wait_for_ancestors(&stream.consumer, ShardId(0)))?
+                .is_some();
         if waits && self.may_pass_ancestors {
             leader.groups(|groups| groups.end_wait_for_ancestors(&stream.consumer))?;
         }

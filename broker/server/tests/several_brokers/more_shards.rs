@@ -1,5 +1,7 @@
 //! Publishers and all kinds of readers follow a stream that grows under load. Each record arrives once, and each key in order.
 
+mod readers;
+
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
@@ -34,7 +36,7 @@ async fn cluster_with(spec: &Value) -> TestCluster {
 async fn grow(cluster: &TestCluster, spec: &Value, shards: u32) {
     let mut body = json!({"owner": "test", "spec": spec});
     body["spec"]["shards"] = json!(shards);
-    let path = format!("streams/{STREAM}");
+    let path = format!("streams/{STREAM}?discardRecords=true");
     let put = async || cluster.change(0, Method::PUT, &path, Some(body.clone())).await;
     until(put, |(status, _)| *status < 300).await;
 }
@@ -292,48 +294,4 @@ async fn longest_wait_for_an_ack() {
         before.longest_wait
     );
     assert!(longest <= Duration::from_secs(1));
-}
-
-/// The jobs of 20 ms that a member finishes in a second.
-async fn jobs_per_second(member: Member, jobs: u32) -> f64 {
-    let begun = Instant::now();
-    let mut handlers = JoinSet::new();
-    for _ in 0..jobs {
-        let Some(GroupEvent::Job(job)) = within(member.next()).await.unwrap() else {
-            panic!("no job")
-        };
-        handlers.spawn(async move {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-            job.ack();
-        });
-    }
-    handlers.join_all().await;
-    f64::from(jobs) / begun.elapsed().as_secs_f64()
-}
-
-#[tokio::test]
-#[ignore = "it needs a quiet machine; make figures PART=shards runs it"]
-async fn rate_with_32_keys_at_once() {
-    let cluster = cluster_with(&json!({"class": "quorum", "shards": 1})).await;
-    let client = cluster[0].client().await;
-    let publisher = client.publisher(STREAM).open().await.unwrap();
-    for number in 0..6000 {
-        let key = rand::random_range(0..1000).to_string();
-        drop(publisher.send(record(number).key(key)).await.unwrap());
-    }
-    within(publisher.close()).await.unwrap();
-    let group = |name| {
-        client
-            .subscribe(STREAM)
-            .start(Start::Earliest)
-            .group(name)
-            .ordered()
-    };
-    let one = jobs_per_second(group("one").open().await.unwrap(), 150).await;
-    let many = jobs_per_second(group("many").keys_at_once(32).open().await.unwrap(), 6000).await;
-    eprintln!(
-        "jobs a second: {one:.0} with one key, {many:.0} with 32 keys at once, which is {:.1} times as many",
-        many / one
-    );
-    assert!(many >= 20.0 * one);
 }

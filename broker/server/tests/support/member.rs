@@ -115,6 +115,7 @@ impl RawMember {
                     Frame::GroupStatus(_)
                     | Frame::MayPostpone
                     | Frame::PostponedLimit
+                    | Frame::AwaitedParent(_)
                     | Frame::Retention(_) => {}
                     other => panic!("{other:?}"),
                 }
@@ -130,7 +131,11 @@ impl RawMember {
                 let frame = read_frame(&mut self.recv).await;
                 if !matches!(
                     frame,
-                    Frame::GroupStatus(_) | Frame::MayPostpone | Frame::PostponedLimit | Frame::Retention(_)
+                    Frame::GroupStatus(_)
+                        | Frame::MayPostpone
+                        | Frame::PostponedLimit
+                        | Frame::Retention(_)
+                        | Frame::AwaitedParent(_)
                 ) {
                     return frame;
                 }

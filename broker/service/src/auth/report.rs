@@ -11,6 +11,7 @@ use std::{
 };
 
 use felix_admin::{ClientInfo, ClientList};
+use felix_catalogue::ReaderCost;
 use felix_wire::{Offset, StreamName, SubscriptionName};
 
 use super::{audit::Subject, policy::Action};
@@ -34,13 +35,15 @@ pub enum Detail {
 pub struct Progress {
     shard: Weak<ShardHandle>,
     next: AtomicU64,
+    pub(crate) cost: ReaderCost,
 }
 
 impl Progress {
-    pub(crate) fn new(shard: &Arc<ShardHandle>, from: Offset) -> Arc<Self> {
+    pub(crate) fn new(shard: &Arc<ShardHandle>, from: Offset, cost: ReaderCost) -> Arc<Self> {
         Arc::new(Self {
             shard: Arc::downgrade(shard),
             next: AtomicU64::new(from.0),
+            cost,
         })
     }
 

@@ -25,7 +25,9 @@ pub const STREAM_BYTES: usize = 8 << 10;
 /// The same for an open subscription without a filter or the policy `block`. `tests/small_pod` compares the charge with real memory.
 pub const SUBSCRIPTION_BYTES: usize = 3776;
 /// What a named subscription takes more: its name, and the watch over its claim.
-pub const NAME_BYTES: usize = 512;
+pub(crate) const NAME_BYTES: usize = 512;
+/// Maximum number of publishers and subscriptions of one connection, counted for each shard.
+pub const MAX_QUIC_STREAMS: u32 = 4096;
 /// Bytes that a handshake takes beside the connection: TLS messages and keys of its own.
 const HANDSHAKE_BYTES: u64 = 32 << 10;
 

@@ -23,6 +23,7 @@ pub enum Feature {
     GroupDeltas,
     Groups,
     Kafka,
+    KeyOrder,
     LargeTable,
     LastRecords,
     PackedHeaders,
@@ -105,6 +106,15 @@ impl UpgradeGate {
         Ok(raised_version.or(expected_version))
     }
 
+    /// A copy of a catalogue in which a change can be tried that needs an upgrade. That is finalized there if it can be.
+    pub(crate) fn trial(&self, catalogue: &Catalogue, release: Release) -> Catalogue {
+        let mut trial = catalogue.clone();
+        trial
+            .finalize_upgrade(release, |broker| self.announcement(broker))
+            .ok();
+        trial
+    }
+
     /// Warns once if the formats are held at a release that cannot read the volumes any more.
     pub(crate) async fn warn_of_late_hold(&self) {
         let mut catalogues = self.catalogue.watch();
@@ -160,6 +170,7 @@ impl From<Feature> for Requirement {
             Feature::GroupDeltas => Self::new("deltas of groups", Release::V0_4),
             Feature::Groups => Self::new("groups", Release::V0_3),
             Feature::Kafka => Self::new("Kafka's groups and topics", Release::V0_4),
+            Feature::KeyOrder => Self::new("redrives and independent keys in ordered groups", Release::V0_7),
             Feature::LargeTable => Self::new("more than 12 MiB of Kafka's groups", Release::V0_6),
             Feature::LastRecords => Self::new("subscriptions to the last records", Release::V0_6),
             Feature::PackedHeaders => Self::new("packed headers of Kafka's records", Release::V0_5),

@@ -10,6 +10,8 @@ pub(crate) struct Found {
     pub(crate) lookup: GroupLookup,
     /// The shard may have lost the group.
     pub(crate) has_losses: bool,
+    /// See [`felix_core::Groups::first_shards`].
+    pub(crate) first_shards: Option<u32>,
 }
 
 /// [`Found`] as brokers send it.
@@ -19,6 +21,9 @@ pub(crate) struct GroupResponse {
     /// Release 0.3.0 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     begins_at: Option<u64>,
+    /// Release 0.6.0 lacks it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    first_shards: Option<u32>,
     deleted: u64,
     has_losses: bool,
 }
@@ -69,6 +74,7 @@ impl GroupResponse {
             begins_at: found.lookup.begins_at.map(|time| time.0),
             deleted: found.lookup.deleted.0,
             has_losses: found.has_losses,
+            first_shards: found.first_shards,
         }
     }
 
@@ -95,6 +101,7 @@ impl GroupResponse {
                 deleted: Generation(self.deleted),
             },
             has_losses: self.has_losses,
+            first_shards: self.first_shards,
         })
     }
 }

@@ -5,7 +5,7 @@
 
 use felix_wire::{ErrorCode, ShardId};
 
-use super::peers::{Serve, find, request_leader};
+use super::peers::{Serve, find, request_broker};
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
@@ -34,18 +34,24 @@ pub async fn request_shards<R: Serve<BrokerContext> + Sync>(
     shards: &[ShardId],
     request: &R,
 ) -> Result<R::Response, RequestError> {
+    let what = format!(
+        "shard {} of stream {}",
+        shards.first().map_or(0, |shard| shard.0),
+        stream.name()
+    );
     // An older peer would not understand the request, and would seem to be down.
     if let Some(cluster) = &context.cluster
         && leader != cluster.node_id
         && !cluster.peers.checks_shards(leader)
     {
-        return request_leader(context, leader, request).await;
+        return request_broker(context, context, leader, request, &what).await;
     }
     let expected = ExpectedShards {
         stream: stream.name().to_string(),
         shards: shards.iter().map(|shard| shard.0).collect(),
     };
-    request_leader(context, leader, &ShardScopedRequest { expected, request }).await
+    let request = ShardScopedRequest { expected, request };
+    request_broker(context, context, leader, &request, &what).await
 }
 
 /// Runs `serving`, and fails unless this broker leads the shards in one term from before it until after it.

@@ -8,9 +8,11 @@ use std::{
 use felix_core::MemberOutput;
 use felix_log::Read;
 use felix_wire::{
-    FetchIsolated, Gap, GapReason, Generation, JoinGroup, MemberCredit, Offset, Outcome, Reply, Settlement,
+    BeginJob, FetchIsolated, Gap, GapReason, Generation, JoinGroup, MemberCredit, MemberOptions, Offset,
+    Outcome, Reply, Settlement, ShardId, StuckKey,
 };
 use futures::{FutureExt, future::BoxFuture};
+use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
 
 use crate::{
@@ -33,6 +35,7 @@ pub struct GroupMember<'a> {
     /// A member keeps only its own shard in memory, not all shards of a deleted stream.
     stream: Weak<Stream>,
     counters: Arc<LaneCounters>,
+    awaited_ancestor: Mutex<Option<ShardId>>,
 }
 
 impl<'a> GroupMember<'a> {
@@ -50,6 +53,7 @@ impl<'a> GroupMember<'a> {
             request,
             stream: Arc::downgrade(stream),
             counters: stream.counters().of_lane(lane),
+            awaited_ancestor: Mutex::default(),
         })
     }
 
@@ -64,8 +68,14 @@ impl<'a> GroupMember<'a> {
             stream,
             self.request.subscribe.shard,
             &self.membership,
+            &self.awaited_ancestor,
         )?;
         Ok(wait.map(|wait| wait.run().boxed()))
+    }
+
+    /// The shard that [`Self::wait_for_ancestors`] waits for now. A change wakes the member.
+    pub fn awaited_ancestor(&self) -> Option<ShardId> {
+        *self.awaited_ancestor.lock()
     }
 
     /// Tells its group from a former one of the same name.
@@ -136,6 +146,25 @@ impl<'a> GroupMember<'a> {
     /// Renews the member's session.
     pub fn heartbeat(&self) -> Result<(), RequestError> {
         Ok(self.membership.apply(|groups, own| groups.heartbeat(own))?)
+    }
+
+    /// See [`felix_core::GroupAccess::set_options`].
+    pub fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
+        Ok(self
+            .membership
+            .apply(|groups, own| groups.set_options(own, options))?)
+    }
+
+    /// See [`felix_core::GroupAccess::begin_job`].
+    pub fn begin_job(&self, job: BeginJob) -> Result<(), RequestError> {
+        Ok(self.membership.apply(|groups, own| groups.begin_job(own, job))?)
+    }
+
+    /// See [`felix_core::GroupAccess::set_stuck_key`].
+    pub fn set_stuck_key(&self, stuck: StuckKey) -> Result<(), RequestError> {
+        Ok(self
+            .membership
+            .apply(|groups, own| groups.set_stuck_key(own, stuck))?)
     }
 
     /// See [`felix_core::GroupAccess::fetch_isolated`].

@@ -11,8 +11,8 @@ use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
     peers::requests::{
-        AdminRequest, DeleteGroup, DeleteName, DeleteRecords, ListClients, ListGroups, ListJobs, ListNames,
-        PeerRequest, Redrive, ResetGroup,
+        AdminRequest, CheckLogs, DeleteGroup, DeleteName, DeleteRecords, ListClients, ListGroups, ListJobs,
+        ListNames, PeerRequest, Redrive, ResetGroup,
     },
     shards::streams::Stream,
     subscriptions::{committed_offsets, group_admin, redrive::redrive},
@@ -70,11 +70,12 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::Clients => {
             ListClients.encode(report::list_clients(&context.sessions, context.cluster.as_deref()).await)
         }
-        AdminRequest::Troubles(request) => request.encode(log_health::local(context, &request)),
+        AdminRequest::Troubles(request) => request.encode(request.serve(context).await?),
         AdminRequest::Shards(request) => {
             request.encode(shard_report::local(context, &*find(context, &request.0)?).await)
         }
         AdminRequest::OlderClients(request) => request.encode(request.serve(context).await?),
+        AdminRequest::Readers(request) => request.encode(request.serve(context).await?),
         AdminRequest::Names(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteName(request) => request.encode(request.serve(context).await?),
         AdminRequest::Groups(request) => request.encode(request.serve(context).await?),
@@ -84,6 +85,12 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
         AdminRequest::DeleteGroup(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteRecords(request) => request.encode(request.serve(context).await?),
     })
+}
+
+impl Serve<BrokerContext> for CheckLogs {
+    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        Ok(log_health::local(context, self))
+    }
 }
 
 impl Serve<BrokerContext> for ListNames {

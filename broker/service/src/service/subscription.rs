@@ -48,6 +48,11 @@ impl<'a> ShardSubscription<'a> {
         Detail::Subscription(Arc::clone(&self.progress))
     }
 
+    /// The bytes that it takes from the share for connections.
+    pub fn bytes(&self) -> usize {
+        self.progress.cost.bytes as usize
+    }
+
     /// Fails once this broker no longer serves the shard.
     pub fn check_served(&self) -> Result<(), Ended> {
         self.shard.check_served()

@@ -144,8 +144,12 @@ impl LiveStreams {
             })
             .map(|stream| stream.name().clone())
             .collect();
-        for name in ended {
-            if let Some(stream) = live.remove(&name) {
+        let mut outgrown = HashMap::new();
+        for stream in ended.iter().filter_map(|name| live.remove(name)) {
+            let entry = catalogue.streams().get(stream.name().as_str());
+            if entry.is_some_and(|entry| stream.is_outgrown_by(entry)) {
+                outgrown.insert(stream.name().clone(), stream);
+            } else {
                 self.end_stream(&stream);
             }
         }
@@ -172,6 +176,10 @@ impl LiveStreams {
             // Added shards have their locations before the spec counts them.
             abandoned += stream.follow(entry, logs, &self.memory);
             stream.change_spec(&entry.spec);
+            if let Some(former) = outgrown.remove(stream.name()) {
+                former.hand_over_to(stream);
+                self.end_stream(&former);
+            }
         }
         drop(live);
         if let Some((replicas, volume)) = self.replicas().zip(self.storage.volume()) {

@@ -54,6 +54,10 @@ pub async fn commit_offset(
     // An offset in a lost part of the log changes nothing: the subscription continues with a gap.
     if offset >= forgotten_below(context, stream, number, &shard, commit)? {
         confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
+        // A subscriber commits in an added shard only after it has committed the cuts.
+        if stream.growths().has_parent(number) {
+            shard.pass_cuts(&commit.name)?;
+        }
     }
     if stream.growths().is_cut(number, offset) {
         let stored = time::timeout(SYNC_TIMEOUT, shard.store_control_state(context.clock.now()));

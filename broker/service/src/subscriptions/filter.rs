@@ -64,10 +64,9 @@ impl<'a> Filter<'a> {
         filter: &KeyFilter,
         features: u64,
     ) -> Result<Self, RequestError> {
-        let bytes = filter_bytes(filter).saturating_sub(COVERED_BYTES);
         let memory = context
             .connection_share
-            .try_for_reader(bytes as usize)
+            .try_for_reader(Self::extra_bytes(filter))
             .ok_or_else(|| {
                 let message =
                     "the broker has no memory for this filter; use fewer keys, or raise memory_budget";
@@ -84,6 +83,11 @@ impl<'a> Filter<'a> {
             position_timer: Box::pin(sleep(position_interval(context))),
             _memory: memory,
         })
+    }
+
+    /// The memory that a filter takes beside the permit of its QUIC stream.
+    pub(crate) fn extra_bytes(filter: &KeyFilter) -> usize {
+        filter_bytes(filter).saturating_sub(COVERED_BYTES) as usize
     }
 
     /// Polls the cursor once, unless it is parked. `deliveries` is empty before and after. If nothing was read and nothing has to be

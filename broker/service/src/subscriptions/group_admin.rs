@@ -1,6 +1,7 @@
 //! Consumer groups across the shards that this broker leads: lists, resets and deletes them for the admin API and the metrics.
 
-use felix_admin::{Group, GroupKind, GroupShard, JobRun, ScheduledJobs, UnfinishedJobs};
+use base64::prelude::{BASE64_STANDARD, Engine};
+use felix_admin::{Group, GroupKind, GroupShard, JobRun, ScheduledJobs, StuckKey, UnfinishedJobs};
 use felix_core::{GroupRefusal, GroupReport};
 use felix_log::MIN_OFFSET_JUMP;
 use felix_wire::{Generation, Nanos, Offset, ShardId, Start, Subscribe, SubscriptionName};
@@ -67,6 +68,13 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
         unacknowledged: report.unacknowledged,
         highest_attempt: report.highest_attempt,
         postponed: report.postponed,
+        stuck_keys: Vec::from_iter(report.stuck_key.iter().map(|stuck| StuckKey {
+            shard,
+            key_base64: BASE64_STANDARD.encode(&stuck.key),
+            offset: stuck.offset.0,
+            records: stuck.records,
+            holds_up_shard: stuck.holds_up_shard,
+        })),
         shards: vec![GroupShard {
             shard,
             position: report.position.0,
@@ -74,6 +82,7 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
             unacknowledged: report.unacknowledged,
             postponed: report.postponed,
             redeliveries: report.redeliveries,
+            waits_for_shard: report.awaited_ancestor.map(|shard| shard.0),
         }],
     }
 }
@@ -123,6 +132,8 @@ pub fn merge(mut parts: Vec<Group>) -> Vec<Group> {
             whole.highest_attempt = whole.highest_attempt.max(part.highest_attempt);
             whole.shards.append(&mut part.shards);
             whole.shards.sort_by_key(|part| part.shard);
+            whole.stuck_keys.append(&mut part.stuck_keys);
+            whole.stuck_keys.sort_by_key(|stuck| stuck.shard);
         }
         is_same
     });

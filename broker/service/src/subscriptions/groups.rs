@@ -62,6 +62,14 @@ pub(crate) async fn join<'a>(
     if shard.disk_log().is_some() {
         // The catalogue may come from a volume snapshot that is older than the group.
         context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
+        if request.kind == GroupKind::Ordered {
+            // If that fails, the records go in rounds.
+            context
+                .upgrade_gate
+                .finalize_upgrade(Feature::KeyOrder)
+                .await
+                .ok();
+        }
     }
     storage::prepare(context, shard)?;
     let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;
@@ -246,7 +254,13 @@ async fn decide(
     };
     let first = lookup::in_shard(context, stream, ShardId(0), &request.group).await?;
     if first.lookup.group.is_some() || request.generation != Generation::NEW || !first.has_losses {
-        let config = first.lookup.resolve(wanted).map_err(GroupError::from)?;
+        let mut config = first.lookup.resolve(wanted).map_err(GroupError::from)?;
+        // An offset is not meant for a shard that was added after it was chosen. Without a start, the group gets all records there.
+        let original_shards = stream.growths().all().0.first().map(|growth| growth.from);
+        let shards = first.first_shards.or(original_shards);
+        if shards.is_some_and(|shards| request.subscribe.shard.0 >= shards) {
+            config.start.take_if(|start| matches!(start, Start::Offset(_)));
+        }
         return Ok((config, first.lookup.begins_at));
     }
     // Shard 0 has lost data, so the group may only look new. Other shards are asked until one knows it or has lost nothing.

@@ -1,8 +1,8 @@
 //! The frames of a grown stream whose bytes and values are stored under `tests/golden`.
 
 use felix_wire::{
-    Frame, GrownMetadata, Growth, Growths, Metadata, Offset, OpenPublish, Partitioner, ProducerEpoch,
-    Sequence, ShardId, Start, StreamClass, Subscribe,
+    AwaitedParent, Frame, GrownMetadata, Growth, Growths, Metadata, Offset, OpenPublish, Partitioner,
+    ProducerEpoch, Sequence, ShardId, Start, StreamClass, Subscribe, Subscribed,
 };
 
 use super::made::{LIFE, PRODUCER, stream};
@@ -35,9 +35,25 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         shards: 6,
         ..Subscribe::new(stream(), ShardId(2), Start::Latest)
     };
+    let subscribed = Subscribed {
+        incarnation: LIFE,
+        from: Offset(78),
+        policy: None,
+        window: 0,
+        owner: None,
+        end: Some(Offset(78)),
+        first_horizon: Offset::ZERO,
+        cutoff: Offset::ZERO,
+        has_passed_cuts: true,
+    };
+    let awaited = AwaitedParent {
+        shard: Some(ShardId(2)),
+    };
     vec![
         ("grown-metadata", Frame::GrownMetadata(grown)),
         ("open-publish-shards", Frame::OpenPublish(open)),
         ("subscribe-shards", Frame::Subscribe(subscribe)),
+        ("subscribed-passed", Frame::Subscribed(subscribed)),
+        ("awaited-parent", Frame::AwaitedParent(awaited)),
     ]
 }

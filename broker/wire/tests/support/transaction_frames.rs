@@ -19,6 +19,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         end: Some(Offset(78)),
         first_horizon: Offset::ZERO,
         cutoff: Offset(1003),
+        has_passed_cuts: false,
     };
     vec![
         ("subscribe-cutoff", Frame::Subscribe(subscribe)),

@@ -13,6 +13,9 @@ use crate::groups::runs::{Run, State};
 use crate::groups::schedule::{Scheduled, ScheduledRange};
 use crate::restore::{BEGINNING, GENERATION};
 
+/// The runs in a page of an ordered group. Only a redrive of very many records gives it more.
+const MAX_ORDERED_RUNS: usize = 50_000;
+
 /// The unfinished jobs of a group in one shard. The group has finished all other jobs below `end`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct UnfinishedJobs {
@@ -54,6 +57,9 @@ pub struct ScheduledJobs {
 
 impl Groups {
     /// The unfinished jobs of a group at these offsets, with at most `max_runs` runs, and whether that limit has cut them short.
+    ///
+    /// An ordered group has a higher limit, because its jobs have to be read at one moment. A later page might have a key's record as
+    /// finished, while the page before it has an earlier record of that key as unfinished.
     pub fn unfinished_jobs(
         &self,
         name: &SubscriptionName,
@@ -62,6 +68,20 @@ impl Groups {
     ) -> Option<(UnfinishedJobs, bool)> {
         let group = self.groups.get(name)?;
         let mut page = offsets.start..offsets.end.min(group.next).max(offsets.start);
+        let max_runs = if group.is_ordered() {
+            MAX_ORDERED_RUNS
+        } else {
+            max_runs
+        };
+        // The first dispatch will undo the acks after the position, but a restored group would trust them.
+        let doubts_acks =
+            group.last_holder.is_none() && (!self.allows_key_order || group.handover.may_lack_acks);
+        if group.is_ordered()
+            && doubts_acks
+            && let Some((first, _)) = group.runs.first_from(Offset::ZERO)
+        {
+            page.end = first.end.clamp(page.start, page.end);
+        }
         let left_out = group.runs.within(page.clone()).nth(max_runs);
         if let Some((offsets, _)) = &left_out {
             page.end = offsets.start;
@@ -70,7 +90,11 @@ impl Groups {
         let scheduled = group.schedule.within(page.clone());
         let jobs = UnfinishedJobs {
             end: page.end,
-            runs: stored.runs.into_iter().map(JobRun::of).collect(),
+            runs: stored
+                .runs
+                .into_iter()
+                .map(|run| JobRun::of(run, group.config.kind))
+                .collect(),
             scheduled: scheduled
                 .filter_map(|range| ScheduledJobs::part_of(range, &page))
                 .collect(),
@@ -100,7 +124,7 @@ fn is_ordered<'a>(ranges: impl Iterator<Item = &'a Range<Offset>>, within: &Rang
 }
 
 impl JobRun {
-    fn of((offsets, run): (Range<Offset>, Run)) -> Self {
+    fn of((offsets, run): (Range<Offset>, Run), kind: GroupKind) -> Self {
         let due = match run.state {
             State::Delayed(until) | State::Postponed(until) => until,
             State::Ready | State::Due | State::Held(_) => Duration::ZERO,
@@ -109,7 +133,8 @@ impl JobRun {
             offsets,
             failures: run.failures,
             due_ms: u64::try_from(due.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
-            is_postponed: matches!(run.state, State::Postponed(_) | State::Due),
+            // The redriven records of an ordered group are due too, but such a group cannot be restored with postponed jobs.
+            is_postponed: kind == GroupKind::Shared && matches!(run.state, State::Postponed(_) | State::Due),
         }
     }
 
@@ -171,6 +196,7 @@ impl Entry {
             generation: GENERATION,
             kind,
             resets: 0,
+            has_passed_cuts: false,
             time: since_1970(now),
             open: position..position,
             begins_at: Some(BEGINNING),

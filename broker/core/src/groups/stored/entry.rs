@@ -8,19 +8,21 @@
 //! builds only on the entry right before it.
 
 use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Nanos, Offset};
 
-use crate::groups::GroupConfig;
-use crate::groups::changes::OffsetSet;
-use crate::groups::clocks::Clocks;
-use crate::groups::group::Group;
-use crate::groups::member::Member;
-use crate::groups::runs::{ALL_OFFSETS, Run, State};
-use crate::groups::schedule::ScheduledRange;
-use crate::groups::unconfirmed_gap::UnconfirmedGap;
+use crate::groups::{
+    GroupConfig,
+    changes::OffsetSet,
+    clocks::Clocks,
+    group::Group,
+    member::Member,
+    order::AncestorWait,
+    runs::{ALL_OFFSETS, Run, State},
+    schedule::ScheduledRange,
+    unconfirmed_gap::UnconfirmedGap,
+};
 
 /// The session timeout with which a delta removes a member. No member may have it.
 pub(super) const REMOVED: u32 = 0;
@@ -32,6 +34,8 @@ pub(super) struct Entry {
     pub(super) generation: Generation,
     pub(super) kind: GroupKind,
     pub(super) resets: u64,
+    /// The group no longer waits for the ancestors of its shard.
+    pub(super) has_passed_cuts: bool,
     /// When it was written.
     pub(super) time: Duration,
     /// From the group's position to its `next`.
@@ -169,6 +173,7 @@ impl Group {
             generation: self.config.generation,
             kind: self.config.kind,
             resets: self.storage.resets,
+            has_passed_cuts: self.ancestor_wait == AncestorWait::Over,
             time,
             open: self.position().min(end)..self.next.min(end),
             begins_at: None,
@@ -214,9 +219,16 @@ impl Group {
         let is_base = |group: &Self| (group.config, group.storage.resets) == (config, entry.resets);
         let mut group = former
             .filter(|group| !entry.is_whole && is_base(group) && !group.lacks_entry_before(&entry))
-            .unwrap_or_else(|| Self::recovered(config, Offset::ZERO));
+            .unwrap_or_else(|| {
+                let mut group = Self::recovered(config, Offset::ZERO);
+                group.handover.may_lack_acks = !entry.is_whole;
+                group
+            });
         group.storage.resets = entry.resets;
         group.storage.time = entry.time;
+        if entry.has_passed_cuts {
+            group.ancestor_wait = AncestorWait::Over;
+        }
         group.begins_at = entry.begins_at.or(group.begins_at);
         group.first_horizon = entry.first_horizon.max(group.first_horizon);
         group.cutoff = entry.cutoff.max(group.cutoff);
@@ -263,7 +275,8 @@ impl Group {
 pub(super) fn delay_ms(state: State, now: Duration) -> u32 {
     match state {
         State::Delayed(until) | State::Postponed(until) => millis(until.saturating_sub(now)),
-        State::Ready | State::Due | State::Held(_) => 0,
+        State::Held(hold) => millis(hold.retries_at().saturating_sub(now)),
+        State::Ready | State::Due => 0,
     }
 }
 

@@ -86,6 +86,7 @@ pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {
         generation,
         kind,
         resets: 0,
+        has_passed_cuts: false,
         time,
         begins_at: None,
         first_horizon: Offset::ZERO,

@@ -17,6 +17,8 @@ const IS_WHOLE: u8 = 1;
 const HAS_BEGINNING: u8 = 2;
 const HAS_GAP: u8 = 4;
 const HAS_SCHEDULE: u8 = 8;
+/// Release 0.6.0 ignores it, and asks the ancestors again.
+const HAS_PASSED_CUTS: u8 = 128;
 
 // The last byte of a run.
 const LOSSES: u8 = 63;
@@ -33,6 +35,7 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
         flag(entry.is_whole, IS_WHOLE)
             | flag(entry.begins_at.is_some(), HAS_BEGINNING)
             | flag(entry.gap.is_some(), HAS_GAP)
+            | flag(entry.has_passed_cuts, HAS_PASSED_CUTS)
             | flag(entry.schedule.is_some(), HAS_SCHEDULE),
     );
     out.put_u8(entry.kind.to_wire());
@@ -96,6 +99,7 @@ pub(super) fn decode(mut bytes: &[u8]) -> Option<Entry> {
         time: since_1970(Nanos(bytes.try_get_u64_le().ok()?)),
         generation: Generation(take_varint(bytes)?),
         resets: take_varint(bytes)?,
+        has_passed_cuts: flags & HAS_PASSED_CUTS != 0,
         open: take_range(bytes, Offset::ZERO)?,
         begins_at: None,
         first_horizon: Offset::ZERO,
@@ -250,6 +254,7 @@ fn take_u32(bytes: &mut &[u8]) -> Option<u32> {
 mod tests {
     use super::*;
     use crate::groups::group::Group;
+    use crate::groups::order::AncestorWait;
 
     /// Written by hand from `docs/src/log.md`.
     const SAMPLE: &[u8] = &[
@@ -277,6 +282,7 @@ mod tests {
             generation: Generation(3),
             kind: GroupKind::Ordered,
             resets: 2,
+            has_passed_cuts: false,
             time: Duration::from_secs(1),
             open: range(300, 320),
             begins_at: Some(Nanos(7)),
@@ -376,5 +382,18 @@ mod tests {
                 assert!(!group.schedule.overlaps(group.next..Offset(u64::MAX)));
             }
         }
+    }
+
+    #[test]
+    fn passed_cuts_are_a_flag_that_holds_until_a_reset() {
+        let bytes = [&[6 | 128], &SAMPLE[1..]].concat();
+        let entry = decode(&bytes).unwrap();
+        assert_eq!(encode(&entry), bytes);
+        let group = Group::with_entry(None, entry);
+        assert_eq!(group.ancestor_wait, AncestorWait::Over);
+        let mut after_reset = decode(SAMPLE).unwrap();
+        after_reset.resets += 1;
+        let group = Group::with_entry(Some(group), after_reset);
+        assert_eq!(group.ancestor_wait, AncestorWait::NotBegun);
     }
 }

@@ -15,7 +15,7 @@ use felix_broker_service::{
 };
 use felix_core::{MemberOutput, WaitNotices};
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{ErrorCode, Frame, GroupKind, Retention};
+use felix_wire::{AwaitedParent, ErrorCode, Frame, GroupKind, Retention};
 use tokio::{time, time::Instant};
 
 use super::{poll_frames::PollFrames, postponing::Announcement};
@@ -75,8 +75,13 @@ impl<'a> MemberWriter<'a> {
         let mut timer_at = None;
         let mut postponing = Announcement::new(kind);
         let mut notices = WaitNotices::default();
+        let mut awaited = AwaitedParent { shard: None };
         let mut is_held_up = false;
         loop {
+            if mem::replace(&mut awaited.shard, member.awaited_ancestor()) != awaited.shard {
+                let frame = encode(&Frame::AwaitedParent(awaited));
+                self.write(send, &mut [frame]).await?;
+            }
             if kind == GroupKind::Shared
                 && let Some(frame) = self.take_changed_retention()
             {

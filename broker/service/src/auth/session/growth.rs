@@ -1,14 +1,16 @@
-//! What the growth of a stream needs from the sessions: which clients could not follow it, and an end of those that have to reopen.
+//! What the growth of a stream needs from the sessions: which clients could not follow it, what its readers take, and an end of those
+//! that have to reopen.
 
 use std::{collections::BTreeSet, sync::Arc};
 
 use felix_access::printable;
+use felix_catalogue::{ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad};
 use tokio::task;
 
 use super::{Grant, Session};
 use crate::{
-    auth::sessions::Sessions,
-    base::request_error::RequestError,
+    auth::{policy::Action, report::Detail, sessions::Sessions},
+    base::{memory::STREAM_BYTES, request_error::RequestError},
     shards::streams::{KnownShards, Stream},
 };
 
@@ -48,6 +50,26 @@ impl Session {
             Some(who) => format!("{client} ({})", printable(&who)),
             None => client,
         })
+    }
+
+    fn use_of(&self, stream: &Stream) -> ConnectionUse {
+        let mut used = ConnectionUse::default();
+        let bytes = STREAM_BYTES as u32;
+        for open in self.state.lock().open.values() {
+            match &open.detail {
+                _ if open.stream != *stream.name() => used.others += 1,
+                Some(Detail::Subscription(progress)) => used.readers.push(progress.cost),
+                Some(Detail::Member(_) | Detail::Requester) => {
+                    used.readers.push(ReaderCost { bytes, keys: None })
+                }
+                None => used.publishers += u64::from(matches!(open.action, Action::Publish)),
+            }
+        }
+        // Brokers forward for each other, so each pays for about as many forwarded shards as it serves.
+        if self.forwarded_for.is_some() {
+            used.readers.iter_mut().for_each(|reader| reader.bytes += bytes);
+        }
+        used
     }
 
     fn end_outdated(&self, stream: &Stream) {
@@ -94,6 +116,14 @@ impl Sessions {
             task::consume_budget().await;
         }
         clients
+    }
+
+    /// Adds all connections to `load`.
+    pub(crate) async fn count_readers(&self, stream: &Stream, growth: PlannedGrowth, load: &mut ReaderLoad) {
+        for session in self.all() {
+            load.add(growth, &session.use_of(stream));
+            task::consume_budget().await;
+        }
     }
 
     /// Revokes the grants that the last growth of a stream has made outdated.

@@ -78,6 +78,12 @@ impl ConnectionShare {
         self.connections.limit() - self.readers.count()
     }
 
+    /// The bytes that further readers may take.
+    pub(crate) fn room_for_readers(&self) -> usize {
+        let own = self.readers.limit().saturating_sub(self.readers.count());
+        own.min(self.full_for_readers().saturating_sub(self.lasting()))
+    }
+
     /// The bytes that are in use.
     pub fn used(&self) -> usize {
         self.all.count()

@@ -28,22 +28,24 @@ pub(super) async fn run(context: &BrokerContext) {
     loop {
         time::sleep(INTERVAL).await;
         let done_before = std::mem::take(&mut done);
-        for stream in context.catalogue.streams().durable() {
+        for stream in context.catalogue.streams().all() {
             let growths = stream.growths().all();
             if growths.0.is_empty() || !growths.is_complete() {
                 continue;
             }
             for (number, shard) in stream.shards() {
                 let number = ShardId(number as u32);
-                let Some(growth) = growths.0.iter().rfind(|growth| growth.from <= number.0) else {
+                let growth = growths.0.iter().rfind(|growth| growth.from <= number.0);
+                // The former shards of a memory stream begin anew too.
+                if growth.is_none() && shard.disk_log().is_some() {
                     continue;
-                };
+                }
                 let added = AddedShard {
                     context,
                     stream: &stream,
                     number,
                     shard,
-                    first_cut: growth.cuts.first().copied().flatten(),
+                    first_cut: growth.and_then(|growth| *growth.cuts.first()?),
                 };
                 let key = (stream.incarnation(), number);
                 if done_before.contains(&key) || added.add_consumers().await.is_ok() {
@@ -66,13 +68,19 @@ struct AddedShard<'a> {
 impl AddedShard<'_> {
     async fn add_consumers(&self) -> Result<(), RequestError> {
         let Self { context, stream, .. } = *self;
-        self.shard.check_log()?;
+        let has_log = self.shard.disk_log().is_some();
+        if has_log {
+            self.shard.check_log()?;
+        }
         let leader = find_location(stream, ShardId(0))?.broker;
         let list_groups = ListGroups(stream.name().to_string());
         for group in request_shards(context, stream, leader, &[ShardId(0)], &list_groups).await? {
             if let Ok(name) = SubscriptionName::new(&group.name) {
                 groups::extend_to(context, stream, self.number, &self.shard, &name).await?;
             }
+        }
+        if !has_log {
+            return Ok(());
         }
         let list_names = ListNames(stream.name().to_string());
         for named in request_shards(context, stream, leader, &[ShardId(0)], &list_names).await? {

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement};
+use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement, StreamEntry};
 use futures::future::join_all;
 use tokio::time;
 
-use super::{PutError, PutMode, apply};
+use super::{PutError, PutMode, apply, readiness};
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
@@ -61,9 +61,37 @@ pub(super) async fn check(
     if !put.spec.class.has_logs() && !has_consent {
         return Err(ChangeError::from(GrowthRefusal::NeedsConsent).into());
     }
-    check_clients(context, catalogue, put.name)
-        .await
-        .map_err(|refusal| ChangeError::from(refusal).into())
+    let grown = try_growth(context, catalogue, put, mode);
+    let checks = async {
+        if grown.as_ref().is_some_and(StreamEntry::is_growing) {
+            readiness::check_leaders(context, put.name).await?;
+        }
+        check_clients(context, catalogue, put.name).await?;
+        match &grown {
+            Some(grown) => readiness::check_readers(context, catalogue, put.name, grown).await,
+            None => Ok(()),
+        }
+    };
+    checks.await.map_err(|refusal| ChangeError::from(refusal).into())
+}
+
+/// The stream as it would be after the growth. `None` if that needs an upgrade which cannot be finalized, as the change itself reports.
+fn try_growth(
+    context: &BrokerContext,
+    catalogue: &Catalogue,
+    put: &PutStream<'_>,
+    mode: PutMode<'_>,
+) -> Option<StreamEntry> {
+    let put = PutStream {
+        expected_version: None,
+        ..put.clone()
+    };
+    let mut trial = catalogue.clone();
+    if let Err(ChangeError::NotFinalized(needed)) = apply(&mut trial, put.clone(), mode, &[]) {
+        trial = context.upgrade_gate.trial(catalogue, needed.release);
+        apply(&mut trial, put.clone(), mode, &[]).ok()?;
+    }
+    trial.streams().get(put.name).cloned()
 }
 
 /// Fails unless every running broker says that it has no client which the growth would end.

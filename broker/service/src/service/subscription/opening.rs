@@ -1,12 +1,16 @@
 //! Opens a subscription: finds its start, claims its name, and adds its filter.
 
+use felix_catalogue::{Partitioner, ReaderCost};
 use felix_log::{Conversion, Unpacks};
-use felix_wire::{ErrorCode, Offset, Subscribe, Subscribed};
+use felix_wire::{ErrorCode, KeyFilter, KeyPattern, Offset, Subscribe, Subscribed, shard_of_key};
 
 use super::{ShardSubscription, aborted::TrailingAborts};
 use crate::{
     auth::report::Progress,
-    base::request_error::RequestError,
+    base::{
+        memory::{NAME_BYTES, STREAM_BYTES, SUBSCRIPTION_BYTES},
+        request_error::RequestError,
+    },
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
     service::local_shard::LocalShard,
@@ -61,6 +65,7 @@ impl<'a> ShardSubscription<'a> {
             &request,
             subscriber.features,
         )?;
+        let cost = cost(stream, &request, &cursor, named.is_some());
         let counters = stream.counters().of_lane(subscriber.lane);
         let end = match searched_end {
             Some(searched) => searched.max(former_tail),
@@ -80,6 +85,9 @@ impl<'a> ShardSubscription<'a> {
             end: Some(end),
             first_horizon: started.first_horizon,
             cutoff: started.cutoff,
+            has_passed_cuts: named.as_ref().is_some_and(|named| {
+                shard.with_named_subscriptions(|names, _| names.has_passed_cuts(&named.name))
+            }),
         };
         let subscription = Self {
             context,
@@ -87,11 +95,28 @@ impl<'a> ShardSubscription<'a> {
             cursor,
             filter,
             counters,
-            progress: Progress::new(shard, started.from),
+            progress: Progress::new(shard, started.from, cost),
             aborts: named.map(|named| Box::new(TrailingAborts::new(named.name.clone()))),
             deferred_search: deferred_search.map(Box::new),
         };
         Ok((subscription, subscribed))
+    }
+}
+
+fn cost(stream: &Stream, request: &Subscribe, cursor: &Cursor<'_>, is_named: bool) -> ReaderCost {
+    let bytes = match &request.filter {
+        Some(filter) => STREAM_BYTES + Filter::extra_bytes(filter),
+        None if cursor.blocking().is_some() => STREAM_BYTES,
+        None if is_named => SUBSCRIPTION_BYTES + NAME_BYTES,
+        None => SUBSCRIPTION_BYTES,
+    };
+    let keys = request.filter.as_ref().map(KeyFilter::patterns).filter(|keys| {
+        stream.spec().partitioner == Partitioner::Felix && !keys.iter().any(KeyPattern::is_prefix)
+    });
+    let is_here = |key: &&KeyPattern| shard_of_key(key.bytes(), stream.shard_count()) == request.shard;
+    ReaderCost {
+        bytes: bytes as u32,
+        keys: keys.map(|keys| keys.iter().filter(is_here).count() as u8),
     }
 }
 

@@ -93,6 +93,11 @@ impl ShardHandle {
         self.read_core(|core| core.groups().defers_failures())
     }
 
+    /// See [`felix_core::Groups::wants_key_order`].
+    pub(crate) fn wants_key_order(&self) -> bool {
+        self.read_core(|core| core.groups().wants_key_order())
+    }
+
     /// See [`felix_core::Groups::wants_ranges`].
     pub(crate) fn wants_scheduled_ranges(&self) -> bool {
         self.read_core(|core| core.groups().wants_ranges())
@@ -112,6 +117,7 @@ impl ShardHandle {
         wall: Nanos,
         now: Duration,
         allows_deltas: bool,
+        allows_key_order: bool,
         scheduling: Scheduling,
     ) -> Result<(), GroupError> {
         // Groups must not be touched while recovery still replays them.
@@ -129,6 +135,9 @@ impl ShardHandle {
             let mut groups = backend.client_access().groups(now);
             groups.set_wall_time(wall);
             groups.set_scheduling(scheduling);
+            if allows_key_order {
+                groups.allow_key_order();
+            }
             if let Some(limits) = &limits {
                 groups.set_log_limits(limits);
             }
@@ -148,6 +157,20 @@ impl ShardHandle {
     /// See [`felix_core::Groups::position`].
     pub(crate) fn group_position(&self, name: &SubscriptionName, generation: Generation) -> Option<Offset> {
         self.read_core(|core| core.groups().position(name, generation))
+    }
+
+    /// See [`felix_core::Groups::first_shards`].
+    pub(crate) fn first_shards_of_group(&self, name: &SubscriptionName) -> Option<u32> {
+        self.read_core(|core| core.groups().first_shards(name))
+    }
+
+    /// Takes the [groups](felix_core::Groups::successors) of the memory shard that this one replaces, and whose memory becomes free.
+    pub(crate) fn inherit_groups(&self, former: &Self) {
+        for (name, config, now) in former.read_core(|core| Vec::from_iter(core.groups().successors())) {
+            // A new shard has room for as many groups as the former one.
+            self.with_groups(now, |groups| groups.create(&name, config, Offset::ZERO))
+                .ok();
+        }
     }
 
     /// See [`GroupAccess::create`]. The first member's join stores the group.

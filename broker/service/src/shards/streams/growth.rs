@@ -1,7 +1,7 @@
 //! The growths of one live stream, and which clients they make outdated.
 
 use felix_catalogue::StreamEntry;
-use felix_wire::{ErrorCode, FEATURE_GROWTH, Growth, Growths, Offset, ShardId};
+use felix_wire::{ErrorCode, FEATURE_GROWTH, Growth, Growths, Offset, ShardId, StreamClass};
 use tokio::sync::watch;
 
 use super::Stream;
@@ -51,6 +51,29 @@ impl KnownShards {
                 Err(refused)
             }
             Self::Count(_) | Self::Any => Ok(()),
+        }
+    }
+}
+
+impl Stream {
+    /// The number of shards of the next incarnation, if this is a memory stream that a growth has ended.
+    pub fn shards_of_successor(&self) -> Option<u32> {
+        self.shards_of_successor.get().copied()
+    }
+
+    /// Whether `entry`, which has another incarnation, is this memory stream after a growth.
+    pub(super) fn is_outgrown_by(&self, entry: &StreamEntry) -> bool {
+        let shards = self.spec().shards;
+        let is_memory = self.class() == StreamClass::Memory && !entry.spec.class.has_logs();
+        is_memory && entry.growths.iter().any(|growth| growth.from == shards)
+    }
+
+    /// Only shard 0 takes the groups, because the other shards ask it.
+    pub(super) fn hand_over_to(&self, successor: &Self) {
+        self.shards_of_successor.get_or_init(|| successor.shard_count());
+        let first = |stream: &Self| stream.location(ShardId(0))?.shard;
+        if let Some((former, next)) = first(self).zip(first(successor)) {
+            next.inherit_groups(&former);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::{
     sync::{
-        Arc, Mutex, RwLock,
+        Arc, Mutex, OnceLock, RwLock,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -37,6 +37,8 @@ pub struct Stream {
     incarnation: Incarnation,
     spec: ArcSwap<StreamSpec>,
     growths: LiveGrowths,
+    /// See [`Self::shards_of_successor`].
+    pub(super) shards_of_successor: OnceLock<u32>,
     locations: RwLock<Vec<ShardLocation>>,
     /// `Some` for a quorum stream. The replicas know its leaders, which the catalogue does not.
     replicas: Option<Arc<LocalReplicas>>,
@@ -117,6 +119,7 @@ impl Stream {
             incarnation,
             spec: ArcSwap::from_pointee(entry.spec.clone()),
             growths: LiveGrowths::default(),
+            shards_of_successor: OnceLock::new(),
             locations: RwLock::new(vec![ShardLocation::default(); entry.shards.len()]),
             replicas: if is_quorum { replicas.cloned() } else { None },
             formerly_dropped: Mutex::default(),

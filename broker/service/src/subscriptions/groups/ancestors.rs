@@ -1,5 +1,5 @@
 //! Keeps the order of an ordered group across a growth. An added shard dispatches nothing until the group has reached the cut in each
-//! of the shard's ancestors.
+//! of the shard's ancestors. The group stores that, and then no longer needs them.
 
 use std::{
     sync::{Arc, Weak},
@@ -7,6 +7,7 @@ use std::{
 };
 
 use felix_wire::{Generation, Offset, Parent, ShardId, SubscriptionName};
+use parking_lot::Mutex;
 use tokio::time;
 
 use crate::{
@@ -31,6 +32,8 @@ pub(crate) struct AncestorWait<'a> {
     stream: Weak<Stream>,
     shard: ShardId,
     membership: &'a Membership<'a>,
+    /// The ancestor that the member has to be told of.
+    awaited: &'a Mutex<Option<ShardId>>,
 }
 
 impl<'a> AncestorWait<'a> {
@@ -40,39 +43,54 @@ impl<'a> AncestorWait<'a> {
         stream: &Arc<Stream>,
         shard: ShardId,
         membership: &'a Membership<'a>,
+        awaited: &'a Mutex<Option<ShardId>>,
     ) -> Result<Option<Self>, RequestError> {
-        let waits = stream.growths().has_parent(shard)
-            && membership.apply(|groups, own| groups.wait_for_ancestors(own))?;
-        Ok(waits.then(|| Self {
+        let Some(oldest) = stream.growths().all().ancestors(shard).last() else {
+            return Ok(None);
+        };
+        let wait = Self {
             context,
             stream: Arc::downgrade(stream),
             shard,
             membership,
-        }))
+            awaited,
+        };
+        Ok(wait.advance_to(oldest.shard)?.map(|_| wait))
     }
 
-    /// Asks the ancestors until the group may go on.
+    /// Asks the ancestors, from the oldest on, until the group may go on.
     pub(crate) async fn run(self) -> Result<(), RequestError> {
         let mut pause = FIRST_PAUSE;
-        while !self.is_over().await? {
-            time::sleep(pause).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
-        }
-        Ok(self
-            .membership
-            .apply(|groups, own| groups.end_wait_for_ancestors(own))?)
-    }
-
-    async fn is_over(&self) -> Result<bool, Ended> {
-        let stream = self.stream.upgrade().ok_or(Ended::Incarnation)?;
-        let ancestors = Vec::from_iter(stream.growths().all().ancestors(self.shard));
-        for ancestor in ancestors {
+        let mut from = ShardId(0);
+        while let Some(awaited) = self.advance_to(from)? {
+            let stream = self.stream.upgrade().ok_or(Ended::Incarnation)?;
+            let mut left = Vec::from_iter(stream.growths().all().ancestors(self.shard));
+            left.retain(|ancestor| ancestor.shard >= awaited);
             // An ancestor that is unavailable is asked again.
-            if !self.ask(&stream, ancestor).await.unwrap_or(false) {
-                return Ok(false);
+            if let Some(oldest) = left.pop()
+                && !self.ask(&stream, oldest).await.unwrap_or(false)
+            {
+                time::sleep(pause).await;
+                pause = LONGEST_PAUSE.min(2 * pause);
+            } else if let Some(next) = left.pop() {
+                from = next.shard;
+            } else {
+                self.membership
+                    .apply(|groups, own| groups.end_wait_for_ancestors(own))?;
             }
         }
-        Ok(true)
+        Ok(())
+    }
+
+    /// Returns the ancestor that the group waits for. Another member may have come further.
+    fn advance_to(&self, from: ShardId) -> Result<Option<ShardId>, RequestError> {
+        let awaited = self
+            .membership
+            .apply(|groups, own| groups.wait_for_ancestors(own, from))?;
+        if std::mem::replace(&mut *self.awaited.lock(), awaited) != awaited {
+            self.membership.woken.notify_one();
+        }
+        Ok(awaited)
     }
 
     async fn ask(&self, stream: &Stream, ancestor: Parent) -> Result<bool, RequestError> {

@@ -52,6 +52,7 @@ async fn in_own_shard(
     Ok(Found {
         lookup: shard.lookup_group(name, context.session_clock.now())?,
         has_losses: super::has_losses(context, stream, number, &shard)?,
+        first_shards: shard.first_shards_of_group(name),
     })
 }
 

@@ -1,0 +1,280 @@
+//! Decides whether the present readers of a stream would still fit after a growth, in which each of them opens the added shards.
+//!
+//! A broker sees only the shards that it leads, and cannot tell which of them belong to one reader. So each added shard is taken to get
+//! what a former shard has on average.
+
+use serde::{Deserialize, Serialize};
+
+use crate::{Catalogue, GrowthRefusal, StreamEntry};
+
+const MIB: u64 = 1 << 20;
+
+/// A growth as a broker needs it to count its readers.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct PlannedGrowth {
+    /// The number of shards before.
+    pub from: u64,
+    /// The number of shards after.
+    pub to: u64,
+    /// The most shards that any broker leads after it.
+    pub most_led: u64,
+}
+
+/// What one open shard of a subscription, member or requester takes.
+#[derive(Clone, Copy, Debug)]
+pub struct ReaderCost {
+    /// Bytes of the share for connections.
+    pub bytes: u32,
+    /// The number of its keys in the shard, if it opens only the shards of its keys.
+    pub keys: Option<u8>,
+}
+
+/// What one connection has open at a broker.
+#[derive(Debug, Default)]
+pub struct ConnectionUse {
+    /// The readers of the growing stream.
+    pub readers: Vec<ReaderCost>,
+    /// The number of its publishers, counted for each shard.
+    pub publishers: u64,
+    /// The number of open shards of other streams.
+    pub others: u64,
+}
+
+/// A broker's readers of a stream, and its room for more. Brokers send it to each other.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ReaderLoad {
+    /// Its node id.
+    pub broker: u64,
+    /// The number of the stream's shards that it leads.
+    pub led: u64,
+    /// The bytes that further readers may take.
+    pub free_bytes: u64,
+    /// How many further shards they may open.
+    pub free_shards: u64,
+    /// The number of its connections.
+    pub connections: u64,
+    /// The number of those that read the stream.
+    pub reading_connections: u64,
+    /// For each open shard of a reader, the number of shards that the reader has after the growth, summed up.
+    pub shards: u64,
+    /// The same in bytes.
+    pub bytes: u64,
+    /// The most shards that one of these clients would have open at one broker.
+    pub widest_connection: u64,
+}
+
+impl ReaderLoad {
+    /// Counts one connection.
+    pub fn add(&mut self, growth: PlannedGrowth, used: &ConnectionUse) {
+        self.connections += 1;
+        if used.readers.is_empty() {
+            return;
+        }
+        self.reading_connections += 1;
+        let mut at_one_broker = used.publishers * growth.most_led;
+        for reader in &used.readers {
+            let keys = reader.keys.map_or(growth.to, u64::from);
+            let shards = growth.to.min(keys * growth.from);
+            self.shards += shards;
+            self.bytes += shards * u64::from(reader.bytes);
+            // A filter keeps its former shard until it has passed the cut.
+            at_one_broker += growth.most_led.min((keys + 1) * self.led);
+        }
+        let open = used.others + at_one_broker.div_ceil(self.led.max(1));
+        self.widest_connection = self.widest_connection.max(open);
+    }
+}
+
+/// What all brokers have in common.
+#[derive(Clone, Copy, Debug)]
+pub struct ConnectionLimits {
+    /// The bytes that a connection takes.
+    pub bytes: u64,
+    /// The number of shards that it may have open.
+    pub shards: u64,
+}
+
+impl StreamEntry {
+    fn led_by(&self, broker: u64) -> u64 {
+        self.shards.iter().filter(|shard| shard.broker == broker).count() as u64
+    }
+
+    /// Describes its last growth.
+    pub fn planned_growth(&self) -> PlannedGrowth {
+        let led = self.shards.iter().map(|shard| self.led_by(shard.broker));
+        PlannedGrowth {
+            from: self.growths.last().map_or(1, |growth| growth.from.into()),
+            to: self.spec.shards.into(),
+            most_led: led.max().unwrap_or(0),
+        }
+    }
+}
+
+impl Catalogue {
+    /// Checks the `loads` from before a growth against the stream's entry after it.
+    ///
+    /// # Errors
+    /// A broker or a connection could not open all shards of the readers.
+    pub fn check_reader_room(
+        &self,
+        grown: &StreamEntry,
+        loads: &[ReaderLoad],
+        limits: ConnectionLimits,
+    ) -> Result<(), GrowthRefusal> {
+        for load in loads {
+            let name = self
+                .members()
+                .get(&load.broker)
+                .map(|member| &member.contact.name);
+            let name = name.map_or_else(|| "the broker".to_owned(), |name| format!("broker {name}"));
+            let added = grown.led_by(load.broker).saturating_sub(load.led);
+            if let Some(lack) = load.lack(&name, added, &Demand::of(loads, grown.spec.shards.into()), limits)
+            {
+                return Err(GrowthRefusal::TooManyReaders {
+                    wanted: grown.spec.shards,
+                    lack,
+                });
+            }
+        }
+        Ok(())
+    }
+}
+
+/// What the readers of all brokers ask of one shard after the growth.
+struct Demand {
+    readers: u64,
+    bytes: u64,
+    connections: u64,
+}
+
+impl Demand {
+    fn of(loads: &[ReaderLoad], shards: u64) -> Self {
+        let sum = |field: fn(&ReaderLoad) -> u64| loads.iter().map(field).sum::<u64>();
+        let parts = sum(|load| load.led).max(1) * shards;
+        Self {
+            readers: sum(|load| load.shards).div_ceil(parts),
+            bytes: sum(|load| load.bytes).div_ceil(parts),
+            connections: loads
+                .iter()
+                .map(|load| load.reading_connections)
+                .max()
+                .unwrap_or(0),
+        }
+    }
+}
+
+impl ReaderLoad {
+    /// What the broker of this name lacks for `added` more shards, with the remedy.
+    fn lack(&self, name: &str, added: u64, demand: &Demand, limits: ConnectionLimits) -> Option<String> {
+        let readers = demand.readers;
+        let sum = format!("{readers} readers would each open {added} more shards at {name}");
+        let new_connections = demand
+            .connections
+            .min(readers * added)
+            .saturating_sub(self.connections);
+        let bytes = demand.bytes * added + new_connections * limits.bytes;
+        // A shard takes more while it is being opened, and other streams need room too.
+        let room = self.free_bytes - self.free_bytes / 10;
+        if bytes > room {
+            Some(format!(
+                "{sum}, which takes {} MiB, and it has room for {} MiB; choose fewer shards, add brokers, raise memory_budget or set \
+                 many_connections (the memory limit and manyConnections in Kubernetes)",
+                bytes.div_ceil(MIB),
+                room / MIB
+            ))
+        } else if readers * added > self.free_shards {
+            Some(format!(
+                "{sum}, which makes {}, and it has room for {}; choose fewer shards, or add brokers",
+                readers * added,
+                self.free_shards
+            ))
+        } else if self.widest_connection >= limits.shards {
+            Some(format!(
+                "a client of {name} would open {} shards on one connection, which has room for fewer than {}; choose fewer shards, or \
+                 spread its subscriptions over more clients",
+                self.widest_connection, limits.shards
+            ))
+        } else {
+            None
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GROWTH: PlannedGrowth = PlannedGrowth {
+        from: 2,
+        to: 128,
+        most_led: 64,
+    };
+    const LIMITS: ConnectionLimits = ConnectionLimits {
+        bytes: MIB,
+        shards: 4096,
+    };
+
+    /// A broker that leads both shards, and whose clients each have so many subscriptions.
+    fn load(clients: usize, subscriptions: usize, keys: Option<u8>) -> ReaderLoad {
+        let mut load = ReaderLoad {
+            led: 2,
+            free_bytes: 20 * MIB,
+            free_shards: 100_000,
+            ..ReaderLoad::default()
+        };
+        let used = ConnectionUse {
+            readers: vec![ReaderCost { bytes: 4096, keys }; 2 * subscriptions],
+            publishers: 2,
+            others: 5,
+        };
+        (0..clients).for_each(|_| load.add(GROWTH, &used));
+        load
+    }
+
+    /// What the first broker lacks for 64 more shards.
+    fn lack(loads: &[ReaderLoad]) -> String {
+        loads[0]
+            .lack("b", 64, &Demand::of(loads, GROWTH.to), LIMITS)
+            .unwrap_or_default()
+    }
+
+    #[test]
+    fn readers_may_take_nine_tenths_of_the_free_memory() {
+        assert_eq!(lack(&[load(72, 1, None)]), "");
+        let sum =
+            "73 readers would each open 64 more shards at b, which takes 19 MiB, and it has room for 18 MiB;";
+        assert!(lack(&[load(73, 1, None)]).starts_with(sum));
+    }
+
+    #[test]
+    fn a_filter_opens_only_the_shards_of_its_keys() {
+        assert_eq!(lack(&[load(10, 400, Some(1))]), "");
+        assert!(lack(&[load(10, 400, Some(2))]).contains("takes 32 MiB"));
+    }
+
+    #[test]
+    fn a_broker_without_shards_gets_the_readers_and_the_connections_of_the_others() {
+        let idle = ReaderLoad {
+            led: 0,
+            ..load(0, 0, None)
+        };
+        assert!(lack(&[idle, load(20, 1, None)]).contains("takes 25 MiB"));
+    }
+
+    #[test]
+    fn the_fixed_limits_of_a_broker_and_of_a_connection_count_too() {
+        let crowded = ReaderLoad {
+            free_shards: 639,
+            ..load(10, 1, None)
+        };
+        assert!(lack(&[crowded]).contains("makes 640"));
+        assert_eq!(lack(&[load(1, 62, None)]), "");
+        assert!(lack(&[load(1, 63, None)]).contains("4101 shards on one connection"));
+    }
+
+    #[test]
+    fn a_full_broker_grows_a_stream_without_readers() {
+        assert_eq!(lack(&[ReaderLoad::default()]), "");
+    }
+}
