@@ -4,10 +4,11 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Assignment, BatchError, DecodeError, FetchIsolated, Frame, FrameKind, Generation, GroupJoined, GroupKind,
-    GroupStatus, HEADER_LEN, Incarnation, JobBatch, Jobs, JoinGroup, MAX_REQUEST_BYTES, MAX_SETTLEMENTS,
-    MAX_SHARDS, MemberCredit, MemberId, Offset, OpenPublish, OpenRequest, Outcome, ProducerEpoch, ProducerId,
-    Reply, Settle, Settlement, ShardId, ShardSet, Shed, SubscriptionName,
+    Assignment, BatchError, BeginJob, DecodeError, FetchIsolated, Frame, FrameKind, Generation, GroupJoined,
+    GroupKind, GroupStatus, HEADER_LEN, Incarnation, Isolation, JobBatch, JobTerms, Jobs, JoinGroup,
+    MAX_REQUEST_BYTES, MAX_SETTLEMENTS, MAX_SHARDS, MemberCredit, MemberId, MemberOptions, Offset,
+    OpenPublish, OpenRequest, Outcome, ProducerEpoch, ProducerId, Reply, Settle, Settlement, ShardId,
+    ShardSet, Shed, StuckKey, SubscriptionName,
 };
 use proptest::collection::{btree_set, vec};
 use proptest::option;
@@ -105,6 +106,42 @@ fn settling() -> impl Strategy<Value = Frame> {
     ]
 }
 
+fn key_order() -> impl Strategy<Value = Frame> {
+    let options = any::<[bool; 2]>().prop_map(|[key_order, new_holder]| MemberOptions {
+        key_order,
+        new_holder,
+    });
+    let isolation = select(vec![Isolation::None, Isolation::Announced, Isolation::Alone]);
+    let terms = (any::<(u64, u64, u32, bool)>(), isolation);
+    let terms = terms.prop_map(|((from, to, delay_ms, is_claimed), isolation)| JobTerms {
+        offsets: Offset(from)..Offset(to),
+        delay_ms,
+        isolation,
+        is_claimed,
+    });
+    let stuck = (
+        any::<(u64, u32, bool, bool)>(),
+        vec(any::<u8>(), 0..=StuckKey::MAX_KEY_BYTES),
+    );
+    let stuck = stuck.prop_map(|((offset, records, is_idle, is_full), key)| StuckKey {
+        offset: Offset(offset),
+        records,
+        is_idle,
+        is_full,
+        key: key.into(),
+    });
+    prop_oneof![
+        options.prop_map(Frame::MemberOptions),
+        Just(Frame::KeyOrder),
+        terms.prop_map(Frame::JobTerms),
+        any::<u64>().prop_map(|offset| Frame::BeginJob(BeginJob {
+            offset: Offset(offset)
+        })),
+        stuck.prop_map(Frame::StuckKey),
+        Just(Frame::NewHolder),
+    ]
+}
+
 fn requesting() -> impl Strategy<Value = Frame> {
     let open = (1..=u32::MAX, name(), any::<(u32, u128, u32, bool)>());
     let open = open.prop_map(|(timeout_ms, stream, (shard, producer, epoch, sent_before))| {
@@ -134,6 +171,7 @@ pub(crate) fn frame() -> impl Strategy<Value = Frame> {
     prop_oneof![
         membership(),
         jobs().prop_map(Frame::Jobs),
+        key_order(),
         settling(),
         requesting()
     ]
@@ -215,4 +253,15 @@ fn zeros_and_entries_without_a_batch_are_refused() {
         Frame::decode(FrameKind::OpenRequest, Bytes::from_static(&[0; 50])),
         zero("timeout")
     );
+}
+
+#[test]
+fn a_long_stuck_key_is_cut() {
+    let stuck = |length| {
+        Frame::StuckKey(StuckKey {
+            key: vec![7; length].into(),
+            ..StuckKey::default()
+        })
+    };
+    assert_eq!(received(&stuck(300)), Ok(stuck(StuckKey::MAX_KEY_BYTES)));
 }

@@ -60,6 +60,36 @@ pub(crate) fn of(frame: &Frame) -> Value {
             "horizon": snapshot.horizon.0,
             "first horizon": snapshot.first_horizon.0,
         }),
+        _ => key_order(frame),
+    }
+}
+
+fn key_order(frame: &Frame) -> Value {
+    match frame {
+        Frame::MemberOptions(options) => json!({
+            "frame": "member options",
+            "key order": u8::from(options.key_order),
+            "new holder": u8::from(options.new_holder),
+        }),
+        Frame::KeyOrder => json!({ "frame": "key order" }),
+        Frame::JobTerms(terms) => json!({
+            "frame": "job terms",
+            "from": terms.offsets.start.0,
+            "to": terms.offsets.end.0,
+            "delay": terms.delay_ms,
+            "isolation": terms.isolation as u8,
+            "claimed": u8::from(terms.is_claimed),
+        }),
+        Frame::BeginJob(job) => json!({ "frame": "begin job", "offset": job.offset.0 }),
+        Frame::StuckKey(stuck) => json!({
+            "frame": "stuck key",
+            "offset": stuck.offset.0,
+            "records": stuck.records,
+            "idle": u8::from(stuck.is_idle),
+            "full": u8::from(stuck.is_full),
+            "key": hex(&stuck.key),
+        }),
+        Frame::NewHolder => json!({ "frame": "new holder" }),
         _ => panic!("{:?} is not about groups or requests", frame.kind()),
     }
 }
