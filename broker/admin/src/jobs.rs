@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-/// Maximum number of runs in one response. An upload sends no more in one piece.
+/// Maximum number of runs in one response, except for an ordered group. An upload sends no more in one piece.
 pub const MAX_RUNS_PER_PAGE: usize = 4096;
 /// Maximum number of runs and scheduled ranges in the upload of one shard. Their entries then fit into one batch.
 pub const MAX_RESTORED_RANGES: usize = 300_000;

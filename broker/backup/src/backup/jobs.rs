@@ -21,7 +21,7 @@ pub(super) async fn read(
         .iter()
         .filter(|part| part.lag > 0 || part.postponed > 0)
     {
-        let jobs = match read_shard(admin, stream, &group.name, part.shard).await {
+        let jobs = match read_shard(admin, stream, group, part.shard).await {
             Ok(jobs) => jobs,
             // Older brokers tell only the position. That is far behind only if a job waits or fails.
             Err(error) if matches!(error.code(), Some("NoSuchPath" | "UpgradeInProgress")) => {
@@ -39,15 +39,17 @@ pub(super) async fn read(
     Ok(shards)
 }
 
-/// The group goes on between the pages. That does no harm, because each page is right about its own offsets.
+/// The group goes on between the pages. That does no harm, because each page is right about its own offsets. But the pages of an
+/// ordered group would not agree about the order of a key, so only its first one counts.
 async fn read_shard(
     admin: &Client,
     stream: &str,
-    name: &str,
+    group: &Group,
     number: usize,
 ) -> Result<UnfinishedJobs, felix_admin::Error> {
+    let name = &group.name;
     let mut jobs = admin.unfinished_jobs(stream, name, number, 0).await?;
-    while jobs.is_partial && jobs.ranges() < MAX_RESTORED_RANGES {
+    while jobs.is_partial && group.kind != GroupKind::Ordered && jobs.ranges() < MAX_RESTORED_RANGES {
         let page = admin.unfinished_jobs(stream, name, number, jobs.end).await?;
         jobs.append(page);
     }

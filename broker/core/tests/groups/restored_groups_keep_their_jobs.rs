@@ -101,3 +101,49 @@ fn a_shorter_log_gets_no_job_beyond_its_end() {
         assert!(restored.runs.iter().map(|run| run.offsets.start).eq(expected));
     }
 }
+
+/// An ordered group that has finished the second, fourth and sixth of six jobs. Also returns the first offset.
+fn ordered_leader() -> (Leader, u64) {
+    let mut leader = Leader::with_group(None, GroupKind::Ordered);
+    let mut task = leader.open(&join_frame(1, GroupKind::Ordered), 6);
+    let first = leader.store_records(6).start;
+    assert_eq!(jobs_in(&leader.run(&mut task)).len(), 6);
+    let acks = [1, 3, 5].map(|index| settlement(Outcome::Ack, first + index, 1));
+    leader.settle(&task, &acks).unwrap();
+    (leader, first)
+}
+
+fn only_page(leader: &Leader) -> UnfinishedJobs {
+    let offsets = Offset::ZERO..leader.shard.tail();
+    let (page, is_partial) = leader
+        .shard
+        .groups()
+        .unfinished_jobs(&name(0), offsets, 1)
+        .unwrap();
+    assert!(!is_partial);
+    page
+}
+
+#[test]
+fn an_ordered_group_has_one_page_in_which_a_redriven_job_is_not_postponed() {
+    let (mut leader, first) = ordered_leader();
+    leader.groups(|groups| groups.allow_key_order());
+    leader.redrive(&[first + 5]).unwrap();
+    let runs = only_page(&leader).runs;
+    assert!(
+        runs.iter()
+            .map(|run| run.offsets.start.0 - first)
+            .eq([0, 2, 4, 5])
+    );
+    assert!(runs.iter().all(|run| !run.is_postponed));
+}
+
+#[test]
+fn acks_that_a_new_leader_would_undo_are_not_backed_up() {
+    let (mut leader, first) = ordered_leader();
+    leader.store_groups();
+    leader.crash(leader.shard.end(), false);
+    assert_eq!(only_page(&leader).end, Offset(first + 1));
+    leader.groups(|groups| groups.allow_key_order());
+    assert_eq!(only_page(&leader).runs.len(), 3);
+}
