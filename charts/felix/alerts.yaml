@@ -109,6 +109,16 @@ groups:
           runbook_url: docs/src/alerts.md#felixgroupwithoutmembers
           summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} lags by {{ $value }} records and has no member
           description: Start its workers before the stream stops keeping these records, or delete the group if nobody needs it.
+      # Added shards wait for a stuck key of their parent, which another broker may report.
+      - alert: FelixGroupHeldUpByKey
+        expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_held_up_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 or (sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_waiting_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_stuck_key_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0)
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixgroupheldupbykey
+          summary: A stuck key holds up the other keys of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
+          description: Group {{ $labels.group }} waits in {{ $value }} of its shards. `kubectl felix groups {{ $labels.stream }}` names the key.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
       # Brokers before 0.5.0 do not say how much of the free space they keep from records.
       - alert: FelixVolumeNearlyFull

@@ -25,6 +25,15 @@ felix_group_lag_records{pod="demo-broker-1",stream="orders",group="billing"} 1
 felix_group_lag_records{pod="demo-broker-2",stream="orders",group="kafka:uncommitted"} 0
 felix_subscription_lag_records{pod="demo-broker-0",stream="orders",name="archive"} 3
 felix_stream_open_transaction_age_seconds{pod="other-broker-0",stream="orders"} 900
+felix_group_held_up_shards{pod="demo-broker-0",stream="hooks",group="full"} 1
+felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="full"} 10000
+felix_group_held_up_shards{pod="demo-broker-0",stream="hooks",group="working"} 0
+felix_group_waiting_shards{pod="demo-broker-0",stream="hooks",group="working"} 0
+felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="working"} 7
+felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="grown"} 7
+felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="grown"} 3
+felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="lagging"} 0
+felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="lagging"} 3
 """
 
 
@@ -36,7 +45,7 @@ class Exporter(BaseHTTPRequestHandler):
         self.wfile.write(SAMPLES)
 
 
-@pytest.fixture
+@pytest.fixture(scope="module")
 def exporter() -> Iterator[str]:
     with HTTPServer(("127.0.0.1", 0), Exporter) as server:
         Thread(target=server.serve_forever).start()
@@ -44,8 +53,9 @@ def exporter() -> Iterator[str]:
         server.shutdown()
 
 
-@pytest.fixture
-def prometheus(tmp_path: Path, exporter: str) -> Iterator[str]:
+@pytest.fixture(scope="module")
+def prometheus(tmp_path_factory: pytest.TempPathFactory, exporter: str) -> Iterator[str]:
+    tmp_path = tmp_path_factory.mktemp("prometheus")
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(ALERTS)],
@@ -73,4 +83,11 @@ def test_an_old_transaction_is_named_with_the_readers_of_its_cluster(prometheus:
     assert wait_for("the alerts", lambda: descriptions(prometheus, "FelixTransactionOld")) == [
         f"Its coordinator does not report it, so check that all brokers run. {advice}",
         f"Its id is sink-7, of the client shop/flink. Group billing waits. Subscription archive waits. {advice}",
+    ]
+
+
+def test_a_stuck_key_is_reported_only_if_other_keys_wait_for_it(prometheus: str) -> None:
+    assert wait_for("the alerts", lambda: descriptions(prometheus, "FelixGroupHeldUpByKey")) == [
+        "Group full waits in 1 of its shards. `kubectl felix groups hooks` names the key.",
+        "Group grown waits in 3 of its shards. `kubectl felix groups hooks` names the key.",
     ]

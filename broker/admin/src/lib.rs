@@ -41,7 +41,7 @@ pub use self::{
     error::{Error, ErrorBody, Setting},
     group::{
         Group, GroupKind, GroupList, GroupShard, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup,
-        Redriven, ResetGroup,
+        Redriven, ResetGroup, StuckKey,
     },
     jobs::{
         JOBS_NEED_UPGRADE, JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs,

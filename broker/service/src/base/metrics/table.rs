@@ -95,6 +95,12 @@ metrics! {
         "Records that wait for the time to which they were postponed; they do not count as lag";
     GROUP_REDELIVERIES = "counter" "felix_group_redeliveries_total" ["stream, group"]
         "Records that were delivered again after a nack or the loss of a member";
+    GROUP_STUCK = "gauge" "felix_group_stuck_key_records" ["stream, group"]
+        "Most records that wait behind one key of an ordered group, because its job fails, is slow or is not due";
+    GROUP_HELD_UP = "gauge" "felix_group_held_up_shards" ["stream, group"]
+        "Shards in which all keys of an ordered group wait, because the records of stuck keys have reached their limit";
+    GROUP_WAITING = "gauge" "felix_group_waiting_shards" ["stream, group"]
+        "Added shards of which an ordered group gets nothing until it has finished the earlier records of their parents";
     GROUP_MEMBERS = "gauge" "felix_group_members" ["stream, group"] "Members of a group";
     PUBLISHERS = "gauge" "felix_publishers" [""] "Publishers, one for each publisher and shard";
     STREAMS = "gauge" "felix_streams" [""] "Streams in the catalogue";

@@ -9,7 +9,8 @@ use prometheus_client::registry::Registry;
 use super::{counters, gauges, register};
 use crate::{
     base::metrics::table::{
-        GROUP_ATTEMPT, GROUP_LAG, GROUP_MEMBERS, GROUP_POSTPONED, GROUP_REDELIVERIES, GROUP_UNACKNOWLEDGED,
+        GROUP_ATTEMPT, GROUP_HELD_UP, GROUP_LAG, GROUP_MEMBERS, GROUP_POSTPONED, GROUP_REDELIVERIES,
+        GROUP_STUCK, GROUP_UNACKNOWLEDGED, GROUP_WAITING,
     },
     shards::streams::{MAX_SERIES, OTHERS},
 };
@@ -25,6 +26,9 @@ pub(crate) struct GroupSeries {
     members: u64,
     highest_attempt: u64,
     redeliveries: u64,
+    stuck_key_records: u64,
+    held_up_shards: u64,
+    waiting_shards: u64,
 }
 
 /// Turns the groups of each scrape into series. A shard counts redeliveries only while this broker leads it, so their plain sum would
@@ -102,6 +106,12 @@ impl GroupSeries {
         self.postponed += group.postponed;
         self.members += group.members.len() as u64;
         self.highest_attempt = self.highest_attempt.max(group.highest_attempt.into());
+        for stuck in &group.stuck_keys {
+            self.stuck_key_records = self.stuck_key_records.max(stuck.records.into());
+            self.held_up_shards += u64::from(stuck.holds_up_shard);
+        }
+        let waiting = group.shards.iter().filter(|part| part.waits_for_shard.is_some());
+        self.waiting_shards += waiting.count() as u64;
     }
 
     fn labels(&self) -> [(&'static str, String); 2] {
@@ -117,6 +127,9 @@ pub(super) fn register_groups(registry: &mut Registry, groups: &[GroupSeries]) {
     register(registry, &GROUP_POSTPONED, of(|group| group.postponed));
     register(registry, &GROUP_MEMBERS, of(|group| group.members));
     register(registry, &GROUP_ATTEMPT, of(|group| group.highest_attempt));
+    register(registry, &GROUP_STUCK, of(|group| group.stuck_key_records));
+    register(registry, &GROUP_HELD_UP, of(|group| group.held_up_shards));
+    register(registry, &GROUP_WAITING, of(|group| group.waiting_shards));
     let named = groups.iter().filter(|group| group.stream != OTHERS);
     let redeliveries = named.map(|group| (group.labels(), group.redeliveries));
     register(registry, &GROUP_REDELIVERIES, counters(redeliveries));
