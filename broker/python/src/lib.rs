@@ -19,6 +19,7 @@ mod publisher;
 mod redrive;
 mod requester;
 mod session;
+mod shard_change;
 mod shared;
 mod state;
 mod subscription;
@@ -41,6 +42,7 @@ mod _native {
         publisher::{Ack, Publisher},
         requester::Requester,
         session::{Session, TokenRequest},
+        shard_change::ShardChange,
         state::StateChanges,
         subscription::Subscription,
         table::{Changes, Table},

@@ -1,9 +1,10 @@
 //! A member of a consumer group. It gets a job from the Rust client only while the program waits for one.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Instant;
 
-use felix_client::{GroupBuilder, GroupEvent};
+use felix_client::{GroupBuilder, GroupEvent, SubscribeError};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
@@ -12,6 +13,8 @@ use crate::engine::{Engine, Local, duration};
 use crate::errors::StreamErrors;
 use crate::job::Job;
 use crate::operation::Operation;
+use crate::shard_change::{ShardChange, Unhandled};
+use crate::shared::Shared;
 use crate::subscription;
 
 /// The arguments of `Client.member` and `Client.responder`.
@@ -22,6 +25,8 @@ pub(crate) struct Options {
     group: Option<(String, subscription::Options)>,
     ordered: bool,
     keys_at_once: usize,
+    wait_for_deliver_at: bool,
+    shard_changes: bool,
     max_in_flight: usize,
     ack_timeout: f64,
     session_timeout: f64,
@@ -42,6 +47,12 @@ impl Options {
         if self.ordered {
             builder = builder.ordered();
         }
+        if self.wait_for_deliver_at {
+            builder = builder.wait_for_deliver_at();
+        }
+        if self.shard_changes {
+            builder = builder.shard_changes();
+        }
         if let Some((stream, max_attempts)) = self.dead_letters {
             builder = builder.dead_letters(&stream, max_attempts.try_into().unwrap_or(u32::MAX));
         }
@@ -50,53 +61,72 @@ impl Options {
 }
 
 #[pyclass(frozen, module = "felix._native")]
-pub(crate) struct Member(Local<felix_client::Member>, StreamErrors);
+pub(crate) struct Member(Local<Receiver>, StreamErrors);
 
 impl Member {
     pub(crate) fn new(member: felix_client::Member, errors: StreamErrors, engine: &Arc<Engine>) -> Self {
-        Self(Local::new(member, engine), errors)
+        let unhandled = Shared::new(VecDeque::new());
+        Self(Local::new(Receiver { member, unhandled }, engine), errors)
+    }
+}
+
+#[derive(Clone)]
+struct Receiver {
+    member: felix_client::Member,
+    unhandled: Unhandled,
+}
+
+impl Receiver {
+    /// A change comes first, because the jobs of other shards might never end.
+    async fn change_or(
+        &self,
+        next: impl Future<Output = Result<Option<GroupEvent>, SubscribeError>>,
+        engine: &Arc<Engine>,
+    ) -> Result<Option<Received>, SubscribeError> {
+        tokio::select! {
+            biased;
+            Some(change) = ShardChange::next(&self.member, &self.unhandled, engine) => Ok(Some(Received::Change(change))),
+            event = next => Ok(event?.map(|event| Received::Event(Event { event, engine: engine.clone() }))),
+        }
     }
 }
 
 #[pymethods]
 impl Member {
     fn receive(&self) -> PyResult<Operation> {
-        let (member, engine) = self.0.get()?;
-        let member = member.clone();
+        let (receiver, engine) = self.0.get()?;
+        let receiver = receiver.clone();
         let errors = self.1.clone();
         let owner = engine.clone();
         Ok(Operation::reading(engine, &self.1, async move {
-            match member.next().await.map_err(|error| errors.of_subscribe(error))? {
-                Some(event) => Ok(Event { event, engine: owner }),
-                None => Err(errors.closed(&"the member is stopped, or its client is closed")),
-            }
+            let received = receiver.change_or(receiver.member.next(), &owner).await;
+            received
+                .map_err(|error| errors.of_subscribe(error))?
+                .ok_or_else(|| errors.closed(&"the member is stopped, or its client is closed"))
         }))
     }
 
     /// The result is `None` if no record waits for the member.
     fn try_receive(&self) -> PyResult<Operation> {
-        let (member, engine) = self.0.get()?;
-        let member = member.clone();
+        let (receiver, engine) = self.0.get()?;
+        let receiver = receiver.clone();
         let errors = self.1.clone();
         let owner = engine.clone();
         Ok(Operation::new(engine, async move {
-            let event = member
-                .try_next()
-                .await
-                .map_err(|error| errors.of_subscribe(error))?;
-            Ok(event.map(|event| Event { event, engine: owner }))
+            let received = receiver.change_or(receiver.member.try_next(), &owner).await;
+            received.map_err(|error| errors.of_subscribe(error))
         }))
     }
 
     fn begin_close(&self) -> PyResult<()> {
-        let (member, engine) = self.0.get()?;
+        let (Receiver { member, .. }, engine) = self.0.get()?;
         engine.enter(|| member.begin_close());
         Ok(())
     }
 
     /// Begins to close, and releases the jobs that are still in progress after this many seconds.
     fn leave_after(&self, seconds: f64) -> PyResult<()> {
-        let (member, engine) = self.0.get()?;
+        let (Receiver { member, .. }, engine) = self.0.get()?;
         let member = member.clone();
         engine.enter(|| {
             member.begin_close();
@@ -109,13 +139,19 @@ impl Member {
     }
 
     fn close(&self) -> PyResult<Operation> {
-        let (member, engine) = self.0.get()?;
+        let (Receiver { member, .. }, engine) = self.0.get()?;
         let member = member.clone();
         let errors = self.1.clone();
         Ok(Operation::new(engine, async move {
             member.close().await.map_err(|error| errors.of_subscribe(error))
         }))
     }
+}
+
+#[derive(IntoPyObject)]
+enum Received {
+    Event(Event),
+    Change(ShardChange),
 }
 
 /// Python gets whether it is a gap, and then the gap's fields, or else the job, its record's fields, its attempt, and for a

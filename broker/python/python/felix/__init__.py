@@ -23,11 +23,12 @@ from ._records import Change, Gap, Receipt, Record
 from ._redrive import Redriven
 from ._requester import Requester
 from ._state import ClientState, StateChanges
-from ._streams import Group, Stream
+from ._streams import FOREVER, Group, Stream, StuckKey
 from ._subscription import Subscription
 from ._table import Changes, Table
 
 __all__ = [
+    "FOREVER",
     "Ack",
     "Admin",
     "Change",
@@ -52,6 +53,7 @@ __all__ = [
     "RetryError",
     "StateChanges",
     "Stream",
+    "StuckKey",
     "Subscription",
     "Table",
     "UnknownOutcomeError",

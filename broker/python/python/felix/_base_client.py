@@ -8,6 +8,7 @@ from typing import Any, Generic, Literal, TypeAlias, TypeVar
 
 from . import _arguments as check
 from ._arguments import Data, Seconds
+from ._member import Callbacks, OnShard
 from ._subscription import OnGap
 
 Start: TypeAlias = Literal["latest", "earliest"] | int | datetime
@@ -120,6 +121,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             shard: Reads only this shard, counted from 0. Not with `name`.
             resume: Resumes at the `position()` of a former subscription.
             until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
+                Give `start` or `last` too: from "latest" there is nothing to read, which is logged as a warning.
                 Raises `FinalError` if a compacted stream is written so much faster than it is read that it would never end.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default. With "drop_old", the
@@ -174,6 +176,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         start: Start = "latest",
         ordered: bool = False,
         keys_at_once: int = 1,
+        wait_for_deliver_at: bool = False,
         max_in_flight: int = 1000,
         ack_timeout: Seconds = 300,
         session_timeout: Seconds = 3,
@@ -182,6 +185,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         policy: Policy | None = None,
         window_bytes: int | None = None,
         on_gap: OnGap | None = None,
+        on_gain: OnShard | None = None,
+        on_loss: OnShard | None = None,
     ) -> MemberT:
         """Joins a consumer group. Each record goes to one of its members, and is redelivered until it is acknowledged.
 
@@ -189,15 +194,26 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             start: Where the group begins if it is new. `policy` and `window_bytes` also count only then; see `subscribe`.
             ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
             keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but
-                never two with the same key. Records without a key count as one key.
-            max_in_flight: How many records the member may hold, in progress and prefetched together.
+                never two with the same key. Records without a key count as one key. A job that fails holds up only its key.
+            wait_for_deliver_at: With `ordered`, a record waits for its `deliver_at`, as it always does in other groups. It
+                holds up its shard until then, or with `keys_at_once` only its key.
+            max_in_flight: How many records the member may hold, in progress and prefetched together. With `keys_at_once`,
+                only those in progress count.
             ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
             session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.
             dead_letters: The stream to which a record is published after it has failed `max_attempts` times. Without the two,
                 a failing record is redelivered for ever.
             on_gap: Is called with each gap. Only one member is told. Without it, a gap raises `GapError`.
+            on_gain: With `ordered`, is called with the number of a shard before the member begins its jobs. It runs inside
+                `receive` or the loop, and asyncio awaits its result. If it raises, the next `receive` calls it again.
+            on_loss: The same after the last job of a shard that other members may get. A stopped member calls neither.
         """
         check.on_gap(on_gap)
+        check.function("on_gain", on_gain)
+        check.function("on_loss", on_loss)
+        shard_changes = on_gain is not None or on_loss is not None
+        if shard_changes and not ordered:
+            raise ValueError("on_gain and on_loss need ordered=True, because the members of other groups share all shards")
         if not isinstance(group, str):
             raise TypeError(f"group must be str, not {type(group).__name__}")
         if (dead_letters is None) != (max_attempts is None):
@@ -206,9 +222,11 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         options["group"] = (group, _subscribe_options(start, policy, window_bytes))
         options["ordered"] = bool(ordered)
         options["keys_at_once"] = check.unsigned("keys_at_once", keys_at_once)
+        options["wait_for_deliver_at"] = bool(wait_for_deliver_at)
+        options["shard_changes"] = shard_changes
         if dead_letters is not None:
             options["dead_letters"] = (check.text("dead_letters", dead_letters), check.unsigned("max_attempts", max_attempts))
-        return self._open_member(stream, options, on_gap)
+        return self._open_member(stream, options, Callbacks(on_gap, on_gain, on_loss))
 
     def responder(
         self,
@@ -221,7 +239,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
     ) -> MemberT:
         """Joins the group that gets the requests of a memory stream. `Job.reply` answers one. `member` explains the options."""
         check.on_gap(on_gap)
-        return self._open_member(stream, _member_options(max_in_flight, ack_timeout, session_timeout), on_gap)
+        return self._open_member(stream, _member_options(max_in_flight, ack_timeout, session_timeout), Callbacks(on_gap))
 
     def requester(self, stream: str, *, timeout: Seconds = 10) -> RequesterT:
         """Opens a requester on a memory stream. Each request waits for its reply for `timeout`, and then expires."""
@@ -240,7 +258,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
     def _open_table(self, stream: str, options: dict[str, object], timeout: float | None) -> TableT: ...
 
     @abstractmethod
-    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> MemberT: ...
+    def _open_member(self, stream: str, options: dict[str, object], callbacks: Callbacks) -> MemberT: ...
 
     @abstractmethod
     def _open_requester(self, stream: str, timeout: float) -> RequesterT: ...
@@ -276,5 +294,7 @@ def _member_options(max_in_flight: int, ack_timeout: Seconds, session_timeout: S
         "group": None,
         "ordered": False,
         "keys_at_once": 1,
+        "wait_for_deliver_at": False,
+        "shard_changes": False,
         "dead_letters": None,
     }

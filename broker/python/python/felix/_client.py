@@ -6,7 +6,7 @@ from . import _arguments as check
 from ._arguments import Seconds
 from ._base_client import BaseClient
 from ._connection import ClosesOnExit, Connection
-from ._member import Member
+from ._member import Callbacks, Member
 from ._publisher import Publisher
 from ._requester import Requester
 from ._state import ClientState, StateChanges
@@ -54,8 +54,9 @@ class Client(BaseClient[Callable[[], str], Publisher, Subscription, Table, Membe
     def _open_table(self, stream: str, options: dict[str, object], timeout: float | None) -> Table:
         return Table(stream, self._connection.parts.client.table(stream, options).wait(timeout), self._connection)
 
-    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Member:
-        return Member(stream, self._connection.parts.client.member(stream, options).wait(None), self._connection, on_gap)
+    def _open_member(self, stream: str, options: dict[str, object], callbacks: Callbacks) -> Member:
+        callbacks.check_blocking()
+        return Member(stream, self._connection.parts.client.member(stream, options).wait(None), self._connection, callbacks)
 
     def _open_requester(self, stream: str, timeout: float) -> Requester:
         return Requester(stream, self._connection.parts.client.requester(stream, timeout).wait(None), self._connection)

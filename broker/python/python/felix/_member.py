@@ -1,6 +1,8 @@
 """Members of consumer groups. Responders are members too."""
 
-from typing import Any
+import inspect
+from collections.abc import Callable
+from typing import Any, NamedTuple, TypeAlias
 
 from . import _arguments as check
 from . import _native
@@ -12,13 +14,26 @@ from ._records import Gap, Record
 from ._subscription import OnGap, report_gap
 from ._waiting import Deadline, Wait, blocking, run
 
+OnShard: TypeAlias = Callable[[int], object]
+_NOT_AWAITED = "felix.Client does not await on_gain and on_loss; give plain functions, or use felix.aio.Client"
+
+
+class Callbacks(NamedTuple):
+    on_gap: OnGap | None
+    on_gain: OnShard | None = None
+    on_loss: OnShard | None = None
+
+    def check_blocking(self) -> None:
+        if any(map(inspect.iscoroutinefunction, self)):
+            raise TypeError(_NOT_AWAITED)
+
 
 class BaseMember:
-    def __init__(self, stream: str, native: _native.Member, connection: Connection, on_gap: OnGap | None) -> None:
+    def __init__(self, stream: str, native: _native.Member, connection: Connection, callbacks: Callbacks) -> None:
         self.stream = stream
         self._native = native
         self._lease = Lease(self, native, connection)
-        self._on_gap = on_gap
+        self._callbacks = callbacks
 
     def stop(self) -> None:
         """Ends the loops over this member, and returns prefetched records to the group. Jobs in progress can still be settled.
@@ -33,10 +48,23 @@ class BaseMember:
     def _take(self, is_gap: bool, fields: tuple[Any, ...]) -> Job | None:
         """Returns a job, or reports a gap. Callers do not catch what `on_gap` raises."""
         if is_gap:
-            report_gap(Gap(*fields), self.stream, self._on_gap)
+            report_gap(Gap(*fields), self.stream, self._callbacks.on_gap)
             return None
         native, record, attempt, time_left = fields
         return Job(native, Record(*record), attempt, time_left, self._lease)
+
+    async def _report(self, wait: Wait, change: _native.ShardChange) -> None:
+        """Calls `on_gain` or `on_loss`. Unless that succeeds, the change comes again."""
+        callback = self._callbacks.on_gain if change.is_gained else self._callbacks.on_loss
+        is_handled = False
+        try:
+            if callback is not None and inspect.isawaitable(result := callback(change.shard)):
+                if wait is blocking:
+                    raise TypeError(_NOT_AWAITED)
+                await result
+            is_handled = True
+        finally:
+            change.end(is_handled)
 
     async def _receive(self, wait: Wait, timeout: Seconds | None) -> Job:
         left = check.timeout(timeout)
@@ -49,7 +77,9 @@ class BaseMember:
                 if (polled := await wait(self._native.try_receive(), None)) is None:
                     raise
                 event = polled
-            if (job := self._take(*event)) is not None:
+            if isinstance(event, _native.ShardChange):
+                await self._report(wait, event)
+            elif (job := self._take(*event)) is not None:
                 return job
             left = deadline.left()
 
@@ -83,7 +113,9 @@ class Member(BaseMember, ClosesOnExit):
                 event = self._native.receive().wait(None)
             except ClosedError:
                 raise StopIteration from None
-            if (job := self._take(*event)) is not None:
+            if isinstance(event, _native.ShardChange):
+                run(self._report(blocking, event))
+            elif (job := self._take(*event)) is not None:
                 return job
 
     def __enter__(self) -> "Member":

@@ -1,5 +1,6 @@
 """Streams and groups as `Admin` shows them, and how its keywords relate to the JSON of the admin API. No IO happens here."""
 
+import base64
 import copy
 import math
 from collections.abc import Callable, Mapping, Sequence
@@ -17,19 +18,23 @@ StreamClass: TypeAlias = Literal["memory", "durable", "quorum"]
 Partitioner: TypeAlias = Literal["felix", "kafka"]
 Compression: TypeAlias = Literal["none", "zstd", "lz4"]
 Overload: TypeAlias = Literal["pace", "shed"]
+Age: TypeAlias = Seconds | Literal["forever"]
+
+FOREVER = timedelta(days=36_600)
+"""The `retention_age` of a stream whose records never expire."""
 
 DEFAULT_WINDOW_BYTES = 8 << 20
 DEFAULT_AGE_SECONDS, DEFAULT_COMPACTED_AGE_SECONDS = 7 * 86_400, 3600
 
 
 class StreamChanges(TypedDict, total=False):
-    """The settings of a stream that can change. `None` stands for the default, which for a limit is none."""
+    """The settings of a stream that can change. `None` stands for the default, but never shortens `retention_age`."""
 
     shards: int
-    retention_age: Seconds | None
+    retention_age: Age | None
     retention_bytes: int | None
     max_bytes: int | None
-    deletion_retention: Seconds | None
+    deletion_retention: Age | None
     ring_bytes: int | None
     publish_bytes_per_second: int | None
     deduplication_window: int | None
@@ -63,7 +68,7 @@ class Stream:
     deletion_retention: timedelta | None
     """For how long a compacted stream keeps deletions. None is for ever."""
     retention_age: timedelta | None
-    """None if the stream has the default."""
+    """For how long it keeps records, which may be `felix.FOREVER`. None for a memory stream."""
     retention_bytes: int | None
     ring_bytes: int
     publish_bytes_per_second: int | None
@@ -85,6 +90,20 @@ class Stream:
 
 
 @dataclass(frozen=True, slots=True)
+class StuckKey:
+    """The key behind which the most records of a shard wait, in a group with `keys_at_once`."""
+
+    shard: int
+    key: bytes
+    """Its first 128 bytes. It is empty for records without a key."""
+    offset: int
+    """That of its first record, which has failed, is slow, or is not due yet."""
+    records: int
+    holds_up_shard: bool
+    """The records of stuck keys have reached their limit, so the other keys of the shard wait too."""
+
+
+@dataclass(frozen=True, slots=True)
 class Group:
     """A consumer group, and how far it is behind."""
 
@@ -100,6 +119,8 @@ class Group:
     """The highest attempt of these; 0 if there are none."""
     postponed: int
     """The records that wait for the time to which they were postponed. The other numbers leave them out."""
+    stuck_keys: tuple[StuckKey, ...] = ()
+    """At most one for each shard."""
 
 
 def _one_of(*allowed: str) -> Callable[[str, object], object]:
@@ -113,10 +134,21 @@ def _one_of(*allowed: str) -> Callable[[str, object], object]:
 
 
 def _whole_seconds(name: str, value: object) -> int:
-    seconds = check.seconds(name, value)
-    if seconds >= 2**64:
-        raise ValueError(f"{name} is too long; the longest is 36,600 days")
+    if isinstance(value, str) and value.strip().lower() != "forever":
+        raise TypeError(f"{name} must be a number of seconds, a timedelta or 'forever', not {value!r}")
+    if value == -1:
+        raise ValueError(f"{name} cannot be -1; for no limit, write 'forever'")
+    is_forever = isinstance(value, str) or value in (math.inf, timedelta.max)
+    seconds = check.seconds(name, FOREVER if is_forever else value)
+    if seconds > FOREVER.total_seconds():
+        raise ValueError(f"{name} is too long; give seconds or a timedelta of at most 100 years, or 'forever'")
     return math.ceil(seconds)
+
+
+def _deletion_seconds(name: str, value: object) -> int | None:
+    """A spec without this field keeps deletions for ever."""
+    seconds = _whole_seconds(name, value)
+    return None if seconds == FOREVER.total_seconds() else seconds
 
 
 def _text(name: str, value: object) -> str:
@@ -167,7 +199,7 @@ _FIELDS = {
     "stream_class": _Field("class", _one_of("memory", "durable", "quorum"), "memory"),
     "shards": _Field("shards", default=1),
     "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
-    "deletion_retention": _Field("compaction.deletionRetentionSeconds", _whole_seconds),
+    "deletion_retention": _Field("compaction.deletionRetentionSeconds", _deletion_seconds),
     "compacted": _Switch("compaction", check.boolean),
     "retention_age": _Field("retention.ageSeconds", _whole_seconds),
     "retention_bytes": _Field("retention.bytes"),
@@ -200,6 +232,8 @@ def changed(spec: Json, settings: Json) -> Json:
     """The spec with these encoded settings. All others stay, also those that this version does not know."""
     if settings.get("deletion_retention") is not None and not (settings.get("compacted") or _FIELDS["compacted"].read(spec)):
         raise ValueError("deletion_retention is only for a stream with compacted=True; others have retention_age")
+    if settings.get("retention_age", 0) is None and (_FIELDS["retention_age"].read(spec) or 0) > _default_age(spec):
+        settings = {name: value for name, value in settings.items() if name != "retention_age"}
     has_codec = "compression" in spec
     has_max_bytes = "maxBytes" in spec
     spec = copy.deepcopy(spec)
@@ -217,13 +251,17 @@ def changed(spec: Json, settings: Json) -> Json:
     return spec
 
 
+def _default_age(spec: Json) -> int:
+    return DEFAULT_COMPACTED_AGE_SECONDS if _FIELDS["compacted"].read(spec) else DEFAULT_AGE_SECONDS
+
+
 def _in_force(found: Json) -> Json:
     """The encoded settings of a stream, with the defaults of its retention written out."""
     settings = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
     settings["retention_bytes"] = found.get("defaultRetentionBytes", settings["retention_bytes"])
     settings["max_bytes"] = found.get("defaultMaxBytes", settings["max_bytes"])
     if settings["stream_class"] != "memory" and settings["retention_age"] is None:
-        settings["retention_age"] = DEFAULT_COMPACTED_AGE_SECONDS if settings["compacted"] else DEFAULT_AGE_SECONDS
+        settings["retention_age"] = _default_age(found["spec"])
     return settings
 
 
@@ -258,12 +296,15 @@ def explain(error: FinalError) -> Exception:
 
 
 def stream(found: Json) -> Stream:
-    fields = {name: field.read(found["spec"]) for name, field in _FIELDS.items()}
+    fields = _in_force(found)
     for name in ("retention_age", "deletion_retention"):
         fields[name] = fields[name] and timedelta(seconds=fields[name])
-    fields["retention_bytes"] = found.get("defaultRetentionBytes", fields["retention_bytes"])
-    fields["max_bytes"] = found.get("defaultMaxBytes", fields["max_bytes"])
     return Stream(found["name"], **fields)
+
+
+def _stuck_key(found: Json) -> StuckKey:
+    key = base64.b64decode(found["keyBase64"])
+    return StuckKey(found["shard"], key, found["offset"], found["records"], found["holdsUpShard"])
 
 
 def group(found: Json) -> Group:
@@ -276,4 +317,5 @@ def group(found: Json) -> Group:
         unacknowledged=found["unacknowledged"],
         highest_attempt=found["highestAttempt"],
         postponed=found.get("postponed", 0),
+        stuck_keys=tuple(map(_stuck_key, found.get("stuckKeys", ()))),
     )

@@ -9,6 +9,7 @@ from .._arguments import Seconds
 from .._base_client import BaseClient
 from .._connection import Connection
 from .._errors import ClosedError
+from .._member import Callbacks
 from .._state import ClientState
 from .._subscription import OnGap
 from ._closing import ClosesOnExit
@@ -114,9 +115,9 @@ class Client(
 
         return Opening(opening(self._connected()))
 
-    def _open_member(self, stream: str, options: dict[str, object], on_gap: OnGap | None) -> Opening[Member]:
+    def _open_member(self, stream: str, options: dict[str, object], callbacks: Callbacks) -> Opening[Member]:
         async def opening(connection: Connection) -> Member:
-            return Member(stream, await wait(connection.parts.client.member(stream, options), None), connection, on_gap)
+            return Member(stream, await wait(connection.parts.client.member(stream, options), None), connection, callbacks)
 
         return Opening(opening(self._connected()))
 

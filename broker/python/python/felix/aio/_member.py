@@ -1,6 +1,7 @@
 """Members of consumer groups for asyncio. Responders are members too."""
 
 from .. import _arguments as check
+from .. import _native
 from .._arguments import Seconds
 from .._errors import ClosedError
 from .._job import Job
@@ -34,7 +35,9 @@ class Member(BaseMember, ClosesOnExit):
                 event = await wait(self._native.receive(), None)
             except ClosedError:
                 raise StopAsyncIteration from None
-            if (job := self._take(*event)) is not None:
+            if isinstance(event, _native.ShardChange):
+                await self._report(wait, event)
+            elif (job := self._take(*event)) is not None:
                 return job
 
     async def __aenter__(self) -> "Member":
