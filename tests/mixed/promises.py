@@ -6,6 +6,7 @@ from enum import Enum
 class Promise(Enum):
     RECORDS = "an acknowledged record is there once and in order, or is told as a gap"
     KEY_ORDER = "subscriptions and ordered groups get the records of each key in order, also when the stream grows"
+    STUCK_KEYS = "with keys_at_once, a key that always fails holds up no other key of its shard"
     GROWTH = "a live stream gets more shards"
     REFUSALS = "a record that was refused is not stored"
     GAPS = "the retention or a deletion explains each gap"

@@ -30,6 +30,8 @@ mod kafka_external;
 mod kafka_groups;
 mod kafka_transactions;
 mod key_filters;
+mod key_order;
+mod key_order_rates;
 mod leaders;
 mod lost_durable_shards;
 mod lost_replicas;

@@ -1,4 +1,7 @@
-"""A stream that may grow, with each kind of reader that gets a key's records in order. Some lag, and some are stopped."""
+"""A stream that may grow, with each kind of reader that gets a key's records in order.
+
+Some lag, some are stopped, and in one group a key always fails.
+"""
 
 import threading
 from collections.abc import Callable
@@ -9,7 +12,7 @@ from random import Random
 
 import felix
 
-from history import Reading
+from history import History, Reading
 from parts import Workload, draw_class
 from promises import Promise
 from scene import DELIVERY_TIMEOUT_SECONDS, PASSING_ERRORS, Scene
@@ -25,6 +28,9 @@ FILTERED_KEYS = frozenset(draft.key for draft in BURST[:3])
 LAG_SECONDS = 0.02
 RECORDS_PER_VISIT = 100
 SESSION_TIMEOUT_SECONDS = 15
+FAILING_KEY = BURST[0].key
+RETRY_SECONDS = 0.5
+JOBS_PER_MEMBER = 500
 
 
 @dataclass(frozen=True)
@@ -52,6 +58,8 @@ class KeyOrder(Workload):
             readers.start(Reading("the stopped name"), partial(readers.resume, "stopped", None))
             readers.start(Reading("the lagging ordered group"), partial(readers.work, "lagging", False))
             readers.start(Reading("the stopped ordered group"), partial(readers.work, "stopped", True))
+            stuck = Reading("the group with a failing key")
+            readers.start(stuck, readers.work_beside_failing_key)
             writer = Writer(scene, client, history)
             while len(history.sent) < RECORDS_PER_VISIT:
                 writer.write_surely(BURST)
@@ -60,6 +68,8 @@ class KeyOrder(Workload):
             while not scene.calm.wait(BURST_PAUSE_SECONDS):
                 writer.write(BURST)
             writer.write_surely(BURST)
+            scene.expect(Promise.STUCK_KEYS, partial(self._held_up_complaint, history, stuck), stuck.progress)
+            readers.key_is_mended.set()
             for reading in readers.readings:
                 expect_all(scene, Promise.RECORDS, history, reading)
             readers.stop()
@@ -69,12 +79,19 @@ class KeyOrder(Workload):
         used = {sent.place.shard for sent in history.sent if sent.place is not None}
         scene.say(f"all readers of {NAME} have got {len(history.acknowledged())} records of {len(used)} shards in order")
 
+    def _held_up_complaint(self, history: History, reading: Reading) -> str | None:
+        """Added shards do not count, because they wait until the group has finished all keys before their parent's cut."""
+        others = [sent for sent in history.missing(reading) if sent.key != FAILING_KEY]
+        held_up = [sent for sent in others if sent.place is not None and sent.place.shard < self.shards]
+        return f"{reading.reader} lacks {len(held_up)} records of other keys, first {held_up[0]}" if held_up else None
+
 
 class Readers:
     """Each reader has a thread. When the faults have ended, all read as fast as they can."""
 
     def __init__(self, scene: Scene, client: felix.Client, keys_at_once: int) -> None:
         self.readings: list[Reading] = []
+        self.key_is_mended = threading.Event()
         self._scene = scene
         self._client = client
         self._keys_at_once = keys_at_once
@@ -123,9 +140,28 @@ class Readers:
             self._scene.calm.wait()
         self._work_until(self._done.is_set, group, reading)
 
-    def _work_until(self, is_done: Callable[[], bool], group: str, reading: Reading) -> None:
+    def work_beside_failing_key(self, reading: Reading) -> None:
+        """A new member takes over now and then. Only the jobs that succeed are noted."""
+        while not self._done.is_set():
+            member = self._join("stuck", 8, reading)
+            goal = len(reading.records) + JOBS_PER_MEMBER
+            while len(reading.records) < goal and not self._done.is_set():
+                if (job := next_job(member)) is None:
+                    continue
+                if job.record.key == FAILING_KEY and not self.key_is_mended.is_set():
+                    job.nack(delay=RETRY_SECONDS)
+                else:
+                    note_record(reading, job.record)
+                    job.ack()
+            with suppress(*PASSING_ERRORS):
+                member.close(DELIVERY_TIMEOUT_SECONDS)
+
+    def _join(self, group: str, keys_at_once: int, reading: Reading) -> felix.Member:
         join = partial(self._client.member, NAME, group, start="earliest", ordered=True, on_gap=partial(note_gap, reading))
-        member = patiently(lambda: join(keys_at_once=self._keys_at_once, session_timeout=SESSION_TIMEOUT_SECONDS))
+        return patiently(lambda: join(keys_at_once=keys_at_once, session_timeout=SESSION_TIMEOUT_SECONDS))
+
+    def _work_until(self, is_done: Callable[[], bool], group: str, reading: Reading) -> None:
+        member = self._join(group, self._keys_at_once, reading)
         while not is_done():
             if (job := next_job(member)) is not None:
                 note_record(reading, job.record)
