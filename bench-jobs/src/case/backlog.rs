@@ -1,24 +1,25 @@
 //! The backlog of a case. After its window, publishers go on at their rate without any consumer until the backlog has piled up. Then the
 //! brokers' files are dropped from the page cache, and the consumers catch up beside the publishers.
 
-use std::path::PathBuf;
-use std::time::Duration;
+use std::{path::PathBuf, time::Duration};
 
 use anyhow::Context;
-use felix_latency::engine::arrivals::Arrivals;
-use felix_latency::engine::load::Until;
-use felix_latency::engine::meter::{Totals, Window};
-use felix_latency::engine::pace::Report;
-use felix_latency::engine::publishers::{Published, Publishers, Span};
+use felix_latency::engine::{
+    arrivals::Arrivals,
+    load::Until,
+    meter::{Totals, Window},
+    pace::Report,
+    publishers::{Published, Publishers, Span},
+};
 use serde::{Deserialize, Serialize};
-use tokio::runtime::{Builder, Runtime};
-use tokio::time::Instant;
+use tokio::{
+    runtime::{Builder, Runtime},
+    time::Instant,
+};
 use tokio_util::sync::CancellationToken;
 
 use super::ends;
-use crate::host::page_cache;
-use crate::plan::Case;
-use crate::systems::FelixStream;
+use crate::{host::page_cache, plan::Case, systems::FelixStream};
 
 /// Consumers have caught up once they lag by no more than the records of this many milliseconds.
 const CAUGHT_UP_MS: u64 = 250;
@@ -93,8 +94,10 @@ async fn pile_up_and_read(
         .await
         .context("piling up the backlog")?;
 
-    let cold_cache = !folders.is_empty() && folders.iter().all(|folder| page_cache::can_evict(folder));
-    publish_during(&mut publishers, &span, evict(folders)).await?;
+    let can_evict = folders.iter().all(|folder| page_cache::can_evict(folder));
+    let (_, evicted) = publish_during(&mut publishers, &span, evict(folders)).await?;
+    // Folders with much less than the backlog are not those of the brokers.
+    let cold_cache = can_evict && evicted >= case.keyed.backlog_bytes() / 2;
 
     let piled_up = span.pace.admitted();
     let pace = span.pace.clone();
@@ -135,12 +138,12 @@ async fn pile_up_and_read(
     ))
 }
 
-async fn evict(folders: Vec<PathBuf>) -> anyhow::Result<()> {
+async fn evict(folders: Vec<PathBuf>) -> anyhow::Result<u64> {
     let evict = |folder: &PathBuf| {
         page_cache::evict(folder)
             .with_context(|| format!("dropping {} from the page cache", folder.display()))
     };
-    tokio::task::spawn_blocking(move || folders.iter().try_for_each(evict)).await?
+    tokio::task::spawn_blocking(move || folders.iter().map(evict).sum::<anyhow::Result<u64>>()).await?
 }
 
 /// Publishes for as long as the work takes.

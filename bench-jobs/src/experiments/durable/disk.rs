@@ -27,5 +27,6 @@ pub(super) fn evict(folder: &Path) -> anyhow::Result<()> {
         cfg!(target_os = "linux"),
         "--from disk needs Linux, to empty the page cache: use --from cache"
     );
-    Ok(page_cache::evict(folder)?)
+    page_cache::evict(folder)?;
+    Ok(())
 }
