@@ -3,6 +3,7 @@
 //! `state` makes all decisions, and is pure. `shared` puts it behind one lock, which the program's calls and the member's tasks
 //! take. There is one task for each shard (`session`), and one for the timers (`tasks`).
 
+mod arrival;
 mod builder;
 mod dead_letter;
 mod deliver_at;
@@ -10,6 +11,7 @@ mod job;
 mod member;
 mod session;
 mod settle_error;
+mod shard_change;
 mod shared;
 mod state;
 mod tasks;
@@ -19,3 +21,4 @@ pub use builder::GroupBuilder;
 pub use job::{Job, ReplyError};
 pub use member::{GroupEvent, Member};
 pub use settle_error::SettleError;
+pub use shard_change::ShardChange;

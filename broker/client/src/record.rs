@@ -1,9 +1,12 @@
 //! The public types for records. A record to send borrows or owns its bytes, and a received record consists of slices of its
 //! batch.
 
-use std::fmt;
-use std::ops::Deref;
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::{
+    fmt,
+    hash::{BuildHasher, BuildHasherDefault, DefaultHasher},
+    ops::Deref,
+    time::{Duration, SystemTime, UNIX_EPOCH},
+};
 
 use bytes::Bytes;
 use felix_wire::{
@@ -301,7 +304,7 @@ pub struct Receipt {
 }
 
 /// Where the first record with an id was stored, and whether that was another one.
-#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[derive(Clone, Copy, Debug, Eq)]
 #[non_exhaustive]
 pub struct IdReceipt {
     /// The shard that has stored it.
@@ -312,6 +315,26 @@ pub struct IdReceipt {
     pub reached: Reached,
     /// The shard had the id already, and has not stored this record. The client's own retries do not count.
     pub duplicate: bool,
+    /// `None` if it was made from a [`Receipt`], which programs construct and which can therefore get no further field.
+    pub(crate) stream: Option<StreamHash>,
+}
+
+/// Compares the public fields.
+impl PartialEq for IdReceipt {
+    fn eq(&self, other: &Self) -> bool {
+        let fields = |of: &Self| (of.shard, of.offset, of.reached, of.duplicate);
+        fields(self) == fields(other)
+    }
+}
+
+/// Stands for the name of a stream in a type that is `Copy`. It is valid only within this process.
+#[derive(Clone, Copy, Debug, Eq, PartialEq)]
+pub(crate) struct StreamHash(u64);
+
+impl StreamHash {
+    pub(crate) fn of(name: &str) -> Self {
+        Self(BuildHasherDefault::<DefaultHasher>::default().hash_one(name))
+    }
 }
 
 impl From<Receipt> for IdReceipt {
@@ -321,6 +344,7 @@ impl From<Receipt> for IdReceipt {
             offset: receipt.offset,
             reached: receipt.reached,
             duplicate: false,
+            stream: None,
         }
     }
 }
@@ -360,6 +384,22 @@ impl Received {
     pub fn deliver_at(&self) -> Option<SystemTime> {
         let time = felix_wire::deliver_at(self.headers.iter())?;
         Some(UNIX_EPOCH + Duration::from_nanos(time.0))
+    }
+
+    /// Copies the record out of its frame, so that it does not keep the whole frame in memory.
+    pub(crate) fn detach(&mut self) {
+        for part in self
+            .key
+            .iter_mut()
+            .chain([&mut self.value, &mut self.headers.encoded])
+        {
+            *part = Bytes::copy_from_slice(part);
+        }
+    }
+
+    /// The bytes of its key, value and headers.
+    pub(crate) fn bytes(&self) -> usize {
+        self.key.as_ref().map_or(0, Bytes::len) + self.value.len() + self.headers.encoded.len()
     }
 }
 

@@ -1,24 +1,30 @@
 //! [`GroupBuilder`]: the settings of a member, their checks, and the joining of its group.
 
-use std::ops::RangeInclusive;
-use std::sync::Arc;
-use std::time::Duration;
+use std::{
+    ops::RangeInclusive,
+    sync::{Arc, Once},
+    time::Duration,
+};
 
 use felix_wire::{
     FilterError, GroupKind, MemberId, RESPONDERS_GROUP, SlowPolicy, StreamName, SubscriptionName,
 };
 use tokio::sync::watch;
 
-use super::dead_letter::DeadLetters;
-use super::member::Member;
-use super::session::JoinParams;
-use super::shared::Shared;
-use super::state::{Settings, State};
-use super::tasks;
-use crate::client::Client;
-use crate::error::{GroupError, SubscribeError};
-use crate::route::Route;
-use crate::subscription::{Start, SubscribeBuilder};
+use super::{
+    dead_letter::DeadLetters,
+    member::Member,
+    session::JoinParams,
+    shared::Shared,
+    state::{Settings, State},
+    tasks,
+};
+use crate::{
+    client::Client,
+    error::{GroupError, SubscribeError},
+    route::Route,
+    subscription::{Start, SubscribeBuilder},
+};
 
 /// Default for the records that a member holds unacknowledged. Ten members then reach a shard's limit of 10,000.
 const MAX_IN_FLIGHT: usize = 1_000;
@@ -56,6 +62,8 @@ pub struct GroupBuilder {
     is_responder: bool,
     is_ordered: bool,
     keys_at_once: usize,
+    waits_for_deliver_at: bool,
+    reports_shards: bool,
     max_in_flight: usize,
     ack_timeout: Duration,
     session_timeout: Duration,
@@ -75,6 +83,8 @@ impl SubscribeBuilder {
             is_responder: false,
             is_ordered: false,
             keys_at_once: 1,
+            waits_for_deliver_at: false,
+            reports_shards: false,
             max_in_flight: MAX_IN_FLIGHT,
             ack_timeout: ACK_TIMEOUT,
             session_timeout: SESSION_TIMEOUT,
@@ -123,16 +133,32 @@ impl GroupBuilder {
     /// Lets a member of an [ordered](Self::ordered) group work on up to this many records of each shard at a time, but never on two
     /// with the same key (1 unless set). Then only each key keeps its order. Records without a key count as one key.
     ///
-    /// The program has to run the jobs concurrently, and [`max_in_flight`](Self::max_in_flight) still applies. The members of a group
-    /// may differ in this setting.
+    /// A job that fails or is slow holds up only its own key, and the member keeps that key's later records meanwhile. The program has to
+    /// run the jobs concurrently, up to [`max_in_flight`](Self::max_in_flight). The members of a group may differ in this setting.
     #[must_use]
     pub fn keys_at_once(mut self, keys: usize) -> Self {
         self.keys_at_once = keys.min(MAX_KEYS_AT_ONCE);
         self
     }
 
+    /// Lets a member of an [ordered](Self::ordered) group wait for the time of a [scheduled](crate::Record::deliver_at) record, as shared
+    /// groups always do. The record holds up its shard until then, or with [`keys_at_once`](Self::keys_at_once) only its key.
+    #[must_use]
+    pub fn wait_for_deliver_at(mut self) -> Self {
+        self.waits_for_deliver_at = true;
+        self
+    }
+
+    /// Lets a member of an [ordered](Self::ordered) group tell when it gains or loses a shard. The program then has to call
+    /// [`Member::next_shard_change`] in a loop, because the jobs of a shard wait until it has handled the gain.
+    #[must_use]
+    pub fn shard_changes(mut self) -> Self {
+        self.reports_shards = true;
+        self
+    }
+
     /// Maximum number of records that the member holds, in progress and prefetched together (1,000 unless set). Below that, it
-    /// prefetches only what it has recently processed in about 50 ms.
+    /// prefetches only what it has recently processed in about 50 ms. With [`keys_at_once`](Self::keys_at_once), only the jobs in progress count.
     #[must_use]
     pub fn max_in_flight(mut self, records: usize) -> Self {
         self.max_in_flight = records;
@@ -187,6 +213,11 @@ impl GroupBuilder {
             (subscribe.start.last_records() > 0, "group()", "Start::Last"),
             (subscribe.until_end, "group()", "until_end()"),
             (self.is_responder && self.is_ordered, "responder()", "ordered()"),
+            (
+                self.reports_shards && !self.is_ordered,
+                "a group without ordered()",
+                "shard_changes()",
+            ),
         ];
         if let Some((_, one, other)) = conflicts.into_iter().find(|(is_set, ..)| *is_set) {
             return Err(GroupError::Conflict { one, other }.into());
@@ -242,6 +273,8 @@ impl GroupBuilder {
         let settings = Settings {
             is_ordered: self.is_ordered,
             keys_at_once: self.keys_at_once,
+            waits_for_deliver_at: self.waits_for_deliver_at,
+            reports_shards: self.reports_shards,
             max_in_flight: self.max_in_flight,
             max_attempts: self.dead_letters.as_ref().map(|(_, attempts)| *attempts),
             ack_timeout: self.ack_timeout,
@@ -261,6 +294,7 @@ impl GroupBuilder {
             stream,
             layout: watch::Sender::new(Arc::new(layout)),
             first_shards: shards,
+            early_warning: Once::new(),
             group,
             kind: self.kind(),
             member: MemberId(rand::random()),

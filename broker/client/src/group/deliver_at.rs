@@ -12,10 +12,15 @@ pub(super) fn time_until(time: SystemTime) -> Duration {
     time.duration_since(SystemTime::now()).unwrap_or_default()
 }
 
+/// When a record is due; `None` if it is already.
+pub(super) fn due_at(record: &Received) -> Option<Instant> {
+    let left = time_until(record.deliver_at()?);
+    (!left.is_zero()).then(|| Instant::now() + left)
+}
+
 /// Until when a record has to be postponed; `None` if it is due. A distant time takes several postponements.
 pub(super) fn postponement(record: &Received) -> Option<Instant> {
-    let left = time_until(record.deliver_at()?);
-    (!left.is_zero()).then(|| Instant::now() + left.min(MAX_POSTPONEMENT))
+    Some(due_at(record)?.min(Instant::now() + MAX_POSTPONEMENT))
 }
 
 /// Shortens the delay of a nack if retention could remove the record before the delay ends. A nack cannot be refused

@@ -1,13 +1,17 @@
 //! [`Member`]: the public interface for taking jobs from a consumer group.
 
-use std::sync::Arc;
-use std::time::{Duration, Instant};
+use std::{
+    sync::Arc,
+    time::{Duration, Instant},
+};
 
-use super::job::{Job, UNREPORTED};
-use super::shared::Shared;
-use super::state::{Next, State};
-use crate::error::SubscribeError;
-use crate::record::Gap;
+use super::{
+    job::{Job, UNREPORTED},
+    shard_change::ShardChange,
+    shared::Shared,
+    state::{Next, State},
+};
+use crate::{error::SubscribeError, record::Gap};
 
 /// How long [`Member::try_next`] waits for a record that a shard has announced. It is more than the round trip of any usual path.
 const MAX_POLL_TIME: Duration = Duration::from_millis(500);
@@ -122,6 +126,12 @@ impl Member {
                 return Some(event);
             }
         }
+    }
+
+    /// The next shard that the member has gained or lost. Returns `None` once the member is closing, and without
+    /// [`shard_changes`](crate::GroupBuilder::shard_changes). Call it beside [`next`](Self::next). Dropping the future loses nothing.
+    pub async fn next_shard_change(&self) -> Option<ShardChange> {
+        ShardChange::next(&self.inner.shared).await
     }
 
     /// The event for the program. A dead letter is published instead.

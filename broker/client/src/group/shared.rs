@@ -6,10 +6,11 @@ use felix_wire::GroupKind;
 use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
-use super::dead_letter::DeadLetters;
-use super::state::State;
-use crate::error::{ConnectError, SubscribeError};
-use crate::lock::lock;
+use super::{dead_letter::DeadLetters, state::State};
+use crate::{
+    error::{ConnectError, SubscribeError},
+    lock::lock,
+};
 
 /// What the program's calls and the member's tasks share.
 pub(super) struct Shared {
@@ -17,6 +18,8 @@ pub(super) struct Shared {
     locked: Mutex<Locked>,
     /// Wakes one waiting call of `next`. That call wakes the next one if there is more.
     available: Notify,
+    /// The same for the calls that wait for a change of the shards.
+    pub(super) shard_changed: Notify,
     ended: CancellationToken,
     pub(super) kind: GroupKind,
     pub(super) dead_letters: Option<Arc<DeadLetters>>,
@@ -34,6 +37,7 @@ impl Shared {
         Self {
             locked: Mutex::new(Locked { state, due }),
             available: Notify::new(),
+            shard_changed: Notify::new(),
             ended: CancellationToken::new(),
             kind,
             dead_letters: dead_letters.map(Arc::new),
@@ -46,6 +50,9 @@ impl Shared {
         let Locked { state, due } = &mut *locked;
         let result = change(state);
         let wakes_caller = state.has_event_for_waiter();
+        if state.has_shard_change() {
+            self.shard_changed.notify_one();
+        }
         while let Some(shard) = state.pop_due() {
             due[shard].notify_one();
         }

@@ -6,13 +6,17 @@
 mod buffer;
 mod credit;
 mod gaps;
+mod handover;
 mod in_progress;
 mod isolation;
+mod key_order;
+mod key_queues;
 mod last_attempt;
 mod order;
 mod postponing;
 mod settlements;
 mod shard;
+mod shard_changes;
 #[cfg(test)]
 mod tests;
 
@@ -21,8 +25,10 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use felix_wire::{Incarnation, Nanos, Outcome};
 
-use crate::error::{ConnectError, GroupError, SubscribeError};
-use crate::record::{Gap, Received};
+use crate::{
+    error::{ConnectError, GroupError, SubscribeError},
+    record::{Gap, Received},
+};
 pub(super) use buffer::Prefetched;
 use buffer::{Buffer, Delivery};
 use credit::Prefetch;
@@ -49,6 +55,9 @@ pub(super) struct Settings {
     pub(super) is_ordered: bool,
     /// In an ordered group, how many jobs of one shard may be in progress. Otherwise 1.
     pub(super) keys_at_once: usize,
+    pub(super) waits_for_deliver_at: bool,
+    /// Whether the program is told when the member gains or loses a shard.
+    pub(super) reports_shards: bool,
     pub(super) max_in_flight: usize,
     /// A record that has failed this often is a dead letter.
     pub(super) max_attempts: Option<u32>,
@@ -175,6 +184,7 @@ impl State {
             *is_waiting = true;
             self.waiters += 1;
             self.grant_credit();
+            self.announce_for_waiter();
         }
         next
     }
@@ -185,7 +195,11 @@ impl State {
 
     /// Whether a call waits although there is something to take.
     pub(super) fn has_event_for_waiter(&self) -> bool {
-        self.waiters > 0 && (self.is_closing || !self.gaps.is_empty() || self.next_record().is_some())
+        self.waiters > 0
+            && (self.is_closing
+                || !self.gaps.is_empty()
+                || self.next_record().is_some()
+                || self.shard_with_ready_key().is_some())
     }
 
     /// The next event for the program, if there is one.
@@ -200,7 +214,9 @@ impl State {
             }));
         }
         loop {
-            let (index, record) = self.next_record()?;
+            let Some((index, record)) = self.next_record() else {
+                return self.begin_ready_key(now);
+            };
             let delivery = self.buffer.deliveries().nth(index)?;
             let shard = delivery.shard;
             let is_isolated = delivery.is_isolated;
@@ -236,6 +252,7 @@ impl State {
             attempt,
             expires_in_ms,
             key_hash,
+            ..
         } = prefetched;
         let index = record.shard as usize;
         let shard = &mut self.shards[index];
@@ -304,7 +321,7 @@ impl State {
                 self.count_reply(lease.shard, value.len());
             }
             self.end_lease(lease, verdict);
-        } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) {
+        } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) && self.accept_late_ack(lease) {
             self.record_verdict(lease, verdict);
             self.wake(lease.shard);
         }
@@ -315,18 +332,19 @@ impl State {
         let is_ack = matches!(verdict, Verdict::Ack);
         let shard = &mut self.shards[lease.shard];
         shard.in_progress -= 1;
-        if let Some(key) = &lease.key_hash {
-            shard.busy_keys.remove(key);
-        }
+        shard.check_loss();
         // The shard of an ordered group dispatches nothing more until it hears of its last record.
-        let blocks_shard = self.settings.is_ordered && shard.prefetched + shard.in_progress == 0;
+        let blocks_shard = self.settings.is_ordered
+            && shard.prefetched + shard.in_progress + shard.stream.keys.queues.bytes() == 0;
+        self.end_job_of_key(lease, &verdict);
+        let has_ready_key = self.shards[lease.shard].stream.keys.queues.ready_keys() > 0;
         if self.settings.is_ordered && !is_ack {
             self.release_where(|delivery| delivery.shard == lease.shard);
         }
         self.record_verdict(lease, verdict);
         self.unflushed += 1;
         // Acks wait for each other only while further ones are about to follow.
-        let is_last = self.buffer.records() == 0 && self.in_progress.len() == 0;
+        let is_last = !has_ready_key && self.buffer.records() == 0 && self.in_progress.len() == 0;
         if is_last || self.unflushed >= self.prefetch.records() / 4 {
             self.flush();
         } else if !is_ack || blocks_shard || lease.is_isolated {
@@ -352,15 +370,22 @@ impl State {
             Verdict::Release => settlements.push(Outcome::Release, lease.offset, None),
             Verdict::Postpone(until) => settlements.push_until(Outcome::Postpone, lease.offset, until),
             Verdict::Reply(value) => settlements.push_reply(lease.offset, value),
-            // The record only comes back to become a dead letter, which needs no delay.
-            Verdict::Nack(_) if self.settings.max_attempts == Some(lease.attempt) => {
-                settlements.push(Outcome::Nack, lease.offset, Some(0));
-            }
             Verdict::Nack(delay) => {
-                let delay_ms = delay.map(|delay| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX));
-                settlements.push(Outcome::Nack, lease.offset, delay_ms);
+                let delay_ms = self.nack_delay_ms(lease, delay);
+                self.shards[lease.shard]
+                    .settlements
+                    .push(Outcome::Nack, lease.offset, delay_ms);
             }
         }
+    }
+
+    /// `None` stands for the group's backoff.
+    fn nack_delay_ms(&self, lease: Lease, delay: Option<Duration>) -> Option<u32> {
+        // The record only comes back to become a dead letter, which needs no delay.
+        if self.settings.max_attempts == Some(lease.attempt) {
+            return Some(0);
+        }
+        delay.map(|delay| u32::try_from(delay.as_millis()).unwrap_or(u32::MAX))
     }
 
     /// Makes every shard send its settlements.
@@ -408,6 +433,7 @@ impl State {
         self.release_stale(now);
         self.release_due_records(now);
         self.age_credit();
+        self.tick_keys(now);
         for shard in self.shards.iter_mut().filter(|shard| !shard.stream.is_open()) {
             shard.settlements.age_unsent(self.settings.tick_interval());
         }
@@ -418,7 +444,10 @@ impl State {
             .is_none_or(|last| now.saturating_duration_since(last) >= interval)
         {
             self.last_heartbeat = Some(now);
-            (0..self.shards.len()).for_each(|shard| self.send_credit(shard));
+            for shard in 0..self.shards.len() {
+                self.report_stuck_key(shard, now);
+                self.send_credit(shard);
+            }
         }
         if !self.is_closing || self.in_progress.len() > 0 {
             return None;

@@ -1,15 +1,16 @@
 //! Decides which member gets which records. Dispatch runs after each change, puts runs into the outboxes of members with credit, and
 //! wakes only those members. Their tasks cut the records out of the batches, outside of the shard's lock.
 
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use felix_wire::{Batch, Gap, GroupStatus, Lost, MemberId, Offset};
 
-use super::group::{Context, Group};
-use super::output::Dispatched;
-use super::runs::{Run, State};
-use super::{CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
+use super::{
+    CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT,
+    group::{Context, Group},
+    output::Dispatched,
+    runs::{Run, State},
+};
 use crate::cursor::Delivery;
 
 /// Records are not split into smaller shares than this for evenness alone, because each share costs a wake-up and a frame.
@@ -28,7 +29,13 @@ impl Group {
         self.search.begin_dispatch();
         self.check_postponed_limit();
         self.load_due_records(context);
-        if self.candidate(Offset::ZERO, context.stable_offset()).is_some() && self.may_dispatch() {
+        if self.is_ordered() {
+            self.grant_key_order(context);
+            self.prepare_handover(context);
+        }
+        if let Some(holder) = self.key_order_holder() {
+            self.dispatch_with_key_order(holder, context);
+        } else if self.candidate(Offset::ZERO, context.stable_offset()).is_some() && self.may_dispatch() {
             self.dispatch_candidates(context);
         }
         self.sort_postponed_runs(context);
@@ -55,7 +62,7 @@ impl Group {
     }
 
     /// Whether all former members have made their claims, and an ordered group waits neither for another shard nor for an ack.
-    fn may_dispatch(&self) -> bool {
+    pub(super) fn may_dispatch(&self) -> bool {
         !(self.awaits_claims()
             || self.awaits_ancestors()
             || (self.is_ordered() && self.runs.held_records() > 0))
@@ -80,7 +87,7 @@ impl Group {
     }
 
     /// How many more records may be in progress. Ready ones do not count, so redeliveries go out at the limit too.
-    fn capacity(&self) -> u64 {
+    pub(super) fn capacity(&self) -> u64 {
         // The lowest record of an ordered group must not wait for its successors.
         let least = u64::from(self.is_ordered() && self.runs.held_records() == 0);
         MAX_UNACKNOWLEDGED
@@ -101,7 +108,7 @@ impl Group {
             let is_new = range.start >= self.next;
             if self.capacity() == 0
                 || (is_new && self.takes_no_new_records())
-                || (run.state == State::Due && self.takes_no_due_records())
+                || (run.state == State::Due && !self.is_ordered() && self.takes_no_due_records())
             {
                 return;
             }
@@ -142,7 +149,7 @@ impl Group {
         }
     }
 
-    fn takes_no_new_records(&self) -> bool {
+    pub(super) fn takes_no_new_records(&self) -> bool {
         self.takes_no_due_records() || self.exceeds_postponed_limit() || self.is_held_up_by_early_record()
     }
 
@@ -156,7 +163,7 @@ impl Group {
     }
 
     /// The most records that a member gets in one turn.
-    fn share(&self, stable: Offset) -> u64 {
+    pub(super) fn share(&self, stable: Offset) -> u64 {
         match self.control_pressure {
             MemoryPressure::Low => {}
             MemoryPressure::High => return MIN_SHARE,
@@ -198,6 +205,7 @@ impl Group {
         // Members often die together, and their sessions expire one by one. So records that have had a loss avoid silent members, or
         // that one event would count as several losses.
         let able = able.filter(|(_, member)| run.losses == 0 || !member.is_overdue(self.now()));
+        let able = able.filter(|(id, member)| !member.has_key_order() && !self.awaits_acks_of_others(**id));
         let allowed = able.filter(|(id, _)| only.is_none_or(|only| only == **id));
         allowed.min_by_key(|(_, member)| member.turn).map(|(id, _)| *id)
     }
@@ -212,7 +220,7 @@ impl Group {
     }
 
     /// Puts as much of `range` into a member's outbox as its credit allows, and returns that part. `None` if the outbox is full.
-    fn give_records(
+    pub(super) fn give_records(
         &mut self,
         id: MemberId,
         range: Range<Offset>,
@@ -249,7 +257,7 @@ impl Group {
     }
 
     /// Like [`Self::give_records`], for the part of a gap that lies in `range`.
-    fn give_gap(&mut self, id: MemberId, range: Range<Offset>, gap: Gap) -> Option<Range<Offset>> {
+    pub(super) fn give_gap(&mut self, id: MemberId, range: Range<Offset>, gap: Gap) -> Option<Range<Offset>> {
         let outbox = &mut self.members.get_mut(&id)?.connection.as_mut()?.outbox;
         if !outbox.reserve_for_gap() {
             return None;
@@ -320,7 +328,9 @@ impl Group {
         };
         let ready = self.runs.ready_records() + due;
         let failed = self.runs.records_in_progress() - self.runs.held_records();
-        let is_held_up = if self.is_ordered() {
+        let is_held_up = if self.sent_to > Offset::ZERO {
+            self.capacity() == 0
+        } else if self.is_ordered() {
             failed > 0 && self.candidate(Offset::ZERO, stable).is_none()
         } else {
             failed >= MAX_UNACKNOWLEDGED

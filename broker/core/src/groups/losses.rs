@@ -7,18 +7,21 @@
 //! | 2 | isolated: a few at a time, to a member that holds nothing else |
 //! | more | isolated, and one at a time |
 //!
-//! Only the loss of a member that has fetched a single record counts as a failure of that record.
+//! Only the loss of a member that has fetched a single record counts as a failure of that record. A member with key order
+//! gets isolated records with all others, and announces each before it begins.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
 use felix_wire::{MemberId, Offset};
 
-use super::group::{Context, Group};
-use super::member::Outbox;
-use super::output::Dispatched;
-use super::runs::{Hold, Run, State};
-use super::settle::fail;
+use super::{
+    group::{Context, Group},
+    member::Outbox,
+    output::Dispatched,
+    runs::{Hold, Run, State},
+    settle::fail,
+};
 use crate::cursor::Delivery;
 
 /// From this number of losses on, records are isolated.
@@ -40,12 +43,15 @@ impl Run {
         self.losses >= ISOLATED_AT
     }
 
-    const fn goes_alone(self) -> bool {
+    pub(super) const fn goes_alone(self) -> bool {
         self.losses > ISOLATED_AT
     }
 
     /// The run after the loss of the member that had this hold on it.
     pub(super) fn after_loss(self, hold: Hold, now: Duration) -> Self {
+        if hold.is_unannounced {
+            return self.with(State::Ready);
+        }
         let run = Self {
             losses: self.losses.saturating_add(1),
             ..self
@@ -61,7 +67,12 @@ impl Run {
 impl Group {
     /// Gives a member the first isolated record, and up to `more` others with it.
     pub(super) fn fetch_isolated(&mut self, id: MemberId, more: u16, context: &mut Context<'_>) -> Fetch {
-        if self.members.get(&id).is_none_or(|member| member.is_leaving) {
+        if self
+            .members
+            .get(&id)
+            .is_none_or(|member| member.is_leaving || member.has_key_order())
+            || self.awaits_acks_of_others(id)
+        {
             return Fetch::Done(Vec::new());
         }
         let most = MAX_FETCHED.min(1 + u64::from(more));

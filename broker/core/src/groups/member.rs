@@ -1,18 +1,13 @@
 //! What a shard knows about one member of a group: its session, and the state of its current QUIC stream.
 
-use alloc::collections::VecDeque;
-use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
-
+use alloc::{collections::VecDeque, vec::Vec};
+use core::{ops::Range, time::Duration};
 use felix_wire::{
-    FetchIsolated, Gap, Generation, GroupStatus, MemberCredit, MemberId, Offset, ShardSet, SubscriptionName,
-    USUAL_JOBS_BYTES,
+    FetchIsolated, Frame, Gap, Generation, GroupStatus, MemberCredit, MemberId, MemberOptions, Offset,
+    ShardSet, StuckKey, SubscriptionName, USUAL_JOBS_BYTES,
 };
 
-use super::group::Context;
-use super::output::Dispatched;
-use super::unconfirmed_gap::UnconfirmedGap;
+use super::{group::Context, output::Dispatched, unconfirmed_gap::UnconfirmedGap};
 use crate::effect::Effect;
 
 /// Maximum number of batches in one `jobs` frame.
@@ -81,6 +76,12 @@ impl Member {
         self.expires_at.saturating_sub(now) < self.session_timeout / 2
     }
 
+    pub(super) fn has_key_order(&self) -> bool {
+        self.connection
+            .as_ref()
+            .is_some_and(|connection| connection.has_key_order)
+    }
+
     /// Whether it can be given more records now.
     pub(super) fn has_capacity(&self) -> bool {
         self.connection.as_ref().is_some_and(|connection| {
@@ -119,8 +120,13 @@ pub(super) enum Claims {
 #[derive(Clone, Debug)]
 pub(super) struct Connection {
     pub(super) id: ConsumerId,
+    session_timeout: Duration,
     /// `None` after the first credit.
     pub(super) claims: Option<Claims>,
+    pub(super) options: MemberOptions,
+    /// The shard has agreed to key order.
+    pub(super) has_key_order: bool,
+    pub(super) stuck_key: StuckKey,
     pub(super) credit: MemberCredit,
     /// What was dispatched against the credit. Its bytes are estimates until the caller has reported what it sent.
     pub(super) used: MemberCredit,
@@ -150,10 +156,14 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(id: ConsumerId, claims: Claims) -> Self {
+    pub(super) fn new(id: ConsumerId, claims: Claims, session_timeout: Duration) -> Self {
         Self {
             id,
+            session_timeout,
             claims: Some(claims),
+            options: MemberOptions::default(),
+            has_key_order: false,
+            stuck_key: StuckKey::default(),
             credit: MemberCredit::default(),
             used: MemberCredit::default(),
             outbox: Outbox::default(),
@@ -217,13 +227,18 @@ impl Connection {
     /// When the member has to be sent a status.
     pub(super) fn status_due_at(&self, of_group: GroupStatus) -> Duration {
         let status = self.status(of_group);
-        match self.told_at {
+        let due_at = match self.told_at {
             None => Duration::ZERO,
             Some(_) if (status.isolated > 0) != (self.told.isolated > 0) => Duration::ZERO,
             Some(last) if (status.backlog > 0) != (self.told.backlog > 0) => last + BACKLOG_INTERVAL,
             Some(last) if status.stored != self.told.stored => last + STORED_INTERVAL,
             Some(last) => last + STATUS_INTERVAL,
-        }
+        };
+        // A member with key order begins jobs only while it hears from the shard.
+        let heartbeat = self.told_at.filter(|_| self.has_key_order);
+        heartbeat.map_or(due_at, |last| {
+            due_at.min(last + BACKLOG_INTERVAL.max(self.session_timeout / 4))
+        })
     }
 }
 
@@ -232,6 +247,8 @@ impl Connection {
 pub(super) struct Outbox {
     pub(super) jobs: Vec<Dispatched>,
     pub(super) gap: Option<Gap>,
+    /// The frames of key order and handovers, which precede the jobs.
+    pub(super) notices: Vec<Frame>,
     /// The plain length of the batches before they are cut. It bounds the frame, and the memory that the outbox pins.
     whole_bytes: usize,
     is_full: bool,

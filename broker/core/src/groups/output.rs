@@ -1,8 +1,7 @@
 //! What a poll gives to a member's task, and how that becomes frames.
 
 use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use felix_wire::{Assignment, Batch, Cutter, Frame, Gap, GroupStatus, JobBatch, Jobs, Offset};
 
@@ -73,6 +72,7 @@ pub struct MemberOutput {
     pub(super) backlog: u32,
     pub(super) now: Duration,
     pub(super) assignment: Option<Assignment>,
+    pub(super) notices: Vec<Frame>,
     pub(super) gaps: [Option<Gap>; 2],
     pub(super) jobs: Vec<Dispatched>,
     /// The response to a `fetch isolated`.
@@ -84,6 +84,7 @@ impl MemberOutput {
     /// Whether there is no frame to write.
     pub fn is_empty(&self) -> bool {
         self.assignment.is_none()
+            && self.notices.is_empty()
             && self.gaps == [None, None]
             && self.jobs.is_empty()
             && self.fetched.is_none()
@@ -121,9 +122,8 @@ impl MemberOutput {
         let [opening_gap, gap] = self.gaps.map(|gap| gap.map(Frame::Gap));
         let assignment = self.assignment.map(Frame::Assignment);
         let status = self.status.map(Frame::GroupStatus);
-        [assignment, opening_gap, gap, jobs, fetched, status]
-            .into_iter()
-            .flatten()
+        let rest = [opening_gap, gap, jobs, fetched, status].into_iter().flatten();
+        assignment.into_iter().chain(self.notices).chain(rest)
     }
 }
 

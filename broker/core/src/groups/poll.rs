@@ -1,18 +1,18 @@
 //! A member's poll: takes what was dispatched to it, and decides which other frames are due.
 
 use alloc::vec::Vec;
-use core::mem;
-use core::ops::Range;
-use core::time::Duration;
+use core::{mem, ops::Range, time::Duration};
 
 use felix_wire::{Assignment, FetchIsolated, Generation, Offset};
 
-use super::GroupRefusal;
-use super::group::{Context, Group};
-use super::losses::Fetch;
-use super::member::Consumer;
-use super::output::{Dispatched, MemberOutput, MemberProgress};
-use super::unconfirmed_gap::FormerIncarnationGap;
+use super::{
+    GroupRefusal,
+    group::{Context, Group},
+    losses::Fetch,
+    member::Consumer,
+    output::{Dispatched, MemberOutput, MemberProgress},
+    unconfirmed_gap::FormerIncarnationGap,
+};
 use crate::cursor::Delivery;
 
 impl Group {
@@ -106,6 +106,7 @@ impl Group {
         output.gaps = [former_gap.or(orphaned_gap), outbox.gap];
         connection.gaps_sent += output.gaps.iter().flatten().count() as u64;
         output.jobs = outbox.jobs;
+        output.notices = outbox.notices;
         // The refund is credit that dispatch has not seen.
         output.poll_at = if refund > 0 { Duration::ZERO } else { self.timer };
         Ok(())
@@ -162,7 +163,7 @@ impl Group {
                 connection.stored = connection.stored.max(connection.settles);
             }
             let due_at = connection.status_due_at(status).min(self.timer);
-            let deadline = if connection.fetches > 0 {
+            let deadline = if connection.fetches > 0 || !connection.outbox.notices.is_empty() {
                 Duration::ZERO
             } else {
                 due_at

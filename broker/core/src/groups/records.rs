@@ -3,23 +3,24 @@
 //! A group of a memory stream reads new batches through an ordinary cursor, so the slow-subscriber policies apply to what it has not
 //! dispatched yet. A group of a stream with a log reads the ring, and otherwise has a member's task read the log.
 
-use alloc::collections::BTreeMap;
-use alloc::vec::Vec;
-use core::ops::Range;
-use core::slice;
-use core::time::Duration;
+use alloc::{collections::BTreeMap, vec::Vec};
+use core::{ops::Range, slice, time::Duration};
 
 use felix_wire::Offset;
 
-use super::failed_records::{FailedRecords, PartlyFailedBatch};
-use super::group::Context;
-use super::member::ConsumerId;
-use super::runs::Runs;
-use super::schedule::Schedule;
-use super::stall::{Stall, StallLimit};
-use crate::attach::not_kept;
-use crate::cursor::{CursorId, Delivery};
-use crate::ring::cost;
+use super::{
+    failed_records::{FailedRecords, PartlyFailedBatch},
+    group::Context,
+    member::ConsumerId,
+    runs::Runs,
+    schedule::Schedule,
+    stall::{Stall, StallLimit},
+};
+use crate::{
+    attach::not_kept,
+    cursor::{CursorId, Delivery},
+    ring::cost,
+};
 
 /// Maximum plain bytes of the partly failed batches that are taken at a time. The shard is locked while plain ones are cut, and the
 /// compressed ones of other groups wait.
@@ -217,8 +218,8 @@ impl Records {
     }
 
     /// Copies failed records out of their plain batches.
-    pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset) {
-        for whole in self.take_partly_failed(false, runs, schedule, next) {
+    pub(super) fn compact(&mut self, runs: &Runs, schedule: &Schedule, next: Offset, sent_to: Offset) {
+        for whole in self.take_partly_failed(false, runs, schedule, next, sent_to) {
             if let Ok(plain) = whole.batch().to_plain()
                 && let Some(failed) = whole.cut(plain)
             {
@@ -228,16 +229,17 @@ impl Records {
     }
 
     /// The compressed batches, or the plain ones, of which at most half of the records have failed and all others are acknowledged.
-    /// They stay kept.
+    /// They stay kept. The held records below `sent_to` count as failed, because they may wait behind a stuck key.
     pub(super) fn take_partly_failed(
         &mut self,
         compressed: bool,
         runs: &Runs,
         schedule: &Schedule,
         next: Offset,
+        sent_to: Offset,
     ) -> Vec<PartlyFailedBatch> {
         let mut batches = Vec::new();
-        if runs.records() == runs.held_records() {
+        if runs.records() == runs.held_records() && sent_to == Offset::ZERO {
             return batches;
         }
         let mut bytes = 0;
@@ -252,7 +254,7 @@ impl Records {
             let failed = || runs.within(from..to).map(|(part, _)| part);
             let records: u64 = failed().map(|part| part.start.distance_to(part.end)).sum();
             if !(1..=kept.records / 2).contains(&records)
-                || runs.within(from..to).any(|(_, run)| run.is_held())
+                || runs.within(from.max(sent_to)..to).any(|(_, run)| run.is_held())
                 || schedule.overlaps(from..to)
             {
                 continue;

@@ -8,9 +8,11 @@ use core::ops::Range;
 
 use felix_wire::{MemberId, Offset};
 
-use super::group::{Context, Group};
-use super::runs::{Run, State};
-use super::{GroupRefusal, MemoryPressure};
+use super::{
+    GroupRefusal, MemoryPressure,
+    group::{Context, Group},
+    runs::{Run, State},
+};
 
 /// Records that a group is to get again.
 #[derive(Clone, Copy, Debug)]
@@ -45,7 +47,9 @@ impl Group {
         redrive: Redrive<'_>,
         context: &mut Context<'_>,
     ) -> Result<NotRedriven, GroupRefusal> {
-        self.check_shared()?;
+        if !self.allows_key_order {
+            self.check_shared()?;
+        }
         let first = if self.has_log() {
             redrive.first_in_log
         } else {
@@ -68,8 +72,12 @@ impl Group {
     /// Makes a record due, without failures. Returns false if that is not possible now.
     fn take_back(&mut self, offset: Offset, pressure: MemoryPressure) -> bool {
         let range = offset..offset.plus(1);
-        let known = self.runs.within(range.clone()).next().map(|(_, run)| run.state);
-        let state = match known {
+        let known = self.runs.within(range.clone()).next().map(|(_, run)| run);
+        // An ordered group has to accept every claim, or two members would work on one key. So the former job must have ended.
+        if self.is_ordered() && known.is_some_and(|run| !run.is_redriven) {
+            return false;
+        }
+        let state = match known.map(|run| run.state) {
             Some(state @ (State::Postponed(_) | State::Due)) => state,
             Some(State::Held(_)) => return false,
             // A new leader may not have got the former ack yet. That ack would then apply to a redriven record from `next` on.

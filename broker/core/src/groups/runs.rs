@@ -1,8 +1,7 @@
 //! The unacknowledged records of a group, as runs of consecutive offsets that have the same state.
 
 use alloc::collections::{BTreeMap, BTreeSet};
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use felix_wire::{MemberId, Offset};
 
@@ -31,6 +30,34 @@ pub(super) struct Hold {
     pub(super) is_alone: bool,
     /// The member has joined again, and has not claimed the records yet.
     pub(super) is_unclaimed: bool,
+    /// A member with key order has not begun these isolated records, so its loss does not count for them.
+    pub(super) is_unannounced: bool,
+    /// See [`Self::retries_at`]. A `Duration` would make each run larger.
+    retries_at_ms: u64,
+}
+
+impl Hold {
+    pub(super) const fn of(member: MemberId) -> Self {
+        Self {
+            member,
+            is_alone: false,
+            is_unclaimed: false,
+            is_unannounced: false,
+            retries_at_ms: 0,
+        }
+    }
+
+    pub(super) fn delayed_until(self, until: Duration) -> Self {
+        Self {
+            retries_at_ms: u64::try_from(until.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX),
+            ..self
+        }
+    }
+
+    /// When the delay ends of failed records that a member with key order holds.
+    pub(super) const fn retries_at(self) -> Duration {
+        Duration::from_millis(self.retries_at_ms)
+    }
 }
 
 /// The state that the records of a run share.
@@ -58,9 +85,8 @@ impl Run {
 
     pub(super) const fn held_by(self, member: MemberId, is_alone: bool) -> Self {
         self.with(State::Held(Hold {
-            member,
             is_alone,
-            is_unclaimed: false,
+            ..Hold::of(member)
         }))
     }
 

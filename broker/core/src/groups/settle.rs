@@ -1,21 +1,18 @@
 //! Applies what a member says about its records: acks, nacks, postponements, releases and claims, and its confirmations of gaps.
 
 use alloc::vec::Vec;
-use core::ops::Range;
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
+use felix_wire::{MemberId, Offset, Outcome, Settlement, backoff_after};
 
-use felix_wire::{MemberId, Offset, Outcome, Settlement};
+use super::{
+    GroupRefusal, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT,
+    deliver_at::MAX_RANGES,
+    group::Group,
+    member::{Claims, Consumer, Member},
+    runs::{Hold, Run, State},
+    unconfirmed_gap::FormerIncarnationGap,
+};
 
-use super::deliver_at::MAX_RANGES;
-use super::group::Group;
-use super::member::{Claims, Consumer};
-use super::runs::{Run, State};
-use super::unconfirmed_gap::FormerIncarnationGap;
-use super::{GroupRefusal, MAX_UNACKNOWLEDGED, THROTTLED_LIMIT};
-
-/// The delay after a record's first failure. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_secs(1);
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
 /// After a failover, the offsets since the stored state are unacknowledged too, and settlements split them. At this number of runs,
 /// those for records that the member does not hold are ignored, which only repeats records.
 const MAX_RUNS: usize = 4 * MAX_UNACKNOWLEDGED as usize;
@@ -24,8 +21,7 @@ const MAX_CLAIMED: u64 = 2 * MAX_UNACKNOWLEDGED;
 
 /// Counts a failure. The records become ready after `delay`, or else after the backoff.
 pub(super) fn fail(run: Run, delay: Option<Duration>, now: Duration) -> Run {
-    let backoff = || MAX_BACKOFF.min(FIRST_BACKOFF.saturating_mul(2_u32.saturating_pow(run.failures)));
-    let delay = delay.unwrap_or_else(backoff);
+    let delay = delay.unwrap_or_else(|| backoff_after(run.attempt()));
     Run {
         state: if delay.is_zero() {
             State::Ready
@@ -98,7 +94,8 @@ impl Group {
             return Ok(());
         }
         let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
-        let max_runs = if self.is_throttled() {
+        // With key order, no ack may count without the earlier ones.
+        let max_runs = if self.is_throttled() && !self.allows_key_order {
             THROTTLED_LIMIT
         } else {
             MAX_RUNS
@@ -122,6 +119,9 @@ impl Group {
             self.next = range.end;
             self.search.forget_checks();
         }
+        let unacknowledged = self.runs.records();
+        // A member with key order keeps the records that it has been sent.
+        let kept_to = self.sent_to(member).clamp(range.start, range.end);
         match settlement.outcome {
             Outcome::Ack if self.is_superseded(member) => {
                 let own = self.runs.within(range).filter(|part| is_own(part.clone()));
@@ -133,16 +133,26 @@ impl Group {
                 self.acknowledge_around_redriven(range, claimable.is_none().then_some(member));
             }
             Outcome::Ack => self.acknowledge(range),
-            Outcome::Release => self.release(member, range, |_| true),
-            // A redriven record cannot be claimed. The member's job may be the one that became the dead letter, and its ack must not
-            // count.
-            Outcome::Claim if claimable.is_some() => self.claim(member, range, |run| !run.is_redriven),
+            Outcome::Release => self.release(member, kept_to..range.end, |_| true),
+            // In a shared group, a redriven record cannot be claimed. The member's job may be the one that became the dead letter, and
+            // its ack must not count.
+            Outcome::Claim if claimable.is_some() => {
+                // With key order the member ends a delay, and the shard's copy of it ends a little later.
+                let ends_delays = self.members.get(&member).is_some_and(Member::has_key_order);
+                let is_open =
+                    |run: &Run| run.is_available() || (ends_delays && matches!(run.state, State::Delayed(_)));
+                let is_ordered = self.is_ordered();
+                self.claim(member, range, |run| {
+                    is_open(run) && (is_ordered || !run.is_redriven)
+                });
+            }
             Outcome::Claim | Outcome::ConfirmGaps => {}
             Outcome::Nack => {
                 if claimable.is_some() {
-                    self.claim(member, range.clone(), |_| true);
+                    self.claim(member, range.clone(), |run| run.is_available());
                 }
-                self.nack(member, range, delay(settlement));
+                self.nack(member, range.start..kept_to, delay(settlement), true);
+                self.nack(member, kept_to..range.end, delay(settlement), false);
             }
             Outcome::Postpone => {
                 self.check_shared()?;
@@ -150,23 +160,26 @@ impl Group {
                 self.postpone(member, range, delay, postpones_claims);
             }
         }
+        if self.runs.records() < unacknowledged {
+            self.handover.unstored = Some(member);
+        }
         Ok(())
     }
 
-    /// Gives the member the records that it held, and those that wait for a member and that it `may_have`. Others were settled since.
-    fn claim(&mut self, member: MemberId, range: Range<Offset>, may_have: fn(&Run) -> bool) {
+    /// Gives the member the records that it held, and those that it `may_have`. Others were settled since.
+    fn claim(&mut self, member: MemberId, range: Range<Offset>, may_have: impl Fn(&Run) -> bool) {
         let fits = self.runs.records_in_progress() + range.start.distance_to(range.end) <= MAX_CLAIMED;
         let may_take = fits && !self.is_superseded(member);
         self.runs.update(range, |run| {
             Some(match run.hold_of(member) {
                 Some(hold) => run.held_by(member, hold.is_alone),
-                None if may_take && run.is_available() && may_have(&run) => run.held_by(member, false),
+                None if may_take && may_have(&run) => run.held_by(member, false),
                 None => run,
             })
         });
     }
 
-    fn nack(&mut self, member: MemberId, range: Range<Offset>, delay: Option<Duration>) {
+    fn nack(&mut self, member: MemberId, range: Range<Offset>, delay: Option<Duration>, stays_held: bool) {
         let now = self.now();
         let has_failed = self.runs.update(range.clone(), |run| {
             if run.hold_of(member).is_none() {
@@ -174,11 +187,20 @@ impl Group {
             }
             // The member has survived the record, so the record needs no isolation.
             let failed = fail(Run { losses: 0, ..run }, delay, now);
+            let mut hold = Hold::of(member);
             if let State::Delayed(until) = failed.state {
                 self.timer = self.timer.min(until);
+                hold = hold.delayed_until(until);
             }
-            Some(failed)
+            Some(if stays_held {
+                failed.with(State::Held(hold))
+            } else {
+                failed
+            })
         });
+        if stays_held {
+            self.redeliveries += range.start.distance_to(range.end);
+        }
         if has_failed {
             self.store_delay(range, delay.unwrap_or_default());
         }

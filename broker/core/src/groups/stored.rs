@@ -15,15 +15,19 @@ use core::time::Duration;
 use bytes::{Buf, BufMut};
 use felix_wire::{Batch, MemberId, Nanos, Offset, SubscriptionName};
 
-use super::Groups;
-use super::allowance::Pacing;
-use super::changes::Changes;
-use super::clocks::{Clocks, since_1970};
-use super::group::{Context, Group};
-use super::runs::ALL_OFFSETS;
-use crate::control::ControlState;
-use crate::restore::Positions;
-use crate::summary::{GROUPS_1, GROUPS_2, write_section};
+use super::{
+    Groups,
+    allowance::Pacing,
+    changes::Changes,
+    clocks::{Clocks, since_1970},
+    group::{Context, Group},
+    runs::ALL_OFFSETS,
+};
+use crate::{
+    control::ControlState,
+    restore::Positions,
+    summary::{GROUPS_1, GROUPS_2, write_section},
+};
 pub use backup::{JobRun, ScheduledJobs, UnfinishedJobs};
 use entry::Entry;
 
@@ -408,6 +412,7 @@ impl ControlState for Groups {
 
     fn mark_all_due(&mut self) {
         for group in self.groups.values_mut() {
+            group.handover.may_lack_acks = true;
             group.storage.write_whole();
         }
     }

@@ -1,7 +1,6 @@
 //! [`Buffer`]: the records that a member has received and its program has not begun, in the order of their arrival.
 
-use std::collections::VecDeque;
-use std::time::Instant;
+use std::{collections::VecDeque, time::Instant};
 
 use felix_wire::Nanos;
 
@@ -9,7 +8,7 @@ use super::order::KeyHash;
 use crate::record::Received;
 
 /// A record that the program has not begun.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(in crate::group) struct Prefetched {
     pub(in crate::group) record: Received,
     /// The append time of its batch, from which retention counts.
@@ -18,6 +17,8 @@ pub(in crate::group) struct Prefetched {
     /// For a request, how long its requester still waited when it was dispatched. Otherwise 0.
     pub(in crate::group) expires_in_ms: u32,
     pub(in crate::group) key_hash: Option<KeyHash>,
+    /// In an ordered group, the time of a scheduled record that has come early.
+    pub(in crate::group) due_at: Option<Instant>,
 }
 
 /// What is left of one `jobs` frame.

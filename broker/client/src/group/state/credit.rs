@@ -4,8 +4,7 @@
 //! What is left is spread over all shards as standing credit, so that a new record needs no round trip. Standing credit may bring
 //! more than the member can take, and that excess is released.
 
-use super::State;
-use super::shard::Shard;
+use super::{State, shard::Shard};
 
 /// The member asks for nothing while this many bytes are prefetched. All shards together get as much credit.
 pub(super) const MAX_PREFETCHED_BYTES: u64 = 16 << 20;
@@ -81,6 +80,10 @@ impl State {
 
     /// Whether a shard would use credit now. One of an ordered group does not while the member holds any of its records.
     pub(super) fn takes_credit(&self, shard: &Shard) -> bool {
+        // Key order grants its own credit.
+        if shard.stream.keys.is_granted {
+            return false;
+        }
         let is_blocked = self.settings.is_ordered && shard.prefetched + shard.in_progress > 0;
         shard.stream.is_open() && shard.is_assigned && !is_blocked && !shard.settlements.is_full()
     }
@@ -101,7 +104,10 @@ impl State {
         }
         let has_work = |shard: &Shard| {
             let stream = &shard.stream;
-            (stream.is_open() && !stream.has_status) || (stream.backlog > 0 && self.takes_credit(shard))
+            (stream.is_open() && !stream.has_status)
+                || (stream.backlog > 0 && self.takes_credit(shard))
+                || (stream.backlog > 0 && stream.keys.is_granted && stream.credit() > 0)
+                || stream.keys.queues.expected_keys() > stream.keys.queues.ready_keys()
         };
         self.free() > 0 && self.shards.iter().any(has_work)
     }
@@ -194,7 +200,8 @@ impl State {
     pub(super) fn revoke_excess_credit(&mut self) {
         let free = self.free();
         for index in 0..self.shards.len() {
-            if self.shards[index].stream.credit() > free {
+            let stream = &self.shards[index].stream;
+            if stream.credit() > free && (self.is_closing || !stream.keys.is_granted) {
                 self.set_credit(index, free);
             }
         }

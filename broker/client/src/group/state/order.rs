@@ -1,19 +1,18 @@
-//! Decides which prefetched record may begin next.
+//! Decides which prefetched record may begin next, unless its shard has [key order](super::key_order).
 //!
 //! In an ordered group that is the first record of its shard whose key has no job in progress. An earlier record with the same key
 //! would be found first, so each key keeps its order.
 
 use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher};
 
-use super::buffer::Delivery;
-use super::{Settings, State};
+use super::{Settings, State, buffer::Delivery};
 use crate::record::Received;
 
 /// The search for a free key ends after this many times `keys_at_once` records. Otherwise a hot key would make it quadratic.
 const SEARCH_FACTOR: usize = 4;
 
 /// Stands for a record's key. A collision only makes two keys wait for each other.
-#[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
+#[derive(Clone, Copy, Debug, Default, Eq, Ord, PartialEq, PartialOrd)]
 pub(in crate::group) struct KeyHash(u64);
 
 impl Settings {
@@ -33,6 +32,9 @@ impl State {
 
     fn next_record_of(&self, index: usize, delivery: &Delivery) -> Option<usize> {
         let shard = &self.shards[delivery.shard];
+        if !self.is_prepared(shard) {
+            return None;
+        }
         if !self.settings.is_ordered || shard.in_progress == 0 {
             return Some(0);
         }

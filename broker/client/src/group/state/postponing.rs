@@ -1,12 +1,17 @@
 //! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time. Such records
 //! come from brokers before 0.5.0, and from brokers whose clock is ahead.
 
-use std::cmp::Reverse;
-use std::time::Instant;
+use std::{
+    cmp::Reverse,
+    time::{Duration, Instant},
+};
 
 use felix_wire::Outcome;
 
-use super::{JobKey, State};
+use super::{JobKey, State, shard::Arrival};
+
+/// In an ordered group, a member holds an early record at most this long, so that the shard can move to another member.
+const MAX_EARLY_HOLD: Duration = Duration::from_secs(1);
 
 /// Whether a shard takes postponements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +44,30 @@ impl State {
         self.postpone_unseen(index, &held);
     }
 
+    /// Applies `deliver_at` in an ordered group. Without key order, all records after an early one wait with it.
+    pub(super) fn set_early_records_aside(&self, index: usize, arrival: &mut Arrival, now: Instant) {
+        let records = &mut arrival.records;
+        let Some((first, due_at)) = records
+            .iter()
+            .enumerate()
+            .find_map(|(at, record)| Some((at, record.due_at?)))
+        else {
+            return;
+        };
+        if !self.settings.waits_for_deliver_at {
+            for record in records {
+                record.due_at = None;
+            }
+        } else if !self.shards[index].stream.keys.is_granted {
+            let until = due_at.min(now + MAX_EARLY_HOLD);
+            arrival.early.extend(
+                records
+                    .drain(first..)
+                    .map(|waiting| (waiting.record.offset, until)),
+            );
+        }
+    }
+
     /// Returns records to their shard until the given times. If it cannot postpone, the member holds them until then, because a nack
     /// would count as a failure.
     pub(super) fn postpone_unseen(&mut self, index: usize, early: &[(u64, Instant)]) {
@@ -54,7 +83,9 @@ impl State {
             }
             // An early record counts as done for the prefetch. Otherwise each early record would take a round trip, and
             // a record behind them would wait for all of these.
-            self.prefetch.job_done();
+            if !self.settings.is_ordered {
+                self.prefetch.job_done();
+            }
         }
         self.wake(index);
     }
@@ -101,6 +132,8 @@ mod tests {
         let settings = Settings {
             is_ordered: false,
             keys_at_once: 1,
+            waits_for_deliver_at: false,
+            reports_shards: false,
             max_in_flight: 10,
             max_attempts: Some(1),
             ack_timeout: SECOND,

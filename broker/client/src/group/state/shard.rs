@@ -1,19 +1,26 @@
 //! A member's state for one shard: what the frames of that shard change, and which frames the member sends there.
 
-use std::cmp::Reverse;
-use std::collections::{BTreeSet, BinaryHeap};
-use std::time::{Duration, Instant};
-
-use felix_wire::{
-    FetchIsolated, Frame, GroupJoined, GroupStatus, Incarnation, MemberCredit, Outcome, Retention, ShardId,
-    ShardSet,
+use std::{
+    cmp::Reverse,
+    collections::{BTreeSet, BinaryHeap},
+    time::{Duration, Instant},
 };
 
-use super::State;
-use super::buffer::{Delivery, Prefetched};
-use super::order::KeyHash;
-use super::postponing::Postponing;
-use super::settlements::Settlements;
+use felix_wire::{
+    FetchIsolated, Frame, GroupJoined, GroupStatus, Incarnation, MemberCredit, MemberOptions, Outcome,
+    Retention, ShardId, ShardSet,
+};
+
+use super::{
+    State,
+    buffer::{Delivery, Prefetched},
+    handover::Handover,
+    key_order::KeyOrder,
+    order::KeyHash,
+    postponing::Postponing,
+    settlements::Settlements,
+    shard_changes::Ownership,
+};
 
 /// The contents of a `jobs` frame.
 #[derive(Debug)]
@@ -45,6 +52,8 @@ pub(super) struct Shard {
     pub(super) in_progress: usize,
     /// The keys of those jobs, if the member works on several keys at once.
     pub(super) busy_keys: BTreeSet<KeyHash>,
+    pub(super) handover: Handover,
+    pub(super) ownership: Ownership,
     pub(super) settlements: Settlements,
     pub(super) stream: StreamState,
 }
@@ -53,6 +62,7 @@ pub(super) struct Shard {
 #[derive(Default)]
 pub(super) struct StreamState {
     pub(super) phase: Phase,
+    pub(super) keys: KeyOrder,
     /// What has arrived, without isolated records.
     pub(super) received: MemberCredit,
     /// How many gaps have arrived.
@@ -139,11 +149,16 @@ impl State {
         has_left
     }
 
-    pub(in crate::group) fn receive(&mut self, index: usize, arrival: Arrival, now: Instant) {
+    pub(in crate::group) fn receive(&mut self, index: usize, mut arrival: Arrival, now: Instant) {
+        self.set_early_records_aside(index, &mut arrival, now);
         self.postpone_unseen(index, &arrival.early);
         let records = arrival.records.len() + arrival.early.len();
         let shard = &mut self.shards[index];
+        if records > 0 {
+            shard.gain();
+        }
         let stream = &mut shard.stream;
+        stream.keys.silence = Duration::ZERO;
         stream.backlog = arrival.backlog as usize;
         stream.silent_ticks = 0;
         let mut is_wanted = shard.is_assigned && !self.is_closing;
@@ -153,6 +168,9 @@ impl State {
         } else {
             stream.received.records += records as u64;
             stream.received.bytes += arrival.bytes;
+            if stream.keys.is_granted {
+                return self.enqueue(index, arrival.records, now);
+            }
         }
         shard.prefetched += arrival.records.len();
         if is_wanted {
@@ -183,6 +201,7 @@ impl State {
         shard.stream.backlog = status.backlog as usize;
         shard.stream.has_isolated = status.isolated > 0;
         shard.stream.has_status = true;
+        shard.stream.keys.silence = Duration::ZERO;
         self.grant_credit();
     }
 
@@ -191,9 +210,11 @@ impl State {
         let is_assigned = |index: usize| shards.contains(ShardId(index as u32));
         for index in 0..self.shards.len() {
             self.shards[index].is_assigned = is_assigned(index);
+            self.shards[index].check_loss();
             if !is_assigned(index) {
                 self.set_credit(index, 0);
             }
+            self.serve_keys(index);
         }
         self.release_where(|delivery| !is_assigned(delivery.shard));
         self.grant_credit();
@@ -235,9 +256,15 @@ impl State {
         }
         if stream.phase == Phase::Claiming {
             stream.phase = Phase::Active;
+            let options = MemberOptions {
+                key_order: self.settings.keys_at_once > 1,
+                new_holder: self.settings.reports_shards,
+            };
+            frames.extend((options != MemberOptions::default()).then_some(Frame::MemberOptions(options)));
             shard.settlements.take_frames(frames, now);
             for offset in self.in_progress.offsets(index, shard.epoch) {
                 shard.settlements.push(Outcome::Claim, offset, None);
+                stream.keys.queues.claim(offset);
             }
             shard.settlements.take_frames(frames, now);
         }
@@ -246,6 +273,9 @@ impl State {
             frames.push(Frame::MemberCredit(stream.limit));
         }
         shard.settlements.take_frames(frames, now);
+        // The delays of retries begin with the nacks that were just sent.
+        stream.keys.queues.advance(now);
+        frames.append(&mut stream.keys.frames);
         frames.extend(stream.fetch.take().map(Frame::FetchIsolated));
         if self.is_closing && shard.in_progress == 0 {
             stream.phase = Phase::Left;

@@ -1,18 +1,22 @@
 //! Tests of a member's decisions, against the model in `world`.
 
+mod key_order;
 mod keys;
+mod real_shard;
+mod simulation;
 mod world;
 
 use felix_wire::{ErrorKind, GapReason, Lost};
 use proptest::prelude::*;
 
-use super::credit::MAX_PREFETCHED_BYTES;
-use super::*;
+use super::{credit::MAX_PREFETCHED_BYTES, *};
 use world::{Phase, World};
 
 const SETTINGS: Settings = Settings {
     is_ordered: false,
     keys_at_once: 1,
+    waits_for_deliver_at: false,
+    reports_shards: false,
     max_in_flight: 1000,
     max_attempts: None,
     ack_timeout: Duration::from_secs(1),

@@ -25,10 +25,14 @@ pub(crate) fn prepare(context: &BrokerContext, shard: &ShardHandle) -> Result<()
     } else {
         Scheduling::Delays
     };
+    // The groups of a memory stream have no next leader.
+    let allows_key_order = gate.is_finalized(Feature::KeyOrder)
+        || (shard.disk_log().is_none() && gate.check(Feature::KeyOrder).is_ok());
     shard.prepare_groups(
         context.clock.now(),
         context.session_clock.now(),
         gate.is_finalized(Feature::GroupDeltas),
+        allows_key_order,
         scheduling,
     )
 }
@@ -60,7 +64,7 @@ pub(crate) async fn switch_formats(context: &BrokerContext) {
         let mut shards = streams.iter().flat_map(|stream| stream.shards());
         shards.any(|(_, shard)| has_use(&shard))
     };
-    while !gate.is_finalized(Feature::ScheduledRanges) {
+    while !gate.is_finalized(Feature::KeyOrder) {
         sleep(POLL_INTERVAL).await;
         // If an upgrade cannot be finalized, the groups keep the older format.
         if is_wanted(Feature::GroupDeltas, ShardHandle::has_groups) {
@@ -68,6 +72,9 @@ pub(crate) async fn switch_formats(context: &BrokerContext) {
         }
         if is_wanted(Feature::ScheduledRanges, ShardHandle::wants_scheduled_ranges) {
             gate.finalize_upgrade(Feature::ScheduledRanges).await.ok();
+        }
+        if is_wanted(Feature::KeyOrder, ShardHandle::wants_key_order) {
+            gate.finalize_upgrade(Feature::KeyOrder).await.ok();
         }
     }
     std::future::pending().await

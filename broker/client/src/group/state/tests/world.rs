@@ -1,15 +1,19 @@
 //! A model of the shards, the network and the program around one member's [`State`]. It checks the member's promises at each step.
 
-use std::collections::{BTreeSet, VecDeque};
-use std::time::{Duration, Instant};
+use std::{
+    collections::{BTreeSet, VecDeque},
+    time::{Duration, Instant},
+};
 
 use bytes::Bytes;
 use felix_wire::{
     Frame, Generation, GroupJoined, GroupStatus, Incarnation, MemberCredit, Nanos, Outcome, Settlement,
 };
 
-use crate::group::state::{Arrival, JobKey, Next, Prefetched, Settings, State, Verdict};
-use crate::record::{Received, ReceivedHeaders};
+use crate::{
+    group::state::{Arrival, JobKey, Next, Prefetched, Settings, State, Verdict},
+    record::{Received, ReceivedHeaders},
+};
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Phase {
@@ -299,6 +303,7 @@ impl World {
             Prefetched {
                 key_hash: self.state.settings.key_hash(&record),
                 stored_at: Nanos(0),
+                due_at: None,
                 record,
                 attempt: 1 + shard.log[offset].failures,
                 expires_in_ms: self.expires_in_ms,
@@ -377,7 +382,7 @@ impl ModelShard {
         } else if let Frame::Settle(settle) = frame {
             self.stream.settle_frames += 1;
             settle.settlements.into_iter().for_each(|one| self.settle(one));
-        } else {
+        } else if !matches!(frame, Frame::MemberOptions(_)) {
             assert_eq!(frame, Frame::LeaveGroup);
             self.stream.has_left = true;
             self.stream.limit = MemberCredit::default();

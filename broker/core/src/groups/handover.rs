@@ -1,0 +1,68 @@
+//! How the records of an ordered group pass from one member to another.
+//!
+//! The next member waits until the acks of the former one are stored. So a failover can lose only the latest acks of one member, and
+//! no ack remains without those of its key's earlier records.
+
+use felix_wire::{Frame, MemberId};
+
+use super::{
+    group::{Context, Group},
+    member::Member,
+    runs::ALL_OFFSETS,
+};
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Handover {
+    /// The member whose acks may not be stored yet.
+    pub(super) unstored: Option<MemberId>,
+    /// The member that knows that the shard's records go to it.
+    pub(super) told: Option<MemberId>,
+    /// Entries of the log are missing, so a later ack may be known without an earlier one.
+    pub(super) may_lack_acks: bool,
+}
+
+impl Group {
+    /// Whether another member's acks have to be stored before this one gets records.
+    pub(super) fn awaits_acks_of_others(&self, id: MemberId) -> bool {
+        self.allows_key_order && self.handover.unstored.is_some_and(|other| other != id)
+    }
+
+    /// Whether no other member has records, or acks that are not stored.
+    pub(super) fn may_take_over(&self, id: MemberId) -> bool {
+        let mut held = self.runs.within(ALL_OFFSETS).filter(|(_, run)| run.is_held());
+        !self.awaits_acks_of_others(id)
+            && (self.runs.held_records() == 0 || held.all(|(_, run)| run.hold_of(id).is_some()))
+    }
+
+    /// Tells the member that would get the next record, even if there is none yet.
+    pub(super) fn prepare_handover(&mut self, context: &mut Context<'_>) {
+        if self.is_stored(context.tail()) {
+            self.handover.unstored = None;
+        }
+        let told = self.handover.told.and_then(|id| self.members.get(&id));
+        if told.is_some_and(Member::has_capacity) || !self.may_dispatch() {
+            return;
+        }
+        let mut able = self.members.iter().filter(|(_, member)| member.has_capacity());
+        if let Some((&id, _)) = able.find(|(id, _)| self.may_take_over(**id))
+            && let Some(member) = self.tell_holder(id)
+        {
+            member.wake(context);
+        }
+    }
+
+    /// Returns the member if it has a new frame to get.
+    pub(super) fn tell_holder(&mut self, id: MemberId) -> Option<&mut Member> {
+        // A member whose claims were accepted has had the shard all the time.
+        if self.handover.told.replace(id) == Some(id) || self.runs.held_records() > 0 {
+            return None;
+        }
+        let member = self.members.get_mut(&id)?;
+        let connection = member.connection.as_mut()?;
+        if !connection.options.new_holder || connection.outbox.notices.contains(&Frame::NewHolder) {
+            return None;
+        }
+        connection.outbox.notices.push(Frame::NewHolder);
+        Some(member)
+    }
+}
