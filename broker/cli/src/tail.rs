@@ -94,6 +94,9 @@ async fn until_origin(flags: &Tail) -> Origin {
         }
         sleep(wait).await;
     }
+    if flags.exit && flags.from == Some(Origin::Latest) && flags.name.is_none() && !flags.quiet {
+        output::note("--from latest with --exit prints no stored record; for the last one, write --last 1");
+    }
     flags.from.unwrap_or(usual)
 }
 

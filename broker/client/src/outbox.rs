@@ -27,7 +27,7 @@ use felix_wire::{
 use crate::{
     ack::{Ack, BatchAck, UnreportedFailures},
     error::PublishError,
-    record::{self, Record},
+    record::{self, Record, StreamHash},
 };
 use decision::Progress;
 use pacing::Pacing;
@@ -137,6 +137,7 @@ pub(crate) struct Outbox {
     spare_buffers: SpareBuffers,
     /// The failed records that no [`Ack`] has reported to its user.
     unreported: Arc<UnreportedFailures>,
+    stream: Option<StreamHash>,
 }
 
 impl Outbox {
@@ -168,7 +169,14 @@ impl Outbox {
             usual_bytes: BUFFER_FIRST,
             spare_buffers: SpareBuffers::default(),
             unreported: Arc::default(),
+            stream: None,
         }
+    }
+
+    /// Lets its receipts tell their stream.
+    pub(crate) fn with_stream(mut self, name: &str) -> Self {
+        self.stream = Some(StreamHash::of(name));
+        self
     }
 
     /// Adopts the maximum sizes of batches and records that the broker accepts for the stream.
@@ -295,7 +303,7 @@ impl Outbox {
     }
 
     fn batch_ack(&self) -> Arc<BatchAck> {
-        BatchAck::new(self.shard.0, self.unreported.clone())
+        BatchAck::new(self.stream, self.shard.0, self.unreported.clone())
     }
 
     /// Accepts an explicit batch. It is sent after all records that were pushed before. If the outbox is full, the batch stays in

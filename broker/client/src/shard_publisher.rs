@@ -174,7 +174,9 @@ impl ShardPublisher {
             ..
         } = destination;
         let incarnation = destination.layout.metadata.incarnation;
-        let outbox = Outbox::new(shard, producer, incarnation, limits).with_request_timeout(request_timeout);
+        let outbox = Outbox::new(shard, producer, incarnation, limits)
+            .with_stream(destination.stream.as_str())
+            .with_request_timeout(request_timeout);
         Self {
             route,
             tracked: links

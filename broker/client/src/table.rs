@@ -18,7 +18,7 @@ use tokio_util::task::AbortOnDropHandle;
 use crate::client::Client;
 use crate::error::TableError;
 use crate::lock::lock;
-use crate::record::{Gap, IdReceipt};
+use crate::record::{Gap, IdReceipt, StreamHash};
 use crate::subscription::{Start, SubscribeBuilder};
 pub use changes::Changes;
 pub use entries::Change;
@@ -180,8 +180,18 @@ impl Table {
 
     /// Waits until the table has applied the record of a [`Receipt`](crate::Receipt) or an [`IdReceipt`] from its stream. Reads then
     /// return that record's value, or a later one. This waits through outages and rebuilds; drop the future to give up.
+    ///
+    /// An `IdReceipt` of another stream is refused. A `Receipt` does not know its stream, so prefer `IdAck::from(ack).await`.
     pub async fn wait_for(&self, receipt: impl Into<IdReceipt>) -> Result<(), TableError> {
-        let IdReceipt { shard, offset, .. } = receipt.into();
+        let IdReceipt {
+            shard,
+            offset,
+            stream,
+            ..
+        } = receipt.into();
+        if stream.is_some_and(|stream| stream != StreamHash::of(&self.stream)) {
+            return Err(TableError::ReceiptOfOtherStream);
+        }
         loop {
             // The future is created before the state is read, so that it sees a change that comes right afterwards.
             let changed = self.shared.changed.notified();

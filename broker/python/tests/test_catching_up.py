@@ -5,13 +5,19 @@ from concurrent.futures import ThreadPoolExecutor
 import felix
 import pytest
 
-from real_broker import Broker, when_waiting
+from real_broker import Broker, until, when_waiting
 
 
 def publish(client: felix.Client, stream: str, numbers: range) -> None:
     with client.publisher(stream) as publisher:
         for number in numbers:
             publisher.send(str(number), key=str(number % 10))
+
+
+def test_an_end_at_the_start_is_warned_of(client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
+    publish(client, "orders", range(1))
+    assert list(client.subscribe("orders", until_end=True)) == []
+    until(lambda: "set its start to earliest" in caplog.text)
 
 
 def test_a_loop_ends_after_what_was_stored(broker: Broker, client: felix.Client) -> None:

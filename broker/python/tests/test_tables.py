@@ -121,6 +121,8 @@ def test_a_program_reads_its_own_writes(broker: Broker, client: felix.Client) ->
         menu.wait_for(felix.Receipt(0, 10_000), timeout=0)
     with pytest.raises(felix.FinalError, match="receipt is of shard 3"):
         menu.wait_for(felix.Receipt(3, 0))
+    with pytest.raises(felix.FinalError, match='receipt is of the stream "orders"'):
+        menu.wait_for(client.publisher("orders").publish("one tea"))
     when_waiting(menu.close)
     with pytest.raises(felix.ClosedError):
         menu.wait_for(felix.Receipt(0, 10_000))

@@ -205,3 +205,24 @@ async fn the_window_of_a_restore_has_to_fit_and_counts_once_from_its_beginning()
         );
     }
 }
+
+#[tokio::test]
+async fn a_table_refuses_the_receipt_of_another_stream() {
+    let broker = broker_with(|_| {}).await;
+    set_window(&broker, 1, Some(10)).await;
+    let spec = json!({"class": "durable", "compaction": {}});
+    broker
+        .put_stream("menu", serde_json::from_value(spec).unwrap())
+        .await
+        .unwrap();
+    let client = client_of(&broker).await;
+    let menu = within(client.table("menu").open()).await.unwrap();
+    let publisher = within(client.publisher("menu").open()).await.unwrap();
+    let ack = within(publisher.send(Record::new("3").key("tea"))).await.unwrap();
+    let own = within(felix_client::IdAck::from(ack)).await.unwrap();
+    within(menu.wait_for(own)).await.unwrap();
+
+    let other = publish_id(&open(&broker).await, "a").await.unwrap();
+    let error = within(menu.wait_for(other)).await.unwrap_err();
+    assert!(error.to_string().contains("another stream"), "{error}");
+}

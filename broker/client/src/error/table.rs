@@ -55,6 +55,11 @@ pub enum TableError {
         /// The receipt's shard.
         shard: u32,
     },
+    /// The receipt is of a record that was published to another stream.
+    #[error(
+        "the receipt is of another stream; give a receipt of the table's stream, or wait for the key among its changes"
+    )]
+    ReceiptOfOtherStream,
     /// The table or its client was closed, or the runtime on which it was opened has ended.
     #[error("the table or its client is closed")]
     Closed,
@@ -85,6 +90,7 @@ impl TableError {
             | Self::TooLarge { .. }
             | Self::ChangesOverflowed { .. }
             | Self::ForeignReceipt { .. }
+            | Self::ReceiptOfOtherStream
             | Self::Closed => ErrorKind::DoNotRetry,
         }
     }

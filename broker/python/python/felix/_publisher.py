@@ -6,16 +6,17 @@ from . import _arguments as check
 from . import _native
 from ._arguments import Data, Headers, Outgoing, Seconds
 from ._connection import ClosesOnExit, Connection, Lease
-from ._records import Receipt
+from ._records import Receipt, receipt_of
 from ._waiting import blocking, run
 
 
 class BaseAck:
-    __slots__ = ("_lease", "_native")
+    __slots__ = ("_lease", "_native", "_stream")
 
-    def __init__(self, native: _native.Ack, lease: Lease) -> None:
+    def __init__(self, native: _native.Ack, lease: Lease, stream: str) -> None:
         self._native = native
         self._lease = lease
+        self._stream = stream
 
 
 class BasePublisher:
@@ -47,7 +48,7 @@ class Ack(BaseAck):
 
     def result(self, timeout: Seconds | None = None) -> Receipt:
         """Waits until the record is stored, or raises why it is not. It may be called again."""
-        return Receipt(*self._native.result().wait(check.timeout(timeout)))
+        return receipt_of(self._stream, self._native.result().wait(check.timeout(timeout)))
 
 
 class Publisher(BasePublisher, ClosesOnExit):
@@ -113,4 +114,4 @@ class Publisher(BasePublisher, ClosesOnExit):
     def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
         id = None if id is None else check.data("id", id)
         attempt = self._native.try_send if timeout is None else self._native.try_buffer
-        return Ack(attempt(record, id) or self._native.send(record, id).wait(timeout), self._lease)
+        return Ack(attempt(record, id) or self._native.send(record, id).wait(timeout), self._lease, self.stream)

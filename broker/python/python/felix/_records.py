@@ -57,14 +57,31 @@ class Gap:
         return f"{number} records lost in shard {self.shard} from offset {self.start} on ({self.reason})"
 
 
+class _OfStream:
+    """Holds the stream of a receipt. That is no field, because programs compare receipts and return them as JSON."""
+
+    __slots__ = ("_stream",)
+
+
 @dataclass(frozen=True, slots=True)
-class Receipt:
+class Receipt(_OfStream):
     """Where a record was stored."""
 
     shard: int
     offset: int
     duplicate: bool = False
     """Whether the shard had the record's id already. The offset is then that of the first record with this id."""
+
+    @property
+    def stream(self) -> str | None:
+        """The stream of the record. None unless the receipt comes straight from a publisher."""
+        return getattr(self, "_stream", None)
+
+
+def receipt_of(stream: str, fields: tuple[int, int, bool]) -> Receipt:
+    receipt = Receipt(*fields)
+    object.__setattr__(receipt, "_stream", stream)
+    return receipt
 
 
 @dataclass(frozen=True, slots=True)

@@ -7,7 +7,7 @@ from . import _arguments as check
 from . import _native
 from ._arguments import Data, Seconds
 from ._connection import Connection
-from ._errors import ClosedError
+from ._errors import ClosedError, FinalError
 from ._records import Change, Gap, Receipt
 
 T = TypeVar("T")
@@ -71,6 +71,11 @@ class BaseTable(Mapping[Any, bytes]):
     def _applied(self, receipt: Receipt) -> _native.Operation[None]:
         if not isinstance(receipt, Receipt):
             raise TypeError(f"receipt must be a felix.Receipt, not {type(receipt).__name__}; publish and Ack.result give one")
+        if receipt.stream not in (None, self.stream):
+            raise FinalError(
+                f'stream "{self.stream}": the receipt is of the stream "{receipt.stream}"; '
+                "give a receipt of the table's stream, or wait for the key among its changes"
+            )
         return self._native.wait_for(receipt.shard, receipt.offset)
 
     def __getitem__(self, key: Data) -> bytes:

@@ -7,7 +7,7 @@ from typing import Any
 from .. import _arguments as check
 from .._arguments import Data, Headers, Outgoing, Seconds
 from .._publisher import BaseAck, BasePublisher
-from .._records import Receipt
+from .._records import Receipt, receipt_of
 from ._closing import ClosesOnExit
 from ._loop import checkpoint, wait
 
@@ -20,7 +20,7 @@ class Ack(BaseAck):
     async def result(self, timeout: Seconds | None = None) -> Receipt:
         """Waits until the record is stored, or raises why it is not. It may be cancelled, and called again."""
         await checkpoint()
-        return Receipt(*await wait(self._native.result(), check.timeout(timeout)))
+        return receipt_of(self._stream, await wait(self._native.result(), check.timeout(timeout)))
 
     def __await__(self) -> Generator[Any, None, Receipt]:
         return self.result().__await__()
@@ -87,4 +87,4 @@ class Publisher(BasePublisher, ClosesOnExit):
     async def _send(self, record: Outgoing, id: Data | None, timeout: float | None) -> Ack:
         id = None if id is None else check.data("id", id)
         attempt = self._native.try_send if timeout is None else self._native.try_buffer
-        return Ack(attempt(record, id) or await wait(self._native.send(record, id), timeout), self._lease)
+        return Ack(attempt(record, id) or await wait(self._native.send(record, id), timeout), self._lease, self.stream)
