@@ -21,19 +21,23 @@ const AGE_PATTERN: &str = "^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9
 const AGE_UNITS: [(char, u64); 4] = [('d', 86_400), ('h', 3600), ('m', 60), ('s', 1)];
 /// The minimum age that brokers accept.
 const MIN_AGE_SECONDS: u64 = 60;
-/// The maximum age that brokers accept: 100 years.
+/// The maximum age that is written as a number: 100 years.
 const MAX_AGE_SECONDS: u64 = 36_500 * 86_400;
+/// The word for no limit.
+const FOREVER: &str = "forever";
+/// The age that brokers take for no limit.
+const FOREVER_SECONDS: u64 = 36_600 * 86_400;
 
 /// The limits beyond which the oldest records of a durable stream are deleted.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionSpec {
-    /// How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set,
-    /// and 1h in a compacted stream.
+    /// How long records are kept: forever, or from 1m to 36500d in d, h, m and s, such as 7d or 1h30m. 7 days by default, also if
+    /// bytes is set, and 1h in a compacted stream. Without this field, a stream that has a longer retention keeps it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]
     pub age: Option<String>,
     /// Bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the FelixCluster's
-    /// limits.defaultRetentionBytes when the stream was created, or no limit.
+    /// limits.defaultRetentionBytes when the stream was created. Without that, or with the age forever, there is no limit.
     #[serde(
         default,
         skip_serializing_if = "Option::is_none",
@@ -48,14 +52,32 @@ impl RetentionSpec {
     pub fn max_age(&self) -> Option<Duration> {
         parse_age(self.age.as_deref()?)
     }
+
+    /// A number of seconds as `age` takes it.
+    pub fn format_age(mut seconds: u64) -> String {
+        if seconds >= FOREVER_SECONDS {
+            return FOREVER.to_owned();
+        }
+        let mut text = String::new();
+        for (unit, size) in AGE_UNITS {
+            if seconds >= size {
+                text += &format!("{}{unit}", seconds / size);
+                seconds %= size;
+            }
+        }
+        text
+    }
 }
 
 pub(crate) fn parse_age(text: &str) -> Option<Duration> {
+    if text == FOREVER {
+        return Some(Duration::from_secs(FOREVER_SECONDS));
+    }
     parse(text, &AGE_UNITS)
 }
 
 fn age(_: &mut SchemaGenerator) -> Schema {
-    let bounds = "at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days";
+    let bounds = "at least 1m (one minute) and at most 36500d (100 years), or forever";
     age_schema("retention.age", MIN_AGE_SECONDS, bounds)
 }
 
@@ -83,8 +105,8 @@ fn age_schema(field: &str, min_seconds: u64, bounds: &str) -> Schema {
         "maxLength": 40,
         "x-kubernetes-validations": [
             {
-                "rule": is_age,
-                "message": format!("{field}: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m"),
+                "rule": format!("self == '{FOREVER}' || {is_age}"),
+                "message": format!("{field}: write {FOREVER}, or whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m"),
             },
             {
                 "rule": format!("!{is_age} || [{seconds}].all(s, s >= {min_seconds} && s <= {MAX_AGE_SECONDS})"),

@@ -610,6 +610,7 @@ fn an_age_is_taken_as_people_write_it_from_a_minute_to_a_hundred_years() {
         ("60s", 60),
         ("2592000s", 2_592_000),
         ("36500d", 3_153_600_000),
+        ("forever", 3_162_240_000),
     ] {
         check_update(&aged(age), &aged("1d")).unwrap();
         assert_eq!(

@@ -1213,8 +1213,8 @@ spec:
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
-                    - message: 'recovery.retentionAge: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
-                      rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: 'recovery.retentionAge: write forever, or whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                      rule: self == 'forever' || self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                     - message: 'recovery.retentionAge: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for that of the backup'
                       rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
                   secretName:

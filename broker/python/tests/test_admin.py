@@ -79,6 +79,17 @@ def test_the_default_retention_is_shown_and_can_be_lifted(broker: Broker) -> Non
     assert admin.update_stream("payments", retention_bytes=None).retention_bytes is None
 
 
+def test_none_never_shortens_the_age_and_the_one_that_applies_is_shown(broker: Broker, caplog: pytest.LogCaptureFixture) -> None:
+    admin = broker.admin()
+    assert admin.create_stream("events", stream_class="durable", retention_age="forever").retention_age == felix.FOREVER
+    month, week = timedelta(days=30), timedelta(days=7)
+    for before, after in [(felix.FOREVER, felix.FOREVER), (month, month), (timedelta(hours=1), week)]:
+        assert admin.update_stream("events", retention_age=before).retention_age == before
+        assert admin.update_stream("events", retention_age=None).retention_age == after
+    assert "expire after 7 days" in caplog.text
+    assert admin.stream("orders").retention_age is None
+
+
 def test_groups_show_their_lag(broker: Broker, client: felix.Client) -> None:
     admin = broker.admin()
     assert admin.groups("orders") == []
@@ -101,7 +112,8 @@ def test_wrong_settings_are_explained(broker: Broker) -> None:
         ({"stream_class": "disk"}, ValueError, "stream_class must be one of 'memory'"),
         ({"retention_age": 3600}, ValueError, "only for durable .* ring_bytes"),
         ({"stream_class": "durable", "retention_age": 1}, ValueError, "retention_age: is 1, must be 60"),
-        ({"retention_age": float("inf")}, ValueError, "retention_age is too long"),
+        ({"retention_age": 1e30}, ValueError, "retention_age is too long"),
+        ({"retention_age": "7d"}, TypeError, "or 'forever'"),
         ({"policy": "block"}, ValueError, "policy: is block, which needs allow_block"),
         ({"compacted": True}, ValueError, "compacted: is only for durable"),
         ({"stream_class": "durable", "deletion_retention": 60}, ValueError, "only for a stream with compacted=True"),

@@ -32,6 +32,16 @@ impl ValidatedStream {
         wanted.settings.access = is_enforced.then(|| convert::rules(stream.rules()));
         wanted
     }
+
+    /// Only an age in the FelixStream shortens the retention of the stream that the broker has. The default would delete the records
+    /// of an adopted stream, or of one whose age was removed in order to lift the limit.
+    pub(crate) fn keep_longer_retention(&mut self, held: &StreamSpec) {
+        let default = self.settings.retention_age();
+        let age = &mut self.settings.retention.age_seconds;
+        if age.is_none() && self.settings.class == held.class {
+            *age = held.retention.age_seconds.filter(|held| *held > default);
+        }
+    }
 }
 
 /// What to do about a stream that should exist.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_admin::{KAFKA_OWNER, Resources, Storage};
-use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, merge};
+use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, RetentionSpec, merge};
 
 use super::{growth::Shortfall, logs};
 use crate::{
@@ -40,6 +40,8 @@ pub(crate) enum Outcome {
         losses: Option<u64>,
         /// Whether this incarnation was restored from a backup.
         is_restored: bool,
+        /// For how many seconds it keeps records, unless it is a memory stream.
+        retention_age: Option<u64>,
         /// The cluster's default, if that applies in place of `spec.retention.bytes`.
         default_retention_bytes: Option<u64>,
         /// The team's default, if that applies in place of `spec.maxBytes`.
@@ -227,6 +229,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         incarnation,
         shards,
         losses,
+        retention_age,
         default_retention_bytes,
         default_max_bytes,
         charge,
@@ -239,6 +242,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         status.stream_name = Some(name.clone());
         status.shards = (*shards).try_into().ok();
         status.incarnation = Some(incarnation.clone());
+        status.retention_age = retention_age.map(RetentionSpec::format_age);
         status.default_retention_bytes = default_retention_bytes.and_then(|bytes| bytes.try_into().ok());
         status.default_max_bytes = default_max_bytes.and_then(|bytes| bytes.try_into().ok());
         status.charge = charge.map(convert::amounts);
@@ -321,6 +325,7 @@ mod tests {
             waiting: None,
             losses: None,
             is_restored: false,
+            retention_age: None,
             default_retention_bytes: None,
             default_max_bytes: None,
             charge: None,

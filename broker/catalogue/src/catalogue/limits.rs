@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, StreamEntry};
 use crate::{
-    Requirement,
+    MAX_AGE_SECONDS, Requirement,
     spec::{MIN_RETENTION_BYTES, SpecError, StreamSpec, check_at_least},
 };
 
@@ -72,11 +72,12 @@ impl StreamEntry {
         spec
     }
 
-    /// Sets the spec. The stream keeps its default retention until a spec has a limit of bytes of its own, and never gets it
-    /// back, since that could delete records. A team's stream keeps its last `maxBytes` while it has no other limit.
+    /// Sets the spec. The stream keeps its default retention until a spec has a limit of bytes of its own or keeps records for
+    /// ever, and never gets it back, since that could delete records. A team's stream keeps its last `maxBytes` while it has no other limit.
     pub(super) fn set_spec(&mut self, mut spec: StreamSpec) {
         let has_own = spec.declared_bytes().is_some();
-        if has_own || !spec.class.has_logs() || spec.compaction.is_some() {
+        let is_forever = spec.retention_age().as_secs() == MAX_AGE_SECONDS;
+        if has_own || is_forever || !spec.class.has_logs() || spec.compaction.is_some() {
             self.default_retention_bytes = None;
         }
         if self.default_retention_bytes.is_some() {
@@ -158,6 +159,18 @@ mod tests {
         for bytes in [Some(MIB), None] {
             assert_eq!(put(&mut catalogue, "a", durable(bytes)), Ok(PutOutcome::Changed));
             assert_eq!(kept(&catalogue, "a"), bytes);
+        }
+    }
+
+    #[test]
+    fn the_default_deletes_no_record_that_is_to_stay_for_ever() {
+        let mut catalogue = finalized();
+        set(&mut catalogue, json!({"defaultRetentionBytes": MIB})).unwrap();
+        put(&mut catalogue, "old", durable(None)).unwrap();
+        for name in ["old", "new"] {
+            let forever = json!({"class": "durable", "retention": {"ageSeconds": MAX_AGE_SECONDS}});
+            put(&mut catalogue, name, forever).unwrap();
+            assert_eq!(kept(&catalogue, name), None);
         }
     }
 

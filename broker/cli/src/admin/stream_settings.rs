@@ -8,8 +8,7 @@ use crate::{command::values::exact, table};
 
 /// Names and values are those of the flags of `streams create` and `streams update`.
 pub(super) fn render(stream: &Stream) -> String {
-    let mut spec = stream.spec.clone();
-    spec.retention.age_seconds = Some(spec.retention_age());
+    let mut spec = stream.spec.with_ages_in_force();
     spec.retention.bytes = stream.retention_bytes();
     spec.max_bytes = stream.max_bytes();
     let in_force = json!(spec);
@@ -65,8 +64,9 @@ mod tests {
             "{memory}"
         );
         assert!(
-            compacted
-                .contains("retention-age 1h, retention-bytes 1Gi, max-bytes none, deletion-retention none"),
+            compacted.contains(
+                "retention-age 1h, retention-bytes 1Gi, max-bytes none, deletion-retention forever"
+            ),
             "{compacted}"
         );
         assert!(!memory.contains("retention") && !compacted.contains("policy"));

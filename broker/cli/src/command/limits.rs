@@ -1,6 +1,7 @@
 //! The flags of `limits` and `streams limit`.
 
 use clap::Args;
+use felix_fields::MAX_AGE_SECONDS;
 use serde::{Deserialize, Serialize};
 
 use super::values;
@@ -67,8 +68,11 @@ pub(super) fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
 }
 
 pub(super) fn age(text: &str) -> Result<NewLimit<u64>, &'static str> {
+    if values::seconds(text) == Ok(MAX_AGE_SECONDS) {
+        return Ok(NewLimit::Lifted);
+    }
     limit(text, |text| values::seconds(text).ok())
-        .ok_or("write a duration above 0 with its unit, such as 36h or 7d, or none for no limit")
+        .ok_or("write a duration above 0 with its unit, such as 36h or 7d, or forever")
 }
 
 pub(super) fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {

@@ -5,7 +5,7 @@ use clap::{
     builder::{PossibleValue, TypedValueParser},
 };
 use felix_admin::{Compaction, Compression, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
-use felix_fields::{Kind, STREAM_FIELDS};
+use felix_fields::{Kind, MAX_AGE_SECONDS, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -32,12 +32,12 @@ pub(crate) struct Settings {
     #[arg(long)]
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     compacted: bool,
-    /// How long a compacted stream keeps deletions, for example 7d [default: for ever]
+    /// How long a compacted stream keeps deletions, for example 7d [default: forever]
     #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<u64>,
-    /// How long a durable or quorum stream keeps records, for example 36h [default: 7d, or 1h if compacted]
-    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, or 1h if compacted]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: what `felix limits` shows]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
@@ -96,7 +96,7 @@ impl Settings {
                 bytes: self.retention_bytes,
             },
             compaction: self.compacted.then_some(Compaction {
-                deletion_retention_seconds: self.deletion_retention,
+                deletion_retention_seconds: self.deletion_retention.filter(|age| *age != MAX_AGE_SECONDS),
             }),
             publish_bytes_per_second: self.publish_bytes_per_second,
             deduplication_window: self.deduplication_window,
@@ -123,8 +123,7 @@ impl Settings {
                 existing.shards
             )));
         }
-        let mut in_force = json!(existing);
-        in_force["retention"]["ageSeconds"] = json!(existing.retention_age());
+        let in_force = json!(existing.with_ages_in_force());
         let mut differing = Vec::new();
         for field in STREAM_FIELDS {
             let Some(flag) = field.flag else { continue };

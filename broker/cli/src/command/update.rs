@@ -14,8 +14,8 @@ pub(crate) struct UpdateStream {
     /// Name of the stream
     #[arg(value_parser = values::stream)]
     pub(crate) name: String,
-    /// How long a durable or quorum stream keeps records, for example 36h
-    #[arg(long, group = "settings", value_name = "DURATION", value_parser = values::seconds)]
+    /// How long a durable or quorum stream keeps records, for example 36h or forever
+    #[arg(long, group = "settings", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
@@ -24,7 +24,7 @@ pub(crate) struct UpdateStream {
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_bytes: Option<NewLimit<u64>>,
-    /// How long a compacted stream keeps deletions, for example 7d. Write none to keep them for ever
+    /// How long a compacted stream keeps deletions, for example 7d or forever
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<NewLimit<u64>>,

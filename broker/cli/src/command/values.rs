@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_fields::Kind;
+use felix_fields::{Kind, MAX_AGE_SECONDS};
 use felix_wire::{StreamName, SubscriptionName};
 use jiff::{Span, SpanRelativeTo, Timestamp};
 use serde_json::Value;
@@ -63,11 +63,14 @@ pub(super) fn linger(text: &str) -> Result<Duration, &'static str> {
     duration(text).map_err(|_| "write a duration with its unit, such as 5ms, or 0")
 }
 
-/// A retention age in whole seconds, rounded down.
+/// A retention age in whole seconds, rounded down. The longest one stands for no limit.
 pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
-    duration(text).map(|duration| duration.as_secs()).map_err(|_| {
-        "write a duration above 0 with its unit, such as 36h or 365d, or 36500d to keep records for good; m means minutes"
-    })
+    if ["forever", "for ever", "infinite", "unlimited", "-1"].contains(&text.trim().to_lowercase().as_str()) {
+        return Ok(MAX_AGE_SECONDS);
+    }
+    duration(text).map(|duration| duration.as_secs()).map_err(
+        |_| "write a duration above 0 with its unit, such as 36h or 365d, or forever; m means minutes",
+    )
 }
 
 /// `Gi` and `GiB` are binary, `G` and `GB` decimal, as in Kubernetes.
@@ -75,8 +78,11 @@ pub(crate) fn bytes(text: &str) -> Result<u64, &'static str> {
     parse_size::parse_size(text.trim()).map_err(|_| "write a size such as 64Mi, 1.5GiB or 10GB")
 }
 
-/// Such as `7d` or `1h30m`.
+/// Such as `7d`, `1h30m` or `forever`.
 pub(crate) fn exact_age(mut seconds: u64) -> String {
+    if seconds == MAX_AGE_SECONDS {
+        return "forever".to_owned();
+    }
     let mut age = String::new();
     for (size, unit) in [(86_400, 'd'), (3600, 'h'), (60, 'm'), (1, 's')] {
         if seconds >= size {
@@ -290,7 +296,7 @@ mod tests {
         for size in ["0", "1025", "64Ki", "5MB", "1536Mi", "10GB", "2Ti"] {
             assert_eq!(exact_bytes(bytes(size).unwrap()), size);
         }
-        for age in ["7d", "1h30m", "1d1s"] {
+        for age in ["7d", "1h30m", "1d1s", "forever"] {
             assert_eq!(exact_age(seconds(age).unwrap()), age);
         }
     }

@@ -188,8 +188,8 @@ spec:
                 maxLength: 40
                 type: string
                 x-kubernetes-validations:
-                - message: 'deletionRetention: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
-                  rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                - message: 'deletionRetention: write forever, or whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                  rule: self == 'forever' || self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
                 - message: 'deletionRetention: use at least 1s and at most 36500d (100 years), or leave it out to keep deletions for ever'
                   rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 1 && s <= 3153600000)'
               maxBytes:
@@ -236,19 +236,19 @@ spec:
                 properties:
                   age:
                     description: |-
-                      How long records are kept, in d, h, m and s, such as 7d or 1h30m; from 1m to 36500d. 7 days by default, also if bytes is set,
-                      and 1h in a compacted stream.
+                      How long records are kept: forever, or from 1m to 36500d in d, h, m and s, such as 7d or 1h30m. 7 days by default, also if
+                      bytes is set, and 1h in a compacted stream. Without this field, a stream that has a longer retention keeps it.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
-                    - message: 'retention.age: write whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
-                      rule: self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
-                    - message: 'retention.age: use at least 1m (one minute) and at most 36500d (100 years), or leave it out for 7 days'
+                    - message: 'retention.age: write forever, or whole days, hours, minutes and seconds in this order, for example 7d, 36h or 1h30m'
+                      rule: self == 'forever' || self.matches('^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$')
+                    - message: 'retention.age: use at least 1m (one minute) and at most 36500d (100 years), or forever'
                       rule: '!self.matches(''^([0-9]{1,9}d)?([0-9]{1,9}h)?([0-9]{1,9}m)?([0-9]{1,9}s)?$'') || [int(''0'' + self.find(''[0-9]+d'').replace(''d'', '''')) * 86400 + int(''0'' + self.find(''[0-9]+h'').replace(''h'', '''')) * 3600 + int(''0'' + self.find(''[0-9]+m'').replace(''m'', '''')) * 60 + int(''0'' + self.find(''[0-9]+s'').replace(''s'', '''')) * 1].all(s, s >= 60 && s <= 3153600000)'
                   bytes:
                     description: |-
                       Bytes that each shard keeps on the volume, for example 10Gi; at least 1Mi. By default the FelixCluster's
-                      limits.defaultRetentionBytes when the stream was created, or no limit.
+                      limits.defaultRetentionBytes when the stream was created. Without that, or with the age forever, there is no limit.
                     maxLength: 24
                     maximum: 1125899906842624.0
                     minimum: 1048576.0
@@ -485,6 +485,10 @@ spec:
                 maximum: 9007199254740991.0
                 minimum: 0.0
                 type: integer
+              retentionAge:
+                description: How long a durable or quorum stream keeps its records, such as 7d or forever.
+                maxLength: 40
+                type: string
               shards:
                 description: Number of shards that the stream has. While it differs from spec.shards, the condition Ready says why.
                 format: int32

@@ -50,6 +50,24 @@ async fn the_broker_gets_only_the_limits_that_are_set() {
 }
 
 #[tokio::test]
+async fn only_an_age_in_the_spec_shortens_the_retention_and_the_status_shows_it() {
+    let lab = durable().await;
+    let forever = Some(felix_fields::MAX_AGE_SECONDS);
+    for (written, sent, shown) in [
+        (json!({ "age": "forever" }), forever, "forever"),
+        (json!({}), forever, "forever"),
+        (json!({ "age": "36h" }), Some(129_600), "1d12h"),
+        (json!({}), None, "7d"),
+    ] {
+        lab.edit(&path(NAME), "/spec/retention", written);
+        assert!(troubles(&lab).await.is_empty());
+        assert_eq!(lab.stream(NAME).status.unwrap().retention_age.unwrap(), shown);
+        let held = lab.held.0.lock().unwrap();
+        assert_eq!(held[NAME]["spec"]["retention"]["ageSeconds"].as_u64(), sent);
+    }
+}
+
+#[tokio::test]
 async fn a_trouble_is_reported_once_and_ends_with_its_cause() {
     let lab = durable().await;
     for (storage, reason, words) in [
