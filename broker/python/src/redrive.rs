@@ -30,6 +30,7 @@ pub(crate) struct Options {
     until: Option<u64>,
     republish: bool,
     discard: bool,
+    dry_run: bool,
 }
 
 /// The fields of `felix.Redriven`.
@@ -73,6 +74,7 @@ impl Options {
                 until: self.until.map(Nanos),
             },
             action,
+            is_dry_run: self.dry_run,
             timeout: duration(self.timeout),
         })
     }

@@ -86,6 +86,8 @@ def test_a_redrive_takes_each_chosen_letter_once(broker: Broker, client: felix.C
             client.publisher("orders").publish(key, key=key)
             member.receive().reject(f"no account {key}")
     offsets = {letter.value: letter.offset for letter in letters(client)}
+    planned = admin.redrive("orders", "billing", dead_letters="dead", client=client, keys="b", dry_run=True)
+    assert (planned.redriven, planned.notes) == (1, [f"would hand back: shard 0, offset {offsets[b'b']}, key b (no account b)"])
     results = [
         admin.redrive("orders", "billing", dead_letters="dead", client=client, offsets=offsets[b"c"]),
         admin.redrive("orders", "billing", dead_letters="dead", client=client, keys=["b", "c"], since=3600),

@@ -1,14 +1,14 @@
 //! What a redrive checks before it changes anything.
 
-use felix_admin::{GroupKind, StreamClass, StreamSpec};
+use felix_admin::{GroupKind, Stream, StreamClass, StreamSpec};
 use felix_client::{BatchDelivery, Start};
 
 use crate::letter::DeadLetter;
 use crate::{Action, Error, Redrive};
 
 impl Redrive {
-    /// Checks the streams, the group and the choice. Returns the spec of the dead-letter stream.
-    pub(crate) async fn check(&self) -> Result<StreamSpec, Error> {
+    /// Checks the streams, the group and the choice. Returns the spec of the dead-letter stream, and the kind of the group.
+    pub(crate) async fn check(&self) -> Result<(StreamSpec, GroupKind), Error> {
         let Self {
             stream, dead_letters, ..
         } = self;
@@ -17,16 +17,16 @@ impl Redrive {
                 "{stream} is the stream of the jobs; name the stream to which the group's members publish their dead letters"
             )));
         }
-        let jobs = self.spec_of(stream).await?;
+        let jobs = self.find_stream(stream).await?.spec;
         if jobs.compaction.is_some() && self.action == Action::HandBackOrRepublish {
             return Err(Error::Unsuitable(format!(
                 "{stream} is compacted, so a job that is published again would replace a later value of its key; redrive without \
                  republishing, and discard the dead letters that are left"
             )));
         }
-        self.check_group().await?;
+        let kind = self.check_group().await?;
 
-        let letters = self.spec_of(dead_letters).await?;
+        let letters = self.find_stream(dead_letters).await?.spec;
         if letters.class == StreamClass::Memory {
             return Err(Error::Unsuitable(format!(
                 "the memory stream {dead_letters} cannot store which dead letters were handed back; use a durable or quorum dead-letter stream"
@@ -40,26 +40,26 @@ impl Redrive {
         self.choice
             .check(dead_letters, letters.shards)
             .map_err(Error::Arguments)?;
-        Ok(letters)
+        Ok((letters, kind))
     }
 
-    async fn spec_of(&self, stream: &str) -> Result<StreamSpec, Error> {
+    pub(crate) async fn find_stream(&self, stream: &str) -> Result<Stream, Error> {
         match self.retried(|| self.api.stream(stream)).await? {
-            Some(found) => Ok(found.stream.spec),
+            Some(found) => Ok(found.stream),
             None => Err(Error::NotFound(format!(
                 "there is no stream {stream}; `felix streams` lists them"
             ))),
         }
     }
 
-    async fn check_group(&self) -> Result<(), Error> {
+    async fn check_group(&self) -> Result<GroupKind, Error> {
         let listed = self.retried(|| self.api.groups(&self.stream)).await;
         let groups = listed.map_err(|error| self.explain(error))?.groups;
         match groups.iter().find(|group| group.name == self.group) {
             None => Err(self.no_such_group()),
-            Some(group) if group.kind == GroupKind::Shared => Ok(()),
+            Some(group) if matches!(group.kind, GroupKind::Shared | GroupKind::Ordered) => Ok(group.kind),
             Some(_) => Err(Error::Unsuitable(format!(
-                "only a shared group can be redriven, and {} is not one; publish its dead letters again instead",
+                "only shared and ordered groups can be redriven, and {} is neither; read its dead letters with `felix tail`",
                 self.group
             ))),
         }

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{MAX_REDRIVEN_OFFSETS, RedriveGroup};
+use felix_admin::{GroupKind, MAX_REDRIVEN_OFFSETS, RedriveGroup};
 use felix_client::{ErrorKind, PublishError, Publisher};
 use tokio::time::{Instant, sleep};
 
@@ -15,6 +15,7 @@ type Job<'a> = Vec<&'a mut DeadLetter>;
 
 pub(crate) struct Delivery<'a> {
     redrive: &'a Redrive,
+    kind: GroupKind,
     /// Set if jobs may be published again.
     publisher: Option<Publisher>,
 }
@@ -26,13 +27,17 @@ fn mark_done(job: Job<'_>) {
 }
 
 impl<'a> Delivery<'a> {
-    pub(crate) async fn open(redrive: &'a Redrive) -> Result<Self, Error> {
+    pub(crate) async fn open(redrive: &'a Redrive, kind: GroupKind) -> Result<Self, Error> {
         let mut publisher = None;
         if redrive.action == Action::HandBackOrRepublish {
             let opened = redrive.client.publisher(&redrive.stream).open().await;
             publisher = Some(opened.map_err(Error::Republish)?);
         }
-        Ok(Self { redrive, publisher })
+        Ok(Self {
+            redrive,
+            kind,
+            publisher,
+        })
     }
 
     /// Marks the letters that it has done, also if it fails.
@@ -78,8 +83,8 @@ impl<'a> Delivery<'a> {
         Ok(())
     }
 
-    /// Asks the broker until it has taken all records of one shard, or has taken none for too long. Returns the jobs whose records
-    /// are gone.
+    /// Asks the broker until it has taken all records of one shard, or has taken none for too long. Returns the jobs that can only
+    /// be published again.
     async fn hand_back<'l>(
         &self,
         shard: u32,
@@ -106,7 +111,19 @@ impl<'a> Delivery<'a> {
                 .redrive
                 .retried(|| api.redrive_group(stream, group, &request))
                 .await;
-            let response = response.map_err(|error| self.redrive.explain(error))?;
+            let response = match response {
+                Err(error) if self.needs_upgrade(&error) && self.publisher.is_some() => {
+                    gone.extend(jobs.into_values());
+                    break;
+                }
+                Err(error) if self.needs_upgrade(&error) => {
+                    return Err(Error::Unsuitable(format!(
+                        "the ordered group {group} takes records back only once all brokers run 0.7.0 without held formats; until then, \
+                         republish the jobs, which puts them at the end of {stream}, or discard them"
+                    )));
+                }
+                response => response.map_err(|error| self.redrive.explain(error))?,
+            };
             for offset in &response.gone {
                 gone.extend(jobs.remove(offset));
             }
@@ -128,6 +145,12 @@ impl<'a> Delivery<'a> {
             }
         }
         Ok(gone)
+    }
+
+    /// Whether the brokers refuse the group only because of their release or feature level.
+    fn needs_upgrade(&self, error: &felix_admin::Error) -> bool {
+        self.kind == GroupKind::Ordered
+            && matches!(error.code(), Some("GroupKindMismatch" | "UpgradeInProgress"))
     }
 
     /// A job that the stream refuses is left, and holds up no other.

@@ -6,6 +6,7 @@
 mod checks;
 mod choice;
 mod delivery;
+mod dry_run;
 mod error;
 mod letter;
 mod progress;
@@ -41,6 +42,8 @@ pub struct Redrive {
     pub choice: Choice,
     /// What to do with them.
     pub action: Action,
+    /// Whether to count and name the letters, and change nothing.
+    pub is_dry_run: bool,
     /// For how long a request to the admin API is retried without progress.
     pub timeout: Duration,
 }
@@ -50,7 +53,7 @@ pub struct Redrive {
 pub enum Action {
     /// Hands their original records back to the group.
     HandBack,
-    /// Does the same, and publishes a job again if its original record is gone.
+    /// Does the same, and publishes a job again if its record is gone, or the brokers cannot hand it back to an ordered group.
     HandBackOrRepublish,
     /// Marks them as done, and delivers nothing.
     Discard,

@@ -86,7 +86,10 @@ impl<'a> ProgressStream<'a> {
         if found.spec.compaction.is_none() {
             return Err(self.foreign("is not compacted"));
         }
-        if found.owner.as_deref() == Some(OWNER) && found.spec.access != self.spec.access {
+        if found.owner.as_deref() == Some(OWNER)
+            && found.spec.access != self.spec.access
+            && !self.redrive.is_dry_run
+        {
             self.spec = StreamSpec {
                 access: self.spec.access.take(),
                 ..found.spec

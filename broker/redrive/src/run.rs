@@ -29,20 +29,25 @@ impl Redrive {
             dead_letters,
             ..
         } = self;
-        let spec = self.check().await?;
+        let (spec, kind) = self.check().await?;
         if !self.is_used_by_group().await? {
             note(Note::Text(format!(
                 "{dead_letters} has no dead letter of the group {group} of {stream}"
             )));
             return Ok(());
         }
-        let delivery = Delivery::open(self).await?;
-        let builder = self.client.subscribe(dead_letters).name(&self.progress_name());
-        let mut subscription = builder.start(Start::Earliest).until_end().open().await?;
         let authentication = self.retried(|| self.api.authentication()).await?;
         let mut entries = ProgressStream::new(self, &spec, &authentication.spec.access);
-        let mut progress = entries.load().await?;
         let mut report = Report { counts, note };
+        if self.is_dry_run {
+            return self
+                .dry_run(spec.shards, entries.load().await?, &mut report)
+                .await;
+        }
+        let delivery = Delivery::open(self, kind).await?;
+        let builder = self.client.subscribe(dead_letters).name(&self.progress_name());
+        let mut subscription = builder.start(Start::Earliest).until_end().open().await?;
+        let mut progress = entries.load().await?;
         loop {
             let (mut letters, has_more) = self.read(&mut subscription, &mut progress, &mut report).await?;
             // A missing right should show before a job is delivered.
@@ -71,7 +76,7 @@ impl Redrive {
     }
 
     /// The chosen letters of the next round, and whether more may follow.
-    async fn read(
+    pub(crate) async fn read(
         &self,
         subscription: &mut Subscription,
         progress: &mut Progress,

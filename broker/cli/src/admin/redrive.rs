@@ -27,6 +27,7 @@ pub(crate) async fn run(
         dead_letters: flags.dead_letters.clone(),
         choice: flags.choice(),
         action: flags.action(),
+        is_dry_run: flags.dry_run,
         timeout: options.timeout.unwrap_or(RESPONSE_TIMEOUT),
     };
     let mut counts = Counts::default();
@@ -44,7 +45,7 @@ pub(crate) async fn run(
     let source = &flags.dead_letters;
     if counts.left > 0 {
         return Err(Failure::permanent(format!(
-            "not all dead letters were handed back; read them with `tail {source} --shard SHARD --from OFFSET`, publish their jobs \
+            "not all dead letters can be handed back; read them with `tail {source} --shard SHARD --from OFFSET`, publish their jobs \
              again with --republish, or give them up with --discard"
         )));
     }
@@ -79,7 +80,7 @@ async fn print_counts(redrive: &Redrive, counts: Counts, options: Options) -> Re
             parts.push(format!("{what}: {count}"));
         }
     }
-    let json = json!({
+    let mut json = json!({
         "stream": stream,
         "name": group,
         "redriven": counts.redriven,
@@ -89,6 +90,10 @@ async fn print_counts(redrive: &Redrive, counts: Counts, options: Options) -> Re
         "left": counts.left,
         "gaps": counts.gaps,
     });
+    if redrive.is_dry_run {
+        json["dryRun"] = json!(true);
+        parts.insert(0, "dry run, nothing was changed".to_owned());
+    }
     output::result(&parts.join("; "), &json, options.json).await
 }
 

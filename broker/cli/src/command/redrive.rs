@@ -50,7 +50,7 @@ pub(crate) struct Redrive {
     #[arg(long, value_name = "TIME", value_parser = time)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<Timestamp>,
-    /// Publish a job again if its original record is gone. All readers of the stream then get it
+    /// Publish a job again if its original record cannot be handed back. All readers of the stream then get it
     #[arg(long)]
     #[serde(default, skip_serializing_if = "Not::not")]
     republish: bool,
@@ -58,6 +58,10 @@ pub(crate) struct Redrive {
     #[arg(long, conflicts_with = "republish")]
     #[serde(default, skip_serializing_if = "Not::not")]
     discard: bool,
+    /// List the letters and what would happen to each, and change nothing
+    #[arg(long)]
+    #[serde(default, skip_serializing_if = "Not::not")]
+    pub(crate) dry_run: bool,
 }
 
 impl Redrive {

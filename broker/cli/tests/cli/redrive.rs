@@ -2,8 +2,9 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
+use felix_broker::EmbeddedConfig;
 use felix_client::{Client, Delivery, GroupEvent, Job, Member, Record, Start};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::{
     support::{BOTH, Broker, in_time},
@@ -41,6 +42,57 @@ async fn reject(member: Member, jobs: usize) {
         next_job(&member).await.reject("no such account").unwrap();
     }
     in_time(member.close()).await.unwrap();
+}
+
+/// What a dry run of this command says that it will print.
+async fn dry_run(broker: &Broker, line: &str, code: i32) -> Value {
+    let ended = broker.felix(&format!("{line} --dry-run")).ends(code).await;
+    let mut json = ended.json().remove(0);
+    assert_eq!(json.as_object_mut().unwrap().remove("dryRun"), Some(json!(true)));
+    json
+}
+
+/// The ordered group has rejected the values 1 to 3, has acknowledged 4, and has yet to get 5. The letter of 2 is discarded.
+async fn with_ordered_letters(config: EmbeddedConfig) -> Broker {
+    let broker = Broker::start_with(config).await;
+    broker.stream("dead", json!({ "class": "durable" })).await;
+    broker.felix("publish payments -K = a=1 b=2 a=3").ends(0).await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let builder = client
+        .subscribe("payments")
+        .start(Start::Earliest)
+        .group("billing");
+    let builder = builder.ordered().session_timeout(Duration::from_secs(180));
+    reject(in_time(builder.dead_letters("dead", 1).open()).await.unwrap(), 3).await;
+    broker.felix("publish payments -K = a=4 a=5").ends(0).await;
+    assert_eq!(ordered_jobs(&broker, 1).await, "4\n");
+    broker
+        .felix(&format!("{REDRIVE} --key b --discard"))
+        .ends(0)
+        .await;
+    broker
+}
+
+async fn ordered_jobs(broker: &Broker, count: usize) -> String {
+    let line = format!("tail payments -g billing --ordered -c {count}");
+    broker.felix(&line).ends(0).await.text
+}
+
+#[tokio::test]
+async fn an_ordered_group_gets_its_letters_before_the_records_that_wait() {
+    let broker = with_ordered_letters(EmbeddedConfig::default()).await;
+    broker.felix(REDRIVE).ends(0).await;
+    assert_eq!(ordered_jobs(&broker, 3).await, "1\n3\n5\n");
+}
+
+#[tokio::test]
+async fn under_a_hold_an_ordered_group_gets_its_letters_only_as_new_records() {
+    let mut config = EmbeddedConfig::default();
+    config.settings.hold_formats_at = Some("0.6.0".parse().unwrap());
+    let broker = with_ordered_letters(config).await;
+    broker.felix(REDRIVE).ends(1).await.noted("republish the jobs");
+    broker.felix(&format!("{REDRIVE} --republish")).ends(0).await;
+    assert_eq!(ordered_jobs(&broker, 3).await, "5\n1\n3\n");
 }
 
 #[tokio::test]
@@ -126,7 +178,9 @@ async fn a_letter_whose_record_is_gone_is_reported_until_it_is_published_again()
     reject(join(&client, "payments", "billing").await, 1).await;
 
     for redriven in [1, 0] {
+        let planned = dry_run(&broker, &format!("{REDRIVE} --json"), 1).await;
         let ended = broker.felix(&format!("{REDRIVE} --json")).ends(1).await;
+        assert_eq!(ended.json()[0], planned);
         let json = ended
             .noted("payments no longer has its record")
             .noted("0.3.0")
@@ -166,10 +220,10 @@ async fn letters_that_are_not_chosen_wait_and_chosen_ones_go_back_once() {
             ("--since 1h --offset 0-900", [3, 0]),
             ("--shard 0", [0, 0]),
         ] {
-            let json = run(&broker, &format!("{REDRIVE} --json {flags}"))
-                .ends(0)
-                .await
-                .json();
+            let line = format!("{REDRIVE} --json {flags}");
+            let planned = dry_run(&broker, &line, 0).await;
+            let json = run(&broker, &line).ends(0).await.json();
+            assert_eq!(json[0], planned, "{flags}");
             assert_eq!([&json[0]["redriven"], &json[0]["notChosen"]], expected, "{flags}");
         }
         assert_eq!(broker.felix("table dead.redriven").ends(0).await.text, "");
@@ -252,7 +306,7 @@ async fn mistakes_name_the_remedy() {
         ),
         ("payments billing", 2, "--dead-letters"),
         ("payments nobody --dead-letters dead", 1, "has no group nobody"),
-        ("payments ledger --dead-letters dead", 1, "only a shared group"),
+        ("payments ledger --dead-letters dead", 0, "has no dead letter"),
         ("payments billing --dead-letters orders", 1, "use a durable"),
         ("payments billing --dead-letters nowhere", 1, "nowhere"),
     ] {

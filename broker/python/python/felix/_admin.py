@@ -23,6 +23,8 @@ class Admin(BaseAdmin):
     def update_stream(self, name: str, *, discard_records: bool = False, **changes: "Unpack[StreamChanges]") -> Stream:
         """Changes the given settings, and keeps all others. `None` lifts a limit, or restores a default.
 
+        To keep records for good, give `retention_age="forever"`. With `None`, a stream keeps an age that exceeds the default.
+
         `shards` can only rise. A memory stream then loses its records, which `discard_records` has to allow.
         """
         return run(self._update(blocking, name, changes, discard_records))
@@ -59,8 +61,9 @@ class Admin(BaseAdmin):
             reason: Takes only the letters whose reason contains this text.
             since: Takes only the jobs that failed since this time, or within this age.
             until: Takes only the jobs that failed before this time, or longer ago than this age.
-            republish: Publishes a job again if its original record is gone. All readers of the stream then get it.
+            republish: Publishes a job again if its record cannot be handed back. All readers of the stream then get it.
             discard: Delivers nothing, and lets later redrives skip these letters.
+            dry_run: Changes nothing. The result has what the call would do, and its `notes` name the letters.
         """
         if not isinstance(client, Client):
             raise TypeError(f"client must be a felix.Client, not {client!r}")

@@ -151,18 +151,22 @@ class BaseAdmin:
 
     async def _create(self, wait: Wait, name: str, settings: Mapping[str, object]) -> Stream:
         encoded = _streams.encode(settings, is_new=True)
-        return await self._change(wait, name, lambda attempt: attempt.create(name, encoded))
+        created = await self._change(wait, name, lambda attempt: attempt.create(name, encoded))
+        _warn_of_none(encoded, created)
+        return created
 
     async def _update(self, wait: Wait, name: str, changes: Mapping[str, object], discard_records: bool) -> Stream:
         encoded = _streams.encode(changes, is_new=False)
         check.boolean("discard_records", discard_records)
-        return await self._change(wait, name, lambda attempt: attempt.update(name, encoded, discard_records))
+        updated = await self._change(wait, name, lambda attempt: attempt.update(name, encoded, discard_records))
+        _warn_of_none(encoded, updated)
+        return updated
 
     async def _redrive(self, wait: Wait, connection: Connection, options: dict[str, object]) -> Redriven:
         brokers = [self._options(address.strip(), self._timeout) for address in self.address.split(",")]
         operation = connection.parts.client.redrive(options | {"brokers": brokers, "timeout": self._timeout})
         result = Redriven(**await wait(operation, None))
-        if result.left or result.gaps:
+        if (result.left or result.gaps) and not options["dry_run"]:
             log.warning("the redrive has left %d dead letters and met %d gaps; %s", result.left, result.gaps, result.notes[0])
         return result
 
@@ -223,6 +227,13 @@ class BaseAdmin:
             "connect_timeout": CONNECT_TIMEOUT,
             "request_timeout": timeout,
         }
+
+
+def _warn_of_none(settings: Json, stream: Stream) -> None:
+    """`None` lifts the other limits, so a caller may expect that of the age too."""
+    if settings.get("retention_age", 0) is None and stream.retention_age not in (None, _streams.FOREVER):
+        message = """stream "%s": with retention_age=None, its records expire after %s; give an age, or 'forever'"""
+        log.warning(message, stream.name, stream.retention_age)
 
 
 def _weight(error: FelixError) -> tuple[bool, bool]:

@@ -21,11 +21,12 @@ class RedriveOptions(TypedDict, total=False):
     until: datetime | Seconds | None
     republish: bool
     discard: bool
+    dry_run: bool
 
 
 @dataclass(frozen=True, slots=True)
 class Redriven:
-    """What a redrive has done, and what it has left."""
+    """What a redrive has done, and what it has left. After a dry run, what it would do."""
 
     redriven: int
     """The records that the group has got back."""
@@ -60,7 +61,7 @@ def encode(stream: str, group: str, dead_letters: str, given: RedriveOptions) ->
     for name, checked in [("shard", check.unsigned), ("reason", check.text), ("since", check.earlier), ("until", check.earlier)]:
         value = given.get(name)
         options[name] = None if value is None else checked(name, value)
-    for name in ("republish", "discard"):
+    for name in ("republish", "discard", "dry_run"):
         options[name] = check.boolean(name, given.get(name, False))
     return options
 
