@@ -5,8 +5,11 @@ use base64::prelude::{BASE64_STANDARD, Engine};
 use felix_client::{DELIVER_AT_HEADER, Header, Nanos, Received, Record};
 use felix_text::BYTE_ORDER_MARK;
 use jiff::Timestamp;
-use serde::{Deserialize, Serialize, de::IgnoredAny};
-use serde_json::json;
+use serde::{
+    Deserialize, Deserializer, Serialize,
+    de::{Error, IgnoredAny},
+};
+use serde_json::{json, value::RawValue};
 
 /// For input that is JSON, but not of this shape.
 const OTHER_JSON: &str =
@@ -26,12 +29,14 @@ pub(crate) struct JsonRecord {
     /// The time in the header `felix.deliver-at`, in a form that people can read and write.
     #[serde(skip_serializing_if = "Option::is_none")]
     deliver_at: Option<Timestamp>,
+    #[serde(default, deserialize_with = "text_or_json")]
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key_base64: Option<String>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     headers: Vec<JsonHeader>,
+    #[serde(default, deserialize_with = "text_or_json")]
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -50,6 +55,7 @@ pub(crate) struct JsonRecord {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct JsonHeader {
     name: String,
+    #[serde(default, deserialize_with = "text_or_json")]
     #[serde(skip_serializing_if = "Option::is_none")]
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -153,6 +159,15 @@ impl JsonRecord {
     }
 }
 
+/// The text of a string. Any other JSON stays as it is written, so that it keeps the order of its fields and all digits of its numbers.
+fn text_or_json<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D::Error> {
+    match Option::<&RawValue>::deserialize(input)?.map(RawValue::get) {
+        Some(json) if json.starts_with('"') => serde_json::from_str(json)
+            .map_err(|_| D::Error::custom("a string has an escape that is no character")),
+        other => Ok(other.map(str::to_owned)),
+    }
+}
+
 /// Any line may begin with a byte order mark, as in concatenated files.
 fn without_mark(line: &[u8]) -> &[u8] {
     line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
@@ -197,5 +212,28 @@ fn decode(field: &str, text: &Option<String>, base64: &Option<String>) -> Result
             .map(Some)
             .map_err(|error| format!("{field}Base64 is not base64: {error}")),
         (Some(_), Some(_)) => Err(format!("give only one of {field} and {field}Base64")),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_value_that_is_no_string_stays_as_it_is_written() {
+        let object = r#"{"z": 1.10, "a":[123456789012345678901234567890,"\n"]}"#;
+        for (written, stored) in [
+            (object, Some(object)),
+            ("[true]", Some("[true]")),
+            (r#""{\"a\"}\n""#, Some("{\"a\"}\n")),
+            ("null", None),
+        ] {
+            let line = format!(r#"{{"key": 7, "value": {written} }}"#);
+            let record = JsonRecord::parse(line.as_bytes()).unwrap();
+            assert_eq!(
+                (record.key.as_deref(), record.value.as_deref()),
+                (Some("7"), stored)
+            );
+        }
     }
 }
