@@ -120,7 +120,7 @@ async fn a_missing_certificate_or_token() {
     refused(with(&arguments), "/no/such.crt").await;
     let mut arguments = usable(directory.path());
     arguments.extend(["--tls-cert", "/no/such.crt"]);
-    refused(with(&arguments), "tls_key").await;
+    refused(with(&arguments), "tls_key has no value; set it to a PEM file").await;
     let mut arguments = usable(directory.path());
     arguments.extend(["--admin-token-file", "/no/such/token"]);
     refused(with(&arguments), "/no/such/token").await;

@@ -116,7 +116,11 @@ pub enum NameError {
         bytes: usize,
     },
     /// It holds a character that names do not have.
-    #[error("a stream name has only letters, digits, '.', '_' and '-'; byte {at} is another")]
+    // All bytes before it are ASCII, so they count characters too.
+    #[error(
+        "character {} of the stream name is not allowed; use only ASCII letters, digits, '.', '_' and '-'",
+        at + 1
+    )]
     Character {
         /// Where, in bytes from 0.
         at: usize,

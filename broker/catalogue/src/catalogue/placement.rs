@@ -158,11 +158,11 @@ impl Catalogue {
         if staying.len() < REPLICATION_FACTOR {
             let count = staying.len().max(1);
             return refuse(format!(
-                "is quorum, which needs {REPLICATION_FACTOR} brokers, and the cluster has {count}; add brokers, or use the class durable"
+                "a quorum stream needs {REPLICATION_FACTOR} brokers, and the cluster has {count}; add brokers, or use the class durable"
             ));
         }
         if self.level() < REPLICATION_LEVEL {
-            return refuse("is quorum, which not all brokers are known to support; upgrade the older ones, and start those that are down".to_owned());
+            return refuse("not all brokers are known to support quorum streams; upgrade the older ones, and start those that are down".to_owned());
         }
         let replicas = Counts::replicas(self.shards_of(StreamClass::Quorum));
         let is_running =

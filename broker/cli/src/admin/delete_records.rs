@@ -56,9 +56,9 @@ fn describe(name: &str, moved: &FirstOffset) -> String {
 fn explain(name: &str, error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error {
         match body.field.as_deref() {
-            Some("shard") => return Failure::usage(format!("--shard: {}", body.message)),
+            Some("shard") => return Failure::usage(super::about("--shard", &body.message)),
             Some("beforeOffset" | "beforeTime") => {
-                return Failure::usage(format!("--before: {}", body.message));
+                return Failure::usage(super::about("--before", &body.message));
             }
             Some(_) | None => {}
         }

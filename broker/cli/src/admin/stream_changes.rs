@@ -5,7 +5,7 @@ use felix_fields::Field;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{Conflicts, RETRY_PAUSE, no_such_stream};
+use super::{Conflicts, RETRY_PAUSE, about, no_such_stream};
 use crate::{
     command::{CreateStream, Options},
     connection::{CONNECT_TIMEOUT, Connection},
@@ -92,11 +92,10 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     if let Error::Rejected { body, .. } = &error
         && let Some(flag) = body.field.as_deref().and_then(flag_of)
     {
-        return Failure::usage(format!(
-            "{flag}: {}",
-            body.message
-                .replace("slowSubscriber.allowBlock: true", "--allow-block")
-        ));
+        let message = body
+            .message
+            .replace("slowSubscriber.allowBlock: true", "--allow-block");
+        return Failure::usage(about(flag, &message));
     }
     if let Some(flag) = error.unknown_stream_field().and_then(|(field, _)| field.flag) {
         return Failure::permanent(format!(

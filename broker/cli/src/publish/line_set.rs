@@ -66,6 +66,18 @@ impl LineSet {
         self.0.is_empty()
     }
 
+    /// Such as `line 2` or `lines 2, 7 to 9, 31 to the end`.
+    pub(super) fn in_words(&self) -> String {
+        let ranges = self.0.iter().map(|&Range { from, to }| match to {
+            Some(to) if to == from => from.to_string(),
+            Some(to) => format!("{from} to {to}"),
+            None => format!("{from} to the end"),
+        });
+        let is_one = matches!(self.0[..], [range] if range.from == range.last());
+        let noun = if is_one { "line" } else { "lines" };
+        format!("{noun} {}", Vec::from_iter(ranges).join(", "))
+    }
+
     /// Adds a range that begins no earlier than the last one.
     fn push_range(&mut self, from: u64, to: Option<u64>) {
         match self.0.last_mut() {

@@ -78,11 +78,16 @@ impl Summary {
     pub(super) fn notes(&self) -> impl Iterator<Item = String> {
         [
             ("not stored", &self.lines_not_stored),
-            ("unknown", &self.lines_unknown),
+            ("perhaps stored", &self.lines_unknown),
         ]
         .into_iter()
         .filter(|(_, lines)| !lines.is_empty())
-        .map(|(outcome, lines)| format!("lines {outcome}: {lines}"))
+        .map(|(outcome, lines)| {
+            if lines.is_all() {
+                return "nothing was stored".to_owned();
+            }
+            format!("{outcome}: {} (--lines {lines})", lines.in_words())
+        })
     }
 
     /// The failure of the command: the worse of the records' failure and the one that stopped the sending.
@@ -207,7 +212,10 @@ mod tests {
         assert!(summary.advice_for_ids().unwrap().contains("--lines 2-6,8-. "));
         assert_eq!(
             Vec::from_iter(summary.notes()),
-            ["lines not stored: 2-4,6,8-", "lines unknown: 5"]
+            [
+                "not stored: lines 2 to 4, 6, 8 to the end (--lines 2-4,6,8-)",
+                "perhaps stored: line 5 (--lines 5)"
+            ]
         );
         let json = serde_json::to_string(&summary).unwrap();
         let lines = r#""linesNotStored":[{"from":2,"to":4},{"from":6,"to":6},{"from":8,"to":null}],"linesUnknown":[{"from":5,"to":5}]"#;

@@ -80,7 +80,7 @@ async fn a_wrong_request_says_what_to_write() {
         ("payments --before latest", 2, "--all deletes all records"),
         ("payments --before 9", 2, "--before: the shard ends at offset 0"),
         ("payments --before 2999-01-01T00:00Z", 2, "is in the future"),
-        ("wide --before 0", 2, "--shard: is missing"),
+        ("wide --before 0", 2, "--shard is missing"),
         ("wide --all --shard 2", 2, "last shard is 1"),
         ("menu --all", 1, "publish a deletion for each key"),
         ("fleeting --all", 1, "a memory stream"),

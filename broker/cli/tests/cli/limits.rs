@@ -30,7 +30,7 @@ async fn a_flag_changes_its_own_limit_and_no_other() {
         "default retention bytes: none; connections per identity: 5\n"
     );
     let too_low = broker.felix("limits --connections-per-identity 0");
-    too_low.ends(2).await.noted("--connections-per-identity: is 0");
+    too_low.ends(2).await.noted("--connections-per-identity is 0");
     let in_kubernetes = broker.plugin("limits --connections-per-identity 1");
     in_kubernetes.ends(2).await.noted("set spec.limits");
 }

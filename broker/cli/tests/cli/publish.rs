@@ -205,7 +205,7 @@ async fn exit_codes_tell_final_from_retry() {
         "publish orders one --timeout 100ms -a {}",
         silent.local_addr().unwrap()
     );
-    let ended = broker.felix(&line).ends(3).await.noted("lines not stored: 1-\n");
+    let ended = broker.felix(&line).ends(3).await.noted("nothing was stored\n");
     assert_eq!(ended.text, "0 records acknowledged\n");
 }
 
@@ -287,7 +287,7 @@ async fn a_partial_failure_names_the_lines_to_send_again() {
         .await
         .ends(1)
         .await;
-    ended.noted("lines not stored: 3-\n").noted("leave the flag out");
+    ended.noted("(--lines 3-)\n").noted("leave the flag out");
 }
 
 #[tokio::test]
@@ -350,7 +350,7 @@ async fn the_error_comes_before_the_lines_that_were_not_stored() {
     let ended = broker.felix("publish nowhere a").ends(1).await;
     let notes = Vec::from_iter(ended.notes.lines());
     assert!(notes[0].contains("nowhere"), "{notes:?}");
-    assert_eq!(notes[1..], ["felix: lines not stored: 1-"]);
+    assert_eq!(notes[1..], ["felix: nothing was stored"]);
 }
 
 #[tokio::test]
@@ -385,7 +385,7 @@ async fn a_line_without_a_key_is_named_and_fails_no_earlier_line() {
             .await
             .ends(1)
             .await
-            .noted("lines not stored: 1000-");
+            .noted("not stored: lines 1000 to the end");
     }
     let with_default_key = broker.felix("publish menu --from-json --key b");
     with_default_key.fed(r#"{"value":"2"}"#).await.ends(0).await;

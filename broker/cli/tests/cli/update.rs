@@ -47,7 +47,7 @@ async fn a_stream_gets_more_shards_and_its_create_command_still_succeeds() {
         let expected = format!("stream audit {outcome} (12 shards, retention 7d, ring 64Mi)\n");
         assert_eq!(update(12).ends(0).await.text, expected);
     }
-    update(3).ends(2).await.noted("--shards: ");
+    update(3).ends(2).await.noted("--shards");
     assert_eq!(
         broker.felix(create).ends(0).await.text,
         "stream audit exists already (durable, 12 shards)\n"
@@ -97,6 +97,26 @@ async fn none_lifts_the_default_retention_too() {
 }
 
 #[tokio::test]
+async fn forever_is_shown_and_is_shortened_only_after_a_question() {
+    let broker = Broker::start().await;
+    let line = "streams update payments --retention-age";
+    let text = broker.felix(&format!("{line} forever")).ends(0).await.text;
+    assert!(text.contains("(retention forever, "), "{text}");
+    broker
+        .felix(&format!("{line} 36500d"))
+        .ends(2)
+        .await
+        .noted("--yes");
+    let line =
+        "streams create menu --class durable --compacted --retention-age -1 --deletion-retention Forever";
+    for _ in 0..2 {
+        broker.felix(line).ends(0).await;
+    }
+    let rows = broker.felix("streams menu").ends(0).await.rows(2);
+    assert!(rows.contains(&"retention-age forever".to_owned()), "{rows:?}");
+}
+
+#[tokio::test]
 async fn mistakes_name_the_remedy_and_change_nothing() {
     let broker = Broker::start().await;
     let before = stream(&broker, "payments").await;
@@ -106,10 +126,10 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
         ("payments --shards 512 --yes", 2, "256"),
         ("orders --shards 8 --yes", 2, "add --discard-records"),
         ("payments --class memory --ring-bytes 1Gi", 2, "cannot change"),
-        ("payments --retention-age 5s --yes", 2, "--retention-age: "),
-        ("payments --retention-age forever", 2, "36500d"),
+        ("payments --retention-age 5s --yes", 2, "--retention-age is 5"),
+        ("payments --retention-age none", 2, "or forever"),
         ("payments --retention-bytes 0", 2, "or none"),
-        ("payments --ring-bytes 1", 2, "--ring-bytes: "),
+        ("payments --ring-bytes 1", 2, "--ring-bytes is 1"),
         ("orders --retention-age 1d", 2, "--ring-bytes"),
         ("nowhere --retention-age 1d", 1, "there is no stream nowhere"),
     ] {
@@ -186,7 +206,7 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
 async fn the_policies_for_slow_subscribers_and_overload_have_flags() {
     let broker = Broker::start().await;
     let refused = broker.felix("streams create ticks --policy block").ends(2).await;
-    refused.noted("--policy: is block, which needs --allow-block");
+    refused.noted("--policy is block, which needs --allow-block");
     let line = "streams create --allow-block ticks --policy block --window-bytes 1Mi --overload shed";
     for _ in 0..2 {
         broker.felix(line).ends(0).await;

@@ -326,7 +326,7 @@ impl Settings {
                 let missing = if key_file.is_none() { key } else { certificate };
                 return wrong(
                     missing,
-                    format!("to be set, because {certificate} and {key} belong together"),
+                    format!("a PEM file, because {certificate} and {key} belong together"),
                 );
             }
         }

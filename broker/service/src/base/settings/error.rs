@@ -25,7 +25,7 @@ pub enum SettingsError {
         path: PathBuf,
     },
     /// A value has the wrong type or is out of bounds.
-    #[error("{place} is {value:?}, expected {expected}")]
+    #[error("{place} {} {expected}", finding(value))]
     Invalid {
         /// Flag, variable or key of a file.
         place: String,
@@ -62,4 +62,12 @@ fn suggestion(given: &str, name: impl Fn(&Entry) -> String) -> String {
         Some((similarity, name)) if similarity > SIMILAR => format!(", is {name} meant?"),
         _ => String::new(),
     }
+}
+
+/// The words between a wrong setting and what is expected of it.
+fn finding(value: &str) -> String {
+    if value.is_empty() {
+        return "has no value; set it to".to_owned();
+    }
+    format!("is {value:?}, expected")
 }

@@ -74,7 +74,7 @@ impl Settings {
         if has_others && self.kafka_bind.is_none() {
             return wrong(
                 "kafka_bind",
-                "to be set, because other settings for Kafka's clients are",
+                "an address such as 0.0.0.0:9092, or remove the other settings for Kafka's clients",
             );
         }
         if !self.kafka_advertised_address.as_deref().is_none_or(is_address) {
@@ -92,7 +92,7 @@ impl Settings {
             (None, Some(_)) => {
                 return wrong(
                     "kafka_external_bind",
-                    "to be set, because kafka_external_address is",
+                    "an address such as 0.0.0.0:9094, or remove kafka_external_address",
                 );
             }
             (Some(_), _) => {}

@@ -33,8 +33,7 @@ impl Settings {
         if self.peers_to_join().count() > MAX_JOIN {
             return wrong("join", format!("at most {MAX_JOIN} addresses"));
         }
-        let needed =
-            "to be set, because a broker with peers needs cluster_id, peer_ca, peer_cert and peer_key";
+        let needed = "that of your cluster, because a broker with peers needs cluster_id, peer_ca, peer_cert and peer_key";
         for (name, is_set) in [
             ("peer_ca", self.peer_ca.is_some()),
             ("peer_cert", self.peer_cert.is_some()),
@@ -48,7 +47,7 @@ impl Settings {
         if self.advertised_host.is_none() && self.peer_bind.ip().is_unspecified() {
             return wrong(
                 "advertised_host",
-                "to be set, because peer_bind does not say where others reach this broker",
+                "a host name or an IP address, because peer_bind does not say where others reach this broker",
             );
         }
         let host = "a host name or an IP address, without a port";
