@@ -17,6 +17,9 @@ pub struct AuthenticationResponse<Spec = Authentication> {
     pub catalogue_version: u64,
     /// The configuration in force.
     pub spec: Spec,
+    /// The names in `streams` of a `PUT` that no stream has. Their rules were not stored. Brokers before 0.7.0 do not report them.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub unknown_streams: Vec<String>,
 }
 
 /// The body of `PUT /api/v1/authentication`.

@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use crate::{
     AbortTransaction, AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList,
     ClusterStatus, DeleteRecords, DeletedRecords, Error, GroupList, Growth, LimitsResponse, MayStop,
-    PutAuthentication, PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven,
-    ResetGroup, Restore, ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, Transaction,
-    TransactionList, UnfinishedJobs, Upload,
+    PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven, ResetGroup, Restore,
+    ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, Transaction, TransactionList,
+    UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -289,10 +289,10 @@ impl Client {
         self.get(paths::AUTHENTICATION).await
     }
 
-    /// Replaces the configuration of authentication.
+    /// Replaces the configuration of authentication. The request has the JSON of a [`PutAuthentication`](crate::PutAuthentication).
     pub async fn put_authentication(
         &self,
-        request: &PutAuthentication,
+        request: &(impl Serialize + Sync),
     ) -> Result<AuthenticationResponse, Error> {
         self.call_with(Method::PUT, paths::AUTHENTICATION, request).await
     }

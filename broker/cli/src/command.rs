@@ -3,6 +3,7 @@
 //! The plugin sends these types to the `felix` of the broker's image, which may be of another version. So a new field needs a
 //! default, and must be left out of the JSON while it has that.
 
+mod access;
 pub(crate) mod backup;
 mod delete_records;
 mod limits;
@@ -24,6 +25,7 @@ use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
 
 use crate::{exit::Failure, publish::LineSet};
+pub(crate) use access::{Access, Rights};
 pub(crate) use delete_records::DeleteRecords;
 pub(crate) use limits::{ClusterLimits, LimitStream, NewLimit};
 pub(crate) use line::{CommandLine, Line};
@@ -85,6 +87,7 @@ pub(crate) enum Command {
     Brokers,
     Clients,
     Limits(ClusterLimits),
+    Access(Access),
     Teams,
     Transactions,
     AbortTransaction(AbortTransaction),
@@ -139,7 +142,7 @@ pub(crate) struct Publish {
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
     pub(crate) raw: bool,
-    /// Read the records in the format that `tail --json` prints. Each record may also have an id
+    /// Read the records in the format that `tail --json` prints. A value may be any JSON, and a record may have an id
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter"])]
     pub(crate) from_json: bool,
     /// Delete keys of a compacted stream: that of --key, or each VALUE, or each line of standard input
@@ -204,6 +207,16 @@ pub(crate) struct Tail {
     /// End after the last record that is stored now
     #[arg(long, short)]
     pub(crate) exit: bool,
+    // `tail` follows unless it has --exit. The flag is accepted out of habit.
+    #[arg(
+        long = "follow",
+        short = 'f',
+        short_alias = 'F',
+        hide = true,
+        conflicts_with = "exit"
+    )]
+    #[serde(skip)]
+    _follow: bool,
     /// Print time, shard, offset, due time, key and headers before each value
     #[arg(long, short, group = "format")]
     pub(crate) verbose: bool,

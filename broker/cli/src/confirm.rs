@@ -98,6 +98,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::List(_)
         | Command::Redrive(_)
         | Command::Brokers
+        | Command::Access(_)
         | Command::Teams
         | Command::Transactions
         | Command::Clients

@@ -163,6 +163,11 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
                 "the operator would undo the change; set spec.limits of {target}"
             )));
         }
+        Command::Access(command) if command.is_change() => {
+            return Err(Failure::usage(format!(
+                "the operator would undo the change; set spec.access of the FelixStream, or spec.authentication of {target}"
+            )));
+        }
         Command::UpdateStream(_) => {
             let fields = STREAM_FIELDS
                 .iter()
@@ -197,6 +202,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Limits(_)
+        | Command::Access(_)
         | Command::Teams
         | Command::Transactions
         | Command::AbortTransaction(_)

@@ -18,7 +18,7 @@ use crate::{
     },
     backup, bench,
     command::{
-        Command, CommandLine, Line, Options, Request,
+        Command, CommandLine, Line, Listed, Options, Request,
         backup::{Backup, Restore},
     },
     completions, confirm,
@@ -108,6 +108,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::DeleteGroup(_)
                     | Command::AbortTransaction(_)
             ) || matches!(&request.command, Command::Limits(flags) if flags.is_change())
+                || matches!(&request.command, Command::Access(command) if command.is_change())
             {
                 connection.check_admin_is_known()?;
             }
@@ -163,6 +164,14 @@ async fn execute(
         }
         Command::Reply(flags) => reply::run(&flags, &connection, options, stop).await?,
         Command::Streams => stop.guard(streams::list(&connection, options)).await?,
+        Command::Shards(word) if word == "ls" => {
+            stop.guard(admin::list(Listed::Streams, &word, &connection, options))
+                .await?
+        }
+        Command::Groups(word) if word == "ls" => {
+            stop.guard(admin::list(Listed::Groups, &word, &connection, options))
+                .await?
+        }
         Command::Shards(stream) => stop.guard(streams::show(&stream, &connection, options)).await?,
         Command::CreateStream(flags) => {
             stop.guard(stream_changes::create(&flags, &connection, options))
@@ -191,7 +200,10 @@ async fn execute(
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
         Command::AllGroups => stop.guard(groups::list_all(&connection, options)).await?,
-        Command::List(listed) => stop.guard(admin::list(listed, &connection, options)).await?,
+        Command::List(listed) => {
+            stop.guard(admin::list(listed, "list", &connection, options))
+                .await?
+        }
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
@@ -204,6 +216,10 @@ async fn execute(
                 .await?
         }
         Command::Brokers => stop.guard(brokers::list(&connection, options)).await?,
+        Command::Access(command) => {
+            stop.guard(admin::access::run(&command, &connection, options, stop))
+                .await?
+        }
         Command::Teams => stop.guard(admin::teams::list(&connection, options)).await?,
         Command::Clients => stop.guard(clients::list(&connection, options)).await?,
         Command::Limits(flags) => {

@@ -1,5 +1,7 @@
 //! Parses the arguments of this process, and corrects those of clap's errors that would mislead.
 
+mod foreign;
+
 use std::{env, ffi::OsString};
 
 use clap::{
@@ -51,7 +53,33 @@ fn explain(mut program: Command, words: &[OsString], error: Error) -> Error {
             .skip(1)
             .map(|word| word.to_string_lossy().into_owned()),
     );
-    mistyped_subcommand(&PartialCommand::read(&program, &words), &error).unwrap_or(error)
+    let typed = PartialCommand::read(&program, &words);
+    let is_unexpected = matches!(
+        error.kind(),
+        ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::ArgumentConflict
+    );
+    if !is_unexpected {
+        return error;
+    }
+    foreign_word(&program, &typed, &error)
+        .or_else(|| mistyped_subcommand(&typed, &error))
+        .unwrap_or(error)
+}
+
+/// For a word of another tool, clap would suggest what is spelled alike, and not what means the same.
+fn foreign_word(program: &Command, typed: &PartialCommand<'_>, error: &Error) -> Option<Error> {
+    let name = typed.command.get_name();
+    let command = if name == program.get_name() { "felix" } else { name };
+    let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
+    let mut words = typed
+        .positionals
+        .first()
+        .copied()
+        .into_iter()
+        .chain(blamed.as_deref());
+    let (word, tip) = words.find_map(|word| Some((word, foreign::tip(command, word)?)))?;
+    let message = format!("unexpected argument '{word}' found\n\n  tip: {tip}");
+    Some(typed.command.clone().error(ErrorKind::UnknownArgument, message))
 }
 
 fn without_variables(command: Command) -> Command {
@@ -62,15 +90,11 @@ fn without_variables(command: Command) -> Command {
 
 /// Where a name may stand in place of a subcommand, clap takes a mistyped subcommand for that name, and blames the next word.
 fn mistyped_subcommand(typed: &PartialCommand<'_>, error: &Error) -> Option<Error> {
-    let is_unexpected = matches!(
-        error.kind(),
-        ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::ArgumentConflict
-    );
     let is_ambiguous = typed.command.has_subcommands() && typed.command.get_positionals().next().is_some();
     let [word, next, ..] = typed.positionals[..] else {
         return None;
     };
-    if !is_unexpected || !is_ambiguous || typed.command.find_subcommand(next).is_some() {
+    if !is_ambiguous || typed.command.find_subcommand(next).is_some() {
         return None;
     }
     let names = Vec::from_iter(typed.command.get_subcommands().map(Command::get_name));
@@ -81,17 +105,18 @@ fn mistyped_subcommand(typed: &PartialCommand<'_>, error: &Error) -> Option<Erro
     let blames_flag = error
         .get(ContextKind::InvalidArg)
         .is_some_and(|blamed| blamed.to_string().starts_with('-'));
-    let tip = if similarity(nearest) >= MIN_SIMILARITY {
-        format!("a similar subcommand exists: '{nearest}'")
+    let (word, next) = (word.escape_debug(), next.escape_debug());
+    let message = if similarity(nearest) >= MIN_SIMILARITY {
+        format!("unrecognized subcommand '{word}'\n\n  tip: a similar subcommand exists: '{nearest}'")
     } else if blames_flag {
         return None;
     } else {
-        format!("the subcommands are {}", names.join(", "))
+        format!(
+            "unexpected argument '{next}' found\n\n  tip: write only `{} {word}`, or begin with a subcommand: {}",
+            typed.command.get_name(),
+            names.join(", ")
+        )
     };
-    let message = format!(
-        "unrecognized subcommand '{}'\n\n  tip: {tip}",
-        word.escape_debug()
-    );
     Some(typed.command.clone().error(ErrorKind::InvalidSubcommand, message))
 }
 
@@ -114,12 +139,28 @@ mod tests {
                 ),
                 ("felix groups redirve orders billing", "'redirve'", "'redrive'"),
                 (
-                    "felix subscriptions info orders audit",
-                    "'info'",
+                    "felix subscriptions orders audit",
+                    "only `subscriptions orders`",
                     "list, reset, delete",
                 ),
                 ("felix streams orders --timeuot 1s", "'--timeuot'", "'--timeout'"),
                 ("felix backup lsit /backups", "'lsit'", "'list'"),
+                (
+                    "felix topics create a --replicas=3",
+                    "'--replicas'",
+                    "--class quorum",
+                ),
+                ("felix stream add a --replicas 3", "'add'", "streams create"),
+                ("felix topics --create --topic a", "'--create'", "streams create"),
+                (
+                    "felix consume a --from-beginning",
+                    "'--from-beginning'",
+                    "earliest",
+                ),
+                ("felix produce --topic a", "'--topic'", "without a flag"),
+                ("felix groups describe billing", "'describe'", "list STREAM"),
+                ("felix serve", "'serve'", "felix-broker"),
+                ("felix ls", "'ls'", "`streams`"),
             ] {
                 let words = Vec::from_iter(line.split(' ').map(OsString::from));
                 let error = program.clone().try_get_matches_from(&words).unwrap_err();

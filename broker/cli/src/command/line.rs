@@ -5,7 +5,7 @@ use std::{env, ffi::OsStr};
 use clap::{Args, Subcommand};
 
 use super::{
-    AbortTransaction, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
+    AbortTransaction, Access, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
     DeleteSubscription, LimitStream, Listed, Publish, Redrive, Reply, ResetGroup, ResetSubscription,
     SendRequest, ShowTable, Tail, UpdateStream, values,
 };
@@ -32,10 +32,10 @@ pub(crate) enum Line {
 #[derive(Subcommand)]
 pub(crate) enum CommandLine {
     /// Publish the arguments, or the lines of standard input, and report what was acknowledged
-    #[command(visible_alias = "pub")]
+    #[command(visible_alias = "pub", alias = "produce")]
     Publish(Publish),
     /// Print the records of a stream as they come
-    #[command(visible_alias = "sub")]
+    #[command(visible_alias = "sub", aliases = ["consume", "subscribe"])]
     Tail(Tail),
     /// Print the latest value of each key of a compacted stream
     Table(ShowTable),
@@ -45,10 +45,13 @@ pub(crate) enum CommandLine {
     /// Print the requests of a stream, and reply to each
     Reply(Reply),
     /// List, show, create, update or delete streams, or delete their records
+    #[command(aliases = ["stream", "topics", "topic"])]
     Streams(Streams),
     /// List, reset or delete the named subscriptions of a stream
+    #[command(alias = "subscription")]
     Subscriptions(Subscriptions),
     /// List, reset, redrive or delete consumer groups
+    #[command(aliases = ["group", "consumer-groups"])]
     Groups(Groups),
     /// List or abort the open transactions of Kafka's producers
     Transactions(Transactions),
@@ -58,6 +61,15 @@ pub(crate) enum CommandLine {
     Clients,
     /// Show or change the default retention and the limit on connections
     Limits(ClusterLimits),
+    /// Show or change who may publish and subscribe
+    #[command(aliases = ["acl", "acls"], disable_help_subcommand = true)]
+    Access {
+        /// Show only the rules that apply to this stream
+        #[arg(value_parser = values::stream)]
+        stream: Option<String>,
+        #[command(subcommand)]
+        command: Option<Access>,
+    },
     /// List the teams, and what they use of their budgets
     Teams,
     /// Measure latency and throughput for about a minute, at full load
@@ -246,6 +258,15 @@ impl CommandLine {
             },
             Self::Brokers => Command::Brokers,
             Self::Clients => Command::Clients,
+            Self::Access {
+                stream: Some(_),
+                command: Some(_),
+            } => {
+                return Err(Failure::usage(
+                    "the command comes before the stream's name, as in `access grant STREAM`",
+                ));
+            }
+            Self::Access { stream, command } => Command::Access(command.unwrap_or(Access::Show { stream })),
             Self::Teams => Command::Teams,
             Self::Limits(flags) => Command::Limits(flags),
             Self::Bench(bench) => Command::Bench(bench),

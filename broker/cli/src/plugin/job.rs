@@ -93,6 +93,7 @@ impl Identity {
             | Command::ResetGroup(_)
             | Command::DeleteGroup(_)
             | Command::Brokers
+            | Command::Access(_)
             | Command::Teams
             | Command::Transactions
             | Command::AbortTransaction(_)

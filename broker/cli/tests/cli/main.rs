@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test fails by a panic, also in its helpers")]
 
+mod access;
 mod admin;
 mod backup;
 mod backup_lines;

@@ -273,3 +273,19 @@ async fn the_oldest_record_is_never_a_control_batch() {
             >= before
     );
 }
+
+#[tokio::test]
+async fn the_words_of_other_tools_work_and_hide_no_stream() {
+    let broker = Broker::start().await;
+    broker.felix("produce orders a").ends(0).await;
+    assert_eq!(
+        broker.felix("consume -f orders -n 1 -c 1").ends(0).await.text,
+        "a\n"
+    );
+    assert_eq!(
+        broker.felix("topics ls").ends(0).await.rows(1),
+        ["NAME", "orders", "payments"]
+    );
+    broker.felix("topic create ls").ends(0).await;
+    assert_eq!(broker.felix("streams ls").ends(0).await.rows(1)[0], "SHARD");
+}

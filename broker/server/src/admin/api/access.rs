@@ -21,18 +21,19 @@ pub(super) struct PutBody {
     streams: Option<BTreeMap<String, Vec<Rule>>>,
 }
 
-fn view(catalogue: &Catalogue) -> Json<AuthenticationResponse<Authentication>> {
+fn view(catalogue: &Catalogue, unknown_streams: Vec<String>) -> Json<AuthenticationResponse<Authentication>> {
     Json(AuthenticationResponse {
         catalogue_version: catalogue.version(),
         spec: catalogue
             .trust()
             .map(|trust| trust.spec().clone())
             .unwrap_or_default(),
+        unknown_streams,
     })
 }
 
 pub(super) async fn show(State(api): State<Api>) -> Json<AuthenticationResponse<Authentication>> {
-    view(&api.broker.catalogue().current())
+    view(&api.broker.catalogue().current(), Vec::new())
 }
 
 pub(super) async fn put(
@@ -44,8 +45,11 @@ pub(super) async fn put(
         spec: body.spec,
         streams: body.streams.unwrap_or_default(),
     };
+    let mut names = Vec::from_iter(put.streams.keys().cloned());
     let catalogue = api.node.put_authentication(put).await??;
-    Ok(view(&catalogue))
+    // They are no error, because the operator also sends the rules of streams that it has yet to create.
+    names.retain(|name| !catalogue.streams().contains_key(name));
+    Ok(view(&catalogue, names))
 }
 
 pub(super) async fn list_clients(State(api): State<Api>) -> Json<ClientList> {
