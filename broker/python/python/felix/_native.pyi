@@ -12,6 +12,7 @@ __all__ = [
     "Publisher",
     "Requester",
     "Session",
+    "ShardChange",
     "StateChanges",
     "Subscription",
     "Table",
