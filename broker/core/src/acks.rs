@@ -38,8 +38,10 @@ impl Acks {
     pub(crate) fn release(&mut self, synced: Offset, effects: &mut Vec<Effect>) {
         while let Some(PendingAck { publisher, entry, .. }) = self.0.pop_front_if(|next| next.until <= synced)
         {
+            // An ancestor's record was synced before its id was inherited.
+            let own = entry.ok().filter(|ack| ack.ancestor.is_none());
             assert!(
-                entry.ok().is_none_or(|ack| ack.base_offset.plus(1) <= synced),
+                own.is_none_or(|ack| ack.base_offset.plus(1) <= synced),
                 "no record is acknowledged before it is synced"
             );
             effects.push(Effect::Ack { publisher, entry });
