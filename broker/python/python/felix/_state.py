@@ -25,7 +25,7 @@ class ClientState:
     waiting_for_transactions: dict[str, list[int]] = field(default_factory=dict)
     """For each stream, the shards in which a reader of the client waits for an open transaction. The client stays healthy."""
     waiting_for_parents: dict[str, dict[int, int]] = field(default_factory=dict)
-    """For each grown stream, the added shards that a reader does not read yet, each with the shard that it has to finish first."""
+    """For each grown stream, the added shards that a reader does not read yet, each with the shard that it waits for."""
     slow_tcp: dict[str, dict[str, int]] = field(default_factory=dict)
     """The addresses to which `auto` avoids TCP as slower. Each has `udp_bytes_per_second` and `tcp_bytes_per_second`."""
 

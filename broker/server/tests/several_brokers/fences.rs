@@ -184,19 +184,25 @@ async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_dow
     cluster.start(leader).await;
     cluster.until_healthy().await;
     cluster.set_syncs(leader, Syncs::Hang);
-    grow(&cluster, other, "durable", 4).await;
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[other], FEATURES).await;
-    assert!(publish(&connection, &publisher_of(3, 4), 1).await[0].is_ok());
-    let (refused, ..) = try_open(&connection, &publisher_of(2, 4)).await;
-    assert!(
-        matches!(&refused, Frame::Error(error) if error.message.contains("waits for the shard")),
-        "{refused:?}"
-    );
-    assert_eq!(try_grow(&cluster, other, "durable", 8).await["code"], "Growing");
+    grow(&cluster, other, "durable", 6).await;
     cluster.kill(leader).await;
     cluster.set_syncs(leader, Syncs::Normal);
+    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[other], FEATURES).await;
+    let response = async |shard| try_open(&connection, &publisher_of(shard, 6)).await.0;
+    // One child of the other parent may be on the dead broker.
+    until(
+        async || [code(&response(3).await), code(&response(5).await)],
+        |codes| codes.contains(&None),
+    )
+    .await;
+    until(
+        async || response(2).await,
+        |refused| matches!(refused, Frame::Error(error) if error.message.contains("waits for the shard")),
+    )
+    .await;
+    assert_eq!(try_grow(&cluster, other, "durable", 12).await["code"], "Growing");
     cluster.start(leader).await;
-    assert!(publish(&connection, &publisher_of(2, 4), 1).await[0].is_ok());
+    assert!(publish(&connection, &publisher_of(2, 6), 1).await[0].is_ok());
 }
 
 #[tokio::test]
