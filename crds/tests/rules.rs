@@ -653,7 +653,7 @@ fn only_a_stream_with_logs_is_compacted_and_only_from_its_creation() {
         expiring("1d1s").spec.max_deletion_age().unwrap().as_secs(),
         86_401
     );
-    refused(&expiring("7"), "deletionRetention: write whole days");
+    refused(&expiring("7"), "deletionRetention: write forever, or whole days");
     refused(&expiring("0s"), "deletionRetention: use at least 1s");
 }
 

@@ -23,12 +23,14 @@ async fn the_document_is_shown_as_it_was_put_and_the_same_again_writes_nothing()
     let rules = vec![json!({"user": "unknown:ann", "may": BOTH}); 64];
     // This is longer than other bodies may be.
     let streams = Value::from_iter((0..100).map(|number| (format!("absent-{number}"), rules.clone())));
+    let mut absent = Vec::from_iter(streams.as_object().unwrap().keys().cloned());
+    absent.sort();
     let body = json!({"spec": document("token"), "streams": with(streams, "orders", rules.clone())});
     let expected = json!({"catalogueVersion": 3, "spec": document("token")});
     for _ in 0..2 {
         assert_eq!(
             put(&broker, "authentication", body.clone()).await,
-            (200, expected.clone())
+            (200, with(expected.clone(), "unknownStreams", absent.clone()))
         );
     }
     assert_eq!(get(&broker, "authentication").await, expected);
