@@ -140,7 +140,7 @@ async fn a_job_for_now_passes_more_scheduled_jobs_than_fit_into_memory() {
 }
 
 #[tokio::test]
-async fn a_new_shared_group_finalizes_the_format_of_scheduled_jobs_before_its_first_job() {
+async fn a_new_group_finalizes_what_its_kind_needs_before_its_first_job() {
     let dir = tempfile::tempdir().unwrap();
     let broker = process::start(dir.path(), None).await;
     let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
@@ -149,10 +149,10 @@ async fn a_new_shared_group_finalizes_the_format_of_scheduled_jobs_before_its_fi
     let client = broker.client().await;
     let finalized =
         async || api.call(Method::GET, "/api/v1/broker", None).await.1["finalizedRelease"].clone();
-    let _ordered = open(member_of(&client, "ledger").ordered()).await;
-    assert_eq!(finalized().await, "0.4.0");
     let _shared = open(member_of(&client, "billing")).await;
     assert_eq!(finalized().await, "0.5.0");
+    let _ordered = open(member_of(&client, "ledger").ordered()).await;
+    assert_eq!(finalized().await, "0.7.0");
 }
 
 #[tokio::test]
