@@ -173,10 +173,10 @@ async fn a_benchmark_measures_on_a_stream_that_it_deletes_again() {
 async fn hidden_commands_are_never_suggested() {
     let broker = Broker::start().await;
     broker
-        .felix("stream")
+        .felix("relai")
         .ends(2)
         .await
-        .noted("'streams'")
+        .noted("'reply'")
         .without("relay");
     broker.felix("idl").ends(2).await.without("idle");
 }
