@@ -178,7 +178,7 @@ def check_restored(history: History, coverage: Coverage, records: list[felix.Rec
             raise BrokenPromiseError(Promise.BACKUPS, f"the restored {history.stream.name} has wrong values for the keys {wrong}")
         return
     history.check_stored_order(reading)
-    if history.stream.may_grow:
+    if history.stream.may_grow and history.stream.has_one_writer:
         history.check_key_order(reading)
     if lacking := history.lacking(reading, coverage):
         raise BrokenPromiseError(
