@@ -58,6 +58,7 @@ impl Group {
         };
         let session_timeout = Duration::from_millis(join.session_timeout_ms.into());
         let mut connection = Connection::new(id, claims, session_timeout);
+        self.handover.may_lack_acks |= self.handover.precedes_hole && claims == Claims::Valid;
         self.report_former_incarnation(is_stale);
         self.first_shards.get_or_insert(shards);
         self.close_connection(join.member, context);

@@ -412,7 +412,7 @@ impl ControlState for Groups {
 
     fn mark_all_due(&mut self) {
         for group in self.groups.values_mut() {
-            group.handover.may_lack_acks = true;
+            group.handover.precedes_hole = true;
             group.storage.write_whole();
         }
     }

@@ -147,3 +147,28 @@ fn acks_that_a_new_leader_would_undo_are_not_backed_up() {
     leader.groups(|groups| groups.allow_key_order());
     assert_eq!(only_page(&leader).runs.len(), 3);
 }
+
+#[test]
+fn the_hole_of_a_restore_undoes_no_acks_unless_a_member_may_add_later_ones() {
+    for (resumes, expected) in [(false, 3), (true, 6)] {
+        let (mut leader, _) = ordered_leader();
+        leader.store_groups();
+        leader.crash(leader.shard.end(), false);
+        leader.shard.replay_hole();
+        leader.groups(|groups| groups.allow_key_order());
+        let join = JoinGroup {
+            resumes,
+            ..join_frame(1, GroupKind::Ordered)
+        };
+        let mut task = leader.open(&join, 1);
+        let mut jobs = 0;
+        while let [(first, _), ..] = jobs_in(&leader.run(&mut task))[..] {
+            jobs += 1;
+            leader
+                .settle(&task, &[settlement(Outcome::Ack, first, 1)])
+                .unwrap();
+            leader.credit(&task, jobs + 1).unwrap();
+        }
+        assert_eq!(jobs, expected);
+    }
+}

@@ -224,6 +224,7 @@ impl Group {
                 group.handover.may_lack_acks = !entry.is_whole;
                 group
             });
+        group.handover.may_lack_acks |= group.handover.precedes_hole;
         group.storage.resets = entry.resets;
         group.storage.time = entry.time;
         if entry.has_passed_cuts {
