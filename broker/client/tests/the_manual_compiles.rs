@@ -142,6 +142,13 @@ where
     Ok(())
 }
 
+#[allow(dead_code, reason = "it is only compiled")]
+async fn follow_shards(member: Member) {
+    while let Some(change) = member.next_shard_change().await {
+        println!("shard {} is ours: {}", change.shard(), change.is_gained());
+    }
+}
+
 #[test]
 fn the_readme_shows_the_first_program() {
     let program = include_str!("../../../examples/hello/src/main.rs");
@@ -158,7 +165,7 @@ fn the_programs_are_those_of_the_manual() {
     let programs: Vec<_> = blocks
         .map(|block| block.split_once('\n').unwrap().1.split("```").next().unwrap())
         .collect();
-    assert_eq!(programs.len(), 8);
+    assert_eq!(programs.len(), 9);
     for program in programs {
         assert!(
             words(HERE).contains(&words(program)),
