@@ -94,9 +94,6 @@ async fn until_origin(flags: &Tail) -> Origin {
         }
         sleep(wait).await;
     }
-    if flags.exit && flags.from == Some(Origin::Latest) && flags.name.is_none() && !flags.quiet {
-        output::note("--from latest with --exit prints no stored record; for the last one, write --last 1");
-    }
     flags.from.unwrap_or(usual)
 }
 
@@ -166,6 +163,11 @@ impl<'a> Reader<'a> {
         let subscription = builder.start(start).open().await?;
         if !flags.exit && !flags.quiet {
             note_start(client, flags, origin).await;
+        }
+        if flags.exit && start == Start::Latest && !subscription.has_resumed() && !flags.quiet {
+            output::note(
+                "--from latest with --exit prints no stored record; for the last one, write --last 1",
+            );
         }
         Ok(Self {
             client,

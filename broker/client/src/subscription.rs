@@ -176,13 +176,14 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
-        if self.until_end && self.start == Start::Latest && self.position.is_none() && self.name.is_none() {
+        let subscription = self.client.when_ready(|| self.open_through_growth()).await?;
+        if self.until_end && self.start == Start::Latest && !subscription.has_resumed() {
             tracing::warn!(
                 stream = %self.stream,
                 "this subscription yields no stored record, because it starts at latest and has until_end; set its start to earliest"
             );
         }
-        self.client.when_ready(|| self.open_through_growth()).await
+        Ok(subscription)
     }
 
     /// The stream may grow between its description and the opening of its shards.
@@ -403,6 +404,12 @@ impl Subscription {
     pub fn check_catches_up(&mut self) -> Result<(), SubscribeError> {
         let shard = self.shards.get_mut(self.current_shard);
         shard.map_or(Ok(()), ShardReader::check_catches_up)
+    }
+
+    /// Whether it has begun at a position or at the offsets of its name, and so has ignored its start. `felix tail` needs it.
+    #[doc(hidden)]
+    pub fn has_resumed(&self) -> bool {
+        self.resumed_from.is_some() || self.params.named.as_deref().is_some_and(Named::has_existed)
     }
 
     /// The next record or gap that is already buffered, such as the rest of what arrived with the result of `next`. Also returns

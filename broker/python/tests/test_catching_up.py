@@ -20,6 +20,17 @@ def test_an_end_at_the_start_is_warned_of(client: felix.Client, caplog: pytest.L
     until(lambda: "set its start to earliest" in caplog.text)
 
 
+def test_only_a_new_name_is_warned_of_its_end(broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
+    for stream in ("old", "new"):
+        broker.put_stream(stream, {"class": "durable"})
+    client.subscribe("old", name="audit").close()
+    for stream, records in [("old", 1), ("new", 0)]:
+        publish(client, stream, range(1))
+        assert len(list(client.subscribe(stream, name="audit", until_end=True))) == records
+    until(lambda: any("until_end" in message and "new" in message for message in caplog.messages))
+    assert caplog.text.count("set its start to earliest") == 1
+
+
 def test_a_loop_ends_after_what_was_stored(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("payments", {"class": "durable", "shards": 3})
     assert list(client.subscribe("payments", start="earliest", until_end=True)) == []

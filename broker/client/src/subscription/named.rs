@@ -82,6 +82,11 @@ impl Named {
         is_outdated
     }
 
+    /// Whether the name existed before this subscription. The broker then refuses the first limit of the takeover.
+    pub(super) fn has_existed(&self) -> bool {
+        lock(&self.confirmed).former_generation > Generation(0)
+    }
+
     /// Records that the broker has opened a shard.
     pub(super) fn opened(&self, shard: ShardId, answer: &SubscribedNamed) {
         let mut confirmed = lock(&self.confirmed);
