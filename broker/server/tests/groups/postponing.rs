@@ -149,9 +149,15 @@ async fn a_new_group_finalizes_what_its_kind_needs_before_its_first_job() {
     let client = broker.client().await;
     let finalized =
         async || api.call(Method::GET, "/api/v1/broker", None).await.1["finalizedRelease"].clone();
+    let ordered = open(member_of(&client, "ledger").ordered()).await;
+    publish(&client, 0..1, 8).await;
+    let _job = next_job(&ordered).await;
+    assert_eq!(finalized().await, "0.4.0");
     let _shared = open(member_of(&client, "billing")).await;
     assert_eq!(finalized().await, "0.5.0");
-    let _ordered = open(member_of(&client, "ledger").ordered()).await;
+    let by_key = open(member_of(&client, "hooks").ordered().keys_at_once(8)).await;
+    publish(&client, 1..2, 8).await;
+    let _job = next_job(&by_key).await;
     assert_eq!(finalized().await, "0.7.0");
 }
 

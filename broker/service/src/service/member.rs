@@ -148,8 +148,13 @@ impl<'a> GroupMember<'a> {
         Ok(self.membership.apply(|groups, own| groups.heartbeat(own))?)
     }
 
-    /// See [`felix_core::GroupAccess::set_options`].
-    pub fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
+    /// See [`felix_core::GroupAccess::set_options`]. Asking for key order finalizes the upgrade.
+    pub async fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
+        if options.key_order {
+            // Boxed, so that the tasks of members stay small.
+            let shard = self.membership.shard;
+            Box::pin(storage::finalize_for_key_order(self.context, shard, self.request)).await?;
+        }
         Ok(self
             .membership
             .apply(|groups, own| groups.set_options(own, options))?)

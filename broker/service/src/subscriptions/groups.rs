@@ -62,14 +62,6 @@ pub(crate) async fn join<'a>(
     if shard.disk_log().is_some() {
         // The catalogue may come from a volume snapshot that is older than the group.
         context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
-        if request.kind == GroupKind::Ordered {
-            // If that fails, the records go in rounds.
-            context
-                .upgrade_gate
-                .finalize_upgrade(Feature::KeyOrder)
-                .await
-                .ok();
-        }
     }
     storage::prepare(context, shard)?;
     let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;

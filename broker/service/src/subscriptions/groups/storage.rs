@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use felix_core::Scheduling;
-use felix_wire::GroupKind;
-use tokio::time::sleep;
+use felix_wire::{GroupKind, JoinGroup};
+use tokio::time::{sleep, timeout};
 
 use crate::{
     base::request_error::RequestError,
@@ -51,6 +51,22 @@ pub(super) async fn finalize_for_new_group(
     }
     gate.finalize_upgrade(Feature::GroupDeltas).await.ok();
     Ok(())
+}
+
+/// Lets a member that asks for key order have it from its first job on. If the upgrade cannot be finalized at once, its records go in
+/// rounds until [`switch_formats`] succeeds.
+pub(crate) async fn finalize_for_key_order(
+    context: &BrokerContext,
+    shard: &ShardHandle,
+    join: &JoinGroup,
+) -> Result<(), GroupError> {
+    if join.kind == GroupKind::Ordered && shard.disk_log().is_some() {
+        // The member's heartbeats wait meanwhile.
+        let limit = Duration::from_millis(join.session_timeout_ms.into()) / 2;
+        let finalized = context.upgrade_gate.finalize_upgrade(Feature::KeyOrder);
+        timeout(limit, finalized).await.ok();
+    }
+    prepare(context, shard)
 }
 
 /// Finalizes the upgrade to each newer format of groups once that is possible and a log has a use for it. Never completes.
