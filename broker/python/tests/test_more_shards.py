@@ -138,6 +138,28 @@ def test_dead_letters_are_published_and_redriven_across_growths(admin: felix.Adm
     assert [admin.redrive("visits", "billing", dead_letters="dead", client=client).redriven for _ in range(2)] == [300, 0]
 
 
+def test_a_redrive_gives_no_job_to_the_former_shard_of_a_key(admin: felix.Admin, client: felix.Client) -> None:
+    admin.create_stream("dead", stream_class="durable")
+    with client.member(
+        "visits", "ledger", ordered=True, keys_at_once=KEYS, session_timeout=60, dead_letters="dead", max_attempts=1
+    ) as member:
+        publish(client.publisher("visits"), range(KEYS))
+        for job in islice(member, KEYS):
+            job.reject("broken")
+    admin.update_stream("visits", shards=2)
+    publisher = client.publisher("visits")
+    moved = sum(publisher.send("later", key=str(key)).result().shard for key in range(KEYS))
+    assert 0 < moved < KEYS
+
+    for dry_run in (True, False):
+        result = admin.redrive("visits", "ledger", dead_letters="dead", client=client, dry_run=dry_run)
+        assert (result.redriven, result.left) == (KEYS - moved, moved)
+        assert sum("shard" in note and "its key" in note for note in result.notes) == moved
+    for dry_run in (True, False):
+        result = admin.redrive("visits", "ledger", dead_letters="dead", client=client, dry_run=dry_run, republish=True)
+        assert (result.redriven, result.republished, result.left) == (0, moved, 0)
+
+
 def test_a_memory_stream_needs_consent_and_its_readers_get_a_gap(admin: felix.Admin, client: felix.Client) -> None:
     gaps: list[felix.Gap] = []
     subscription = client.subscribe("orders", on_gap=gaps.append)

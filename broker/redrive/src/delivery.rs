@@ -7,6 +7,7 @@ use felix_client::{ErrorKind, PublishError, Publisher};
 use tokio::time::{Instant, sleep};
 
 use crate::letter::DeadLetter;
+use crate::moved_keys::has_moved;
 use crate::run::Report;
 use crate::{Action, Error, Note, RETRY_PAUSE, Redrive};
 
@@ -51,6 +52,8 @@ impl<'a> Delivery<'a> {
             mark_done(letters.iter_mut().collect());
             return Ok(());
         }
+        // The stream may grow during a long run.
+        let stream = self.redrive.find_stream(&self.redrive.stream).await?;
         let mut shards = BTreeMap::<_, BTreeMap<u64, Job<'_>>>::new();
         let mut gone = Vec::new();
         for letter in letters {
@@ -64,7 +67,9 @@ impl<'a> Delivery<'a> {
                 None => gone.push(vec![letter]),
             }
         }
-        for ((shard, incarnation), jobs) in shards {
+        for ((shard, incarnation), mut jobs) in shards {
+            let moved = jobs.extract_if(.., |_, job| has_moved(job[0], &stream, self.kind));
+            gone.extend(moved.map(|(_, job)| job));
             gone.extend(self.hand_back(shard, incarnation, jobs, report).await?);
         }
         if let Some(publisher) = &self.publisher {
@@ -72,6 +77,10 @@ impl<'a> Delivery<'a> {
         }
         for job in gone {
             let reason = match job[0].origin.incarnation {
+                Some(_) if has_moved(job[0], &stream, self.kind) => &format!(
+                    "{} has grown, and the ordered group may now get its key from another shard; republish or discard it",
+                    self.redrive.stream
+                ),
                 Some(_) => &format!(
                     "{} no longer has its record, or was restored since",
                     self.redrive.stream

@@ -2,10 +2,11 @@
 //!
 //! It does not open the named subscription, since that would create it, and end a redrive that is running.
 
-use felix_admin::{Shard, Stream};
+use felix_admin::{GroupKind, Shard, Stream};
 use felix_client::Start;
 
 use crate::letter::DeadLetter;
+use crate::moved_keys::has_moved;
 use crate::progress::Progress;
 use crate::run::Report;
 use crate::{Action, Error, Note, Redrive};
@@ -15,6 +16,7 @@ impl Redrive {
     pub(crate) async fn dry_run(
         &self,
         shards: u32,
+        kind: GroupKind,
         mut progress: Progress,
         report: &mut Report<'_>,
     ) -> Result<(), Error> {
@@ -35,7 +37,14 @@ impl Redrive {
             loop {
                 let (letters, has_more) = self.read(&mut subscription, &mut progress, report).await?;
                 for letter in &letters {
-                    self.predict(letter, has_record(&jobs, &kept.shards, letter), report);
+                    let if_left = if has_moved(letter, &jobs, kind) {
+                        Some("would leave, because its key may have moved to an added shard")
+                    } else if has_record(&jobs, &kept.shards, letter) {
+                        None
+                    } else {
+                        Some("would leave, because its record is gone")
+                    };
+                    self.predict(letter, if_left, report);
                 }
                 if !has_more {
                     break;
@@ -45,13 +54,14 @@ impl Redrive {
         Ok(())
     }
 
-    fn predict(&self, letter: &DeadLetter, has_record: bool, report: &mut Report<'_>) {
+    /// `if_left` is set if the group cannot take the record back.
+    fn predict(&self, letter: &DeadLetter, if_left: Option<&str>, report: &mut Report<'_>) {
         let counts = &mut *report.counts;
-        let (count, outcome) = match (self.action, has_record) {
+        let (count, outcome) = match (self.action, if_left) {
             (Action::Discard, _) => (&mut counts.discarded, "would discard"),
-            (_, true) => (&mut counts.redriven, "would hand back"),
-            (Action::HandBackOrRepublish, false) => (&mut counts.republished, "would publish again"),
-            (Action::HandBack, false) => (&mut counts.left, "would leave, because its record is gone"),
+            (_, None) => (&mut counts.redriven, "would hand back"),
+            (Action::HandBackOrRepublish, Some(_)) => (&mut counts.republished, "would publish again"),
+            (Action::HandBack, Some(outcome)) => (&mut counts.left, outcome),
         };
         *count += 1;
         let record = &letter.record;

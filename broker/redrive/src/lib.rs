@@ -9,6 +9,7 @@ mod delivery;
 mod dry_run;
 mod error;
 mod letter;
+mod moved_keys;
 mod progress;
 mod progress_stream;
 mod run;
@@ -53,7 +54,7 @@ pub struct Redrive {
 pub enum Action {
     /// Hands their original records back to the group.
     HandBack,
-    /// Does the same, and publishes a job again if its record is gone, or the brokers cannot hand it back to an ordered group.
+    /// Does the same, and publishes a job again if its record is gone, or an ordered group cannot take it back.
     HandBackOrRepublish,
     /// Marks them as done, and delivers nothing.
     Discard,

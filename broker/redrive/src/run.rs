@@ -41,7 +41,7 @@ impl Redrive {
         let mut report = Report { counts, note };
         if self.is_dry_run {
             return self
-                .dry_run(spec.shards, entries.load().await?, &mut report)
+                .dry_run(spec.shards, kind, entries.load().await?, &mut report)
                 .await;
         }
         let delivery = Delivery::open(self, kind).await?;
