@@ -66,6 +66,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "access show", "Show who may use a stream", "access show orders"),
     (ShownIn::Felix, "access grant", "Let a user publish to a stream", "access grant orders --user company:ann --may publish"),
     (ShownIn::Felix, "access revoke", "Take a right for all streams from a group", "access revoke --all-streams --group company:platform --may subscribe"),
+    (ShownIn::Felix, "access set", "Ask for tokens, and keep the users and the rules", "access set --type token"),
     (ShownIn::Felix, "access set", "Set the authentication and the rules from a file", "access set access.json"),
     (ShownIn::Both, "teams", "List the teams", "teams"),
     (ShownIn::Both, "bench", "Measure with a temporary stream", "bench"),

@@ -5,10 +5,11 @@
 
 mod document;
 mod rules;
+mod unique_keys;
 
 use std::collections::BTreeMap;
 
-use felix_admin::{Authentication, AuthenticationResponse, Client, Error, Mode, Rule, Stream, paths};
+use felix_admin::{Authentication, AuthenticationResponse, Client, Error, Mode, Right, Rule, Stream, paths};
 use serde_json::{Value, json};
 
 use super::{Conflicts, about, get, no_such_stream, stream_changes::OPERATOR_OWNER, typed};
@@ -24,6 +25,9 @@ use crate::{
 };
 use document::Document;
 
+/// How many users, issuers and rules a question names.
+const MAX_NAMED_LOSSES: usize = 10;
+
 /// Each command ends by printing the rules that apply. After a revocation, they show whether another rule still gives the right.
 pub(crate) async fn run(
     command: &Access,
@@ -35,20 +39,26 @@ pub(crate) async fn run(
     let stream = match command {
         Access::Show { stream } => stream,
         Access::Grant(rights) => {
-            change(&api, options, |state| state.granting(rights)).await?;
+            change(&api, options, flag_of, |state| state.granting(rights)).await?;
             &rights.stream
         }
         Access::Revoke(rights) => {
-            change(&api, options, |state| state.revoking(rights)).await?;
+            change(&api, options, flag_of, |state| state.revoking(rights)).await?;
             &rights.stream
         }
-        Access::Set { file, yes } => {
-            let document = Document::read(file).await?;
-            if document.lets_everybody_in() && !yes && State::read(&api).await?.spec.mode != Mode::None {
-                let action = "let everybody in, and delete all rules, users and teams";
-                confirm::ask_for(action, &connection.admin_address(), stop).await?;
+        Access::Set { file, mode, yes } => {
+            let document = match file {
+                Some(file) => Some(Document::read(file).await?),
+                None => None,
+            };
+            let edit = |state: &State| Ok(document.clone().unwrap_or_else(|| state.with_type(*mode)));
+            if !yes {
+                let state = State::read(&api).await?;
+                if let Some(action) = state.question(&state.complete(edit(&state)?)?) {
+                    confirm::ask_for(&action, &connection.admin_address(), stop).await?;
+                }
             }
-            change(&api, options, |_| Ok(document.clone())).await?;
+            change(&api, options, |field| field, edit).await?;
             &None
         }
     };
@@ -58,17 +68,19 @@ pub(crate) async fn run(
         .streams
         .values()
         .flat_map(|stream| stream.spec.access.iter().flatten());
-    for issuer in rules::unknown_issuers(all, &state.spec) {
+    for unknown in rules::unknown_names(all.chain(&state.spec.access), &state.spec) {
         output::note(&format!(
-            "there is no issuer {issuer}, so the rules that name it match nobody; correct them, or add it with `access set`"
+            "there is no {unknown}, so the rules that name it match nobody; correct them, or add it with `access set`"
         ));
     }
     output::write(shown).await.map(drop)
 }
 
+/// `name_of` gives a field of the request the name under which the user knows it.
 async fn change(
     api: &Client,
     options: Options,
+    name_of: fn(&str) -> &str,
     edit: impl Fn(&State) -> Result<Document, Failure>,
 ) -> Result<(), Failure> {
     let mut conflicts = Conflicts::new(options);
@@ -81,11 +93,22 @@ async fn change(
         if let Error::Rejected { body, .. } = &error
             && let Some(field) = &body.field
         {
-            return Err(Failure::permanent(explain(field, &body.message)));
+            return Err(Failure::permanent(explain(name_of(field), &body.message)));
         }
         if !conflicts.pause_after(&error).await {
             return Err(error.into());
         }
+    }
+}
+
+/// The flag of `grant` that sets a field of a rule.
+fn flag_of(field: &str) -> &str {
+    match field.rsplit_once("].") {
+        Some((_, "user")) => "--user",
+        Some((_, "group")) => "--group",
+        Some((_, "serviceAccount")) => "--account",
+        Some((_, "prefix")) => "--prefix",
+        Some(_) | None => field,
     }
 }
 
@@ -135,6 +158,11 @@ impl State {
     }
 
     fn granting(&self, rights: &Rights) -> Result<Document, Failure> {
+        if rights.stream.is_some() && rights.rule().may.contains(&Right::Manage) {
+            return Err(Failure::usage(
+                "the right manage is not for one stream; give --prefix or --all-streams in place of its name",
+            ));
+        }
         let mut list = self.rules(rights.stream.as_deref())?.to_vec();
         rules::grant(&mut list, &rights.rule());
         Ok(self.replacing(rights, &list))
@@ -160,6 +188,42 @@ impl State {
             document.spec.insert(self.spec_json.clone())["access"] = json!(list);
         }
         document
+    }
+
+    /// The change of only the type.
+    fn with_type(&self, mode: Option<Mode>) -> Document {
+        let mut spec = if mode == Some(Mode::None) {
+            json!({})
+        } else {
+            self.spec_json.clone()
+        };
+        spec["type"] = json!(mode);
+        Document {
+            spec: Some(spec),
+            ..Document::default()
+        }
+    }
+
+    /// What the user has to confirm, if the request deletes parts of the authentication.
+    fn question(&self, request: &Document) -> Option<String> {
+        if request.lets_everybody_in() {
+            let action = "let everybody in, and delete all rules, users and teams";
+            return (self.spec.mode != Mode::None).then(|| action.to_owned());
+        }
+        // The broker refuses a spec that cannot be read, and names the field.
+        let next: Authentication = typed(request.spec.as_ref()?).ok()?;
+        let mut lost = rules::lost(&self.spec, &next);
+        if lost.len() > MAX_NAMED_LOSSES {
+            let others = lost.split_off(MAX_NAMED_LOSSES);
+            lost.push(format!("{} more", others.len()));
+        }
+        let tip = if next.mode == self.spec.mode {
+            ""
+        } else {
+            "; `access set --type` would keep them"
+        };
+        let lost = escape::text(lost.join(", "));
+        (!lost.is_empty()).then(|| format!("delete what the file lacks ({lost}{tip})"))
     }
 
     /// Makes a request of a change. Refuses rules that would not take effect, or would not last.
@@ -191,7 +255,7 @@ impl State {
             .any(|list| list.get(0).is_some());
         if has_rules && document.lets_everybody_in() {
             return Err(Failure::permanent(
-                "the type none lets everybody in, and keeps no rules; choose the type audit or token with `access set`, or leave the rules out",
+                "the type none lets everybody in, and keeps no rules; choose the type audit or token with `access set --type`, or leave the rules out",
             ));
         }
         Ok(document)

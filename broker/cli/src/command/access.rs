@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 
 use clap::{ArgGroup, Args, Subcommand, builder::PossibleValue};
-use felix_admin::{Right, Rule};
+use felix_admin::{Mode, Right, Rule};
 use serde::{Deserialize, Serialize};
 
 use super::{values, words::one_of};
@@ -27,8 +27,16 @@ pub(crate) enum Access {
     /// Set the authentication, and the rules of the streams that a file names
     Set {
         /// JSON with `spec`, `streams` or both. Write - for standard input
-        file: PathBuf,
-        /// Do not ask for confirmation before the type none deletes all rules
+        #[arg(required_unless_present = "mode")]
+        file: Option<PathBuf>,
+        /// Change only the type of authentication, and read no file. The type none deletes all rules and users
+        #[arg(long = "type", value_name = "TYPE", conflicts_with = "file", value_parser = one_of::<Mode>([
+            PossibleValue::new("none"),
+            PossibleValue::new("audit"),
+            PossibleValue::new("token"),
+        ]))]
+        mode: Option<Mode>,
+        /// Do not ask for confirmation before users, issuers or rules for all streams are deleted
         #[arg(long, short)]
         yes: bool,
     },

@@ -38,6 +38,39 @@ async fn a_right_applies_from_its_grant_to_its_revocation() {
     }
     let mistyped = broker.felix("access grant orders --user compnay:ann --may read");
     mistyped.ends(0).await.noted("no issuer compnay");
+    for (flags, code, words) in [
+        ("--user password:anm --may read", 0, "no user password:anm"),
+        ("--user ann --may read", 1, "--user must be"),
+        ("--user password:ann --may manage", 2, "--prefix"),
+        ("--service-account a/b --may read", 2, "--account for"),
+    ] {
+        let grant = broker.felix(&format!("access grant orders {flags}"));
+        grant.ends(code).await.noted(words);
+    }
+}
+
+#[tokio::test]
+async fn what_a_file_lacks_is_deleted_only_after_a_question() {
+    let broker = Broker::start().await;
+    broker.felix("access set --type audit").ends(0).await;
+    let grant = format!("access grant --all-streams {RULE}");
+    broker.felix(&grant).ends(0).await;
+    let file = json!({ "spec": { "type": "token" } }).to_string();
+    let set = broker.felix("access set -").fed(file.clone()).await;
+    set.ends(2).await.noted("account shop/till");
+    let kept = broker.felix("access set --type token --json").ends(0).await;
+    let rules = json!([{ "serviceAccount": "shop/till", "may": ["publish"] }]);
+    assert_eq!(
+        kept.json()[0]["spec"],
+        json!({ "type": "token", "access": rules })
+    );
+    broker
+        .felix("access set --type none")
+        .ends(2)
+        .await
+        .noted("--yes");
+    let set = broker.felix("access set - --yes").fed(file).await;
+    assert!(set.ends(0).await.text.ends_with("no rules\n"));
 }
 
 #[tokio::test]
@@ -62,6 +95,13 @@ async fn a_file_is_set_whole_or_not_at_all() {
     ] {
         let set = broker.felix("access set -").fed(file.to_string()).await;
         set.ends(code).await.noted(words);
+    }
+    for file in [
+        r#"{"streams": {"orders": [], "orders": []}}"#,
+        r#"{"streams": {"orders": [{"user": "a:b", "user": "a:c", "may": ["publish"]}]}}"#,
+    ] {
+        let set = broker.felix("access set -").fed(file.to_owned()).await;
+        set.ends(1).await.noted("duplicate field");
     }
     for run in BOTH {
         assert_eq!(run(&broker, "access orders --json").ends(0).await.json()[0], good);

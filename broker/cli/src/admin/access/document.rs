@@ -10,6 +10,7 @@ use std::{
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
+use super::unique_keys::UniqueKeys;
 use crate::exit::Failure;
 
 /// The broker takes 8 MiB. A file may be larger, by its indentation or its encoding.
@@ -38,7 +39,8 @@ impl Document {
         let text = read
             .unwrap_or_else(|error| Err(error.into()))
             .map_err(|error| Failure::permanent(format!("{name} cannot be read: {error}")))?;
-        let mistake = match serde_json::from_str::<Self>(&text) {
+        let parsed = serde_json::from_str(&text).and_then(|UniqueKeys| serde_json::from_str::<Self>(&text));
+        let mistake = match parsed {
             Ok(document) if document.spec.is_some() || !document.streams.is_empty() => return Ok(document),
             Ok(_) => "it sets nothing".to_owned(),
             Err(error) => error.to_string(),

@@ -50,17 +50,51 @@ pub(super) fn revoke(rules: &mut Vec<Rule>, taken: &Rule) -> bool {
     *rules != before
 }
 
-/// The broker stores the rules of a stream whatever their issuer, because that may be added later.
-pub(super) fn unknown_issuers<'a>(
+/// The issuers, and the users and groups with passwords, that rules name but that do not exist. The broker stores such rules,
+/// because what they name may be added later.
+pub(super) fn unknown_names<'a>(
     rules: impl Iterator<Item = &'a Rule>,
     spec: &Authentication,
-) -> BTreeSet<&'a str> {
-    let is_known = |name: &str| name == "password" || spec.issuers.iter().any(|issuer| issuer.name == name);
-    let named = rules.filter_map(|rule| rule.user.as_ref().or(rule.group.as_ref())?.split_once(':'));
-    named
-        .map(|(issuer, _)| issuer)
-        .filter(|issuer| !is_known(issuer))
-        .collect()
+) -> BTreeSet<String> {
+    let unknown = |rule: &Rule| {
+        let (issuer, name) = rule.user.as_ref().or(rule.group.as_ref())?.split_once(':')?;
+        if issuer == felix_password::ISSUER {
+            let is_known = rule.user.is_some() && spec.users.iter().any(|user| user.name == name);
+            return (!is_known).then(|| who(rule));
+        }
+        let is_known = spec.issuers.iter().any(|known| known.name == issuer);
+        (!is_known).then(|| format!("issuer {issuer}"))
+    };
+    rules.filter_map(unknown).collect()
+}
+
+/// Names the users, issuers and rules of `present` that `next` lacks. A rule counts if it loses any right.
+pub(super) fn lost(present: &Authentication, next: &Authentication) -> Vec<String> {
+    let mut lost = Vec::new();
+    for user in &present.users {
+        if !next.users.iter().any(|kept| kept.name == user.name) {
+            lost.push(format!("the user {}", user.name));
+        }
+    }
+    for issuer in &present.issuers {
+        if !next.issuers.iter().any(|kept| kept.name == issuer.name) {
+            lost.push(format!("the issuer {}", issuer.name));
+        }
+    }
+    if present.kubernetes.is_some() && next.kubernetes.is_none() {
+        lost.push("the issuer of service accounts".to_owned());
+    }
+    for rule in &present.access {
+        let is_kept = |right| {
+            let mut rules = next.access.iter();
+            rules.any(|kept| differs_only_in_rights(kept, rule) && kept.may.contains(right))
+        };
+        if !rule.may.iter().all(is_kept) {
+            let prefix = rule.prefix.as_deref().unwrap_or_default();
+            lost.push(format!("rights of the {} on {prefix}*", who(rule)));
+        }
+    }
+    lost
 }
 
 /// With `only`, it leaves out the cluster's rules that do not apply to that stream.
@@ -98,6 +132,47 @@ mod tests {
             may: may.to_vec(),
             ..Rule::default()
         }
+    }
+
+    fn spec() -> Authentication {
+        let spec = json!({
+            "type": "audit",
+            "users": [{ "name": "bob" }],
+            "issuers": [{ "name": "company", "url": "https://login.example.com", "audience": "felix" }],
+            "access": [ann(&[Publish, Subscribe])],
+        });
+        serde_json::from_value(spec).unwrap()
+    }
+
+    #[test]
+    fn only_what_the_next_spec_lacks_is_lost() {
+        let rule = "rights of the user company:ann on *";
+        assert_eq!(
+            lost(&spec(), &Authentication::default()),
+            ["the user bob", "the issuer company", rule]
+        );
+        let mut next = spec();
+        next.access = vec![ann(&[Subscribe]), ann(&[Publish])];
+        assert!(lost(&spec(), &next).is_empty());
+        next.access.pop();
+        assert_eq!(lost(&spec(), &next), [rule]);
+    }
+
+    #[test]
+    fn names_that_match_nobody_are_found() {
+        let names = [
+            ("user", "password:bob"),
+            ("user", "password:bbo"),
+            ("group", "password:bob"),
+            ("group", "company:platform"),
+            ("user", "compnay:ann"),
+        ];
+        let rules: [Rule; 5] =
+            names.map(|(kind, name)| serde_json::from_value(json!({ kind: name, "may": [] })).unwrap());
+        assert_eq!(
+            Vec::from_iter(unknown_names(rules.iter(), &spec())),
+            ["group password:bob", "issuer compnay", "user password:bbo"]
+        );
     }
 
     #[test]
