@@ -8,6 +8,7 @@ use felix_crds::{
     self as crds, AccessRule, AuthenticationKind, BudgetAmounts, BufferStatus, FelixStreamSpec, LimitsSpec,
     TeamSpec, UdpBufferStatus,
 };
+use felix_fields::MAX_AGE_SECONDS;
 
 /// `defaultMaxBytes` of a team whose entry has none.
 const DEFAULT_MAX_BYTES: u64 = 1 << 30;
@@ -18,6 +19,8 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         age_seconds: retention.max_age().map(|age| age.as_secs()),
         bytes: retention.bytes.map(i64::unsigned_abs),
     });
+    // The broker keeps deletions for ever only if the field is absent. Any number rules out growth.
+    let deletion_seconds = spec.max_deletion_age().map(|age| age.as_secs());
     StreamSpec {
         class: match spec.class {
             crds::StreamClass::Memory => StreamClass::Memory,
@@ -45,7 +48,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
         },
         retention: retention.unwrap_or_default(),
         compaction: (spec.compacted == Some(true)).then(|| Compaction {
-            deletion_retention_seconds: spec.max_deletion_age().map(|age| age.as_secs()),
+            deletion_retention_seconds: deletion_seconds.filter(|seconds| *seconds != MAX_AGE_SECONDS),
         }),
         access: None,
         team: None,
@@ -168,6 +171,14 @@ mod tests {
             BTreeSet::from_iter(found.iter().map(String::as_str)),
             BTreeSet::from_iter(table.chain(of_operator))
         );
+    }
+
+    #[test]
+    fn deletions_that_stay_for_ever_have_no_retention() {
+        let spec =
+            json!({ "clusterRef": { "name": "demo" }, "compacted": true, "deletionRetention": "forever" });
+        let converted = stream_spec(&serde_json::from_value(spec).unwrap());
+        assert_eq!(json!(converted)["compaction"], json!({}));
     }
 
     #[test]
