@@ -27,7 +27,7 @@ mod team;
 mod tests;
 mod transaction;
 
-pub use felix_fields::{log_charge, state_allowance};
+pub use felix_fields::{exact_age, log_charge, state_allowance};
 pub use hyper::Method;
 
 pub use self::{

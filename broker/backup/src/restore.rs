@@ -12,7 +12,9 @@ mod source;
 
 use std::{collections::BTreeMap, pin::pin};
 
-use felix_admin::{BeginRestore, ClusterStatus, Growth, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass};
+use felix_admin::{
+    BeginRestore, ClusterStatus, Growth, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass, exact_age,
+};
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -280,9 +282,9 @@ fn changes(
     let mut notes = Vec::new();
     if restored.retention_age() != backed_up.retention_age() {
         notes.push(format!(
-            "its retention is {} s in place of {} s; set that in any FelixStream too",
-            restored.retention_age(),
-            backed_up.retention_age()
+            "its retention is {} in place of {}; set that in any FelixStream too",
+            exact_age(restored.retention_age()),
+            exact_age(backed_up.retention_age())
         ));
     }
     if restored.class != backed_up.class {

@@ -3,11 +3,13 @@
 //! A stream's spec has three types: the catalogue's is strict, that of the admin API's client is tolerant, and the FelixStream's
 //! follows Kubernetes. [`STREAM_FIELDS`] has what they share, and works on the JSON of each. The README says how to add a field.
 
+mod age;
 mod charge;
 mod field;
 mod release;
 mod stream;
 
+pub use age::exact_age;
 pub use charge::{log_charge, state_allowance};
 pub use field::{Field, Kind, Scope};
 pub use release::{Release, Requirement};

@@ -83,7 +83,7 @@ pub(crate) struct Restore {
     #[arg(long, ignore_case = true, value_parser = PossibleValuesParser::new(["durable", "quorum"]).try_map(|name| serde_json::from_value::<StreamClass>(name.to_lowercase().into())))]
     pub(crate) class: Option<StreamClass>,
     /// Restore with this retention, which counts from when a record was first stored. It shortens only that of a named stream [default: that of the backup]
-    #[arg(long, value_name = "DURATION", value_parser = values::seconds)]
+    #[arg(long, value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     pub(crate) retention_age: Option<u64>,
     /// Restore a gap in place of each object that is damaged or missing
     #[arg(long)]

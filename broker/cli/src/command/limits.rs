@@ -26,7 +26,7 @@ impl<T> NewLimit<T> {
 #[serde(deny_unknown_fields)]
 pub(crate) struct ClusterLimits {
     /// The --retention-bytes of new streams that are created without that flag, for example 10Gi. Write none for no limit
-    #[arg(long, value_name = "SIZE", value_parser = size)]
+    #[arg(long, value_name = "SIZE", value_parser = size, allow_negative_numbers = true)]
     pub(crate) default_retention_bytes: Option<NewLimit<u64>>,
     /// How many connections one identity may have to each broker. This applies only if clients need tokens. Write none for no limit
     #[arg(long, value_name = "NUMBER", value_parser = count)]

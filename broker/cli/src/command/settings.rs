@@ -33,17 +33,17 @@ pub(crate) struct Settings {
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     compacted: bool,
     /// How long a compacted stream keeps deletions, for example 7d [default: forever]
-    #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds)]
+    #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<u64>,
     /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, or 1h if compacted]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: what `felix limits` shows]
-    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes, allow_negative_numbers = true)]
     retention_bytes: Option<u64>,
     /// The size at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing [default: no limit]
-    #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
+    #[arg(long, value_name = "SIZE", value_parser = values::bytes, allow_negative_numbers = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_bytes: Option<u64>,
     /// How many bytes of its newest records each shard keeps in memory [default: 64Mi]

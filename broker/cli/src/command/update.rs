@@ -18,14 +18,14 @@ pub(crate) struct UpdateStream {
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi. Write none for no limit
-    #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
+    #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size, allow_negative_numbers = true)]
     retention_bytes: Option<NewLimit<u64>>,
     /// The size at which each shard refuses records, for example 10Gi. It deletes nothing. Write none for no limit
-    #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size)]
+    #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size, allow_negative_numbers = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     max_bytes: Option<NewLimit<u64>>,
     /// How long a compacted stream keeps deletions, for example 7d or forever
-    #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age)]
+    #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age, allow_negative_numbers = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<NewLimit<u64>>,
     /// How many bytes of its newest records each shard keeps in memory, for example 64Mi
@@ -153,6 +153,10 @@ impl UpdateStream {
 
     pub(crate) const fn sets_deletion_retention(&self) -> bool {
         self.deletion_retention.is_some()
+    }
+
+    pub(crate) const fn sets_retention_age(&self) -> bool {
+        self.retention_age.is_some()
     }
 
     pub(crate) const fn lifts_retention_bytes(&self) -> bool {

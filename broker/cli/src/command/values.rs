@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+pub(crate) use felix_fields::exact_age;
 use felix_fields::{Kind, MAX_AGE_SECONDS};
 use felix_wire::{StreamName, SubscriptionName};
 use jiff::{Span, SpanRelativeTo, Timestamp};
@@ -68,29 +69,18 @@ pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
     if ["forever", "for ever", "infinite", "unlimited", "-1"].contains(&text.trim().to_lowercase().as_str()) {
         return Ok(MAX_AGE_SECONDS);
     }
-    duration(text).map(|duration| duration.as_secs()).map_err(
-        |_| "write a duration above 0 with its unit, such as 36h or 365d, or forever; m means minutes",
-    )
+    match duration(text).map(|duration| duration.as_secs()) {
+        Ok(seconds) if seconds > MAX_AGE_SECONDS => Err("write at most 36500d, or forever"),
+        Ok(seconds) => Ok(seconds),
+        Err(_) => {
+            Err("write a duration above 0 with its unit, such as 36h or 365d, or forever; m means minutes")
+        }
+    }
 }
 
 /// `Gi` and `GiB` are binary, `G` and `GB` decimal, as in Kubernetes.
 pub(crate) fn bytes(text: &str) -> Result<u64, &'static str> {
     parse_size::parse_size(text.trim()).map_err(|_| "write a size such as 64Mi, 1.5GiB or 10GB")
-}
-
-/// Such as `7d`, `1h30m` or `forever`.
-pub(crate) fn exact_age(mut seconds: u64) -> String {
-    if seconds == MAX_AGE_SECONDS {
-        return "forever".to_owned();
-    }
-    let mut age = String::new();
-    for (size, unit) in [(86_400, 'd'), (3600, 'h'), (60, 'm'), (1, 's')] {
-        if seconds >= size {
-            age += &format!("{}{unit}", seconds / size);
-            seconds %= size;
-        }
-    }
-    age
 }
 
 /// Such as `10Gi` or `5MB`. [`bytes`] reads it back exactly.
