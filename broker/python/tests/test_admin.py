@@ -12,6 +12,7 @@ from typing import Any
 import felix
 import felix.aio
 import pytest
+from felix import _streams
 
 from real_broker import Broker, until
 
@@ -88,6 +89,26 @@ def test_none_never_shortens_the_age_and_the_one_that_applies_is_shown(broker: B
         assert admin.update_stream("events", retention_age=None).retention_age == after
     assert "expire after 7 days" in caplog.text
     assert admin.stream("orders").retention_age is None
+
+
+def test_forever_is_checked_like_any_deletion_retention(broker: Broker) -> None:
+    admin = broker.admin()
+    admin.create_stream("menu", stream_class="durable", compacted=True, deletion_retention=60)
+    with pytest.raises(felix.FinalError, match="exists with deletion_retention=60"):
+        admin.create_stream("menu", stream_class="durable", deletion_retention="forever")
+    assert admin.update_stream("menu", deletion_retention="forever", shards=2).deletion_retention is None
+    assert admin.create_stream("menu", stream_class="durable", deletion_retention="forever").compacted
+    with pytest.raises(felix.FinalError, match="exists with deletion_retention='forever'"):
+        admin.create_stream("menu", stream_class="durable", deletion_retention=60)
+    with pytest.raises(ValueError, match="others have retention_age"):
+        admin.create_stream("events", stream_class="durable", deletion_retention="forever")
+
+
+def test_forever_fails_if_an_older_broker_has_applied_its_default_size() -> None:
+    found = {"defaultRetentionBytes": 1 << 20}
+    with pytest.raises(felix.FinalError, match="retention_bytes=None"):
+        _streams.check_forever(found, {"retention_age": _streams.FOREVER_SECONDS})
+    _streams.check_forever(found, {"retention_age": _streams.FOREVER_SECONDS, "retention_bytes": 1 << 20})
 
 
 def test_groups_show_their_lag(broker: Broker, client: felix.Client) -> None:

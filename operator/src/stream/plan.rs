@@ -2,6 +2,7 @@
 
 use felix_admin::{PutStream, Stream, StreamResponse, StreamSpec};
 use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
+use felix_fields::MAX_AGE_SECONDS;
 use kube::ResourceExt;
 use serde_json::{Value, json};
 
@@ -163,7 +164,10 @@ pub(crate) fn rules_only_request(stream: &ValidatedStream, found: &StreamRespons
 
 /// Whether the broker's stream has this owner and the desired settings.
 pub(crate) fn is_up_to_date(stream: &ValidatedStream, held: &Stream) -> bool {
-    held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings
+    // Brokers before 0.7.0 give the default size also to a stream that keeps records for ever. A put lifts it after their upgrade.
+    let has_wrong_default =
+        held.default_retention_bytes.is_some() && held.spec.retention_age() == MAX_AGE_SECONDS;
+    held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings && !has_wrong_default
 }
 
 /// Decides about the stream of a FelixStream that is being deleted.
@@ -269,6 +273,18 @@ mod tests {
             panic!("no request")
         };
         assert_eq!(put.catalogue_version, Some(7));
+    }
+
+    #[test]
+    fn a_stream_that_keeps_records_for_ever_is_put_until_it_has_no_default_size() {
+        for (age, is_put) in [(MAX_AGE_SECONDS, true), (3600, false)] {
+            let mut orders = orders();
+            orders.settings.retention.age_seconds = Some(age);
+            let mut held = found(Some(&orders.owner), &orders.settings);
+            assert!(is_up_to_date(&orders, &held.stream));
+            held.stream.default_retention_bytes = Some(1 << 20);
+            assert_eq!(matches!(plan(&orders, Some(&held)), Plan::Put(_)), is_put);
+        }
     }
 
     #[test]

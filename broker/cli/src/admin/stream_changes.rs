@@ -1,13 +1,13 @@
 //! `felix streams create` and `felix streams delete`.
 
-use felix_admin::{Client, Compression, Error, NO_REVISION, PutStream, StreamResponse};
-use felix_fields::Field;
+use felix_admin::{Client, Compression, Error, NO_REVISION, PutStream, Retention, Stream, StreamResponse};
+use felix_fields::{Field, MAX_AGE_SECONDS};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{Conflicts, RETRY_PAUSE, about, no_such_stream};
 use crate::{
-    command::{CreateStream, Options},
+    command::{CreateStream, Options, values::exact_bytes},
     connection::{CONNECT_TIMEOUT, Connection},
     exit::{Exit, Failure},
     output,
@@ -67,6 +67,7 @@ async fn create_unless_it_exists(
             }
             let update = |changes: &str| format!("felix streams update {name} {changes}");
             flags.settings.check_existing(name, &stream.spec, update)?;
+            check_forever(flags.settings.spec().retention, &stream)?;
             return Ok(Some(existing_shards));
         }
         let request = PutStream {
@@ -75,7 +76,7 @@ async fn create_unless_it_exists(
             spec: flags.settings.spec(),
         };
         match api.put_stream_at(name, Some(NO_REVISION), &request).await {
-            Ok(_) => return Ok(None),
+            Ok(created) => return check_forever(request.spec.retention, &created.stream).map(|()| None),
             Err(error) if conflicts.pause_after(&error).await => {}
             Err(error) if error.code() == Some("Restoring") => {
                 return Err(Failure::permanent(
@@ -84,6 +85,19 @@ async fn create_unless_it_exists(
             }
             Err(error) => return Err(to_usage_error(error)),
         }
+    }
+}
+
+/// Fails if the `given` retention is for ever, but the stream has the cluster's default size. Brokers before 0.7.0 apply that.
+pub(super) fn check_forever(given: Retention, stream: &Stream) -> Result<(), Failure> {
+    let is_forever = given.age_seconds == Some(MAX_AGE_SECONDS) && given.bytes.is_none();
+    match stream.default_retention_bytes {
+        Some(bytes) if is_forever => Err(Failure::permanent(format!(
+            "the stream has the age forever, but deletes records beyond {} for each shard, because a broker before 0.7.0 gave it the default size; lift that with `felix streams update {} --retention-bytes none`",
+            exact_bytes(bytes),
+            stream.name
+        ))),
+        Some(_) | None => Ok(()),
     }
 }
 
@@ -164,4 +178,27 @@ pub(crate) async fn report_created(
 pub(crate) async fn report_deleted(name: &str, options: Options) -> Result<(), Failure> {
     let json = json!({ "stream": name, "deleted": true });
     output::result(&format!("stream {name} deleted"), &json, options.json).await
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn forever_with_the_default_size_fails_unless_a_size_was_given() {
+        let stream = Stream {
+            default_retention_bytes: Some(1 << 20),
+            ..Stream::default()
+        };
+        let forever = Some(MAX_AGE_SECONDS);
+        for (age_seconds, bytes, fails) in [
+            (forever, None, true),
+            (forever, Some(1 << 20), false),
+            (None, None, false),
+        ] {
+            let given = Retention { age_seconds, bytes };
+            assert_eq!(check_forever(given, &stream).is_err(), fails);
+            assert!(check_forever(given, &Stream::default()).is_ok());
+        }
+    }
 }

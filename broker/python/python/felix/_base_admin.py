@@ -61,12 +61,12 @@ class Attempt:
         except FinalError as error:
             if error.code != "NotFound":
                 raise
+            read = {"catalogueVersion": version, "revision": NO_REVISION}
+            found = await self._put(name, OWNER, read, _streams.changed({}, settings))
         else:
             _streams.check_existing(found, settings)
-            return _streams.stream(found)
-        return await self._put(
-            name, OWNER, {"catalogueVersion": version, "revision": NO_REVISION}, _streams.changed({}, settings)
-        )
+        _streams.check_forever(found, settings)
+        return _streams.stream(found)
 
     async def update(self, name: str, settings: Json, discard_records: bool) -> Stream:
         read, owner = await self._unmanaged(name)
@@ -81,11 +81,13 @@ class Attempt:
             read, owner = await self._unmanaged(name)
         spec = _streams.changed(read["stream"]["spec"], settings)
         try:
-            return await self._put(name, owner, read, spec, discard_records=grows and discard_records)
+            found = await self._put(name, owner, read, spec, discard_records=grows and discard_records)
         except FinalError as error:
             if grows and (error.code == "Immutable" or "discardRecords" in str(error)):
                 raise FinalError("the broker is too old to add shards; upgrade it to 0.6.0", error.code) from None
             raise
+        _streams.check_forever(found, settings)
+        return _streams.stream(found)
 
     async def delete(self, name: str, missing_ok: bool) -> None:
         try:
@@ -104,11 +106,12 @@ class Attempt:
             raise FinalError(f"it belongs to {owner}, so the operator would undo this; change that resource", "OwnedByAnother")
         return response, owner
 
-    async def _put(self, name: str, owner: str, read: Json, spec: Json, *, discard_records: bool = False) -> Stream:
+    async def _put(self, name: str, owner: str, read: Json, spec: Json, *, discard_records: bool = False) -> Json:
         request = self._native.put_stream(
             name, owner, read["catalogueVersion"], read.get("revision"), json.dumps(spec), discard_records
         )
-        return _streams.stream((await self._json(request))["stream"])
+        found: Json = (await self._json(request))["stream"]
+        return found
 
     async def _json(self, operation: _native.Operation[str]) -> Json:
         response: Json = json.loads(await self._wait(operation, None))

@@ -23,6 +23,7 @@ Age: TypeAlias = Seconds | Literal["forever"]
 FOREVER = timedelta(days=36_600)
 """The `retention_age` of a stream whose records never expire."""
 
+FOREVER_SECONDS = int(FOREVER.total_seconds())
 DEFAULT_WINDOW_BYTES = 8 << 20
 DEFAULT_AGE_SECONDS, DEFAULT_COMPACTED_AGE_SECONDS = 7 * 86_400, 3600
 
@@ -140,15 +141,9 @@ def _whole_seconds(name: str, value: object) -> int:
         raise ValueError(f"{name} cannot be -1; for no limit, write 'forever'")
     is_forever = isinstance(value, str) or value in (math.inf, timedelta.max)
     seconds = check.seconds(name, FOREVER if is_forever else value)
-    if seconds > FOREVER.total_seconds():
+    if seconds > FOREVER_SECONDS:
         raise ValueError(f"{name} is too long; give seconds or a timedelta of at most 100 years, or 'forever'")
     return math.ceil(seconds)
-
-
-def _deletion_seconds(name: str, value: object) -> int | None:
-    """A spec without this field keeps deletions for ever."""
-    seconds = _whole_seconds(name, value)
-    return None if seconds == FOREVER.total_seconds() else seconds
 
 
 def _text(name: str, value: object) -> str:
@@ -199,7 +194,7 @@ _FIELDS = {
     "stream_class": _Field("class", _one_of("memory", "durable", "quorum"), "memory"),
     "shards": _Field("shards", default=1),
     "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
-    "deletion_retention": _Field("compaction.deletionRetentionSeconds", _deletion_seconds),
+    "deletion_retention": _Field("compaction.deletionRetentionSeconds", _whole_seconds, FOREVER_SECONDS),
     "compacted": _Switch("compaction", check.boolean),
     "retention_age": _Field("retention.ageSeconds", _whole_seconds),
     "retention_bytes": _Field("retention.bytes"),
@@ -215,6 +210,7 @@ _FIELDS = {
     "max_bytes": _Field("maxBytes"),
     "team": _Field("team", _text),
 }
+_AGES = ("retention_age", "deletion_retention")
 
 
 def encode(settings: Mapping[str, object], *, is_new: bool) -> Json:
@@ -262,6 +258,8 @@ def _in_force(found: Json) -> Json:
     settings["max_bytes"] = found.get("defaultMaxBytes", settings["max_bytes"])
     if settings["stream_class"] != "memory" and settings["retention_age"] is None:
         settings["retention_age"] = _default_age(found["spec"])
+    if not settings["compacted"]:
+        settings["deletion_retention"] = None
     return settings
 
 
@@ -273,11 +271,22 @@ def check_existing(existing: Json, settings: Json) -> None:
     # A program that creates its stream at each start must go on working after a growth.
     if any(growth["from"] == wanted["shards"] for growth in existing.get("growths", ())):
         del other["shards"]
+    other |= {name: "forever" for name in _AGES if other.get(name) == FOREVER_SECONDS}
     if other:
         has_more_shards = "shards" in other and other["shards"] > wanted["shards"]
         can_change = other.keys() <= StreamChanges.__annotations__.keys() and not has_more_shards
         remedy = "change it with update_stream" if can_change else "use it as it is, or choose another name"
         raise FinalError(f"it exists with {', '.join(f'{name}={found!r}' for name, found in other.items())}; {remedy}")
+
+
+def check_forever(found: Json, settings: Json) -> None:
+    """Raises if a stream is to keep its records for ever, but has the cluster's default size. Brokers before 0.7.0 apply that."""
+    is_forever = settings.get("retention_age") == FOREVER_SECONDS and settings.get("retention_bytes") is None
+    if is_forever and "defaultRetentionBytes" in found:
+        raise FinalError(
+            f"it has the age forever, but deletes records beyond {found['defaultRetentionBytes']} bytes for each shard, because "
+            "a broker before 0.7.0 gave it the default size; lift that with update_stream and retention_bytes=None"
+        )
 
 
 def explain(error: FinalError) -> Exception:
@@ -297,7 +306,9 @@ def explain(error: FinalError) -> Exception:
 
 def stream(found: Json) -> Stream:
     fields = _in_force(found)
-    for name in ("retention_age", "deletion_retention"):
+    if fields["deletion_retention"] == FOREVER_SECONDS:
+        fields["deletion_retention"] = None
+    for name in _AGES:
         fields[name] = fields[name] and timedelta(seconds=fields[name])
     return Stream(found["name"], **fields)
 
