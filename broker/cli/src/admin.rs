@@ -110,11 +110,12 @@ async fn get_of_stream(
     options: Options,
 ) -> Result<Value, Failure> {
     let response = get_when_served(api, path, options).await;
+    // `subscriptions` has the same tips as `groups`.
     response.map_err(|error| match error.code() {
         Some("NoSuchPath") => Failure::permanent(format!(
             "this broker's version does not support {what}; upgrade it"
         )),
-        Some(_) if error.is_not_found() => no_such_stream(stream),
+        Some(_) if error.is_not_found() => no_such_stream_after("groups", stream),
         _ => error.into(),
     })
 }
@@ -156,6 +157,14 @@ pub(crate) fn no_such_stream(name: &str) -> Failure {
     Failure::permanent(format!(
         "there is no stream {name}; the command `streams` lists them"
     ))
+}
+
+/// For a name that stands where `command` also takes a subcommand. It may be a word of another tool.
+fn no_such_stream_after(command: &str, name: &str) -> Failure {
+    match crate::usage::foreign::tip(command, name) {
+        Some(tip) => Failure::permanent(format!("there is no stream {name}, and no such command; {tip}")),
+        None => no_such_stream(name),
+    }
 }
 
 /// Adds to the message which flag can mend the error.

@@ -44,6 +44,7 @@ pub(crate) struct JsonRecord {
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     deletes: bool,
     /// Only for `publish`. A stored record has its id among the headers, so that it can be copied to a stream that takes no ids.
+    #[serde(default, deserialize_with = "text_or_json")]
     #[serde(skip_serializing)]
     pub(crate) id: Option<String>,
     /// The line stands for a gap, and not for a record.
@@ -228,12 +229,13 @@ mod tests {
             (r#""{\"a\"}\n""#, Some("{\"a\"}\n")),
             ("null", None),
         ] {
-            let line = format!(r#"{{"key": 7, "value": {written} }}"#);
+            let line = format!(r#"{{"key": 7, "id": 17, "value": {written} }}"#);
             let record = JsonRecord::parse(line.as_bytes()).unwrap();
             assert_eq!(
                 (record.key.as_deref(), record.value.as_deref()),
                 (Some("7"), stored)
             );
+            assert_eq!(record.id.as_deref(), Some("17"));
         }
     }
 }

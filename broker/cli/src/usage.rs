@@ -1,6 +1,6 @@
 //! Parses the arguments of this process, and corrects those of clap's errors that would mislead.
 
-mod foreign;
+pub(crate) mod foreign;
 
 use std::{env, ffi::OsString};
 
@@ -54,6 +54,9 @@ fn explain(mut program: Command, words: &[OsString], error: Error) -> Error {
             .map(|word| word.to_string_lossy().into_owned()),
     );
     let typed = PartialCommand::read(&program, &words);
+    if error.kind() == ErrorKind::MissingRequiredArgument {
+        return late_subcommand(&typed).unwrap_or(error);
+    }
     let is_unexpected = matches!(
         error.kind(),
         ErrorKind::UnknownArgument | ErrorKind::InvalidSubcommand | ErrorKind::ArgumentConflict
@@ -71,15 +74,27 @@ fn foreign_word(program: &Command, typed: &PartialCommand<'_>, error: &Error) ->
     let name = typed.command.get_name();
     let command = if name == program.get_name() { "felix" } else { name };
     let blamed = error.get(ContextKind::InvalidArg).map(ToString::to_string);
-    let mut words = typed
-        .positionals
-        .first()
-        .copied()
-        .into_iter()
-        .chain(blamed.as_deref());
+    // A lone word beside a mistyped flag may well be the name of a stream.
+    let is_name = typed.positionals.len() == 1 && error.get(ContextKind::SuggestedArg).is_some();
+    let first = typed.positionals.first().copied().filter(|_| !is_name);
+    let mut words = first.into_iter().chain(blamed.as_deref());
     let (word, tip) = words.find_map(|word| Some((word, foreign::tip(command, word)?)))?;
     let message = format!("unexpected argument '{word}' found\n\n  tip: {tip}");
     Some(typed.command.clone().error(ErrorKind::UnknownArgument, message))
+}
+
+/// If a name stands before its subcommand, clap would say that the name is missing.
+fn late_subcommand(typed: &PartialCommand<'_>) -> Option<Error> {
+    let [name, subcommand, ..] = typed.positionals[..] else {
+        return None;
+    };
+    typed.command.find_subcommand(subcommand)?;
+    let message = format!(
+        "the subcommand comes first\n\n  tip: begin with `{} {subcommand} {}`",
+        typed.command.get_name(),
+        name.escape_debug()
+    );
+    Some(typed.command.clone().error(ErrorKind::InvalidSubcommand, message))
 }
 
 fn without_variables(command: Command) -> Command {
@@ -159,6 +174,12 @@ mod tests {
                 ),
                 ("felix produce --topic a", "'--topic'", "without a flag"),
                 ("felix groups describe billing", "'describe'", "list STREAM"),
+                ("felix streams add --jsn", "'--jsn'", "'--json'"),
+                (
+                    "felix access orders grant --user a:b --may publish",
+                    "comes first",
+                    "`access grant orders`",
+                ),
                 ("felix serve", "'serve'", "felix-broker"),
                 ("felix ls", "'ls'", "`streams`"),
             ] {

@@ -9,7 +9,7 @@ use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
 
-use super::{get, has_no_records, no_such_stream, not_a_broker, stream_settings, typed};
+use super::{get, has_no_records, no_such_stream_after, not_a_broker, stream_settings, typed};
 use crate::{
     command::Options,
     connection::Connection,
@@ -64,7 +64,7 @@ pub(crate) async fn show(name: &str, connection: &Connection, options: Options) 
     let api = connection.admin(options)?;
     let response = get(&api, &paths::stream(name))
         .await?
-        .ok_or_else(|| no_such_stream(name))?;
+        .ok_or_else(|| no_such_stream_after("streams", name))?;
     let stream = Some(&response["stream"]).filter(|stream| stream.is_object());
     let stream = with_shards(&api, stream.ok_or_else(not_a_broker)?.clone()).await?;
     if options.json {

@@ -40,12 +40,13 @@ const TIPS: &[(&str, &str, &str)] = &[
     ("tail", "--lines --tail", "write --last"),
     ("tail", "--queue --group-id --consumer-group", "write --group"),
     ("reset", "--to-earliest --to-latest --to-offset --to-datetime", "write --to with the start, as in --to earliest"),
+    ("grant revoke", "--service-account --principal --allow-principal", "write --user, --group, or --account for a service account"),
     ("*", "--topic --stream --subject -t", "give the name of the stream without a flag"),
     ("*", "--bootstrap-server --broker-list --brokers --broker --server --host -b -s", "`felix` takes --address HOST:PORT, and `kubectl felix` needs no address"),
 ];
 
 /// The tip for a word or flag that `command` does not have.
-pub(super) fn tip(command: &str, word: &str) -> Option<&'static str> {
+pub(crate) fn tip(command: &str, word: &str) -> Option<&'static str> {
     let has = |list: &str, wanted: &str| list.split(' ').any(|each| each == wanted);
     let found = TIPS
         .iter()

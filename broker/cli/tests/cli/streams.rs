@@ -286,6 +286,13 @@ async fn the_words_of_other_tools_work_and_hide_no_stream() {
         broker.felix("topics ls").ends(0).await.rows(1),
         ["NAME", "orders", "payments"]
     );
+    for (line, tip) in [
+        ("topics describe", "`streams show NAME`"),
+        ("groups describe", "`list STREAM`"),
+        ("subscriptions ls", "`list STREAM`"),
+    ] {
+        broker.felix(line).ends(1).await.noted(tip);
+    }
     broker.felix("topic create ls").ends(0).await;
     assert_eq!(broker.felix("streams ls").ends(0).await.rows(1)[0], "SHARD");
 }
