@@ -28,7 +28,7 @@ pub enum Transport {
     /// anew, but UDP gets 2 s if the client's last connection used it. Such a connection over TCP is replaced as soon as UDP works.
     ///
     /// A connection that carries 10 MB/s in small packets to or from a nearby broker moves to TCP, which is faster there. It returns
-    /// after a quiet minute, or within seconds if TCP turns out [slower](SlowTcp).
+    /// after a quiet minute, or for a trial if its packets queue up. It stays on UDP if TCP turns out [slower](SlowTcp).
     #[default]
     Auto,
     /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.
@@ -60,7 +60,7 @@ impl fmt::Display for Transport {
 pub struct SlowTcp {
     /// The rate after the return to UDP.
     pub udp_bytes_per_second: u64,
-    /// The rate before it.
+    /// The highest rate of the TCP connection before it.
     pub tcp_bytes_per_second: u64,
 }
 

@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Weak};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use felix_quic::{Connection, ConnectionStats};
 use felix_wire::FEATURE_BULK;
@@ -21,8 +21,12 @@ use crate::backoff::Backoff;
 use crate::connect::Dialer;
 use crate::transport::SlowTcp;
 pub(super) use comparison::Comparison;
+use comparison::IDLE_RATE;
 pub(super) use policy::Holdoff;
 use policy::{Kind, Policy, Sample, Thresholds};
+
+/// How often a replaced connection is checked for traffic.
+const DRAIN_PAUSE: Duration = Duration::from_millis(100);
 
 impl Links {
     /// See [`ClientState::slow_tcp`](crate::ClientState::slow_tcp).
@@ -66,7 +70,7 @@ impl Connector {
             let closed = &connector.closed;
             if let Some(Some(former)) = closed.run_until_cancelled(connector.watch(link, policy)).await {
                 former.replaced.cancel();
-                closed.run_until_cancelled(until_unused(&former)).await;
+                closed.run_until_cancelled(connector.drain(&former)).await;
                 former.close();
             } else if kind.purpose.is_bulk() && !leaving.load(Ordering::Relaxed) {
                 connector.lock().holdoff.record_loss(thresholds, Instant::now());
@@ -98,6 +102,20 @@ impl Connector {
             }
             policy.record_failure(wanted, Instant::now(), rand::random());
         }
+    }
+
+    /// Waits until a replaced connection is unused. Its traffic may end long before, as with a subscription that is not read.
+    async fn drain(&self, former: &Arc<Link>) {
+        if former.connection.is_over_tcp() {
+            tokio::select! {
+                () = until_idle(&former.connection) => {}
+                () = until_unused(former) => {}
+            }
+            let now = Instant::now();
+            let address = former.connection.remote_address();
+            self.lock().path(address, now).record_drained(now);
+        }
+        until_unused(former).await;
     }
 
     /// Takes a sample, and returns the connection to try now.
@@ -189,6 +207,21 @@ fn proven_mtu(stats: &ConnectionStats) -> u16 {
     }
     let mean = stats.udp_rx.bytes / stats.udp_rx.datagrams.max(1);
     u16::try_from(mean).unwrap_or(own).min(own).max(MIN_MTU)
+}
+
+/// Waits until the connection carries next to nothing.
+async fn until_idle(connection: &Connection) {
+    let bytes = || {
+        let stats = connection.stats();
+        stats.udp_tx.bytes + stats.udp_rx.bytes
+    };
+    loop {
+        let before = bytes();
+        sleep(DRAIN_PAUSE).await;
+        if ((bytes() - before) as f64) < IDLE_RATE * DRAIN_PAUSE.as_secs_f64() {
+            return;
+        }
+    }
 }
 
 /// Waits until no request is in flight on the connection, and only its control stream is open.

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use felix_quic::Purpose;
 
-use super::comparison::{Comparison, Load};
+use super::comparison::{Comparison, Load, TcpHistory};
 use crate::transport::Transport;
 
 /// The pause between two samples grows with the connection's age, so that a short job gains too, and an idle client costs little.
@@ -99,6 +99,7 @@ pub(super) struct Policy {
     last: Sample,
     /// The load before that sample.
     load: Load,
+    tcp: TcpHistory,
     /// The connection for bulk that the last sample has called for.
     unconfirmed: Option<Kind>,
     quiet_since: Instant,
@@ -121,6 +122,7 @@ impl Policy {
             began: first.at,
             last: first,
             load: Load::default(),
+            tcp: TcpHistory::default(),
             unconfirmed: None,
             quiet_since: first.at,
             next_return: first.at,
@@ -154,34 +156,36 @@ impl Policy {
         self.load = Load {
             time: now - before.at,
             rate,
-            smoothed_round_trip: sample.smoothed_round_trip,
+            delay: sample.smoothed_round_trip.saturating_sub(sample.round_trip),
         };
+        path.record_use(now);
         if !self.kind.is_over_tcp {
-            path.sample_udp(self.load, now);
-        } else if self.kind.purpose.is_bulk() {
-            path.sample_tcp(self.load, now);
+            path.sample_udp(self.load, rate >= self.thresholds.bulk_rate, now);
+        } else if self.configured == Transport::Auto && self.kind.purpose.is_bulk() {
+            self.tcp.sample(self.load);
         }
-        let is_slow = self.kind.is_over_tcp && path.should_leave_tcp();
+        let is_trial_due = path.is_trial_due(&self.tcp, now);
         let seen = self.unconfirmed.take();
         if allows_bulk && now >= self.next_bulk {
-            self.unconfirmed = self.for_bulk(rate, send_rate, path.allows_tcp(now));
+            self.unconfirmed = self.for_bulk(rate, send_rate, path);
         }
         if seen.is_some() && seen == self.unconfirmed {
             return self.unconfirmed.take();
         }
-        self.ordinary(is_slow).filter(|_| now >= self.next_return)
+        self.ordinary(is_trial_due).filter(|_| now >= self.next_return)
     }
 
     /// The connection that would carry these rates better.
-    fn for_bulk(&self, rate: f64, send_rate: f64, allows_tcp: bool) -> Option<Kind> {
+    fn for_bulk(&self, rate: f64, send_rate: f64, path: &Comparison) -> Option<Kind> {
         if self.kind.purpose == Purpose::LargeWindows {
             return None;
         }
         let thresholds = self.thresholds;
-        let suits_tcp = rate >= thresholds.bulk_rate
-            && self.last.mtu <= thresholds.small_mtu
-            && self.last.round_trip <= thresholds.short_round_trip;
-        if suits_tcp && allows_tcp && self.configured == Transport::Auto && !self.kind.is_over_tcp {
+        let now = self.last.at;
+        // The connection of a trial may never have been without a queue, so it overestimates the round trip.
+        let is_nearby = self.last.round_trip <= thresholds.short_round_trip || path.is_tcp_faster(now);
+        let suits_tcp = rate >= thresholds.bulk_rate && self.last.mtu <= thresholds.small_mtu && is_nearby;
+        if suits_tcp && path.allows_tcp(now) && self.configured == Transport::Auto && !self.kind.is_over_tcp {
             return Some(Kind {
                 is_over_tcp: true,
                 purpose: Purpose::BulkOverTcp,
@@ -195,11 +199,11 @@ impl Policy {
         })
     }
 
-    /// The connection that costs the broker less, if this one is slow or not needed. A fallback to TCP is never needed: otherwise a
+    /// The connection that costs the broker less, if this one may be slow or is not needed. A fallback to TCP is never needed: otherwise a
     /// moment without UDP would leave a broker with clients that take three times the memory.
-    fn ordinary(&self, is_slow: bool) -> Option<Kind> {
+    fn ordinary(&self, is_trial_due: bool) -> Option<Kind> {
         let is_bulk = self.kind.purpose.is_bulk();
-        if is_bulk && !is_slow && self.last.at - self.quiet_since < self.thresholds.quiet_time {
+        if is_bulk && !is_trial_due && self.last.at - self.quiet_since < self.thresholds.quiet_time {
             return None;
         }
         if self.configured == Transport::Auto && self.kind.is_over_tcp {
@@ -217,8 +221,8 @@ impl Policy {
     /// Tells the path that this connection has been replaced.
     pub(super) fn record_success(&self, new: Kind, now: Instant, path: &mut Comparison) {
         match new.purpose {
-            Purpose::BulkOverTcp => path.record_move_to_tcp(self.load),
-            Purpose::ReturnToUdp => path.record_return(now),
+            Purpose::BulkOverTcp => path.record_move_to_tcp(self.load.rate, now),
+            Purpose::ReturnToUdp => path.record_return(self.tcp, now),
             Purpose::Ordinary | Purpose::LargeWindows => {}
         }
     }

@@ -11,8 +11,16 @@ struct Path {
     allows_bulk: bool,
     refuses: bool,
     comparison: Comparison,
-    /// The MB a second that TCP carries. More than that fills a queue.
+    /// The MB a second that each transport carries. More than that fills a queue.
     tcp_limit: u64,
+    udp_limit: u64,
+    /// What a busy machine adds to each round trip.
+    machine_delay: Duration,
+    /// How long the load stays on a TCP connection that was left, and when that ends.
+    drain: Duration,
+    drained_at: Option<Instant>,
+    carried_bytes: u64,
+    has_had_finding: bool,
 }
 
 impl Path {
@@ -36,11 +44,65 @@ impl Path {
             refuses: false,
             comparison: Comparison::new(sample.at),
             tcp_limit: u64::MAX,
+            udp_limit: u64::MAX,
+            machine_delay: Duration::ZERO,
+            drain: Duration::from_millis(100),
+            drained_at: None,
+            carried_bytes: 0,
+            has_had_finding: false,
         }
     }
 
     fn nearby() -> Self {
         Self::new(Auto, 1, 1452)
+    }
+
+    fn with_limits(udp_limit: u64, tcp_limit: u64) -> Self {
+        Self {
+            udp_limit,
+            tcp_limit,
+            ..Self::nearby()
+        }
+    }
+
+    /// Sends for these seconds at these MB a second. Returns the percentage that was carried, of what the better transport would.
+    fn percent_of_best(&mut self, load: &[(u64, u64)]) -> u64 {
+        let before = self.carried_bytes;
+        let mut best = 0;
+        for &(seconds, rate) in load {
+            let began = self.sample.at;
+            self.carry(seconds, rate, 0);
+            best +=
+                rate.min(self.udp_limit.max(self.tcp_limit)) * (self.sample.at - began).as_micros() as u64;
+        }
+        (self.carried_bytes - before) * 100 / best
+    }
+
+    /// Counts the traffic until the next sample.
+    fn advance(&mut self, sent: u64, received: u64) {
+        let pause = self.policy.pause();
+        let is_draining = self.drained_at.is_some();
+        self.sample.at += pause;
+        if let Some(at) = self.drained_at.take_if(|at| *at <= self.sample.at) {
+            self.comparison.record_drained(at);
+        }
+        let limit = if self.policy.kind.is_over_tcp || is_draining {
+            self.tcp_limit
+        } else {
+            self.udp_limit
+        };
+        let bytes = |rate: u64| rate.min(limit) * pause.as_micros() as u64;
+        self.carried_bytes += bytes(sent.max(received));
+        self.sample.smoothed_round_trip = self.sample.round_trip + self.machine_delay;
+        if is_draining {
+            return;
+        }
+        if sent.max(received) > limit {
+            // A window of 4 MB waits.
+            self.sample.smoothed_round_trip += Duration::from_millis(4000 / limit);
+        }
+        self.sample.sent_bytes += bytes(sent);
+        self.sample.received_bytes += bytes(received);
     }
 
     /// The MB a second of UDP and of TCP, if that was found slower.
@@ -56,21 +118,12 @@ impl Path {
         let end = self.sample.at + Duration::from_secs(seconds);
         let mut attempts = Vec::new();
         while self.sample.at < end {
-            let pause = self.policy.pause();
-            self.sample.at += pause;
-            let limit = if self.policy.kind.is_over_tcp {
-                self.tcp_limit
-            } else {
-                u64::MAX
-            };
-            let is_queued = sent.max(received) >= limit;
-            self.sample.smoothed_round_trip = self.sample.round_trip * if is_queued { 50 } else { 1 };
-            self.sample.sent_bytes += sent.min(limit) * pause.as_micros() as u64;
-            self.sample.received_bytes += received.min(limit) * pause.as_micros() as u64;
-            let Some(wanted) = self
+            self.advance(sent, received);
+            let wanted = self
                 .policy
-                .check(self.sample, self.allows_bulk, &mut self.comparison)
-            else {
+                .check(self.sample, self.allows_bulk, &mut self.comparison);
+            self.has_had_finding |= self.finding().is_some();
+            let Some(wanted) = wanted else {
                 continue;
             };
             attempts.push((wanted.transport(), wanted.purpose));
@@ -79,6 +132,7 @@ impl Path {
             } else {
                 self.policy
                     .record_success(wanted, self.sample.at, &mut self.comparison);
+                self.drained_at = (wanted.purpose == ReturnToUdp).then(|| self.sample.at + self.drain);
                 self.policy = Policy::new(&Thresholds::USUAL, self.policy.configured, wanted, self.sample);
             }
         }
@@ -178,10 +232,7 @@ const THERE_AND_BACK: [(Transport, Purpose); 2] = [(Tcp, BulkOverTcp), (Udp, Ret
 #[test]
 fn a_slower_tcp_is_left_and_tried_ever_more_rarely() {
     for (sent, received, tcp_limit) in [(20, 0, 3), (0, 20, 3), (100, 0, 70)] {
-        let mut path = Path {
-            tcp_limit,
-            ..Path::nearby()
-        };
+        let mut path = Path::with_limits(u64::MAX, tcp_limit);
         assert_eq!(path.carry(5, sent, received), THERE_AND_BACK);
         assert_eq!(path.carry(590, sent, received), []);
         assert_eq!(path.finding(), Some([sent.max(received), tcp_limit]));
@@ -196,21 +247,132 @@ fn a_slower_tcp_is_left_and_tried_ever_more_rarely() {
 fn a_tcp_that_becomes_slower_is_left_unless_that_is_brief() {
     let mut path = Path::nearby();
     path.carry(5, 20, 0);
-    for (seconds, tcp_limit) in [(2, 3), (60, 19)].repeat(3) {
+    for (seconds, tcp_limit) in [(2, 3), (60, 20)].repeat(3) {
         path.tcp_limit = tcp_limit;
         assert_eq!(path.carry(seconds, 20, 0), []);
     }
     path.tcp_limit = 3;
-    assert_eq!(path.carry(60, 20, 0), [(Udp, ReturnToUdp)]);
+    assert_eq!(path.carry(10, 20, 0), [(Udp, ReturnToUdp)]);
+    assert_eq!(path.carry(50, 20, 0), THERE_AND_BACK);
+    assert_eq!(path.finding(), Some([20, 3]));
 }
 
 #[test]
 fn a_broker_that_has_become_slower_is_not_blamed_on_tcp() {
     let mut path = Path::nearby();
     path.carry(5, 50, 0);
-    path.tcp_limit = 30;
-    assert_eq!(path.carry(10, 30, 0), [(Udp, ReturnToUdp)]);
-    assert_eq!(path.finding(), None);
-    assert_eq!(path.carry(5, 30, 0), [(Tcp, BulkOverTcp)]);
-    assert_eq!(path.carry(600, 30, 0), []);
+    (path.udp_limit, path.tcp_limit) = (30, 30);
+    assert!(path.carry(3600, 50, 0).len() < 30);
+    assert!(!path.has_had_finding);
+}
+
+#[test]
+fn a_slower_tcp_is_found_when_the_load_rises_after_the_move() {
+    for (seconds_before, tcp_limit) in [(2, 11), (2, 20), (3600, 11), (3600, 30)] {
+        let mut path = Path::with_limits(100, tcp_limit);
+        assert_eq!(path.carry(seconds_before, 11, 0), [(Tcp, BulkOverTcp)]);
+        assert_eq!(path.carry(13, 40, 0), [(Udp, ReturnToUdp)]);
+        assert_eq!(path.finding(), Some([40, tcp_limit]));
+    }
+}
+
+#[test]
+fn a_trial_begins_when_the_former_connection_is_drained() {
+    for seconds in [5, 20, 100] {
+        let mut path = Path::with_limits(100, 2);
+        path.drain = Duration::from_secs(seconds);
+        assert_eq!(path.carry(seconds + 8, 0, 15), THERE_AND_BACK);
+        assert_eq!(path.finding(), Some([15, 2]));
+    }
+}
+
+#[test]
+fn waves_of_any_length_lose_little_to_a_slower_tcp() {
+    for (wave, lull) in [(2, 2), (4, 4), (5, 20), (8, 3), (30, 30), (100, 100)] {
+        for (low, tcp_limit) in [(0, 3), (2, 3), (11, 15), (11, 30)] {
+            let load = [(lull, low), (wave, 60)].repeat(3600 / (wave + lull) as usize);
+            let percent = Path::with_limits(100, tcp_limit).percent_of_best(&load);
+            assert!(percent >= 90, "{percent} % of {:?} at {tcp_limit}", &load[..2]);
+        }
+    }
+}
+
+#[test]
+fn a_healthy_tcp_on_a_busy_machine_is_not_blamed_for_waves() {
+    for delay_ms in [3, 8, 15, 50] {
+        for (wave, lull) in [(1, 5), (2, 4), (5, 5), (13, 5), (5, 30)] {
+            let mut path = Path::nearby();
+            path.machine_delay = Duration::from_millis(delay_ms);
+            let load = [(wave, 16), (lull, 3), (wave, 40), (lull, 3)].repeat(50);
+            let moves = load
+                .iter()
+                .flat_map(|&(seconds, rate)| path.carry(seconds, rate, 0));
+            let most = if delay_ms < 10 { 1 } else { 40 };
+            assert!(moves.count() <= most, "{delay_ms} ms, {wave} s, {lull} s");
+            assert!(!path.has_had_finding, "{delay_ms} ms, {wave} s, {lull} s");
+        }
+    }
+}
+
+#[test]
+fn a_delay_during_a_lull_is_not_blamed_on_tcp() {
+    let mut path = Path::nearby();
+    path.carry(5, 16, 0);
+    path.machine_delay = Duration::from_millis(30);
+    assert_eq!(path.carry(5, 3, 0), [(Udp, ReturnToUdp)]);
+    path.machine_delay = Duration::ZERO;
+    assert_eq!(path.carry(600, 16, 0), [(Tcp, BulkOverTcp)]);
+    assert!(!path.has_had_finding);
+}
+
+#[test]
+fn a_saturated_healthy_tcp_loses_little_to_trials() {
+    for (load, least) in [
+        (vec![(10, 1000)], 97),
+        (vec![(60, 1000)], 97),
+        (vec![(3600, 1000)], 99),
+        ([(5, 1000), (5, 3)].repeat(360), 98),
+        ([(5, 1000), (30, 3)].repeat(100), 97),
+    ] {
+        let mut path = Path::with_limits(100, 200);
+        let percent = path.percent_of_best(&load);
+        assert!(percent >= least, "{percent} % of {:?}", load[0]);
+        assert!(!path.has_had_finding);
+    }
+}
+
+#[test]
+fn a_tcp_that_has_won_is_left_during_its_pause_if_it_becomes_slower() {
+    let mut path = Path::with_limits(100, 200);
+    path.carry(2000, 1000, 0);
+    path.tcp_limit = 3;
+    path.carry(12, 1000, 0);
+    assert_eq!(path.finding(), Some([100, 3]));
+}
+
+#[test]
+fn a_faster_tcp_is_used_again_although_the_trial_has_seen_only_long_round_trips() {
+    let mut path = Path::with_limits(100, 200);
+    path.carry(5, 0, 1000);
+    path.sample.round_trip = Duration::from_millis(5);
+    assert_eq!(path.carry(15, 0, 1000), [(Udp, ReturnToUdp), (Tcp, BulkOverTcp)]);
+}
+
+#[test]
+fn a_good_spell_on_tcp_resets_the_pause() {
+    let mut path = Path::with_limits(100, 3);
+    path.carry(2000, 20, 0);
+    path.tcp_limit = u64::MAX;
+    assert_eq!(path.carry(3600, 20, 0), [(Tcp, BulkOverTcp)]);
+    path.tcp_limit = 3;
+    path.carry(30, 20, 0);
+    assert_eq!(path.finding(), Some([20, 3]));
+    assert_eq!(path.carry(600, 20, 0), THERE_AND_BACK);
+}
+
+#[test]
+fn a_chosen_tcp_has_no_trials() {
+    let mut path = Path::new(Tcp, 40, 1452);
+    path.tcp_limit = 23;
+    assert_eq!(path.carry(600, 50, 0), [(Tcp, LargeWindows)]);
 }
