@@ -32,7 +32,7 @@ mod tests {
 
     /// A stream that has grown from one shard to two, at offset 10.
     fn grown(partitioner: Partitioner) -> Stream {
-        let mut stream = Stream::default();
+        let mut stream: Stream = Stream::default();
         stream.spec.shards = 2;
         stream.spec.partitioner = partitioner;
         stream.growths.push(Growth {
