@@ -6,6 +6,7 @@ mod assignments_are_even_and_sticky;
 mod compressed_batches;
 mod deleted_jobs_become_gaps;
 mod deltas_skip_nothing;
+mod each_key_goes_on_by_itself;
 mod gaps;
 mod late_acks_keep_the_order;
 mod leader;

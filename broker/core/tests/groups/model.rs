@@ -1,5 +1,7 @@
 //! The rules of a group, record by record: each is acknowledged, held by one member, or waiting. A record that was told as a gap counts
-//! as acknowledged. The model does not choose who gets what; it checks each choice of the shard.
+//! as acknowledged. The model does not choose who gets what; it checks each choice of the shard. `keys` has the rules of key order.
+
+pub(super) mod keys;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;

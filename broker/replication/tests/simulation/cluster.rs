@@ -454,6 +454,7 @@ impl Cluster {
         self.check_removed_control();
         for (group, shard) in self.groups.iter().zip(&self.shards) {
             self.counts.stored_group_acks += group.check_records(shard);
+            self.counts.keys.add(group.key_counts());
         }
     }
 

@@ -1,6 +1,8 @@
 //! A simulated consumer group of a shard. Its members resume at any replica that serves, even a deposed one. No record is skipped, and
 //! none is dispatched by a later leader once its ack was reported as stored. No scheduled record comes early.
 
+mod key_order;
+
 use std::{
     collections::{BTreeMap, BTreeSet, VecDeque},
     ops::Range,
@@ -19,9 +21,11 @@ use felix_wire::{
     SubscriptionName, Term,
 };
 
-use crate::{cluster::STEP, dice::Dice, model::Shard, replica::SimReplica};
+use crate::{cluster::STEP, dice::Dice, key_model::Worker, model::Shard, replica::SimReplica};
+use key_order::KeyOrder;
 
 const PREFETCH: u64 = 6;
+const SESSION_TIMEOUT: Duration = Duration::from_secs(3);
 
 fn name() -> SubscriptionName {
     SubscriptionName::new("workers").unwrap()
@@ -92,6 +96,8 @@ impl Leader<'_> {
 struct History {
     /// The value of each record that a member has got.
     dispatched: BTreeMap<Offset, Vec<u8>>,
+    /// A member with key order has begun a job.
+    has_begun: bool,
     acked: BTreeSet<Offset>,
     gaps: Vec<Range<Offset>>,
     /// The acks that were reported as stored, with the term of the first leader that did so.
@@ -152,12 +158,18 @@ struct Member {
     jobs: VecDeque<Offset>,
     /// The acks that were not reported as stored, with the number of their frame.
     unstored: VecDeque<(u64, Offset)>,
+    /// With key order, it has the jobs and the acks instead.
+    worker: Worker,
+    /// When the latest leader last heard of it, or began to lead.
+    heard_at: Duration,
 }
 
 pub(crate) struct Group {
     kind: GroupKind,
     members: [Member; 2],
     history: History,
+    /// Set if the members have key order.
+    keys: Option<KeyOrder>,
     /// The group has its own, so that it takes no choice away from the cluster.
     dice: Dice,
     /// The step at which the upgrade to deltas is finalized.
@@ -184,6 +196,7 @@ impl Group {
             kind: dice.pick(&[GroupKind::Shared, GroupKind::Ordered]),
             members: [(); 2].map(|()| Member::new(&mut dice)),
             history: History::default(),
+            keys: None,
             deltas_from: dice.pick(&[0, 0, 300, u64::MAX]),
             allowance: dice.pick(&[2000, 16 << 20]),
             ranges_from: dice.pick(&[0, 0, 500]),
@@ -225,10 +238,12 @@ impl Group {
                 first_offset: Offset::ZERO,
             });
         });
+        self.prepare_keys(&leader);
+        // Each death stops the shard for a session timeout, and keys get stuck only while it works.
+        let lifetime = if self.keys.is_some() { 3000 } else { 300 };
         for number in 0..self.members.len() {
-            if self.has_faults && self.dice.one_in(300) {
-                self.members[number].abandon_stream(leader.now);
-                self.members[number] = Member::new(&mut self.dice);
+            if self.has_faults && self.dice.one_in(lifetime) {
+                self.replace_member(number, leader.now);
             }
             let member = &mut self.members[number];
             if member.is_served_by(&leader) {
@@ -257,7 +272,7 @@ impl Group {
 
     /// Whether every record of the shard is acknowledged or was told as a gap.
     pub(crate) fn is_done(&self, shard: &Shard) -> bool {
-        self.is_done_below(shard, Offset(u64::MAX))
+        self.is_done_below(shard, Offset(u64::MAX)) && !self.owes_jobs()
     }
 
     pub(crate) fn is_done_below(&self, shard: &Shard, end: Offset) -> bool {
@@ -265,7 +280,7 @@ impl Group {
     }
 
     pub(crate) fn has_dispatched(&self) -> bool {
-        !self.history.dispatched.is_empty()
+        self.history.has_begun || !self.history.dispatched.is_empty()
     }
 
     /// Members have got only committed records. Returns how many of their acks were reported as stored.
@@ -313,12 +328,16 @@ impl Group {
             Phase::Written(end) if end <= leader.tail() => {
                 stream.phase = Phase::Open;
                 self.history.created_in.get_or_insert(leader.term);
+                if self.keys.is_some() {
+                    return self.resume_with_keys(number, leader);
+                }
                 // In a range of scheduled records that is due, a claim takes a record back that another member has acknowledged.
                 self.history.claimed.extend(member.jobs.front());
                 member.resume(leader)?;
                 member.note_acks_out_of_turn(leader, self.kind, &mut self.history);
             }
             Phase::Written(_) => {}
+            Phase::Open if self.keys.is_some() => self.work_with_keys(number, leader)?,
             Phase::Open => {
                 let fails = self.has_faults && self.dice.one_in(10);
                 member.work(leader, &mut self.history, fails)?;
@@ -393,6 +412,8 @@ impl Member {
             resumes: false,
             jobs: VecDeque::new(),
             unstored: VecDeque::new(),
+            worker: Worker::default(),
+            heard_at: Duration::ZERO,
         }
     }
 
@@ -434,7 +455,7 @@ impl Member {
             kind,
             generation: config.generation,
             member: self.id,
-            session_timeout_ms: 3000,
+            session_timeout_ms: SESSION_TIMEOUT.as_millis() as u32,
             resumes: self.resumes,
             assigned: ShardSet::default(),
             subscribe: Subscribe::new(StreamName::new("orders").unwrap(), ShardId(0), Start::Earliest),

@@ -300,8 +300,8 @@ pub(crate) fn try_fence(replica: &SimReplica, shards: u32) -> Option<Offset> {
 }
 
 impl Cluster {
-    /// Makes the cluster's shards those of one stream, which uses only the first until it grows.
-    pub(crate) fn plan_growths(&mut self) {
+    /// Makes the cluster's shards those of one stream, which uses only the first until it grows. Most seeds have an ordered group.
+    pub(crate) fn plan_growths(&mut self, seed: u64) {
         let dice = &mut self.dice;
         let first = 100 + dice.below(300);
         self.stream = Some(GrowingStream {
@@ -317,10 +317,12 @@ impl Cluster {
         for producer in self.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
             producer.id_window = ENDLESS;
         }
-        if dice.one_in(2) {
-            let groups = (0..FINAL_SHARDS).map(|shard| Group::ordered(Dice::new(dice.any()), shard > 0));
-            self.groups = groups.collect();
-        }
+        let groups = (0..FINAL_SHARDS as u32).filter_map(|shard| match seed % 4 {
+            0 => None,
+            2 => Some(Group::ordered(Dice::new(dice.any()), shard > 0)),
+            _ => Some(Group::with_key_order(Dice::new(dice.any()), ShardId(shard))),
+        });
+        self.groups = groups.collect();
     }
 
     pub(crate) fn step_growth(&mut self) {
@@ -338,6 +340,13 @@ impl Cluster {
             stream.follow(publisher, self.now, &mut self.dice);
         }
         stream.order_groups(&mut self.groups, &self.shards);
+        for group in &mut self.groups {
+            group.set_shards(count_of(&stream.catalogue));
+        }
+        for key in 0..KEYS as u8 {
+            let busy = self.groups.iter().filter(|group| group.has_job(key));
+            assert!(busy.count() <= 1, "a key has jobs in two shards at once");
+        }
     }
 }
 

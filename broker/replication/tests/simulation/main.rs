@@ -38,6 +38,8 @@ mod groups;
 mod growth;
 mod ids;
 mod inheritance;
+#[path = "../../../core/tests/groups/model/keys.rs"]
+mod key_model;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 mod machine;
 mod model;

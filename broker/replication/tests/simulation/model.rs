@@ -9,7 +9,10 @@ use felix_log::{Retention, ShardKey};
 use felix_replication::{Cause, Placement, ReplicaId};
 use felix_wire::{Batch, Incarnation, Offset, ShardId, Term};
 
-use crate::producer::{Outcomes, Producer, label_of};
+use crate::{
+    key_model::KeyCounts,
+    producer::{Outcomes, Producer, label_of},
+};
 
 /// Counts of what has happened in the runs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -39,6 +42,7 @@ pub(crate) struct Counts {
     pub(crate) expiry_gaps: usize,
     pub(crate) rehashed_records: usize,
     pub(crate) inherited_duplicates: usize,
+    pub(crate) keys: KeyCounts,
 }
 
 pub(crate) struct Shard {

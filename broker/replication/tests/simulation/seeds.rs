@@ -26,7 +26,7 @@ use crate::{
 /// Number of seeds that are run unless a range is given.
 const DEFAULT_SEEDS: u64 = 50;
 const DEFAULT_SEEDS_WITH_IDS: u64 = 16;
-const DEFAULT_SEEDS_WITH_GROWTH: u64 = 8;
+const DEFAULT_SEEDS_WITH_GROWTH: u64 = 12;
 const STEPS: usize = 1000;
 
 #[test]
@@ -77,6 +77,7 @@ fn two_growths_store_each_record_once_and_keep_each_key_in_order() {
             counts.inherited_duplicates,
             counts.stored_group_acks,
             counts.truncations,
+            usize::from(counts.keys.has_each_case()),
         ];
         assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
     }
@@ -241,7 +242,7 @@ fn add_consumers(cluster: &mut Cluster, seed: u64, streams: Streams) {
     if streams == Streams::Compacted {
         cluster.compact_first_shard();
     } else if streams == Streams::Growing {
-        cluster.plan_growths();
+        cluster.plan_growths(seed);
     } else if seed % 4 == 1 {
         let mut dice = Dice::new(!seed);
         let groups = cluster.shards.iter().map(|_| Group::new(Dice::new(dice.any())));
