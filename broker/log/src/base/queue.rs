@@ -14,9 +14,31 @@ pub(crate) struct Queue<T> {
 
 struct State<T> {
     items: VecDeque<T>,
+    urgent: VecDeque<T>,
+    /// Whether the last item that was taken has passed others.
+    has_passed: bool,
     /// The number of waiting threads. It avoids the system call of a wake-up when no thread waits.
     waiting: usize,
     closed: bool,
+}
+
+impl<T> State<T> {
+    fn len(&self) -> usize {
+        self.items.len() + self.urgent.len()
+    }
+
+    /// Urgent and other items take turns, so that a steady flow of urgent ones cannot starve the others.
+    fn pop(&mut self) -> Option<T> {
+        if self.items.is_empty() {
+            return self.urgent.pop_front();
+        }
+        self.has_passed = !self.has_passed && !self.urgent.is_empty();
+        if self.has_passed {
+            self.urgent.pop_front()
+        } else {
+            self.items.pop_front()
+        }
+    }
 }
 
 impl<T> Default for Queue<T> {
@@ -24,6 +46,8 @@ impl<T> Default for Queue<T> {
         Self {
             state: Mutex::new(State {
                 items: VecDeque::new(),
+                urgent: VecDeque::new(),
+                has_passed: false,
                 waiting: 0,
                 closed: false,
             }),
@@ -34,27 +58,27 @@ impl<T> Default for Queue<T> {
 
 impl<T> Queue<T> {
     pub(crate) fn push(&self, item: T) {
-        self.add(item, VecDeque::push_back);
+        self.add(|state| state.items.push_back(item));
     }
 
-    /// The item passes all that wait.
-    pub(crate) fn push_front(&self, item: T) {
-        self.add(item, VecDeque::push_front);
+    /// The item passes those that are not urgent.
+    pub(crate) fn push_urgent(&self, item: T) {
+        self.add(|state| state.urgent.push_back(item));
     }
 
     /// Whether an item waits because all threads are busy.
     pub(crate) fn has_backlog(&self) -> bool {
         let state = lock(&self.state);
-        state.items.len() > state.waiting
+        state.len() > state.waiting
     }
 
-    fn add(&self, item: T, insert: fn(&mut VecDeque<T>, T)) {
+    fn add(&self, insert: impl FnOnce(&mut State<T>)) {
         let mut state = lock(&self.state);
         if state.closed {
             return;
         }
-        insert(&mut state.items, item);
-        let wakes = state.items.len() <= state.waiting;
+        insert(&mut state);
+        let wakes = state.len() <= state.waiting;
         drop(state);
         if wakes {
             self.changed.notify_one();
@@ -62,11 +86,12 @@ impl<T> Queue<T> {
     }
 
     pub(crate) fn pop(&self) -> Option<T> {
-        lock(&self.state).items.pop_front()
+        lock(&self.state).pop()
     }
 
     pub(crate) fn pop_all(&self) -> Vec<T> {
-        lock(&self.state).items.drain(..).collect()
+        let State { items, urgent, .. } = &mut *lock(&self.state);
+        urgent.drain(..).chain(items.drain(..)).collect()
     }
 
     /// Waits until there is an item. Returns false when the queue is closed.
@@ -75,7 +100,7 @@ impl<T> Queue<T> {
         state.waiting += 1;
         let woken = self
             .changed
-            .wait_while(state, |state| state.items.is_empty() && !state.closed);
+            .wait_while(state, |state| state.len() == 0 && !state.closed);
         let mut state = woken.unwrap_or_else(PoisonError::into_inner);
         state.waiting -= 1;
         !state.closed
@@ -90,5 +115,23 @@ impl<T> Queue<T> {
 
     pub(crate) fn is_closed(&self) -> bool {
         lock(&self.state).closed
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::iter;
+
+    use super::*;
+
+    #[test]
+    fn urgent_items_keep_their_order_and_take_turns_with_the_others() {
+        let queue = Queue::default();
+        ["a", "b"].into_iter().for_each(|item| queue.push(item));
+        ["1", "2", "3", "4"]
+            .into_iter()
+            .for_each(|item| queue.push_urgent(item));
+        let taken = Vec::from_iter(iter::from_fn(|| queue.pop()));
+        assert_eq!(taken, ["1", "a", "2", "b", "3", "4"]);
     }
 }

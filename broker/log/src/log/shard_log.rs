@@ -440,7 +440,7 @@ impl ShardLog {
         drop(shared);
         if needs_space {
             // A batch that waits for space holds up all later batches of its Kafka connection, also those for other shards.
-            self.queues.segments.push_front(Arc::clone(self));
+            self.queues.segments.push_urgent(Arc::clone(self));
         } else if has_tasks || self.commit_size(expected) != CommitSize::Small {
             self.queues.segments.push(Arc::clone(self));
         } else {
