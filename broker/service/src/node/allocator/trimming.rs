@@ -6,7 +6,7 @@
 use std::{fs, thread, time::Duration};
 
 const INTERVAL: Duration = Duration::from_secs(5);
-/// Trimming locks each arena for some milliseconds, so it waits until the process has grown by this many KiB.
+/// Trimming locks each arena, so it waits until the process has grown by this many KiB.
 const MIN_GROWTH_KIB: u64 = 32 << 10;
 
 pub(super) fn start() {
