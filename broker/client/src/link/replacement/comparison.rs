@@ -183,10 +183,12 @@ impl Comparison {
 
     /// A pause spares TCP the trials only while it is as good as it was.
     pub(super) fn is_trial_due(&self, tcp: &TcpHistory, now: Instant) -> bool {
-        let has_worsened = matches!(
-            self.holding(now),
-            Some(Outcome::TcpIsFaster(delay)) if delay < tcp.queued.delay.mul_f64(CLEARLY_SHORTER)
-        );
+        // A lower rate alone may be a lull, and a longer delay alone a busy machine.
+        let has_worsened = tcp.queued.rate < self.udp_rate
+            && matches!(
+                self.holding(now),
+                Some(Outcome::TcpIsFaster(delay)) if delay < tcp.queued.delay.mul_f64(CLEARLY_SHORTER)
+            );
         // The move has a pause too, so that a short job which gains from it has no trial.
         let is_in_pause = now < self.pause_ends.max(self.moved_at + FIRST_PAUSE);
         let is_spared = is_in_pause && tcp.is_faster_than(self.udp_rate) && !has_worsened;

@@ -359,6 +359,14 @@ fn a_faster_tcp_is_used_again_although_the_trial_has_seen_only_long_round_trips(
 }
 
 #[test]
+fn a_tcp_that_has_won_keeps_its_pause_if_only_its_delay_grows() {
+    let mut path = Path::with_limits(100, 200);
+    path.carry(15, 1000, 0);
+    path.machine_delay = Duration::from_millis(50);
+    assert_eq!(path.carry(10, 1000, 0), []);
+}
+
+#[test]
 fn a_good_spell_on_tcp_resets_the_pause() {
     let mut path = Path::with_limits(100, 3);
     path.carry(2000, 20, 0);
