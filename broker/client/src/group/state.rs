@@ -271,6 +271,7 @@ impl State {
             epoch: shard.epoch,
             offset: record.offset,
             attempt,
+            began: now,
             is_isolated,
             key_hash,
         };
@@ -320,11 +321,13 @@ impl State {
             if let Verdict::Reply(value) = &verdict {
                 self.count_reply(lease.shard, value.len());
             }
-            self.end_lease(lease, verdict);
-        } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) && self.accept_late_ack(lease) {
+            return self.end_lease(lease, verdict);
+        }
+        if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) && self.accept_late_ack(lease) {
             self.record_verdict(lease, verdict);
             self.wake(lease.shard);
         }
+        self.end_overdue(lease);
     }
 
     /// Ends a job in progress, and decides when its settlement is sent.
@@ -337,7 +340,7 @@ impl State {
         let blocks_shard = self.settings.is_ordered
             && shard.prefetched + shard.in_progress + shard.stream.keys.queues.bytes() == 0;
         self.end_job_of_key(lease, &verdict);
-        let has_ready_key = self.shards[lease.shard].stream.keys.queues.ready_keys() > 0;
+        let has_ready_key = self.shards[lease.shard].stream.keys.queues.has_ready_key();
         if self.settings.is_ordered && !is_ack {
             self.release_where(|delivery| delivery.shard == lease.shard);
         }
@@ -428,6 +431,7 @@ impl State {
     /// Runs the timers. Returns the outcome of a closing member that gives up waiting for its shards.
     pub(super) fn tick(&mut self, now: Instant) -> Option<Result<(), SubscribeError>> {
         for lease in self.in_progress.time_out(now) {
+            self.begin_overdue(lease);
             self.end_lease(lease, Verdict::Nack(None));
         }
         self.release_stale(now);

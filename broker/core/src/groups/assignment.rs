@@ -39,10 +39,11 @@ impl Group {
         if self.shards_to_assign == 0 || self.awaits_claims() {
             return;
         }
-        for member in self.members.values_mut().filter(|member| member.is_leaving) {
+        let stays = |member: &Member| !member.is_leaving && !member.is_closing;
+        for member in self.members.values_mut().filter(|member| !stays(member)) {
             member.shards = ShardSet::default();
         }
-        let mut members = Vec::from_iter(self.members.values_mut().filter(|member| !member.is_leaving));
+        let mut members = Vec::from_iter(self.members.values_mut().filter(|member| stays(member)));
         // The members with the most shards keep the larger shares.
         members.sort_by_cached_key(|member| Reverse(member.shards.len()));
         let balanced = balance(members.iter().map(|member| &member.shards), self.shards_to_assign);

@@ -22,7 +22,7 @@ use crate::Delivery;
 pub struct StuckKeyReport {
     /// See [`StuckKey::key`].
     pub key: Bytes,
-    /// The key's first record, which has failed, is slow, or is not due yet.
+    /// The key's first record, at which its others wait.
     pub offset: Offset,
     /// The number of its records that the member holds.
     pub records: u32,
@@ -44,9 +44,20 @@ impl Group {
         &mut self,
         consumer: &Consumer,
         options: MemberOptions,
+        context: &mut Context<'_>,
     ) -> Result<(), GroupRefusal> {
-        if self.is_ordered() {
-            self.connection(consumer)?.options = options;
+        if !self.is_ordered() {
+            return Ok(());
+        }
+        let connection = self.connection(consumer)?;
+        connection.options = options;
+        // After its claims, a member withdraws all options to say that it closes.
+        if connection.claims.is_none()
+            && options == MemberOptions::default()
+            && let Some(member) = self.members.get_mut(&consumer.member)
+        {
+            member.is_closing = true;
+            self.rebalance(context);
         }
         Ok(())
     }

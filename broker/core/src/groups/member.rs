@@ -45,6 +45,8 @@ pub(super) struct Member {
     pub(super) is_awaited: bool,
     /// It has left, and waits until that is stored.
     pub(super) is_leaving: bool,
+    /// It only finishes its jobs, and wants no assignment.
+    pub(super) is_closing: bool,
     /// Grows with each record that it gets. The member with the lowest turn is next, as in fair queueing.
     pub(super) turn: u64,
     /// Its assignment, on shard 0 of an ordered group.
@@ -60,6 +62,7 @@ impl Member {
             expires_at: Duration::MAX,
             is_awaited: false,
             is_leaving: false,
+            is_closing: false,
             turn: 0,
             shards: ShardSet::default(),
             connection: None,

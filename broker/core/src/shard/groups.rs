@@ -236,7 +236,9 @@ impl GroupAccess<'_> {
 
     /// Handles a `member options` frame.
     pub fn set_options(&mut self, consumer: &Consumer, options: MemberOptions) -> Result<(), GroupRefusal> {
-        self.on_frame(consumer, |group, _| group.set_options(consumer, options))
+        self.on_frame(consumer, |group, context| {
+            group.set_options(consumer, options, context)
+        })
     }
 
     /// Handles a `begin job` frame.

@@ -206,7 +206,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             on_gap: Is called with each gap. Only one member is told. Without it, a gap raises `GapError`.
             on_gain: With `ordered`, is called with the number of a shard before the member begins its jobs. It runs inside
                 `receive` or the loop, and asyncio awaits its result. If it raises, the next `receive` calls it again.
-            on_loss: The same after the last job of a shard that other members may get. A stopped member calls neither.
+            on_loss: The same after the last job of a shard that other members may get. They do not wait for it, so save
+                nothing there. A stopped member calls neither.
         """
         check.on_gap(on_gap)
         check.function("on_gain", on_gain)

@@ -107,7 +107,7 @@ impl State {
             (stream.is_open() && !stream.has_status)
                 || (stream.backlog > 0 && self.takes_credit(shard))
                 || (stream.backlog > 0 && stream.keys.is_granted && stream.credit() > 0)
-                || stream.keys.queues.expected_keys() > stream.keys.queues.ready_keys()
+                || stream.keys.queues.announced_keys() > 0
         };
         self.free() > 0 && self.shards.iter().any(has_work)
     }

@@ -20,6 +20,7 @@ pub(super) struct Lease {
     pub(super) epoch: u32,
     pub(super) offset: u64,
     pub(super) attempt: u32,
+    pub(super) began: Instant,
     pub(super) is_isolated: bool,
     pub(super) key_hash: Option<KeyHash>,
 }
@@ -28,6 +29,8 @@ struct Slot {
     lease: Lease,
     /// False if the slot is free, or its job has timed out.
     is_running: bool,
+    /// The job has run for so long that isolation no longer keeps other jobs away from it.
+    has_survived: bool,
     /// `None` if that is too far away for the clock.
     deadline: Option<Instant>,
     /// The record of a running last attempt, and when it was stored. A timeout needs it for the dead letter.
@@ -52,12 +55,35 @@ impl InProgress {
         self.isolated > 0
     }
 
+    /// Whether an isolated job is running, even one that has survived.
+    pub(super) fn has_lone_job(&self) -> bool {
+        self.slots
+            .iter()
+            .any(|slot| slot.is_running && slot.lease.is_isolated)
+    }
+
+    /// Whether all running jobs have survived, and none of them is isolated.
+    pub(super) fn allows_lone_job(&self) -> bool {
+        let mut running = self.slots.iter().filter(|slot| slot.is_running);
+        running.all(|slot| slot.has_survived && !slot.lease.is_isolated)
+    }
+
+    pub(super) fn mark_survivors(&mut self, has_survived: impl Fn(&Lease) -> bool) {
+        for slot in &mut self.slots {
+            if slot.is_running && !slot.has_survived && has_survived(&slot.lease) {
+                slot.has_survived = true;
+                self.isolated -= usize::from(slot.lease.is_isolated);
+            }
+        }
+    }
+
     pub(super) fn insert(&mut self, lease: Lease, deadline: Option<Instant>) -> JobKey {
         self.running += 1;
         self.isolated += usize::from(lease.is_isolated);
         let slot = Slot {
             lease,
             is_running: true,
+            has_survived: false,
             deadline,
             kept: None,
         };
@@ -96,7 +122,7 @@ impl InProgress {
         let was_running = std::mem::take(&mut slot.is_running);
         if was_running {
             self.running -= 1;
-            self.isolated -= usize::from(slot.lease.is_isolated);
+            self.isolated -= usize::from(slot.lease.is_isolated && !slot.has_survived);
         }
         was_running
     }

@@ -12,7 +12,7 @@ use super::{
     Next, State, Verdict,
     buffer::Prefetched,
     in_progress::Lease,
-    key_queues::{Ending, KeyQueues},
+    key_queues::{Ending, KeyQueues, SLOW},
     shard::Shard,
 };
 
@@ -72,11 +72,13 @@ impl State {
         for prefetched in records {
             let offset = Offset(prefetched.record.offset);
             let terms = special.iter().find(|terms| terms.offsets.contains(&offset));
-            let is_busy = prefetched
-                .key_hash
-                .is_some_and(|key| shard.busy_keys.contains(&key));
+            let key = prefetched.key_hash.unwrap_or_default();
+            let is_busy = shard.busy_keys.contains(&key);
             keys.queues
                 .push(prefetched, terms.unwrap_or(&usual), is_busy, now);
+            if shard.overdue_keys.contains(&key) {
+                keys.queues.set_overdue(key, true);
+            }
         }
         self.check_byte_credit(index);
         self.serve_keys(index);
@@ -100,18 +102,26 @@ impl State {
         {
             return None;
         }
-        let waits_for_lone_record = self.any_queues(KeyQueues::has_lone_record);
+        let waits_for_lone_record = self.waits_for_lone_record();
         let mut in_turn = (self.next_shard..self.shards.len()).chain(0..self.next_shard);
         in_turn.find(|index| {
             let shard = &self.shards[*index];
             let queues = &shard.stream.keys.queues;
             let has_job = if waits_for_lone_record {
-                queues.has_ready_lone_record() && self.in_progress.len() == 0
+                queues.has_ready_lone_record() && self.in_progress.allows_lone_job()
             } else {
-                queues.ready_keys() > 0 && shard.in_progress < self.settings.keys_at_once
+                queues.has_ready_key()
             };
-            has_job && self.works_by_key(shard) && self.is_prepared(shard)
+            has_job
+                && shard.in_progress < self.settings.keys_at_once
+                && self.works_by_key(shard)
+                && self.is_prepared(shard)
         })
+    }
+
+    /// Whether the next job has to be one that goes alone. Two of those never overlap, because a loss would count against both.
+    fn waits_for_lone_record(&self) -> bool {
+        self.any_queues(KeyQueues::has_lone_record) && !self.in_progress.has_lone_job()
     }
 
     fn any_queues(&self, applies: fn(&KeyQueues) -> bool) -> bool {
@@ -130,7 +140,8 @@ impl State {
         }
         let index = self.shard_with_ready_key()?;
         self.next_shard = (index + 1) % self.shards.len();
-        let (prefetched, is_alone) = self.shards[index].stream.keys.queues.begin(now)?;
+        let is_alone = self.waits_for_lone_record();
+        let prefetched = self.shards[index].stream.keys.queues.begin(is_alone, now)?;
         let next = self.start(prefetched, is_alone, now, now);
         self.serve_keys(index);
         next
@@ -161,6 +172,26 @@ impl State {
         shard.handover.end_job(key);
         shard.stream.keys.queues.end(key, offset, ending);
         self.serve_keys(lease.shard);
+    }
+
+    /// A job has timed out. Its key waits until the program gives it up, or a handler that hangs would take one thread after the other.
+    pub(super) fn begin_overdue(&mut self, lease: Lease) {
+        if let Some(key) = lease.key_hash {
+            let shard = &mut self.shards[lease.shard];
+            shard.overdue_keys.push(key);
+            shard.stream.keys.queues.set_overdue(key, true);
+        }
+    }
+
+    /// The program has settled or dropped a job that had timed out.
+    pub(super) fn end_overdue(&mut self, lease: Lease) {
+        let shard = &mut self.shards[lease.shard];
+        let keys = &mut shard.overdue_keys;
+        if let Some(place) = keys.iter().position(|key| Some(*key) == lease.key_hash) {
+            let key = keys.swap_remove(place);
+            shard.stream.keys.queues.set_overdue(key, keys.contains(&key));
+            self.serve_keys(lease.shard);
+        }
     }
 
     /// Whether the ack of a job that has timed out is to be sent. With key order, a retry that has begun decides instead.
@@ -194,7 +225,7 @@ impl State {
         let queues = &stream.keys.queues;
         let wanted = (self.settings.keys_at_once + self.prefetch.records()).min(self.settings.max_in_flight);
         let grant = wanted.max(GRANT_FACTOR * self.settings.keys_at_once);
-        if queues.ready_keys() < wanted
+        if queues.fresh_keys() < wanted
             && stream.credit() <= grant / 2
             && !queues.has_unannounced()
             && !self.is_full(queues)
@@ -218,8 +249,9 @@ impl State {
         if self.waiters == 0 {
             return;
         }
-        let may_go_alone = self.in_progress.len() == 0
-            && self.shards[index].stream.keys.queues.has_lone_record()
+        let may_go_alone = self.shards[index].stream.keys.queues.has_lone_record()
+            && self.shards[index].in_progress < self.settings.keys_at_once
+            && self.in_progress.allows_lone_job()
             && !self.any_queues(KeyQueues::has_announced_lone_record);
         let shard = &mut self.shards[index];
         let keys = &mut shard.stream.keys;
@@ -230,7 +262,7 @@ impl State {
         let free = self
             .waiters
             .min(self.settings.keys_at_once.saturating_sub(shard.in_progress));
-        while keys.queues.expected_keys() < free
+        while keys.queues.fresh_keys() + keys.queues.announced_keys() < free
             && let Some(job) = keys.queues.announce(false)
         {
             keys.frames.push(Frame::BeginJob(job));
@@ -273,6 +305,11 @@ impl State {
     /// Runs the timers of key order. Has to precede the heartbeat.
     pub(super) fn tick_keys(&mut self, now: Instant) {
         self.abandon_after_pause(now);
+        // Isolation has to end, or one slow job would stop all keys.
+        self.in_progress.mark_survivors(|lease| {
+            self.shards[lease.shard].stream.keys.is_granted
+                && now.saturating_duration_since(lease.began) >= SLOW
+        });
         for index in 0..self.shards.len() {
             let shard = &mut self.shards[index];
             if shard.stream.keys.is_granted {
@@ -290,7 +327,9 @@ impl State {
         if !keys.is_granted || !keys.frames.is_empty() {
             return;
         }
-        let stuck = keys.queues.stuck_key(self.is_full(&keys.queues), now);
+        let stuck = keys
+            .queues
+            .stuck_key(self.is_full(&keys.queues), self.settings.keys_at_once, now);
         let keys = &mut self.shards[index].stream.keys;
         if stuck != keys.reported {
             keys.reported = stuck.clone();

@@ -12,7 +12,9 @@ use super::{buffer::Prefetched, order::KeyHash};
 /// What a record takes in memory beside its bytes, with the entries of its key.
 const RECORD_OVERHEAD: usize = 1024;
 /// A job that takes longer makes its key count as stuck.
-const SLOW: Duration = Duration::from_secs(5);
+pub(super) const SLOW: Duration = Duration::from_secs(5);
+/// Half of the unacknowledged records that a shard allows.
+const MANY_RECORDS: usize = 5000;
 
 /// What the first record of a key without a job waits for.
 #[derive(Clone, Copy, Debug, Eq, Ord, PartialEq, PartialOrd)]
@@ -28,7 +30,9 @@ enum Stage {
     AloneUnannounced,
     AloneAnnounced,
     AloneReady,
-    /// Its turn. The lowest number is next.
+    /// Its turn among the records that have had a delay, such as retries. It has ended at this time.
+    Due(Instant),
+    /// Its turn among the other records. The lowest offset is next.
     Ready(u64),
 }
 
@@ -54,9 +58,9 @@ impl Queued {
         self.prefetched.record.bytes() + RECORD_OVERHEAD
     }
 
-    fn end_delay(&mut self, turn: u64) {
+    fn end_delay(&mut self, turn: Stage) {
         self.stage = match self.isolation {
-            Isolation::None => Stage::Ready(turn),
+            Isolation::None => turn,
             Isolation::Announced => Stage::Unannounced,
             Isolation::Alone => Stage::AloneUnannounced,
         };
@@ -70,25 +74,50 @@ struct Queue {
     /// The record of that job. One that began on a former QUIC stream has it only once the shard has sent it again.
     running: Option<Queued>,
     waiting: VecDeque<Queued>,
+    /// The program still has a job of this key that has timed out.
+    is_overdue: bool,
 }
 
 impl Queue {
     fn stage(&self) -> Option<Stage> {
-        let first = self.waiting.front().filter(|_| self.busy_since.is_none())?;
-        Some(first.stage)
+        let is_free = self.busy_since.is_none() && !self.is_overdue;
+        Some(self.waiting.front().filter(|_| is_free)?.stage)
+    }
+
+    fn first(&self) -> Option<&Queued> {
+        self.running.as_ref().or_else(|| self.waiting.front())
     }
 
     fn len(&self) -> usize {
         self.waiting.len() + usize::from(self.running.is_some())
     }
 
-    /// The first record, if it has failed, is slow, or is not due yet.
-    fn stuck(&self, now: Instant) -> Option<&Queued> {
-        let first = self.running.as_ref().or_else(|| self.waiting.front())?;
+    /// Whether the first record has failed, is slow, or is not due yet.
+    fn is_stuck(&self, now: Instant) -> bool {
         let is_slow = self
             .busy_since
             .is_some_and(|since| now.saturating_duration_since(since) >= SLOW);
-        (is_slow || first.prefetched.attempt > 1 || first.stage < Stage::Unannounced).then_some(first)
+        let is_delayed = |first: &Queued| first.prefetched.attempt > 1 || first.stage < Stage::Unannounced;
+        is_slow || self.is_overdue || self.first().is_some_and(is_delayed)
+    }
+}
+
+/// How many records are [`Stage::Due`], and how many [`Stage::Ready`].
+#[derive(Default)]
+struct Counts {
+    due: usize,
+    ready: usize,
+}
+
+impl Counts {
+    fn add(&mut self, stage: Option<Stage>) {
+        self.due += usize::from(matches!(stage, Some(Stage::Due(_))));
+        self.ready += usize::from(matches!(stage, Some(Stage::Ready(_))));
+    }
+
+    fn remove(&mut self, stage: Option<Stage>) {
+        self.due -= usize::from(matches!(stage, Some(Stage::Due(_))));
+        self.ready -= usize::from(matches!(stage, Some(Stage::Ready(_))));
     }
 }
 
@@ -97,8 +126,11 @@ pub(super) struct KeyQueues {
     queues: BTreeMap<KeyHash, Queue>,
     /// The keys that have records and no job.
     stages: BTreeSet<(Stage, KeyHash)>,
-    /// How many of those are [`Stage::Ready`].
-    ready: usize,
+    /// Of those keys, and of the jobs in progress.
+    staged: Counts,
+    running: Counts,
+    /// Whether the last job that has begun was [`Stage::Due`].
+    was_due: bool,
     bytes: usize,
 
     /// The offsets of the jobs that the member has claimed, until their records arrive. A job may end before that.
@@ -112,8 +144,18 @@ impl KeyQueues {
         self.bytes
     }
 
-    pub(super) fn ready_keys(&self) -> usize {
-        self.ready
+    /// Whether a job may begin, apart from those that go alone.
+    pub(super) fn has_ready_key(&self) -> bool {
+        self.staged.due + self.staged.ready > 0
+    }
+
+    /// The number of keys that may begin and have had no delay. Retries never run out, so they must not count as work in stock.
+    pub(super) fn fresh_keys(&self) -> usize {
+        self.staged.ready
+    }
+
+    pub(super) fn set_overdue(&mut self, key: KeyHash, is_overdue: bool) {
+        self.change(key, |queue| queue.is_overdue = is_overdue);
     }
 
     pub(super) fn claim(&mut self, offset: u64) {
@@ -133,7 +175,12 @@ impl KeyQueues {
             isolation: terms.isolation,
         };
         if due_at <= now {
-            queued.end_delay(offset);
+            let is_retry = queued.prefetched.attempt > 1;
+            queued.end_delay(if is_retry {
+                Stage::Due(now)
+            } else {
+                Stage::Ready(offset)
+            });
         }
         self.bytes += queued.bytes();
 
@@ -168,18 +215,35 @@ impl KeyQueues {
         self.first_at(Stage::Unannounced).is_some()
     }
 
-    /// The number of keys that are ready, or will be when the shard has responded.
-    pub(super) fn expected_keys(&self) -> usize {
-        self.ready + self.announced.len()
+    /// The number of keys that will be fresh when the shard has responded.
+    pub(super) fn announced_keys(&self) -> usize {
+        self.announced.len()
     }
 
-    /// Begins the next job. Also returns whether it goes alone.
-    pub(super) fn begin(&mut self, now: Instant) -> Option<(Prefetched, bool)> {
-        let (stage, key) = self.first_from(Stage::AloneReady)?;
+    /// Retries and fresh keys get even shares of the jobs in progress, so that neither can starve the other.
+    fn next_in_turn(&mut self) -> Option<KeyHash> {
+        let has_turn = (self.running.due, self.was_due) < (self.running.ready, true);
+        self.was_due = self.staged.due > 0 && (has_turn || self.staged.ready == 0);
+        let (_, key) = if self.was_due {
+            let mut stages = self.stages.range((Stage::AloneReady, KeyHash::default())..);
+            *stages.find(|(stage, _)| *stage != Stage::AloneReady)?
+        } else {
+            self.first_from(Stage::Ready(0))?
+        };
+        Some(key)
+    }
+
+    /// Begins the next job, or the next of those that go alone.
+    pub(super) fn begin(&mut self, is_alone: bool, now: Instant) -> Option<Prefetched> {
+        let key = if is_alone {
+            self.first_at(Stage::AloneReady)?
+        } else {
+            self.next_in_turn()?
+        };
         self.change(key, |queue| {
             let first = queue.running.insert(queue.waiting.pop_front()?);
             queue.busy_since = Some(now);
-            Some((first.prefetched.clone(), stage == Stage::AloneReady))
+            Some(first.prefetched.clone())
         })
     }
 
@@ -221,17 +285,11 @@ impl KeyQueues {
         while let Some(&(stage, key)) = self.stages.first()
             && stage <= Stage::Until(now)
         {
-            // A retry follows the keys that are ready now, so that it cannot starve them.
-            let turn = if let Some((Stage::Ready(last), _)) = self.stages.last() {
-                last + 1
-            } else {
-                0
-            };
             self.change_first(key, |first| {
                 if let Stage::Delay(delay) = stage {
                     first.stage = Stage::Until(now + delay);
                 } else {
-                    first.end_delay(turn);
+                    first.end_delay(Stage::Due(now));
                 }
             });
         }
@@ -277,19 +335,22 @@ impl KeyQueues {
         });
     }
 
-    /// The stuck key with the most records.
-    pub(super) fn stuck_key(&self, is_full: bool, now: Instant) -> StuckKey {
-        let stuck = self
-            .queues
-            .values()
-            .filter_map(|queue| Some((queue.len(), queue.stuck(now)?)));
-        let Some((records, first)) = stuck.clone().max_by_key(|(records, _)| *records) else {
+    /// The stuck key with the most records. If many records give the member too few keys to work on, each key counts as stuck.
+    pub(super) fn stuck_key(&self, is_full: bool, keys_at_once: usize, now: Instant) -> StuckKey {
+        let queues = self.queues.values();
+        let is_idle = queues.clone().filter(|queue| !queue.is_stuck(now)).count() < keys_at_once;
+        let is_crowded =
+            is_idle && (is_full || queues.clone().map(Queue::len).sum::<usize>() >= MANY_RECORDS);
+        let stuck = queues
+            .filter(|queue| is_crowded || queue.is_stuck(now))
+            .filter_map(|queue| Some((queue.len(), queue.first()?)));
+        let Some((records, first)) = stuck.max_by_key(|(records, _)| *records) else {
             return StuckKey::default();
         };
         StuckKey {
             offset: Offset(first.offset()),
             records: u32::try_from(records).unwrap_or(u32::MAX),
-            is_idle: stuck.count() == self.queues.len(),
+            is_idle,
             is_full,
             key: first.prefetched.record.key.clone().unwrap_or_default(),
         }
@@ -313,14 +374,16 @@ impl KeyQueues {
         let queue = self.queues.entry(key).or_default();
         if let Some(stage) = queue.stage() {
             self.stages.remove(&(stage, key));
-            self.ready -= usize::from(matches!(stage, Stage::Ready(_)));
         }
+        self.staged.remove(queue.stage());
+        self.running.remove(queue.running.as_ref().map(|job| job.stage));
         let result = change(queue);
+        self.staged.add(queue.stage());
+        self.running.add(queue.running.as_ref().map(|job| job.stage));
         if let Some(stage) = queue.stage() {
             self.stages.insert((stage, key));
-            self.ready += usize::from(matches!(stage, Stage::Ready(_)));
         }
-        if queue.len() == 0 && queue.busy_since.is_none() {
+        if queue.len() == 0 && queue.busy_since.is_none() && !queue.is_overdue {
             self.queues.remove(&key);
         } else if queue.waiting.len() < queue.waiting.capacity() / 4 {
             queue.waiting.shrink_to_fit();

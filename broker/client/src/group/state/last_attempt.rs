@@ -19,7 +19,8 @@ impl State {
     /// returns `None` if its timeout has already made the dead letter.
     pub(in crate::group) fn begin_dead_letter(&mut self, key: JobKey) -> Option<JobKey> {
         if !self.in_progress.is_running(&key) && self.has_no_further_attempt(&key) {
-            self.in_progress.remove(key);
+            let (lease, _) = self.in_progress.remove(key);
+            self.end_overdue(lease);
             return None;
         }
         self.in_progress.extend(&key, None);
@@ -28,6 +29,10 @@ impl State {
 
     /// Returns a new job, for the dead letter, in place of each last attempt that times out now. Call it before [`Self::tick`].
     pub(in crate::group) fn time_out_last_attempts(&mut self, now: Instant) -> Vec<Started> {
-        self.in_progress.take_over_overdue(now)
+        let jobs = self.in_progress.take_over_overdue(now);
+        for job in &jobs {
+            self.begin_overdue(self.in_progress.lease(&job.key));
+        }
+        jobs
     }
 }

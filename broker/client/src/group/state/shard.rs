@@ -52,6 +52,8 @@ pub(super) struct Shard {
     pub(super) in_progress: usize,
     /// The keys of those jobs, if the member works on several keys at once.
     pub(super) busy_keys: BTreeSet<KeyHash>,
+    /// The key of each job that has timed out, and that the program still has.
+    pub(super) overdue_keys: Vec<KeyHash>,
     pub(super) handover: Handover,
     pub(super) ownership: Ownership,
     pub(super) settlements: Settlements,
@@ -79,6 +81,10 @@ pub(super) struct StreamState {
     /// The records that have come early and cannot be postponed, by their time. The shard limits them, since the member holds them.
     pub(super) early: BinaryHeap<Reverse<(Instant, u64)>>,
     pub(super) unwritten_reply_bytes: usize,
+    /// The program is known to hear of it if another member has had the shard before this QUIC stream.
+    pub(super) is_holder_checked: bool,
+    /// The member has told shard 0 that it wants no assignment any more.
+    has_withdrawn: bool,
     sends_credit: bool,
     /// The fetch that has to be sent.
     pub(super) fetch: Option<FetchIsolated>,
@@ -155,6 +161,7 @@ impl State {
         let records = arrival.records.len() + arrival.early.len();
         let shard = &mut self.shards[index];
         if records > 0 {
+            shard.check_holder();
             shard.gain();
         }
         let stream = &mut shard.stream;
@@ -280,6 +287,13 @@ impl State {
         if self.is_closing && shard.in_progress == 0 {
             stream.phase = Phase::Left;
             frames.push(Frame::LeaveGroup);
+        } else if self.is_closing
+            && self.settings.is_ordered
+            && index == 0
+            && !std::mem::replace(&mut stream.has_withdrawn, true)
+        {
+            // The member's other shards must not wait for its jobs in the shard that assigns them.
+            frames.push(Frame::MemberOptions(MemberOptions::default()));
         }
     }
 }

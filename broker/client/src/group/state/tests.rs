@@ -3,6 +3,7 @@
 mod key_order;
 mod keys;
 mod real_shard;
+mod several_shards;
 mod simulation;
 mod world;
 

@@ -101,7 +101,20 @@ fn at_the_limit_the_shard_waits_and_names_the_key() {
     );
     simulation.work(3 * SECOND, |_| Some(Verdict::Ack));
     assert_eq!(simulation.unfinished_keys(), [STUCK]);
-    assert_eq!(simulation.shard.report().stuck_key, None);
+    assert!(!simulation.shard.report().stuck_key.unwrap().holds_up_shard);
+}
+
+#[test]
+fn a_key_whose_jobs_succeed_is_named_at_the_limit_too() {
+    let mut simulation = Simulation::new(BY_KEY, false);
+    simulation.publish(&[STUCK; 10_500]);
+    simulation.publish(&[1]);
+    for _ in 0..3 {
+        simulation.work(2 * SECOND, |_| None);
+        let stuck = simulation.shard.report().stuck_key.unwrap();
+        assert_eq!((&stuck.key[..], stuck.holds_up_shard), (&[STUCK][..], true));
+        simulation.settle(0, 0, Verdict::Ack);
+    }
 }
 
 #[test]

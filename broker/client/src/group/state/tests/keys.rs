@@ -47,3 +47,33 @@ fn one_loop_gets_all_free_keys_and_is_woken_when_a_key_becomes_free() {
     world.settle(0, Verdict::Ack);
     assert!(world.state.has_event_for_waiter());
 }
+
+/// The shards of this model send no `new holder`, like those of 0.6.0.
+#[test]
+fn without_word_from_the_shard_a_reconnect_is_a_loss_and_a_gain() {
+    let mut world = World::new(
+        Settings {
+            reports_shards: true,
+            ..ORDERED
+        },
+        1,
+    );
+    let changes_before_job = |world: &mut World| {
+        world.publish(0, 1, false);
+        world.next(0);
+        world.exchange();
+        let mut changes = Vec::new();
+        while let Some((shard, is_gained)) = world.state.take_shard_change() {
+            assert!(!world.next(0));
+            world.state.end_shard_change(shard);
+            changes.push(is_gained);
+        }
+        assert_eq!((world.work(), world.count(Phase::Held)), (1, 0));
+        changes
+    };
+    assert_eq!(changes_before_job(&mut world), [true]);
+    assert!(changes_before_job(&mut world).is_empty());
+    world.cut(0, false);
+    world.join(0, 1);
+    assert_eq!(changes_before_job(&mut world), [false, true]);
+}

@@ -34,13 +34,14 @@ pub(super) struct RealShard {
     origin: Origin,
     woken: BTreeSet<ConsumerId>,
     tasks: u64,
+    shards: u32,
 }
 
 impl RealShard {
-    pub(super) fn new() -> Self {
+    pub(super) fn new(id: ShardId, shards: u32) -> Self {
         let config = ShardConfig {
             incarnation: INCARNATION,
-            shard: ShardId(0),
+            shard: id,
             term: Term(1),
             reached: Reached::Synced,
             ring_bytes: 4096,
@@ -57,6 +58,7 @@ impl RealShard {
             },
             woken: BTreeSet::new(),
             tasks: 0,
+            shards,
         };
         this.shard.open_publisher(ProducerId(1), ProducerEpoch(0), false);
         this.pass(Duration::ZERO);
@@ -183,12 +185,17 @@ impl RealShard {
             assigned: ShardSet::default(),
             subscribe: Subscribe {
                 incarnation: INCARNATION,
-                ..Subscribe::new(StreamName::new("jobs").unwrap(), ShardId(0), Start::Earliest)
+                ..Subscribe::new(
+                    StreamName::new("jobs").unwrap(),
+                    self.shard.config().shard,
+                    Start::Earliest,
+                )
             },
         };
         self.tasks += 1;
         let id = ConsumerId(self.tasks);
-        let consumer = self.groups(|groups| groups.join(id, &join, 1)).unwrap();
+        let shards = self.shards;
+        let consumer = self.groups(|groups| groups.join(id, &join, shards)).unwrap();
         self.store();
         Task {
             consumer,
@@ -207,6 +214,7 @@ impl RealShard {
             Frame::FetchIsolated(fetch) => groups.fetch_isolated(own, fetch),
             Frame::BeginJob(job) => groups.begin_job(own, job),
             Frame::StuckKey(stuck) => groups.set_stuck_key(own, stuck),
+            Frame::LeaveGroup => groups.leave(own),
             other => panic!("a member has sent {other:?}"),
         })
     }

@@ -57,7 +57,7 @@ impl Simulation {
     /// The first member has the shard.
     pub(super) fn new(settings: Settings, has_older_member: bool) -> Self {
         let mut this = Self {
-            shard: RealShard::new(),
+            shard: RealShard::new(ShardId(0), 1),
             workers: Vec::new(),
             keys: BTreeMap::new(),
             redriven: BTreeMap::new(),
@@ -222,25 +222,13 @@ impl Simulation {
         true
     }
 
-    #[expect(clippy::wildcard_enum_match_arm, reason = "this shard sends no other frame")]
     pub(super) fn receive(&mut self, index: usize) -> bool {
         let Worker { state, to_member, .. } = &mut self.workers[index];
         let Some(frame) = to_member.pop_front() else {
             return false;
         };
-        match frame {
-            Frame::Jobs(jobs) => state.receive(
-                0,
-                decode(ShardId(0), jobs, GroupKind::Ordered, &self.settings).unwrap(),
-                self.now,
-            ),
-            Frame::GroupStatus(status) => state.status(0, status),
-            Frame::KeyOrder => state.begin_key_order(0),
-            Frame::JobTerms(terms) => state.add_terms(0, terms),
-            Frame::BeginJob(job) => state.confirm_job(0, job),
-            Frame::NewHolder => state.become_holder(0),
-            Frame::Assignment(_) => {}
-            other => panic!("the shard has sent {other:?}"),
+        if !matches!(frame, Frame::Assignment(_)) {
+            deliver(state, 0, frame, self.now);
         }
         true
     }
@@ -304,7 +292,25 @@ impl Simulation {
     }
 }
 
-const JOINED: GroupJoined = GroupJoined {
+/// Does what the member's task does with a frame of its shard.
+#[expect(clippy::wildcard_enum_match_arm, reason = "these shards send no other frame")]
+pub(super) fn deliver(state: &mut State, shard: usize, frame: Frame, now: Instant) {
+    match frame {
+        Frame::Jobs(jobs) => {
+            let arrival = decode(ShardId(shard as u32), jobs, GroupKind::Ordered, &state.settings);
+            state.receive(shard, arrival.unwrap(), now);
+        }
+        Frame::GroupStatus(status) => state.status(shard, status),
+        Frame::KeyOrder => state.begin_key_order(shard),
+        Frame::JobTerms(terms) => state.add_terms(shard, terms),
+        Frame::BeginJob(job) => state.confirm_job(shard, job),
+        Frame::NewHolder => state.become_holder(shard),
+        Frame::Assignment(assignment) => state.assign(&assignment.shards),
+        other => panic!("the shard has sent {other:?}"),
+    }
+}
+
+pub(super) const JOINED: GroupJoined = GroupJoined {
     generation: Generation(1),
     incarnation: INCARNATION,
     max_reply_bytes: 0,
