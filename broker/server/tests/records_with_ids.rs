@@ -136,6 +136,24 @@ async fn ids_that_find_no_memory_are_refused_and_hold_up_nothing_else() {
 }
 
 #[tokio::test]
+async fn a_growth_whose_ids_would_not_fit_is_told_the_number_of_shards_that_does() {
+    let directory = tempfile::tempdir().unwrap();
+    let any = ([127, 0, 0, 1], 0).into();
+    let broker = process::start_with(directory.path(), [any; 3], &["--memory-budget=64MiB"]).await;
+    for (shards, status, words) in [(2, 201, "shards"), (16, 422, "use at most 6"), (6, 200, "shards")] {
+        let body = json!({"owner": "test", "spec": {"class": "durable", "shards": shards, "deduplicationWindow": 11_000}});
+        let response = broker
+            .api()
+            .call(Method::PUT, "/api/v1/streams/a", Some(body))
+            .await;
+        assert!(
+            response.0 == status && response.1.to_string().contains(words),
+            "{response:?}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn a_window_waits_for_the_end_of_an_upgrade_and_has_to_fit_the_memory() {
     for (flag, window, status, words) in [
         ("--hold-formats-at=0.3", 100, 409, "remove hold_formats_at"),

@@ -1,7 +1,9 @@
 //! Refuses a `deduplicationWindow` that the brokers' memory cannot hold. Otherwise publishers would find out only when the window has
 //! filled, maybe weeks later.
 
-use felix_catalogue::{MAX_DEDUPLICATION_WINDOW, REPLICATION_FACTOR, SpecError, StreamClass, StreamSpec};
+use felix_catalogue::{
+    MAX_DEDUPLICATION_WINDOW, MAX_SHARDS, REPLICATION_FACTOR, SpecError, StreamClass, StreamSpec,
+};
 use felix_core::ID_BYTES;
 
 use super::{NewStream, PutMode};
@@ -28,12 +30,44 @@ pub(super) fn check(context: &BrokerContext, new: &NewStream<'_>) -> Result<(), 
     let brokers = catalogue.members().len().max(1) as u64;
     let limits = context.catalogue.streams().memory().state_limits();
     let free = (limits.average_for_windows() * brokers).saturating_sub(all - before);
-    let on_average = free / spec.bytes_for_each_id();
     let taken = known.map_or(0, |known| window(known) * bytes_on_one_broker(known, brokers));
-    let beside_groups = limits.room_for_windows().saturating_add(taken) / bytes_on_one_broker(spec, brokers);
+    let room = limits.room_for_windows().saturating_add(taken);
+    let largest_windows = |spec: &StreamSpec| {
+        (
+            free / spec.bytes_for_each_id(),
+            room / bytes_on_one_broker(spec, brokers),
+        )
+    };
+    let (on_average, beside_groups) = largest_windows(spec);
     // A restore ignores groups. They may have grown after the window was accepted, and the order of restores must not matter.
     if window(spec) <= on_average && (is_restore || window(spec) <= beside_groups) {
         return Ok(());
+    }
+    if let Some(known) =
+        known.filter(|known| !is_restore && known.shards < spec.shards && window(spec) <= window(known))
+    {
+        let fits = |&shards: &u16| {
+            let (on_average, beside_groups) = largest_windows(&StreamSpec {
+                shards,
+                ..spec.clone()
+            });
+            let is_allowed = !spec.class.has_logs() || shards.is_multiple_of(known.shards);
+            is_allowed && window(spec) <= on_average.min(beside_groups)
+        };
+        let most = (known.shards + 1..spec.shards.min(MAX_SHARDS + 1))
+            .rev()
+            .find(fits);
+        let advice = most.map_or_else(
+            || format!("keep {}", known.shards),
+            |most| format!("use at most {most}"),
+        );
+        let message = format!(
+            "the brokers lack the memory for {} shards with {} ids each; {advice}, or give them more memory",
+            spec.shards,
+            window(spec)
+        );
+        let field = "spec.shards";
+        return Err(SpecError { field, message });
     }
     let message = if is_restore {
         format!(
