@@ -100,6 +100,7 @@ class History:
     def __init__(self, stream: Stream) -> None:
         self.stream = stream
         self.sent: list[Sent] = []
+        self.growth_is_requested = threading.Event()
         self._retentions = [(-math.inf, stream.retention)]
         self._deleted_below: dict[int, int] = {}
         self._lock = threading.Lock()

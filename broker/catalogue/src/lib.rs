@@ -12,6 +12,7 @@ mod reserve;
 mod spec;
 mod status;
 mod store;
+mod stuck_keys;
 mod zones;
 
 pub use catalogue::{
@@ -24,7 +25,9 @@ pub use catalogue::{
 pub use charge::{CHARGE_PER_ID, Resources};
 pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
 pub use file::{FileStore, OpenError};
-pub use reader_room::{ConnectionLimits, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad};
+pub use reader_room::{
+    ConnectionLimits, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad, ReopeningShard, ShardDemand,
+};
 pub use reserve::{RESERVE_FILE, refill_reserve, with_reserve};
 pub use spec::{
     Compaction, Compression, MAX_DEDUPLICATION_WINDOW, MAX_RING_BYTES, MAX_SHARDS, MIN_AGE_SECONDS,
@@ -33,4 +36,5 @@ pub use spec::{
 };
 pub use status::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};
+pub use stuck_keys::StuckJob;
 pub use zones::Zones;

@@ -1,13 +1,17 @@
 //! Decides whether the present readers of a stream would still fit after a growth, in which each of them opens the added shards.
 //!
 //! A broker sees only the shards that it leads, and cannot tell which of them belong to one reader. So each added shard is taken to get
-//! what a former shard has on average.
+//! what a former shard has on average. The readers that an earlier growth has ended count too, because they are about to reopen.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Catalogue, GrowthRefusal, StreamEntry};
+use crate::{Catalogue, GrowthRefusal, StreamEntry, StuckJob};
 
 const MIB: u64 = 1 << 20;
+/// A [`ShardDemand`] counts in fractions of this size, because each shard of a reader adds only its part.
+const PARTS: u64 = 1 << 16;
 
 /// A growth as a broker needs it to count its readers.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
@@ -29,6 +33,27 @@ pub struct ReaderCost {
     pub keys: Option<u8>,
 }
 
+/// One shard of a reader that a growth has ended.
+#[derive(Clone, Debug)]
+pub struct ReopeningShard {
+    /// The name of its stream.
+    pub stream: String,
+    /// The number of shards that the reader knew.
+    pub from: u64,
+    /// The number of shards that it will find.
+    pub to: u64,
+    /// What it took.
+    pub cost: ReaderCost,
+}
+
+/// What the readers that have yet to reopen a stream will ask of each of its shards.
+#[derive(Clone, Copy, Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+pub struct ShardDemand {
+    readers: u64,
+    bytes: u64,
+}
+
 /// What one connection has open at a broker.
 #[derive(Debug, Default)]
 pub struct ConnectionUse {
@@ -38,6 +63,8 @@ pub struct ConnectionUse {
     pub publishers: u64,
     /// The number of open shards of other streams.
     pub others: u64,
+    /// What it has yet to reopen, in any stream.
+    pub reopening: Vec<ReopeningShard>,
 }
 
 /// A broker's readers of a stream, and its room for more. Brokers send it to each other.
@@ -62,13 +89,25 @@ pub struct ReaderLoad {
     pub bytes: u64,
     /// The most shards that one of these clients would have open at one broker.
     pub widest_connection: u64,
+    /// The same with the readers that have yet to reopen.
+    pub widest_reopened: u64,
+    /// These readers, by their streams.
+    pub reopening: BTreeMap<String, ShardDemand>,
+    /// The milliseconds until the readers from before its start have had the time to reconnect.
+    pub startup_ms: u64,
+    /// The job that speaks most against the growth.
+    pub stuck_job: Option<StuckJob>,
 }
 
 impl ReaderLoad {
     /// Counts one connection.
     pub fn add(&mut self, growth: PlannedGrowth, used: &ConnectionUse) {
         self.connections += 1;
+        let reopened = (self.add_reopening(&used.reopening) * growth.most_led).div_ceil(growth.to * PARTS);
         if used.readers.is_empty() {
+            if reopened > 0 {
+                self.widest_reopened = self.widest_reopened.max(used.others + reopened);
+            }
             return;
         }
         self.reading_connections += 1;
@@ -83,6 +122,26 @@ impl ReaderLoad {
         }
         let open = used.others + at_one_broker.div_ceil(self.led.max(1));
         self.widest_connection = self.widest_connection.max(open);
+        self.widest_reopened = self.widest_reopened.max(open + reopened);
+    }
+
+    /// Returns the number of shards that these readers will open, in [`PARTS`].
+    fn add_reopening(&mut self, former: &[ReopeningShard]) -> u64 {
+        let mut all = 0;
+        for shard in former {
+            let keys = shard.cost.keys.map_or(shard.to, u64::from);
+            let shards = shard.to.min(keys * shard.from) * PARTS / shard.from;
+            let demand = self.reopening.entry(shard.stream.clone()).or_default();
+            demand.readers += shards / shard.to;
+            demand.bytes += shards * u64::from(shard.cost.bytes) / shard.to;
+            all += shards;
+        }
+        all
+    }
+
+    /// Whether the growing stream, which has this name, has readers here.
+    pub fn has_readers(&self, stream: &str) -> bool {
+        self.shards > 0 || self.reopening.contains_key(stream)
     }
 }
 
@@ -118,10 +177,13 @@ impl Catalogue {
     /// A broker or a connection could not open all shards of the readers.
     pub fn check_reader_room(
         &self,
+        stream: &str,
         grown: &StreamEntry,
         loads: &[ReaderLoad],
         limits: ConnectionLimits,
     ) -> Result<(), GrowthRefusal> {
+        let demand = Demand::of(loads, grown.spec.shards.into());
+        let mut fits_later = true;
         for load in loads {
             let name = self
                 .members()
@@ -129,16 +191,39 @@ impl Catalogue {
                 .map(|member| &member.contact.name);
             let name = name.map_or_else(|| "the broker".to_owned(), |name| format!("broker {name}"));
             let added = grown.led_by(load.broker).saturating_sub(load.led);
-            if let Some(lack) = load.lack(&name, added, &Demand::of(loads, grown.spec.shards.into()), limits)
-            {
+            if let Some(lack) = load.lack(&name, added, &demand, limits) {
                 return Err(GrowthRefusal::TooManyReaders {
                     wanted: grown.spec.shards,
                     lack,
                 });
             }
+            let promised = promised(loads, |name| {
+                let entry = if name == stream {
+                    Some(grown)
+                } else {
+                    self.streams().get(name)
+                };
+                entry.map_or(0, |entry| entry.led_by(load.broker))
+            });
+            fits_later &= load.fits_beside(promised, added, &demand, limits);
+        }
+        // This refusal is transient, because a reader counts twice while it reopens.
+        if !fits_later && loads.iter().any(|load| load.has_readers(stream)) {
+            return Err(GrowthRefusal::ReadersReopen);
         }
         Ok(())
     }
+}
+
+/// The shards and the bytes that reopening readers will take of a broker, which has `led` shards of each stream.
+fn promised(loads: &[ReaderLoad], led: impl Fn(&str) -> u64) -> (u64, u64) {
+    let (mut shards, mut bytes) = (0, 0);
+    for (stream, demand) in loads.iter().flat_map(|load| &load.reopening) {
+        let led = led(stream);
+        shards += demand.readers * led;
+        bytes += demand.bytes * led;
+    }
+    (shards / PARTS, bytes / PARTS)
 }
 
 /// What the readers of all brokers ask of one shard after the growth.
@@ -165,17 +250,35 @@ impl Demand {
 }
 
 impl ReaderLoad {
+    /// A shard takes more while it is being opened, and other streams need room too.
+    const fn room(&self) -> u64 {
+        self.free_bytes - self.free_bytes / 10
+    }
+
+    fn needed_bytes(&self, added: u64, demand: &Demand, limits: ConnectionLimits) -> u64 {
+        let connections = demand.connections.min(demand.readers * added);
+        demand.bytes * added + connections.saturating_sub(self.connections) * limits.bytes
+    }
+
+    /// Whether `added` more shards fit beside the shards and bytes that are promised.
+    fn fits_beside(
+        &self,
+        (shards, bytes): (u64, u64),
+        added: u64,
+        demand: &Demand,
+        limits: ConnectionLimits,
+    ) -> bool {
+        let has_room = bytes + self.needed_bytes(added, demand, limits) <= self.room()
+            && shards + demand.readers * added <= self.free_shards;
+        (added == 0 || has_room) && self.widest_reopened < limits.shards
+    }
+
     /// What the broker of this name lacks for `added` more shards, with the remedy.
     fn lack(&self, name: &str, added: u64, demand: &Demand, limits: ConnectionLimits) -> Option<String> {
         let readers = demand.readers;
         let sum = format!("{readers} readers would each open {added} more shards at {name}");
-        let new_connections = demand
-            .connections
-            .min(readers * added)
-            .saturating_sub(self.connections);
-        let bytes = demand.bytes * added + new_connections * limits.bytes;
-        // A shard takes more while it is being opened, and other streams need room too.
-        let room = self.free_bytes - self.free_bytes / 10;
+        let bytes = self.needed_bytes(added, demand, limits);
+        let room = self.room();
         if bytes > room {
             Some(format!(
                 "{sum}, which takes {} MiB, and it has room for {} MiB; choose fewer shards, add brokers, raise memory_budget or set \
@@ -227,6 +330,7 @@ mod tests {
             readers: vec![ReaderCost { bytes: 4096, keys }; 2 * subscriptions],
             publishers: 2,
             others: 5,
+            reopening: Vec::new(),
         };
         (0..clients).for_each(|_| load.add(GROWTH, &used));
         load
@@ -271,6 +375,48 @@ mod tests {
         assert!(lack(&[crowded]).contains("makes 640"));
         assert_eq!(lack(&[load(1, 62, None)]), "");
         assert!(lack(&[load(1, 63, None)]).contains("4101 shards on one connection"));
+    }
+
+    /// Adds a client with so many subscriptions, which knew two shards and will find 128.
+    fn add_reopening(load: &mut ReaderLoad, subscriptions: usize) {
+        let shard = ReopeningShard {
+            stream: "earlier".to_owned(),
+            from: 2,
+            to: 128,
+            cost: ReaderCost {
+                bytes: 4096,
+                keys: None,
+            },
+        };
+        let used = ConnectionUse {
+            reopening: vec![shard; 2 * subscriptions],
+            ..ConnectionUse::default()
+        };
+        load.add(GROWTH, &used);
+    }
+
+    #[test]
+    fn the_readers_of_an_earlier_growth_keep_their_room_on_every_broker() {
+        for (subscriptions, fits) in [(32, true), (33, false)] {
+            let mut parent = ReaderLoad::default();
+            add_reopening(&mut parent, subscriptions);
+            let promised = promised(&[parent], |_| 64);
+            let load = load(40, 1, None);
+            let demand = Demand::of(std::slice::from_ref(&load), GROWTH.to);
+            assert_eq!(load.fits_beside(promised, 64, &demand, LIMITS), fits);
+        }
+    }
+
+    #[test]
+    fn they_also_keep_their_room_on_their_connection() {
+        for (subscriptions, fits) in [(63, true), (64, false)] {
+            let mut load = ReaderLoad::default();
+            add_reopening(&mut load, subscriptions);
+            assert_eq!(
+                load.fits_beside((0, 0), 0, &Demand::of(&[], GROWTH.to), LIMITS),
+                fits
+            );
+        }
     }
 
     #[test]

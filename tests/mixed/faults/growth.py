@@ -15,6 +15,7 @@ from scene import Scene
 from streams import Stream
 
 MAX_SHARDS = 12
+STUCK_KEY = "would wait for key"
 
 
 @dataclass(frozen=True)
@@ -49,10 +50,12 @@ class Growth(Fault):
         def complaint() -> str | None:
             code, output = run_felix(scene.programs.cli, scene.brokers, *arguments)
             text = f"felix {' '.join(arguments)} ends with {code}: {output}"
-            if code not in (0, *PASSING_CODES):
+            if code not in (0, *PASSING_CODES) and STUCK_KEY not in output:
                 raise BrokenPromiseError(Promise.GROWTH, text)
             return text if code else None
 
         time.sleep(self.delay_seconds)
+        history.growth_is_requested.set()
         scene.expect(Promise.GROWTH, complaint)
+        history.growth_is_requested.clear()
         history.stream = stream

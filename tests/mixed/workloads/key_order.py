@@ -142,13 +142,15 @@ class Readers:
 
     def work_beside_failing_key(self, reading: Reading) -> None:
         """A new member takes over now and then. Only the jobs that succeed are noted."""
+        # A stuck key forbids a growth, so the key works until that has begun.
+        growth_is_requested = self._scene.histories[NAME].growth_is_requested
         while not self._done.is_set():
             member = self._join("stuck", 8, reading)
             goal = len(reading.records) + JOBS_PER_MEMBER
             while len(reading.records) < goal and not self._done.is_set():
                 if (job := next_job(member)) is None:
                     continue
-                if job.record.key == FAILING_KEY and not self.key_is_mended.is_set():
+                if job.record.key == FAILING_KEY and not self.key_is_mended.is_set() and not growth_is_requested.is_set():
                     job.nack(delay=RETRY_SECONDS)
                 else:
                     note_record(reading, job.record)

@@ -83,12 +83,30 @@ pub enum GrowthRefusal {
     )]
     NoLeader(u32),
     /// The present readers could not open all added shards.
-    #[error("spec.shards cannot rise to {wanted}, because the stream's readers would not fit: {lack}")]
+    #[error(
+        "spec.shards cannot rise to {wanted}, because the stream's readers would not fit: {lack}. Subscriptions to one shard count too, although they open no more; you can close them during the growth"
+    )]
     TooManyReaders {
         /// The number in the request.
         wanted: u16,
         /// The sum that is too high, and the remedy.
         lack: String,
+    },
+    /// The readers would not fit together with those that an earlier growth has ended.
+    #[error(
+        "spec.shards cannot rise yet, because the readers of an earlier growth have still to open its shards, and need the room; try again when they have"
+    )]
+    ReadersReopen,
+    /// Another growth has begun since the check, and may need the same room.
+    #[error("spec.shards cannot rise while other streams begin to grow; try again")]
+    Overtaken,
+    /// The added shards of an ordered group would wait for a stuck key.
+    #[error("spec.shards cannot rise, because {reason}")]
+    StuckKey {
+        /// The group, the key and the remedy.
+        reason: String,
+        /// Whether the key is unlikely to go on soon.
+        is_lasting: bool,
     },
     /// These clients could not go on.
     #[error(
@@ -105,7 +123,16 @@ impl GrowthRefusal {
     pub const fn is_transient(&self) -> bool {
         matches!(
             self,
-            Self::InProgress { .. } | Self::NoLeader(_) | Self::OlderClients(_) | Self::Unanswered(_)
+            Self::InProgress { .. }
+                | Self::NoLeader(_)
+                | Self::ReadersReopen
+                | Self::Overtaken
+                | Self::StuckKey {
+                    is_lasting: false,
+                    ..
+                }
+                | Self::OlderClients(_)
+                | Self::Unanswered(_)
         )
     }
 }
@@ -246,6 +273,12 @@ impl StreamEntry {
 }
 
 impl Catalogue {
+    /// Whether any stream has begun a growth after this version.
+    pub fn has_growth_after(&self, version: u64) -> bool {
+        let mut last = self.streams.values().filter_map(|entry| entry.growths.last());
+        last.any(|growth| growth.version > version)
+    }
+
     /// Replaces a stream's `entry` by one with the spec of `put`, which has more shards and was checked.
     pub(super) fn grow(
         &mut self,

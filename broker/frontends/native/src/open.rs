@@ -65,7 +65,7 @@ pub(crate) async fn open_shard(
         }
         known @ (KnownShards::Fixed | KnownShards::Count(_) | KnownShards::Any) => known,
     };
-    grant.bind_to_shards(&stream, known)?;
+    grant.bind_to_shards(&stream, shard, known)?;
     let shard = LocalShard::find(&stream, shard)?;
     tokio::select! {
         biased;

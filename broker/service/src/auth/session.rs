@@ -16,7 +16,7 @@ use std::{
 
 use felix_access::{Checked, Credential, Mode, TokenRefusal, Verifier, printable};
 use felix_admin::{ClientInfo, Transport};
-use felix_wire::{AuthMethod, ErrorCode, Hello, StreamName, SubscriptionName, VERSION};
+use felix_wire::{AuthMethod, ErrorCode, Hello, ShardId, StreamName, SubscriptionName, VERSION};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::sync::oneshot;
 
@@ -56,6 +56,7 @@ struct State {
     next_id: u64,
     /// See [`Session::delay_growth`].
     fixed_streams: VecDeque<Weak<Stream>>,
+    reopening: growth::Reopening,
 }
 
 /// A client's token, or the result of checking its password.
@@ -76,6 +77,7 @@ struct Open {
     /// Whether no rule allows it, which audit mode has logged and tolerates.
     is_tolerated: bool,
     detail: Option<Detail>,
+    shard: ShardId,
     shards: KnownShards,
 }
 
@@ -153,6 +155,7 @@ impl Session {
                 open: HashMap::new(),
                 next_id: 0,
                 fixed_streams: VecDeque::new(),
+                reopening: growth::Reopening::default(),
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
@@ -269,6 +272,7 @@ impl Session {
                 revoke,
                 is_tolerated,
                 detail: None,
+                shard: ShardId(0),
                 shards: KnownShards::Any,
             },
         );
@@ -492,10 +496,12 @@ impl Grant {
 
 impl Drop for Grant {
     fn drop(&mut self) {
-        let open = &mut self.session.state.lock().open;
-        open.remove(&self.id);
+        let state = &mut *self.session.state.lock();
+        if let Some(open) = state.open.remove(&self.id) {
+            self.session.keep_room_if_outdated(state, &open);
+        }
         // Only streams that are open count towards the memory budget.
-        open.shrink_to(4 * open.len());
+        state.open.shrink_to(4 * state.open.len());
     }
 }
 

@@ -139,13 +139,13 @@ pub(crate) enum AdminRequest {
     UnfinishedJobs(ListJobs),
     /// Names some clients that use a stream, and could not follow its growth.
     OlderClients(ListOlderClients),
-    /// Counts the readers of a stream that is to grow. Brokers before 0.7.0 do not know it.
+    /// Counts the readers of a stream that is to grow, at this version of the catalogue or later. Brokers before 0.7.0 do not know it.
     Readers(CountReaders),
 }
 
 request!(pub(crate) ListClients -> ClientList, AdminRequest::Clients);
 request!(pub(crate) ListOlderClients(String) -> BTreeSet<String>, AdminRequest::OlderClients);
-request!(pub(crate) CountReaders { stream: String, growth: PlannedGrowth } -> ReaderLoad, AdminRequest::Readers);
+request!(pub(crate) CountReaders { stream: String, growth: PlannedGrowth, version: u64 } -> ReaderLoad, AdminRequest::Readers);
 request!(pub(crate) CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
 request!(pub(crate) ListShards(String) -> ShardList, AdminRequest::Shards);
 request!(pub ListNames(String) -> Vec<Subscription>, AdminRequest::Names);

@@ -12,8 +12,8 @@ use std::{
 };
 
 use felix_catalogue::{
-    BeginRestore, Catalogue, ChangeError, PutOutcome, PutStream, SpecError, StreamClass, StreamEntry,
-    StreamSpec, TopicExtras,
+    BeginRestore, Catalogue, ChangeError, GrowthRefusal, PutOutcome, PutStream, SpecError, StreamClass,
+    StreamEntry, StreamSpec, TopicExtras,
 };
 
 use crate::{
@@ -22,6 +22,9 @@ use crate::{
     context::BrokerContext,
     shards::catalogue::{CatalogueError, new_incarnation},
 };
+
+/// How often a growth is checked again because others have begun meanwhile. In each round, one of them wins.
+const MAX_RECHECKS: usize = 32;
 
 /// A request to create or change a stream.
 pub struct NewStream<'a> {
@@ -133,8 +136,21 @@ impl<'a> StreamManager<'a> {
 
     /// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
     pub async fn put(self, new: NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
+        for _ in 0..MAX_RECHECKS {
+            match self.try_put(&new).await {
+                Err(PutError {
+                    error: CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Overtaken)),
+                    ..
+                }) => {}
+                outcome => return outcome,
+            }
+        }
+        self.try_put(&new).await
+    }
+
+    async fn try_put(self, new: &NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
         let context = self.context;
-        id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
+        id_memory::check(context, new).map_err(ChangeError::Invalid)?;
         let mode = new.mode;
         let incarnation = new_incarnation();
         let seen = if mode.may_change() {
@@ -149,9 +165,7 @@ impl<'a> StreamManager<'a> {
         }
         let requested = new.to_put(context, &incarnation);
         let grows = growth::is_requested(&seen, &requested, mode);
-        if grows {
-            growth::check(context, &seen, &requested, mode).await?;
-        }
+        let takes_room = grows && growth::check(context, &seen, &requested, mode).await?;
         let adds_shards = grows || !seen.streams().contains_key(new.name);
         let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
         let seen_version = seen.version();
@@ -167,6 +181,9 @@ impl<'a> StreamManager<'a> {
                         expected: seen_version,
                         actual: next.version(),
                     });
+                }
+                if takes_room && next.has_growth_after(seen_version) {
+                    return Err(GrowthRefusal::Overtaken.into());
                 }
                 apply(next, put.clone(), mode, away)
             })
@@ -209,7 +226,7 @@ impl<'a> StreamManager<'a> {
         if validate_only {
             id_memory::check(context, &new).map_err(ChangeError::Invalid)?;
             let put = new.to_put(context, &entry.incarnation);
-            return growth::check(context, &catalogue, &put, new.mode).await;
+            return growth::check(context, &catalogue, &put, new.mode).await.map(drop);
         }
         self.put(new).await.map(drop)
     }

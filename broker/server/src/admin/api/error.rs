@@ -237,10 +237,17 @@ impl From<GrowthRefusal> for ApiError {
             // Releases without growth answer these requests with the same code.
             GrowthRefusal::Fewer { .. } | GrowthRefusal::NeedsConsent => "Immutable",
             GrowthRefusal::TooManyReaders { .. }
+            | GrowthRefusal::StuckKey { is_lasting: true, .. }
             | GrowthRefusal::NoMultiple { .. }
             | GrowthRefusal::IdsExceedMaxBytes(_)
             | GrowthRefusal::DeletionsExpire => "GrowthRefused",
-            GrowthRefusal::InProgress { .. } | GrowthRefusal::NoLeader(_) => "Growing",
+            GrowthRefusal::InProgress { .. }
+            | GrowthRefusal::NoLeader(_)
+            | GrowthRefusal::ReadersReopen
+            | GrowthRefusal::Overtaken
+            | GrowthRefusal::StuckKey {
+                is_lasting: false, ..
+            } => "Growing",
             GrowthRefusal::OlderClients(_) | GrowthRefusal::Unanswered(_) => "OlderClients",
         };
         let kind = if refusal.is_transient() {

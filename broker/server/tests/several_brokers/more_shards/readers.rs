@@ -1,6 +1,6 @@
 //! A growth takes nothing from the programs that use the stream: not their room, their records, their gaps or their replies.
 
-use std::collections::BTreeMap;
+use std::{collections::BTreeMap, time::Duration};
 
 use felix_client::{Client, Delivery, GroupEvent, Job, Member, Record, Start};
 use felix_wire::shard_of_key;
@@ -46,6 +46,59 @@ async fn a_growth_is_refused_if_the_readers_of_another_broker_would_not_fit() {
         "{refusal}"
     );
     grow(&cluster, &spec, 3).await;
+}
+
+#[tokio::test]
+async fn two_growths_cannot_spend_the_same_room() {
+    let cluster = TestCluster::new().with_little_memory().with_three_brokers().await;
+    // Nobody reads them, so they do not reopen after a growth.
+    let mut subscriptions = Vec::new();
+    let mut clients = Vec::new();
+    for name in ["a", "b"] {
+        cluster.put_stream(0, name, json!({"class": "durable"})).await;
+        let client = cluster[cluster.leaders(0, name).await[0]].client().await;
+        for _ in 0..25 {
+            subscriptions.push(client.subscribe(name).open().await.unwrap());
+        }
+        clients.push(client);
+    }
+    let grow = async |broker, path| {
+        let body = json!({"owner": "test", "spec": {"class": "durable", "shards": 256}});
+        cluster.change(broker, Method::PUT, path, Some(body)).await
+    };
+    let (one, other) = tokio::join!(grow(0, "streams/a"), grow(1, "streams/b"));
+    assert!((one.0 == 200) != (other.0 == 200), "{one:?} {other:?}");
+}
+
+#[tokio::test]
+async fn a_growth_is_refused_until_a_stuck_key_is_finished() {
+    let spec = json!({"class": "durable"});
+    let cluster = cluster_with(&spec).await;
+    let other = (cluster.leaders(0, STREAM).await[0] + 1) % 3;
+    let client = cluster[0].client().await;
+    let group = client.subscribe(STREAM).group("senders");
+    let member = group.ordered().keys_at_once(8).open().await.unwrap();
+    publish(&client, [7]).await;
+    for _ in 0..5 {
+        next_job(&member).await.nack_after(Duration::from_millis(1));
+    }
+    let job = next_job(&member).await;
+    until(
+        async || cluster.get(0, "streams/orders/groups").await,
+        |shown| shown["groups"][0]["stuckKeys"].is_array(),
+    )
+    .await;
+    let body = json!({"owner": "test", "spec": {"class": "durable", "shards": 2}});
+    let (_, refusal) = cluster
+        .change(other, Method::PUT, "streams/orders", Some(body))
+        .await;
+    let message = refusal["message"].as_str().unwrap();
+    assert!(
+        message.contains("group senders would wait for key \"7\""),
+        "{message}"
+    );
+    job.ack();
+    grow(&cluster, &spec, 2).await;
 }
 
 #[tokio::test]

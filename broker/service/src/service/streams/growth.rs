@@ -31,18 +31,19 @@ pub(super) async fn newest_catalogue(context: &BrokerContext) -> Result<Arc<Cata
 }
 
 /// Makes all checks of a growth, and changes nothing. So a request that is refused does not end the possibility of a rollback.
+/// Returns whether the growth takes room for readers.
 pub(super) async fn check(
     context: &BrokerContext,
     catalogue: &Catalogue,
     put: &PutStream<'_>,
     mode: PutMode<'_>,
-) -> Result<(), PutError> {
+) -> Result<bool, PutError> {
     match apply(&mut catalogue.clone(), put.clone(), mode, &[]) {
         Ok(_) | Err(ChangeError::NotFinalized(_)) => {}
         Err(refused) => return Err(refused.into()),
     }
     if !is_requested(catalogue, put, mode) {
-        return Ok(());
+        return Ok(false);
     }
     context
         .upgrade_gate
@@ -69,7 +70,7 @@ pub(super) async fn check(
         check_clients(context, catalogue, put.name).await?;
         match &grown {
             Some(grown) => readiness::check_readers(context, catalogue, put.name, grown).await,
-            None => Ok(()),
+            None => Ok(false),
         }
     };
     checks.await.map_err(|refusal| ChangeError::from(refusal).into())

@@ -1,8 +1,10 @@
-//! Asks the brokers whether they are ready for a growth: each parent needs a leader, and the readers need room for the added shards.
+//! Asks the brokers whether they are ready for a growth: each parent needs a leader, the readers need room for the added shards, and no
+//! group may have a stuck key.
 
 use std::time::Duration;
 
-use felix_catalogue::{Catalogue, ConnectionLimits, GrowthRefusal, ReaderLoad, StreamEntry};
+use felix_access::printable;
+use felix_catalogue::{Catalogue, ConnectionLimits, GrowthRefusal, ReaderLoad, StreamEntry, StuckJob};
 use tokio::time;
 
 use crate::{
@@ -16,10 +18,13 @@ use crate::{
         leaders::request_shards,
         peers::{PEER_TIMEOUT, Serve, find, request_all_peers},
     },
+    shards::streams::Stream,
 };
 
 /// The pause before the leaders are asked again. A new stream or a leader transfer must not fail a growth.
 const RETRY_PAUSE: Duration = Duration::from_millis(50);
+/// How long after a broker's start its former readers may still be away. Clients pause for up to 2 s between their attempts.
+const RECONNECT_TIME: Duration = Duration::from_secs(3);
 
 /// Waits a moment until each shard of a stream has a leader whose log has not failed.
 pub(super) async fn check_leaders(context: &BrokerContext, name: &str) -> Result<(), GrowthRefusal> {
@@ -52,30 +57,88 @@ async fn ask_leaders(context: &BrokerContext, name: &str, awaited: &mut u32) -> 
     Some(())
 }
 
-/// Checks that the present readers fit into the brokers on which the `grown` stream has its shards.
+/// Checks that the present readers fit into the brokers on which the `grown` stream has its shards, and that no stuck key would hold up
+/// the added ones. Returns whether there are any readers.
 pub(super) async fn check_readers(
     context: &BrokerContext,
     catalogue: &Catalogue,
     name: &str,
     grown: &StreamEntry,
-) -> Result<(), GrowthRefusal> {
+) -> Result<bool, GrowthRefusal> {
     let request = CountReaders {
         stream: name.to_owned(),
         growth: grown.planned_growth(),
+        version: catalogue.version(),
     };
-    let mut loads = request_all_peers(context, &request).await;
-    loads.extend(request.serve(context).await);
-    // The refusal names the same broker, whichever is asked.
-    loads.sort_by_key(|load| load.broker);
+    let mut loads = ask_brokers(context, &request).await;
+    if let Some(startup_ms @ 1..) = loads.iter().map(|load| load.startup_ms).max() {
+        time::sleep(Duration::from_millis(startup_ms)).await;
+        loads = ask_brokers(context, &request).await;
+    }
     let limits = ConnectionLimits {
         bytes: CONNECTION_BYTES as u64,
         shards: MAX_QUIC_STREAMS.into(),
     };
-    catalogue.check_reader_room(grown, &loads, limits)
+    catalogue.check_reader_room(name, grown, &loads, limits)?;
+    let stuck = StuckJob::worst(loads.iter().filter_map(|load| load.stuck_job.clone()));
+    // Without cuts, no added shard waits for a parent.
+    match stuck.filter(|_| grown.is_growing()) {
+        Some(job) => Err(job.refusal()),
+        None => Ok(loads.iter().any(|load| load.has_readers(name))),
+    }
+}
+
+async fn ask_brokers(context: &BrokerContext, request: &CountReaders) -> Vec<ReaderLoad> {
+    let mut loads = request_all_peers(context, request).await;
+    loads.extend(request.serve(context).await);
+    // The refusal names the same broker, whichever is asked.
+    loads.sort_by_key(|load| load.broker);
+    loads
+}
+
+/// The milliseconds until the readers that the stream had here before this broker's start are back. A younger stream had none.
+fn startup_ms(context: &BrokerContext, catalogue: &Catalogue, stream: &Stream) -> u64 {
+    let uptime = context.session_time();
+    let started_at = Duration::from_nanos(context.clock.now().0).saturating_sub(uptime);
+    let entry = catalogue.streams().get(stream.name().as_str());
+    let is_older = entry.is_some_and(|entry| u128::from(entry.created_at_ms) < started_at.as_millis());
+    if is_older && !stream.shards().is_empty() {
+        RECONNECT_TIME.saturating_sub(uptime).as_millis() as u64
+    } else {
+        0
+    }
+}
+
+/// The first job of each stuck key that members have reported to this broker's shards.
+fn stuck_jobs(context: &BrokerContext, stream: &Stream) -> Vec<StuckJob> {
+    let now_ms = context.clock.now().0 / 1_000_000;
+    let mut stuck = Vec::new();
+    for (number, shard) in stream.shards() {
+        for group in shard.group_reports() {
+            // The report is as old as the member's last heartbeat, so the job may be finished.
+            if let Some(key) = group.stuck_key
+                && let Ok((jobs, _)) = shard.unfinished_jobs(&group.name, key.offset)
+                && let Some(run) = jobs.runs.first().filter(|run| run.offsets.contains(&key.offset))
+            {
+                stuck.push(StuckJob {
+                    group: group.name.to_string(),
+                    key: printable(&String::from_utf8_lossy(&key.key)),
+                    shard: number as u64,
+                    offset: key.offset.0,
+                    failures: run.failures,
+                    delay_seconds: run.due_ms.saturating_sub(now_ms) / 1000,
+                });
+            }
+        }
+    }
+    stuck
 }
 
 impl Serve<BrokerContext> for CountReaders {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        // The readers of every growth up to that version have to count.
+        context.catalogue.until_applied(self.version).await;
+        let catalogue = context.catalogue.current();
         let stream = find(context, &self.stream)?;
         let open = &context.subscriptions;
         let mut load = ReaderLoad {
@@ -83,11 +146,13 @@ impl Serve<BrokerContext> for CountReaders {
             led: stream.shards().len() as u64,
             free_bytes: context.connection_share.room_for_readers() as u64,
             free_shards: open.limit().saturating_sub(open.count()) as u64,
+            startup_ms: startup_ms(context, &catalogue, &stream),
+            stuck_job: StuckJob::worst(stuck_jobs(context, &stream)),
             ..ReaderLoad::default()
         };
         context
             .sessions
-            .count_readers(&stream, self.growth, &mut load)
+            .count_readers(&catalogue, &stream, self.growth, &mut load)
             .await;
         Ok(load)
     }
