@@ -118,7 +118,7 @@ pub struct StuckKey {
     pub offset: Offset,
     /// The key's records at the member; 0 if no key is stuck.
     pub records: u32,
-    /// All keys at the member are stuck.
+    /// The member's other keys of the shard are fewer than it could work on at once.
     pub is_idle: bool,
     /// The member has no room for more records of the shard.
     pub is_full: bool,
