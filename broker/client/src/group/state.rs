@@ -321,13 +321,11 @@ impl State {
             if let Verdict::Reply(value) = &verdict {
                 self.count_reply(lease.shard, value.len());
             }
-            return self.end_lease(lease, verdict);
-        }
-        if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) && self.accept_late_ack(lease) {
+            self.end_lease(lease, verdict);
+        } else if matches!(verdict, Verdict::Ack | Verdict::Reply(_)) && self.accept_late_ack(lease) {
             self.record_verdict(lease, verdict);
             self.wake(lease.shard);
         }
-        self.end_overdue(lease);
     }
 
     /// Ends a job in progress, and decides when its settlement is sent.
@@ -431,7 +429,6 @@ impl State {
     /// Runs the timers. Returns the outcome of a closing member that gives up waiting for its shards.
     pub(super) fn tick(&mut self, now: Instant) -> Option<Result<(), SubscribeError>> {
         for lease in self.in_progress.time_out(now) {
-            self.begin_overdue(lease);
             self.end_lease(lease, Verdict::Nack(None));
         }
         self.release_stale(now);

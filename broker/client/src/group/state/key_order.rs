@@ -72,13 +72,11 @@ impl State {
         for prefetched in records {
             let offset = Offset(prefetched.record.offset);
             let terms = special.iter().find(|terms| terms.offsets.contains(&offset));
-            let key = prefetched.key_hash.unwrap_or_default();
-            let is_busy = shard.busy_keys.contains(&key);
+            let is_busy = prefetched
+                .key_hash
+                .is_some_and(|key| shard.busy_keys.contains(&key));
             keys.queues
                 .push(prefetched, terms.unwrap_or(&usual), is_busy, now);
-            if shard.overdue_keys.contains(&key) {
-                keys.queues.set_overdue(key, true);
-            }
         }
         self.check_byte_credit(index);
         self.serve_keys(index);
@@ -172,26 +170,6 @@ impl State {
         shard.handover.end_job(key);
         shard.stream.keys.queues.end(key, offset, ending);
         self.serve_keys(lease.shard);
-    }
-
-    /// A job has timed out. Its key waits until the program gives it up, or a handler that hangs would take one thread after the other.
-    pub(super) fn begin_overdue(&mut self, lease: Lease) {
-        if let Some(key) = lease.key_hash {
-            let shard = &mut self.shards[lease.shard];
-            shard.overdue_keys.push(key);
-            shard.stream.keys.queues.set_overdue(key, true);
-        }
-    }
-
-    /// The program has settled or dropped a job that had timed out.
-    pub(super) fn end_overdue(&mut self, lease: Lease) {
-        let shard = &mut self.shards[lease.shard];
-        let keys = &mut shard.overdue_keys;
-        if let Some(place) = keys.iter().position(|key| Some(*key) == lease.key_hash) {
-            let key = keys.swap_remove(place);
-            shard.stream.keys.queues.set_overdue(key, keys.contains(&key));
-            self.serve_keys(lease.shard);
-        }
     }
 
     /// Whether the ack of a job that has timed out is to be sent. With key order, a retry that has begun decides instead.

@@ -74,14 +74,12 @@ struct Queue {
     /// The record of that job. One that began on a former QUIC stream has it only once the shard has sent it again.
     running: Option<Queued>,
     waiting: VecDeque<Queued>,
-    /// The program still has a job of this key that has timed out.
-    is_overdue: bool,
 }
 
 impl Queue {
     fn stage(&self) -> Option<Stage> {
-        let is_free = self.busy_since.is_none() && !self.is_overdue;
-        Some(self.waiting.front().filter(|_| is_free)?.stage)
+        let first = self.waiting.front().filter(|_| self.busy_since.is_none())?;
+        Some(first.stage)
     }
 
     fn first(&self) -> Option<&Queued> {
@@ -98,7 +96,7 @@ impl Queue {
             .busy_since
             .is_some_and(|since| now.saturating_duration_since(since) >= SLOW);
         let is_delayed = |first: &Queued| first.prefetched.attempt > 1 || first.stage < Stage::Unannounced;
-        is_slow || self.is_overdue || self.first().is_some_and(is_delayed)
+        is_slow || self.first().is_some_and(is_delayed)
     }
 }
 
@@ -152,10 +150,6 @@ impl KeyQueues {
     /// The number of keys that may begin and have had no delay. Retries never run out, so they must not count as work in stock.
     pub(super) fn fresh_keys(&self) -> usize {
         self.staged.ready
-    }
-
-    pub(super) fn set_overdue(&mut self, key: KeyHash, is_overdue: bool) {
-        self.change(key, |queue| queue.is_overdue = is_overdue);
     }
 
     pub(super) fn claim(&mut self, offset: u64) {
@@ -335,14 +329,15 @@ impl KeyQueues {
         });
     }
 
-    /// The stuck key with the most records. If many records give the member too few keys to work on, each key counts as stuck.
+    /// The stuck key with the most records. If many records give the member too few keys to work on, a key with over three quarters of
+    /// them counts as stuck too. Keys that share a backlog evenly hold up nothing, even if they are only two.
     pub(super) fn stuck_key(&self, is_full: bool, keys_at_once: usize, now: Instant) -> StuckKey {
         let queues = self.queues.values();
         let is_idle = queues.clone().filter(|queue| !queue.is_stuck(now)).count() < keys_at_once;
-        let is_crowded =
-            is_idle && (is_full || queues.clone().map(Queue::len).sum::<usize>() >= MANY_RECORDS);
+        let total: usize = queues.clone().map(Queue::len).sum();
+        let is_crowded = is_idle && (is_full || total >= MANY_RECORDS);
         let stuck = queues
-            .filter(|queue| is_crowded || queue.is_stuck(now))
+            .filter(|queue| queue.is_stuck(now) || (is_crowded && 4 * queue.len() > 3 * total))
             .filter_map(|queue| Some((queue.len(), queue.first()?)));
         let Some((records, first)) = stuck.max_by_key(|(records, _)| *records) else {
             return StuckKey::default();
@@ -383,7 +378,7 @@ impl KeyQueues {
         if let Some(stage) = queue.stage() {
             self.stages.insert((stage, key));
         }
-        if queue.len() == 0 && queue.busy_since.is_none() && !queue.is_overdue {
+        if queue.len() == 0 && queue.busy_since.is_none() {
             self.queues.remove(&key);
         } else if queue.waiting.len() < queue.waiting.capacity() / 4 {
             queue.waiting.shrink_to_fit();

@@ -19,8 +19,7 @@ impl State {
     /// returns `None` if its timeout has already made the dead letter.
     pub(in crate::group) fn begin_dead_letter(&mut self, key: JobKey) -> Option<JobKey> {
         if !self.in_progress.is_running(&key) && self.has_no_further_attempt(&key) {
-            let (lease, _) = self.in_progress.remove(key);
-            self.end_overdue(lease);
+            self.in_progress.remove(key);
             return None;
         }
         self.in_progress.extend(&key, None);
@@ -29,10 +28,6 @@ impl State {
 
     /// Returns a new job, for the dead letter, in place of each last attempt that times out now. Call it before [`Self::tick`].
     pub(in crate::group) fn time_out_last_attempts(&mut self, now: Instant) -> Vec<Started> {
-        let jobs = self.in_progress.take_over_overdue(now);
-        for job in &jobs {
-            self.begin_overdue(self.in_progress.lease(&job.key));
-        }
-        jobs
+        self.in_progress.take_over_overdue(now)
     }
 }

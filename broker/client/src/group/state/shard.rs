@@ -52,8 +52,6 @@ pub(super) struct Shard {
     pub(super) in_progress: usize,
     /// The keys of those jobs, if the member works on several keys at once.
     pub(super) busy_keys: BTreeSet<KeyHash>,
-    /// The key of each job that has timed out, and that the program still has.
-    pub(super) overdue_keys: Vec<KeyHash>,
     pub(super) handover: Handover,
     pub(super) ownership: Ownership,
     pub(super) settlements: Settlements,

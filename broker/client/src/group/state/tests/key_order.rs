@@ -118,6 +118,60 @@ fn a_key_whose_jobs_succeed_is_named_at_the_limit_too() {
 }
 
 #[test]
+fn healthy_keys_that_share_a_backlog_are_not_named() {
+    for keys in [2, 3] {
+        let mut simulation = Simulation::new(BY_KEY, false);
+        simulation.publish(&Vec::from_iter((0..keys).cycle().take(10_500)));
+        for _ in 0..3 {
+            simulation.work(SECOND, |_| None);
+            let report = simulation.shard.report();
+            assert_eq!((report.unacknowledged, report.stuck_key), (10_000, None));
+            simulation.settle(0, 0, Verdict::Ack);
+        }
+    }
+}
+
+/// Publishes two records of one key, and settles only dead letters. Returns the record's number and the attempt of each job and dead letter.
+fn settle_no_job(max_attempts: Option<u32>, jobs: usize) -> [Vec<(u64, u32)>; 2] {
+    let settings = Settings {
+        ack_timeout: SECOND,
+        max_attempts,
+        ..BY_KEY
+    };
+    let mut simulation = Simulation::new(settings, false);
+    simulation.publish(&[STUCK, STUCK]);
+    let first = simulation.keys[&STUCK].offsets[0];
+    let (mut begun, mut dead_letters) = (Vec::new(), Vec::new());
+    let end = simulation.now + 20 * SECOND;
+    while begun.len() < jobs && simulation.now < end {
+        let next_tick = simulation.now + TICK;
+        for job in simulation.workers[0].state.time_out_last_attempts(next_tick) {
+            dead_letters.push((job.record.offset - first, job.attempt));
+            simulation.workers[0].jobs.push(job);
+            simulation.settle(0, 0, Verdict::Ack);
+        }
+        simulation.work(TICK, |_| None);
+        let kept = simulation.workers[0].jobs.drain(..);
+        begun.extend(kept.map(|job| (job.record.offset - first, job.attempt)));
+    }
+    [begun, dead_letters]
+}
+
+#[test]
+fn a_job_that_is_never_settled_comes_again_after_each_ack_timeout() {
+    assert_eq!(settle_no_job(None, 3), [vec![(0, 1), (0, 2), (0, 3)], vec![]]);
+}
+
+#[test]
+fn a_job_that_is_never_settled_becomes_a_dead_letter_and_its_key_goes_on() {
+    assert_eq!(settle_no_job(Some(1), 2), [vec![(0, 1), (1, 1)], vec![(0, 1)]]);
+    assert_eq!(
+        settle_no_job(Some(3), 4),
+        [vec![(0, 1), (0, 2), (0, 3), (1, 1)], vec![(0, 3)]]
+    );
+}
+
+#[test]
 fn a_delay_and_the_attempts_outlive_the_leader_and_the_member() {
     let mut simulation = Simulation::new(BY_KEY, false);
     simulation.publish(&[STUCK]);

@@ -131,6 +131,10 @@ impl Cluster {
         for (job, began) in std::mem::take(&mut worker.jobs) {
             let key = key_of(&job);
             let fails = self.failing.contains(&key);
+            if self.now >= began + worker.state.settings.ack_timeout {
+                // The program never settles it, and its retry may begin.
+                continue;
+            }
             if self.hanging.contains(&key) || (fails && self.now < began + SECOND) {
                 worker.jobs.push((job, began));
             } else if fails {
@@ -196,31 +200,9 @@ proptest! {
         cluster.work(12 * SECOND);
         cluster.assert_unfinished(0..1 + failing);
         (cluster.failing, cluster.hanging) = (0..0, 0..0);
-        cluster.work(4 * SECOND);
+        cluster.work(6 * SECOND);
         cluster.assert_unfinished(0..0);
     }
-}
-
-#[test]
-fn a_key_waits_for_the_handler_of_its_job_that_has_timed_out() {
-    let mut cluster = Cluster::new(1);
-    cluster.join(Settings {
-        ack_timeout: SECOND,
-        ..SETTINGS
-    });
-    cluster.hanging = 0..1;
-    (0..2).for_each(|_| cluster.publish(0..9));
-    cluster.work(10 * SECOND);
-    cluster.assert_unfinished(0..1);
-    let report = cluster.shards[0].report();
-    assert_eq!(report.stuck_key.unwrap().records, 2);
-    let (job, _) = cluster.workers[0].jobs.remove(0);
-    cluster.workers[0].state.settle(job.key, Verdict::Nack(None));
-    cluster.work(2 * SECOND);
-    assert_eq!(cluster.workers[0].jobs[0].0.attempt, 2);
-    cluster.hanging = 0..0;
-    cluster.work(2 * SECOND);
-    assert_eq!(cluster.shards[0].report().stuck_key, None);
 }
 
 #[test]
