@@ -15,7 +15,7 @@ from scene import Scene
 from streams import Stream
 
 MAX_SHARDS = 12
-STUCK_KEY = "would wait for key"
+STUCK_KEY = "the other keys of group"
 
 
 @dataclass(frozen=True)

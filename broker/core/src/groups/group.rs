@@ -80,6 +80,8 @@ pub(crate) struct Group {
     pub(super) cutoff: Offset,
     /// Ordered groups: the member to which this leader has last dispatched.
     pub(super) last_holder: Option<MemberId>,
+    /// Whether that member had key order then. It stays set when the member has gone.
+    pub(super) last_holder_had_key_order: bool,
     /// If that member has key order, it has got the unacknowledged records below this offset. Otherwise 0.
     pub(super) sent_to: Offset,
     /// Whether this is an ordered group, and all brokers know key order.
@@ -152,6 +154,7 @@ impl Group {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
             last_holder: None,
+            last_holder_had_key_order: false,
             sent_to: Offset::ZERO,
             allows_key_order: false,
             handover: Handover::default(),

@@ -8,6 +8,7 @@ use felix_wire::{MemberId, ShardId};
 use super::{
     Consumer, GroupRefusal,
     group::Group,
+    member::Member,
     runs::{ALL_OFFSETS, Run, State},
 };
 
@@ -68,6 +69,7 @@ impl Group {
         if !self.is_ordered() {
             return;
         }
+        self.last_holder_had_key_order = self.members.get(&hold.member).is_some_and(Member::has_key_order);
         self.tell_holder(hold.member);
         self.sent_to = self.sent_to(hold.member);
         let is_first = self.last_holder.replace(hold.member).is_none();

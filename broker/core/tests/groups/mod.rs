@@ -7,6 +7,7 @@ mod compressed_batches;
 mod deleted_jobs_become_gaps;
 mod deltas_skip_nothing;
 mod each_key_goes_on_by_itself;
+mod failed_jobs_are_known_without_members;
 mod gaps;
 mod late_acks_keep_the_order;
 mod leader;

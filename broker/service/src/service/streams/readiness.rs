@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use felix_access::printable;
 use felix_catalogue::{Catalogue, ConnectionLimits, GrowthRefusal, ReaderLoad, StreamEntry, StuckJob};
+use felix_core::FailedJobs;
 use tokio::time;
 
 use crate::{
@@ -109,29 +110,31 @@ fn startup_ms(context: &BrokerContext, catalogue: &Catalogue, stream: &Stream) -
     }
 }
 
-/// The first job of each stuck key that members have reported to this broker's shards.
-fn stuck_jobs(context: &BrokerContext, stream: &Stream) -> Vec<StuckJob> {
-    let now_ms = context.clock.now().0 / 1_000_000;
-    let mut stuck = Vec::new();
+/// The failed job in this broker's shards that speaks most against a growth. A member's report only names the key, because it has one
+/// key of a shard, and ends with the connection.
+fn worst_job(context: &BrokerContext, stream: &Stream) -> Option<StuckJob> {
+    let now = context.session_clock.now();
+    let mut worst = Vec::new();
     for (number, shard) in stream.shards() {
-        for group in shard.group_reports() {
-            // The report is as old as the member's last heartbeat, so the job may be finished.
-            if let Some(key) = group.stuck_key
-                && let Ok((jobs, _)) = shard.unfinished_jobs(&group.name, key.offset)
-                && let Some(run) = jobs.runs.first().filter(|run| run.offsets.contains(&key.offset))
-            {
-                stuck.push(StuckJob {
-                    group: group.name.to_string(),
-                    key: printable(&String::from_utf8_lossy(&key.key)),
-                    shard: number as u64,
-                    offset: key.offset.0,
-                    failures: run.failures,
-                    delay_seconds: run.due_ms.saturating_sub(now_ms) / 1000,
-                });
-            }
-        }
+        worst.extend(shard.read_failed_jobs(now, |failed| {
+            StuckJob::worst(failed.map(|jobs| stuck_job(number as u64, &jobs)))
+        }));
     }
-    stuck
+    StuckJob::worst(worst)
+}
+
+fn stuck_job(shard: u64, jobs: &FailedJobs<'_>) -> StuckJob {
+    let reported = jobs.reported.as_ref();
+    StuckJob {
+        group: jobs.group.to_string(),
+        key: reported.map(|stuck| printable(&String::from_utf8_lossy(&stuck.key))),
+        shard,
+        offset: reported.map_or(jobs.offsets.start, |stuck| stuck.offset).0,
+        failures: jobs.failures,
+        delay_seconds: jobs.delay.as_secs(),
+        overdue_seconds: jobs.overdue.as_secs(),
+        awaits_members: jobs.awaits_members,
+    }
 }
 
 impl Serve<BrokerContext> for CountReaders {
@@ -147,7 +150,7 @@ impl Serve<BrokerContext> for CountReaders {
             free_bytes: context.connection_share.room_for_readers() as u64,
             free_shards: open.limit().saturating_sub(open.count()) as u64,
             startup_ms: startup_ms(context, &catalogue, &stream),
-            stuck_job: StuckJob::worst(stuck_jobs(context, &stream)),
+            stuck_job: worst_job(context, &stream),
             ..ReaderLoad::default()
         };
         context

@@ -11,9 +11,9 @@ use std::{
 
 use felix_admin::{MAX_RUNS_PER_PAGE, state_allowance};
 use felix_core::{
-    Consumer, ConsumerId, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits,
-    GroupLookup, GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch,
-    Redrive, Requester, Scheduling, StallLimit, UnfinishedJobs,
+    Consumer, ConsumerId, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig,
+    GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, MemberOutput, MemberProgress, NotRedriven,
+    PartlyFailedBatch, Redrive, Requester, Scheduling, StallLimit, UnfinishedJobs,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -67,6 +67,15 @@ impl ShardHandle {
     /// The state of each group, sorted by name. There are none once the term is over.
     pub(crate) fn group_reports(&self) -> Vec<GroupReport> {
         self.read_core(|core| core.groups().reports(core.tail()).collect())
+    }
+
+    /// Passes [`felix_core::Groups::failed_jobs`] to `read`.
+    pub(crate) fn read_failed_jobs<T: Default>(
+        &self,
+        now: Duration,
+        read: impl FnOnce(&mut dyn Iterator<Item = FailedJobs<'_>>) -> T,
+    ) -> T {
+        self.read_core(|core| read(&mut core.groups().failed_jobs(core.tail(), now)))
     }
 
     /// See [`felix_core::Groups::unfinished_jobs`].
