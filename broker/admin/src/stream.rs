@@ -239,7 +239,7 @@ impl StreamSpec {
     /// of the two. `None` keeps deletions for ever.
     #[must_use]
     pub fn deletion_retention_after(&self, age_seconds: u64) -> Option<u64> {
-        let seconds = self.compaction?.deletion_retention_seconds?;
+        let seconds = self.compaction?.expiry_seconds()?;
         let moved = seconds
             .saturating_sub(self.retention_age())
             .saturating_add(age_seconds);
@@ -382,4 +382,13 @@ pub struct Compaction {
     /// For how long a deletion is kept; for ever unless set.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub deletion_retention_seconds: Option<u64>,
+}
+
+impl Compaction {
+    /// After how many seconds a deletion is dropped. `None` if it stays for ever, which [`MAX_AGE_SECONDS`] also means.
+    #[must_use]
+    pub fn expiry_seconds(self) -> Option<u64> {
+        self.deletion_retention_seconds
+            .filter(|seconds| *seconds != MAX_AGE_SECONDS)
+    }
 }

@@ -287,6 +287,12 @@ impl StreamSpec {
         retention.age()
     }
 
+    /// After how many seconds a compacted stream drops a deletion. `None` if it stays for ever, which the longest retention also means.
+    pub fn deletion_expiry(&self) -> Option<u64> {
+        let seconds = self.compaction?.deletion_retention;
+        seconds.filter(|seconds| *seconds != MAX_AGE_SECONDS)
+    }
+
     /// Checks every bound.
     ///
     /// # Errors

@@ -277,8 +277,7 @@ impl CompactedShard {
     }
 
     fn take_request(&mut self, now: Nanos) -> RoundRequest {
-        let compaction = self.stream.spec().compaction.unwrap_or_default();
-        let deletion_retention = compaction.deletion_retention.map(Duration::from_secs);
+        let deletion_retention = self.stream.spec().deletion_expiry().map(Duration::from_secs);
         let kept_from = deletion_retention.and_then(|retention| self.keeps_deletions_from(retention, now));
         RoundRequest {
             deletion_retention,

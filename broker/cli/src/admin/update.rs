@@ -227,6 +227,6 @@ fn retention(stream: &Stream) -> String {
 
 /// For how long a compacted stream keeps deletions.
 fn deletions(compaction: Compaction) -> String {
-    let age = compaction.deletion_retention_seconds.map(exact_age);
+    let age = compaction.expiry_seconds().map(exact_age);
     format!("deletions stay for {}", age.as_deref().unwrap_or("ever"))
 }

@@ -77,9 +77,7 @@ fn settings_of(spec: &StreamSpec, stored: Declared) -> TopicSettings {
         is_compacted: spec.compaction.is_some(),
         age_seconds: retention.age_seconds,
         bytes: retention.bytes,
-        deletion_seconds: spec
-            .compaction
-            .and_then(|compaction| compaction.deletion_retention),
+        deletion_seconds: spec.deletion_expiry(),
     };
     let mut settings = TopicSettings::read(cleanup, codec(spec.compression), stored);
     settings.follow_max_bytes(spec.max_bytes);

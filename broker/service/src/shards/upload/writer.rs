@@ -45,9 +45,7 @@ impl<'a> Writer<'a> {
             jobs,
             files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
             next_epoch: shard.replicas.is_none().then_some(shard.losses),
-            has_expiring_deletions: spec
-                .compaction
-                .is_some_and(|compaction| compaction.deletion_retention.is_some()),
+            has_expiring_deletions: spec.deletion_expiry().is_some(),
         })
     }
 
