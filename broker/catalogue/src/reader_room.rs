@@ -209,10 +209,18 @@ impl Catalogue {
         }
         // This refusal is transient, because a reader counts twice while it reopens.
         if !fits_later && loads.iter().any(|load| load.has_readers(stream)) {
-            return Err(GrowthRefusal::ReadersReopen);
+            let earlier = largest_reopening(loads).unwrap_or(stream);
+            return Err(GrowthRefusal::ReadersReopen(earlier.to_owned()));
         }
         Ok(())
     }
+}
+
+/// The stream whose reopening readers take the most bytes in each of its shards.
+fn largest_reopening(loads: &[ReaderLoad]) -> Option<&str> {
+    let all = loads.iter().flat_map(|load| &load.reopening);
+    let (stream, _) = all.max_by_key(|(_, demand)| demand.bytes)?;
+    Some(stream)
 }
 
 /// The shards and the bytes that reopening readers will take of a broker, which has `led` shards of each stream.
@@ -400,6 +408,7 @@ mod tests {
         for (subscriptions, fits) in [(32, true), (33, false)] {
             let mut parent = ReaderLoad::default();
             add_reopening(&mut parent, subscriptions);
+            assert_eq!(largest_reopening(std::slice::from_ref(&parent)), Some("earlier"));
             let promised = promised(&[parent], |_| 64);
             let load = load(40, 1, None);
             let demand = Demand::of(std::slice::from_ref(&load), GROWTH.to);

@@ -83,20 +83,18 @@ pub enum GrowthRefusal {
     )]
     NoLeader(u32),
     /// The present readers could not open all added shards.
-    #[error(
-        "spec.shards cannot rise to {wanted}, because the stream's readers would not fit: {lack}. Subscriptions to one shard count too, although they open no more; you can close them during the growth"
-    )]
+    #[error("spec.shards cannot rise to {wanted}, because the stream's readers would not fit: {lack}")]
     TooManyReaders {
         /// The number in the request.
         wanted: u16,
         /// The sum that is too high, and the remedy.
         lack: String,
     },
-    /// The readers would not fit together with those that an earlier growth has ended.
+    /// The readers would not fit together with those that an earlier growth of this stream has ended.
     #[error(
-        "spec.shards cannot rise yet, because the readers of an earlier growth have still to open its shards, and need the room; try again when they have"
+        "spec.shards cannot rise yet, because the readers of stream {0} need the room for its added shards; try again when they have opened those, or in at most 10 minutes if they were closed"
     )]
-    ReadersReopen,
+    ReadersReopen(String),
     /// Another growth has begun since the check, and may need the same room.
     #[error("spec.shards cannot rise while other streams begin to grow; try again")]
     Overtaken,
@@ -125,7 +123,7 @@ impl GrowthRefusal {
             self,
             Self::InProgress { .. }
                 | Self::NoLeader(_)
-                | Self::ReadersReopen
+                | Self::ReadersReopen(_)
                 | Self::Overtaken
                 | Self::StuckKey {
                     is_lasting: false,
@@ -247,7 +245,7 @@ impl StreamEntry {
         }
         // Kafka's tools expect Kafka's rules.
         let is_felix = next.partitioner == Partitioner::Felix;
-        let expires_deletions = next.compaction.unwrap_or_default().deletion_retention.is_some();
+        let expires_deletions = next.deletion_expiry().is_some();
         if is_felix && expires_deletions && (wanted > present || !self.growths.is_empty()) {
             return Err(GrowthRefusal::DeletionsExpire);
         }

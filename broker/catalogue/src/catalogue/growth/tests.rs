@@ -116,6 +116,15 @@ fn deletions_expire_neither_at_a_growth_nor_after_it() {
 }
 
 #[test]
+fn the_longest_deletion_retention_counts_as_for_ever() {
+    let keeping =
+        json!({"class": "durable", "compaction": {"deletionRetentionSeconds": crate::MAX_AGE_SECONDS}});
+    let mut catalogue = with_stream(&keeping, 1);
+    catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
+    assert_eq!(put(&mut catalogue, &keeping, 2).err(), None);
+}
+
+#[test]
 fn growth_waits_for_its_feature_level() {
     let mut catalogue = Catalogue::new("c");
     catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();

@@ -243,7 +243,7 @@ impl From<GrowthRefusal> for ApiError {
             | GrowthRefusal::DeletionsExpire => "GrowthRefused",
             GrowthRefusal::InProgress { .. }
             | GrowthRefusal::NoLeader(_)
-            | GrowthRefusal::ReadersReopen
+            | GrowthRefusal::ReadersReopen(_)
             | GrowthRefusal::Overtaken
             | GrowthRefusal::StuckKey {
                 is_lasting: false, ..

@@ -71,6 +71,26 @@ async fn two_growths_cannot_spend_the_same_room() {
 }
 
 #[tokio::test]
+async fn the_readers_of_a_deleted_stream_keep_no_room() {
+    let spec = json!({"class": "durable"});
+    let cluster = TestCluster::new().with_little_memory().with_three_brokers().await;
+    cluster.put_stream(0, STREAM, spec.clone()).await;
+    let client = cluster[cluster.leaders(0, STREAM).await[0]].client().await;
+    let mut subscriptions = Vec::new();
+    for _ in 0..44 {
+        subscriptions.push(client.subscribe(STREAM).open().await.unwrap());
+    }
+    grow(&cluster, &spec, 2).await;
+    drop(subscriptions);
+    let (status, body) = cluster
+        .change(0, Method::DELETE, "streams/orders?owner=test", None)
+        .await;
+    assert!(status < 300, "{body}");
+    cluster.put_stream(0, STREAM, spec.clone()).await;
+    grow(&cluster, &spec, 256).await;
+}
+
+#[tokio::test]
 async fn a_growth_is_refused_until_a_stuck_key_is_finished() {
     let spec = json!({"class": "durable"});
     let cluster = cluster_with(&spec).await;

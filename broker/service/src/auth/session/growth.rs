@@ -36,6 +36,8 @@ pub(super) struct Reopening(VecDeque<EndedShard>);
 
 struct EndedShard {
     stream: StreamName,
+    /// Tells the stream from a later one of its name. The incarnation cannot, because the growth of a memory stream changes it.
+    created_at_ms: u64,
     shard: ShardId,
     /// The number of shards that the reader knew.
     known: u32,
@@ -55,6 +57,13 @@ impl Reopening {
     fn forget_expired(&mut self, now: Instant) {
         self.0.retain(|ended| now < ended.counts_until);
         self.0.shrink_to(4 * self.0.len());
+    }
+
+    fn forget_deleted(&mut self, catalogue: &Catalogue) {
+        self.0.retain(|ended| {
+            let entry = catalogue.streams().get(ended.stream.as_str());
+            entry.is_some_and(|entry| entry.created_at_ms == ended.created_at_ms)
+        });
     }
 
     fn mark_reopened(&mut self, stream: &StreamName, shard: ShardId) {
@@ -98,6 +107,7 @@ impl Open {
         let cost = self.reader_cost()?;
         (known < entry.spec.shards.into()).then(|| EndedShard {
             stream: self.stream.clone(),
+            created_at_ms: entry.created_at_ms,
             shard: self.shard,
             known,
             cost,
@@ -154,6 +164,7 @@ impl Session {
     fn use_of(&self, catalogue: &Catalogue, stream: &Stream, growth: PlannedGrowth) -> ConnectionUse {
         let mut used = ConnectionUse::default();
         let mut state = self.state.lock();
+        state.reopening.forget_deleted(catalogue);
         state.reopening.forget_expired(Instant::now());
         let mut ending = Vec::new();
         for open in state.open.values() {
