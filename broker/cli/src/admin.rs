@@ -115,7 +115,7 @@ async fn get_of_stream(
         Some("NoSuchPath") => Failure::permanent(format!(
             "this broker's version does not support {what}; upgrade it"
         )),
-        Some(_) if error.is_not_found() => no_such_stream_after("groups", stream),
+        Some(_) if error.is_not_found() => no_such_stream_after("groups", stream, options),
         _ => error.into(),
     })
 }
@@ -160,9 +160,11 @@ pub(crate) fn no_such_stream(name: &str) -> Failure {
 }
 
 /// For a name that stands where `command` also takes a subcommand. It may be a word of another tool.
-fn no_such_stream_after(command: &str, name: &str) -> Failure {
-    match crate::usage::foreign::tip(command, name) {
-        Some(tip) => Failure::permanent(format!("there is no stream {name}, and no such command; {tip}")),
+fn no_such_stream_after(command: &str, name: &str, options: Options) -> Failure {
+    match crate::usage::foreign::tip(command, name).filter(|_| !options.has_subcommand) {
+        Some(tip) => Failure::permanent(format!(
+            "there is no stream {name}; if you meant a command: {tip}"
+        )),
         None => no_such_stream(name),
     }
 }

@@ -53,6 +53,10 @@ pub(crate) struct Options {
     /// How long to wait for the broker, for example 30s [default: 5s to connect, 60s for a response, 10s for a reply]
     #[arg(long, global = true, value_name = "DURATION", value_parser = values::duration)]
     pub(crate) timeout: Option<Duration>,
+    /// The stream's name follows a subcommand, so it is no mistaken subcommand. The plugin cannot send this to an older `felix`.
+    #[arg(skip)]
+    #[serde(skip)]
+    pub(crate) has_subcommand: bool,
 }
 
 /// A command with its flags. [`CommandLine`] has the help texts.
@@ -385,7 +389,8 @@ impl fmt::Display for Origin {
 
 impl Request {
     /// The request of this process's command line. It refuses what the parser cannot know to be wrong.
-    pub(crate) fn new(line: CommandLine, options: Options, to_terminal: bool) -> Result<Self, Failure> {
+    pub(crate) fn new(line: CommandLine, mut options: Options, to_terminal: bool) -> Result<Self, Failure> {
+        options.has_subcommand = line.has_subcommand();
         let command = line.into_command()?;
         if let Command::CreateStream(create) = &command {
             create.settings.check()?;

@@ -180,6 +180,7 @@ mod tests {
                     "comes first",
                     "`access grant orders`",
                 ),
+                ("felix access set", "FILE", "--type"),
                 ("felix serve", "'serve'", "felix-broker"),
                 ("felix ls", "'ls'", "`streams`"),
             ] {

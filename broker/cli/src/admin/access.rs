@@ -68,10 +68,8 @@ pub(crate) async fn run(
         .streams
         .values()
         .flat_map(|stream| stream.spec.access.iter().flatten());
-    for unknown in rules::unknown_names(all.chain(&state.spec.access), &state.spec) {
-        output::note(&format!(
-            "there is no {unknown}, so the rules that name it match nobody; correct them, or add it with `access set`"
-        ));
+    for note in rules::unknown_names(all.chain(&state.spec.access), &state.spec) {
+        output::note(&note);
     }
     output::write(shown).await.map(drop)
 }

@@ -64,7 +64,7 @@ pub(crate) async fn show(name: &str, connection: &Connection, options: Options) 
     let api = connection.admin(options)?;
     let response = get(&api, &paths::stream(name))
         .await?
-        .ok_or_else(|| no_such_stream_after("streams", name))?;
+        .ok_or_else(|| no_such_stream_after("streams", name, options))?;
     let stream = Some(&response["stream"]).filter(|stream| stream.is_object());
     let stream = with_shards(&api, stream.ok_or_else(not_a_broker)?.clone()).await?;
     if options.json {

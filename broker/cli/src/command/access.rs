@@ -25,12 +25,12 @@ pub(crate) enum Access {
     #[command(aliases = ["remove", "rm"])]
     Revoke(Rights),
     /// Set the authentication, and the rules of the streams that a file names
+    #[command(group = ArgGroup::new("source").required(true).args(["file", "mode"]))]
     Set {
         /// JSON with `spec`, `streams` or both. Write - for standard input
-        #[arg(required_unless_present = "mode")]
         file: Option<PathBuf>,
         /// Change only the type of authentication, and read no file. The type none deletes all rules and users
-        #[arg(long = "type", value_name = "TYPE", conflicts_with = "file", value_parser = one_of::<Mode>([
+        #[arg(long = "type", value_name = "TYPE", value_parser = one_of::<Mode>([
             PossibleValue::new("none"),
             PossibleValue::new("audit"),
             PossibleValue::new("token"),

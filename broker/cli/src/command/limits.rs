@@ -68,11 +68,13 @@ pub(super) fn rate(text: &str) -> Result<NewLimit<u64>, &'static str> {
 }
 
 pub(super) fn age(text: &str) -> Result<NewLimit<u64>, &'static str> {
-    if values::seconds(text) == Ok(MAX_AGE_SECONDS) {
-        return Ok(NewLimit::Lifted);
+    if let Some(lifted) = limit(text, |_| None) {
+        return Ok(lifted);
     }
-    limit(text, |text| values::seconds(text).ok())
-        .ok_or("write a duration above 0 with its unit, such as 36h or 7d, or forever")
+    Ok(match values::seconds(text)? {
+        MAX_AGE_SECONDS => NewLimit::Lifted,
+        seconds => NewLimit::At(seconds),
+    })
 }
 
 pub(super) fn count(text: &str) -> Result<NewLimit<u32>, &'static str> {

@@ -181,6 +181,16 @@ fn is_standard_input(value: &OsStr) -> bool {
 }
 
 impl CommandLine {
+    /// Whether a command that takes either a stream's name or a subcommand has got the subcommand.
+    pub(super) const fn has_subcommand(&self) -> bool {
+        matches!(
+            self,
+            Self::Streams(Streams { change: Some(_), .. })
+                | Self::Subscriptions(Subscriptions { change: Some(_), .. })
+                | Self::Groups(Groups { change: Some(_), .. })
+        )
+    }
+
     pub(super) fn into_command(self) -> Result<Command, Failure> {
         Ok(match self {
             Self::Publish(mut publish) => {

@@ -217,6 +217,7 @@ mod tests {
         let options = Options {
             json: true,
             timeout: Some(Duration::from_secs(1)),
+            has_subcommand: false,
         };
         let job = job(&template, &work, options);
         let arguments = items(&job["spec"]["template"]["spec"]["containers"][0]["args"]);

@@ -52,6 +52,9 @@ async fn a_group_is_listed_reset_and_deleted() {
 async fn mistakes_name_the_remedy() {
     let broker = Broker::start().await;
     for (line, code, words) in [
+        ("groups describe", 1, "if you meant a command"),
+        ("groups delete describe billing -y", 1, "`streams` lists them"),
+        ("streams show info", 1, "`streams` lists them"),
         ("groups nowhere", 1, "there is no stream nowhere"),
         (
             "groups delete nowhere billing -y",

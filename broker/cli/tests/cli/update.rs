@@ -129,6 +129,7 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
         ("payments --retention-age 5s --yes", 2, "--retention-age is 5"),
         ("payments --retention-age none", 2, "or forever"),
         ("payments --retention-age 99999d", 2, "36500d, or forever"),
+        ("payments --deletion-retention 99999d", 2, "36500d, or forever"),
         ("payments --retention-bytes 0", 2, "or none"),
         ("payments --retention-bytes -1", 2, "or none"),
         ("payments --ring-bytes 1", 2, "--ring-bytes is 1"),

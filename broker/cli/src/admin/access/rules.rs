@@ -50,20 +50,30 @@ pub(super) fn revoke(rules: &mut Vec<Rule>, taken: &Rule) -> bool {
     *rules != before
 }
 
-/// The issuers, and the users and groups with passwords, that rules name but that do not exist. The broker stores such rules,
-/// because what they name may be added later.
+/// A note for each issuer, and each user or group with a password, that rules name but that does not exist. The broker stores such
+/// rules, because what they name may be added later.
 pub(super) fn unknown_names<'a>(
     rules: impl Iterator<Item = &'a Rule>,
     spec: &Authentication,
 ) -> BTreeSet<String> {
+    let note = |name: String, remedy: &str| {
+        format!("there is no {name}, so the rules that name it match nobody; {remedy}")
+    };
+    let missing = |name| note(name, "correct them, or add it with `access set`");
     let unknown = |rule: &Rule| {
         let (issuer, name) = rule.user.as_ref().or(rule.group.as_ref())?.split_once(':')?;
         if issuer == felix_password::ISSUER {
-            let is_known = rule.user.is_some() && spec.users.iter().any(|user| user.name == name);
-            return (!is_known).then(|| who(rule));
+            if rule.user.is_none() {
+                return Some(note(
+                    who(rule),
+                    "users with passwords have no groups, so use --user",
+                ));
+            }
+            let is_known = spec.users.iter().any(|user| user.name == name);
+            return (!is_known).then(|| missing(who(rule)));
         }
         let is_known = spec.issuers.iter().any(|known| known.name == issuer);
-        (!is_known).then(|| format!("issuer {issuer}"))
+        (!is_known).then(|| missing(format!("issuer {issuer}")))
     };
     rules.filter_map(unknown).collect()
 }
@@ -169,10 +179,16 @@ mod tests {
         ];
         let rules: [Rule; 5] =
             names.map(|(kind, name)| serde_json::from_value(json!({ kind: name, "may": [] })).unwrap());
-        assert_eq!(
-            Vec::from_iter(unknown_names(rules.iter(), &spec())),
-            ["group password:bob", "issuer compnay", "user password:bbo"]
-        );
+        let notes = unknown_names(rules.iter(), &spec());
+        let expected = [
+            ("group password:bob", "use --user"),
+            ("issuer compnay", "`access set`"),
+            ("user password:bbo", "`access set`"),
+        ];
+        assert_eq!(notes.len(), expected.len(), "{notes:?}");
+        for (note, (name, remedy)) in notes.iter().zip(expected) {
+            assert!(note.contains(name) && note.ends_with(remedy), "{note}");
+        }
     }
 
     #[test]
