@@ -189,7 +189,8 @@ proptest! {
         cluster.join(settings);
         cluster.failing = 1..1 + failing;
         cluster.publish(1..1 + failing);
-        cluster.work(20 * SECOND);
+        // First attempts get half of the four jobs. Each failing key needs its own, or it would still be ahead of the healthy ones.
+        cluster.work(35 * SECOND);
         if changes_member {
             cluster.workers[0].state.close();
             cluster.join(settings);
