@@ -22,7 +22,7 @@ pub struct FailedJobs<'a> {
     pub failures: u32,
     /// The time until their retry.
     pub delay: Duration,
-    /// For how long a member has held them since their retry was due. A handler that hangs fails only once.
+    /// For how long a member has held them since their retry was due. A handler that hangs fails only at each ack timeout.
     pub overdue: Duration,
     /// The member's report, if it is about one of these jobs.
     pub reported: Option<StuckKeyReport>,
