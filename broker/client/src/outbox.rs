@@ -115,7 +115,7 @@ pub(crate) struct Outbox {
     /// How the next batches are compressed. Sealed ones do not change, because a retry repeats their bytes.
     compression: Option<Compression>,
     pacing: Pacing,
-    /// What the publisher's other shards have claimed of its send window.
+    /// What the publisher's other shards hold.
     bytes_of_others: usize,
     open: Option<Open>,
     /// The sealed batches in order; at most [`MAX_UNACKED_BATCHES`], and those that were [adopted](Self::adopt).

@@ -30,9 +30,8 @@ use crate::{
 use choice::{set_after, shard_of_batch};
 use sticky::StickyShard;
 
-/// The open batch is sent at once while fewer bytes of all shards are unacknowledged. The other shards count with what they have
-/// claimed of the send window, which includes an advance. On loopback, all values from 64 to 256 KiB perform alike. At 16 KiB, 64 senders
-/// of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
+/// The open batch is sent at once while fewer bytes of all shards are unacknowledged. On loopback, all values from 64 to 256 KiB
+/// perform alike. At 16 KiB, 64 senders of single records wait for acks; at 1 MiB, the batches of one busy sender shrink.
 const EAGER_BYTES: usize = 128 << 10;
 
 /// Default maximum size of an automatic batch, in bytes.

@@ -30,6 +30,8 @@ pub(crate) struct SendWindow {
     current: Option<Period>,
     /// The sum of [`Claim::counted`].
     used: usize,
+    /// The sum of [`Claim::held`].
+    held: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -43,6 +45,8 @@ struct Period {
 /// One shard's part of the window.
 #[derive(Debug, Default)]
 pub(crate) struct Claim {
+    /// The bytes that the shard held when it last asked, or got an ack.
+    held: usize,
     /// The bytes that the shard may hold without asking again.
     granted: usize,
     /// How many of them count. One large record in a shard without acks must not close the window.
@@ -65,6 +69,7 @@ impl SendWindow {
             proven: 0,
             current: None,
             used: 0,
+            held: 0,
         }
     }
 
@@ -78,9 +83,9 @@ impl SendWindow {
         self.used < self.size()
     }
 
-    /// The bytes that the other shards have claimed.
-    pub(crate) const fn used_beside(&self, claim: &Claim) -> usize {
-        self.used - claim.counted
+    /// The bytes that the other shards hold at least. Their advances do not count, because a few of those would look like a busy link.
+    pub(crate) const fn held_beside(&self, claim: &Claim) -> usize {
+        self.held - claim.held
     }
 
     /// Grants `more` bytes to a shard that has `held` bytes, if there is room.
@@ -94,17 +99,24 @@ impl SendWindow {
         let has_room = self.used + needed <= size || (held == 0 && self.is_open());
         claim.was_refused = !has_room;
         if has_room {
-            self.set(claim, held + more + size / ADVANCE_PART);
+            self.set(claim, held + more);
+            self.grant(claim, held + more + size / ADVANCE_PART);
         }
         has_room
     }
 
     /// Records what a shard holds now.
     pub(crate) fn set(&mut self, claim: &mut Claim, held: usize) {
-        let counted = held.min(self.size() / (HELD_PER_FREE + 1) * HELD_PER_FREE);
+        self.held = self.held - claim.held + held;
+        claim.held = held;
+        self.grant(claim, held);
+    }
+
+    fn grant(&mut self, claim: &mut Claim, bytes: usize) {
+        let counted = bytes.min(self.size() / (HELD_PER_FREE + 1) * HELD_PER_FREE);
         self.used = self.used - claim.counted + counted;
         claim.counted = counted;
-        claim.granted = held;
+        claim.granted = bytes;
     }
 
     /// Records an ack for `bytes`, the oldest of which were accepted at `since`.

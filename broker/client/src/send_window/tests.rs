@@ -91,3 +91,18 @@ fn shards_without_acks_leave_room_for_the_others() {
         }
     }
 }
+
+#[test]
+fn other_shards_count_with_their_records_and_not_with_their_advances() {
+    let mut window = SendWindow::new(TIMEOUT);
+    let now = Instant::now();
+    window.acknowledge(100 << 20, now, now);
+    let mut claims = [(); 10].map(|()| Claim::default());
+    for claim in &mut claims {
+        assert!(window.try_claim(claim, 0, 1000));
+        assert!(claim.covers(100_000));
+    }
+    assert_eq!(window.held_beside(&claims[0]), 9000);
+    window.set(&mut claims[1], 0);
+    assert_eq!(window.held_beside(&claims[0]), 8000);
+}

@@ -83,7 +83,7 @@ impl ShardPublisher {
         let has_room = shared.window.try_claim(&mut state.claim, held, size);
         state
             .outbox
-            .set_bytes_of_others(shared.window.used_beside(&state.claim));
+            .set_bytes_of_others(shared.window.held_beside(&state.claim));
         let shard = self.shard().0 as usize;
         if !has_room && held == 0 && !shared.waiting.contains(&shard) {
             shared.waiting.push(shard);
@@ -104,7 +104,7 @@ impl ShardPublisher {
             waiting,
         } = &mut *lock(&self.window.0);
         window.set(&mut state.claim, held);
-        state.outbox.set_bytes_of_others(window.used_beside(&state.claim));
+        state.outbox.set_bytes_of_others(window.held_beside(&state.claim));
         if !window.is_open() {
             return Vec::new();
         }
