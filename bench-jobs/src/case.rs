@@ -201,6 +201,7 @@ async fn run_in_processes(
         publishers: copies.iter().filter_map(|copy| copy.publishers.pid()).collect(),
         subscribers: copies.iter().filter_map(|copy| copy.subscribers.pid()).collect(),
         target: target.pids(),
+        is_target_given: matches!(rendezvous, Rendezvous::Given(_)),
     };
     let window = ends::window(args.warmup, args.seconds);
     for copy in &mut copies {

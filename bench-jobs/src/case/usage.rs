@@ -12,6 +12,8 @@ pub(super) struct Processes {
     pub(super) publishers: Vec<u32>,
     pub(super) subscribers: Vec<u32>,
     pub(super) target: Vec<u32>,
+    /// The user's own brokers may run on this machine too, where they would look like other programs.
+    pub(super) is_target_given: bool,
 }
 
 /// The processor time of a window.
@@ -50,11 +52,12 @@ impl Processes {
         // Sleeping is not exact, so the time used between the two readings is scaled to the length of the window.
         let share = window.seconds() * 1e9 / end.saturating_sub(begin).max(1) as f64;
         let has_children = !self.publishers.is_empty();
+        let busy = Machine::read().warning_since(machine, own + clients + target);
         Ok(Usage {
             all: if has_children { clients + target } else { own }.mul_f64(share),
             target: (!self.target.is_empty()).then(|| target.mul_f64(share)),
             clients: has_children.then(|| [publishers, subscribers].map(|used| used.mul_f64(share))),
-            busy: Machine::read().warning_since(machine, own + clients + target),
+            busy: busy.filter(|_| !self.is_target_given),
         })
     }
 }
