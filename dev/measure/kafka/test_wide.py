@@ -8,7 +8,20 @@ import pytest
 import markdown
 from counts import BUCKETS_SCALE, Counts, Windows
 from results import LOAD_OF, Figure, Results, Run, Sample, Setup
-from wide_plan import CLIENTS, OWN, REPLICAS, SHAPE, HalfRates, WideSide, needs_warming, rival, turns
+from wide_plan import (
+    CLIENTS,
+    IN_FLIGHT_BYTES,
+    OWN,
+    REPLICAS,
+    SHAPE,
+    WIDE_FORMS,
+    HalfRates,
+    WideSide,
+    needs_warming,
+    retention_bytes,
+    rival,
+    turns,
+)
 from wide_targets import targets
 
 # Of Felix with one shard, Felix with many, and Kafka.
@@ -65,6 +78,13 @@ def test_only_a_cold_kafka_warms_up_beyond_the_limit() -> None:
     assert [needs_warming([share, share], 99, 100) for share in (0.01, 0.05, 0.2)] == [False, True, True]
     assert [needs_warming([share, share], 101, 100) for share in (0.01, 0.05, 0.2)] == [False, False, True]
     assert not needs_warming([0.2], 201, 100)
+
+
+@pytest.mark.parametrize("form", WIDE_FORMS)
+def test_retention_keeps_the_records_in_flight_and_the_backlog(form: str) -> None:
+    shape = WIDE_FORMS[form].shape
+    assert retention_bytes(shape, 1) > IN_FLIGHT_BYTES
+    assert retention_bytes(shape, shape.shards) * shape.shards > (shape.backlog_mib << 20) + IN_FLIGHT_BYTES
 
 
 def test_both_systems_get_the_same_half_rate_in_either_order() -> None:

@@ -65,7 +65,8 @@ class Comparison:
         shape = replace(self._shape, seconds=min(self._shape.seconds, 3), backlog_mib=min(self._shape.backlog_mib, 256))
         clients = list(self._clients.values())
         shares: list[float] = []
-        while needs_warming(shares, elapsed(), limit):
+        began = elapsed()
+        while needs_warming(shares, elapsed() - began, limit):
             client = clients[len(shares) % len(clients)]
             with self._kafka.turn(shape.shards) as site, client.opened(site.address, site.topic, site.shards):
                 runs, cpu = KafkaClientRuns(client, site, shape), site.cpu_seconds()
@@ -73,7 +74,7 @@ class Comparison:
                 runs.half_rate_and_backlog(LOW_RATE)
                 shares.append(jit_share(site, cpu))
             say(f"Kafka: the JIT has {shares[-1]:.0%} of the processor time")
-        return f"Kafka: after {elapsed():.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
+        return f"Kafka: after {elapsed() - began:.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
 
     def take(self, turn: Turn, number: int) -> list[Run]:
         """A turn that fails is kept and not repeated, because that would hide a loss."""

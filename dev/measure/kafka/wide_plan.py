@@ -22,7 +22,7 @@ ALL_LOADS: tuple[Load, ...] = ("highest rate", "half rate", "backlog")
 @dataclass(frozen=True)
 class WideForm:
     rounds: int
-    # Seconds from the start after which Kafka is measured, unless it is still cold.
+    # Seconds of warming up after which Kafka is measured, unless it is still cold.
     warm_up_limit: float
     shape: Shape
 
@@ -116,9 +116,12 @@ def warmup_seconds(shape: Shape) -> float:
 
 
 def retention_bytes(shape: Shape, shards: int) -> int:
-    """Of each of Felix's shards. The wide stream keeps the backlog, and what is published while that is read."""
-    backlog = shape.backlog_mib << 20
-    return max(1 << 20, backlog // 2 if shards == 1 else (backlog + max(backlog * 3 // 5, 128 << 20)) // shards)
+    """Of each of Felix's shards. Both streams keep all that is in flight, or a consumer would lose records to retention.
+
+    The wide stream also keeps the backlog, and what is published until that is evicted and read.
+    """
+    backlog, least = shape.backlog_mib << 20, 4 * IN_FLIGHT_BYTES
+    return max(backlog // 2, least) if shards == 1 else max(1 << 20, (backlog + max(backlog, least)) // shards)
 
 
 def overload_warnings(achieved: float, rate: int) -> list[str]:

@@ -19,6 +19,8 @@ from wide_sites import Site
 CAUGHT_UP_SECONDS = 0.25
 # The publishers get this long to recover from the sync of an eviction.
 RECOVERY_SECONDS = 0.5
+# Each part of the filling has a deadline of its own, so that a slow machine does not end the comparison.
+FILL_PARTS = 8
 NOT_CAUGHT_UP = "its consumers had not caught up at the end of the window"
 
 
@@ -37,10 +39,14 @@ class KafkaClientRuns:
     def fill(self, total_bytes: float) -> None:
         """Publishes until the session has sent so much, and leaves the brokers at rest."""
         self.client.ask("rate", HIGHEST_RATE)
-        wait_for("the logs to fill", lambda: self.client.ask("count").sent * self.shape.payload >= total_bytes)
+        for part in range(1, FILL_PARTS + 1):
+            self._wait_until_sent(total_bytes * part / FILL_PARTS)
         self.client.ask("rate", 0)
         wait_for("all records to arrive", lambda: self.client.ask("count").lag <= 0)
         settle(self.site.folder)
+
+    def _wait_until_sent(self, total_bytes: float) -> None:
+        wait_for("the logs to fill", lambda: self.client.ask("count").sent * self.shape.payload >= total_bytes)
 
     def half_rate_and_backlog(self, rate: int) -> dict[Load, Sample]:
         shape = self.shape
