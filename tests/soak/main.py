@@ -1,6 +1,7 @@
 """Runs the loads on three brokers, and writes samples.jsonl and the brokers' logs to a folder. report.py judges the samples."""
 
 import argparse
+import os
 import re
 import signal
 import tempfile
@@ -98,9 +99,15 @@ def sample(brokers: Brokers, recorder: Recorder) -> None:
         used = usage(brokers, number)
         recorder.sample(f"broker {number}", **used)
         data_bytes += used["disk_mib"] * MIB
-    recorder.sample("all", data_gb=data_bytes / 1e9)
+    recorder.sample("all", data_gb=data_bytes / 1e9, stolen_seconds=stolen_seconds())
     if data_bytes / 1e9 >= MAX_DATA_GB:
         raise RunError("it ends early, so that the disk does not fill")
+
+
+def stolen_seconds() -> float:
+    """The steal time of an average core so far. The host of a virtual machine raises the p99 with it."""
+    ticks = int(Path("/proc/stat").read_text().split()[8])
+    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
 
 
 def keep_metrics(brokers: Brokers, recorder: Recorder, results: Path, sixth: int) -> None:

@@ -5,7 +5,7 @@ from pathlib import Path
 
 import graphs
 from samples import Run, parse
-from verdict import Verdict, judge, peak
+from verdict import LAST, SECOND, Verdict, judge, peak, stolen_share
 
 
 def text(run: Run, verdict: Verdict) -> str:
@@ -20,6 +20,9 @@ def text(run: Run, verdict: Verdict) -> str:
     lines += ["", f"All data took at most {peak(run, 'data_gb'):.1f} GB. Verified rounds: {rounds}."]
     delivered = sum(records for series in run.series.get("delivered", {}).values() for _, records in series)
     lines.append(f"The main load has delivered {delivered:,.0f} records.")
+    lines.append(
+        f"Steal time was {stolen_share(run, SECOND):.0%} in the second sixth, and {stolen_share(run, LAST):.0%} in the last."
+    )
     lines += [f"Error: {complaint}" for complaint in verdict.complaints]
     lines.append("0 passed, 1 failed" if verdict.complaints else "1 passed, 0 failed")
     return "\n".join(lines)

@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from samples import Recorder, Run, parse
-from verdict import judge
+from verdict import LAST, SECOND, judge, stolen_share
 
 HOUR = 3600
 # The mean and the standard deviation of each measure.
@@ -80,6 +80,12 @@ def test_samples_that_end_early_or_are_missing_fail(name: str, expected: str) ->
     assert expected in complaint
     del run.series[name]
     assert judge(run).complaints == [f"there is no sample of {name}"]
+
+
+def test_each_sixth_has_its_own_steal_time() -> None:
+    run = hour()
+    run.series["stolen_seconds"] = {"all": [(at, 50 + max(0, at - 1800) / 4) for at in range(0, HOUR, 5)]}
+    assert [stolen_share(run, sixth) for sixth in (SECOND, LAST)] == [0, 0.25]
 
 
 def test_the_file_keeps_samples_and_failures_and_shows_that_it_was_cut_off() -> None:

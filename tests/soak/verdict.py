@@ -105,5 +105,15 @@ def block_means(series: Series, seconds: float, sixth: int) -> list[float]:
     return [fmean(values) for block, values in blocks.items() if block // BLOCKS == sixth]
 
 
+def stolen_share(run: Run, sixth: int) -> float:
+    """The share of the processors' time that the host has taken. It explains a verdict, and does not change it."""
+    series = run.series.get("stolen_seconds", {}).get("all", [])
+    within = [sample for sample in series if int(sample[0] * SIXTHS / run.seconds) == sixth]
+    if len(within) < 2:
+        return 0
+    (first_at, first), (last_at, last) = within[0], within[-1]
+    return (last - first) / (last_at - first_at)
+
+
 def peak(run: Run, measure: str) -> float:
     return max((value for series in run.series.get(measure, {}).values() for _, value in series), default=0)
