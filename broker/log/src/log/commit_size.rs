@@ -3,10 +3,14 @@
 //! The journal has the lowest latency, but writes each byte twice. That is the wrong trade while the volume is *busy*, which means that
 //! logs wait for a thread that writes segments. Their commits grow during that wait, so each sync covers more as the load rises.
 
+use std::time::Duration;
+
 use crate::base::sizes::Sizes;
 
 /// On a busy volume, medium commits reach this factor below and above [`Sizes::small_commit`].
 const MEDIUM_FACTOR: u64 = 4;
+/// A log whose last commit is older than this does not wait for a thread with a medium commit, because that would not grow.
+pub(crate) const QUIET_AFTER: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CommitSize {

@@ -35,7 +35,10 @@ use crate::{
         control_runs::ControlRuns, frame::FramedBatch, hard_state::HardState, hints::Hint, paths::ShardKey,
     },
     log::{
-        commit_order::MAX_IN_FLIGHT, commit_size::CommitSize, listener::LogListener, retention::Retention,
+        commit_order::MAX_IN_FLIGHT,
+        commit_size::{CommitSize, QUIET_AFTER},
+        listener::LogListener,
+        retention::Retention,
         segments::Segments,
     },
 };
@@ -90,6 +93,8 @@ struct Shared {
     next_snapshot: NextSnapshot,
     /// When the log was queued for its write slot. `None` if it is not queued, and no thread works on that request.
     write_slot_requested_at: Option<Duration>,
+    /// When the last commit was confirmed.
+    confirmed_at: Option<Duration>,
     is_maintenance_queued: bool,
     /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
     unsaved_for: Option<u32>,
@@ -212,6 +217,7 @@ impl ShardLog {
             is_learner: false,
             next_snapshot: NextSnapshot::default(),
             write_slot_requested_at: None,
+            confirmed_at: None,
             is_maintenance_queued: false,
             unsaved_for: None,
             summary_bytes: 0,
@@ -433,7 +439,9 @@ impl ShardLog {
         if shared.write_slot_requested_at.is_some() || !may_work || !(may_commit || has_tasks) {
             return;
         }
-        shared.write_slot_requested_at = Some(self.disk.machine.monotonic_time());
+        let now = self.disk.machine.monotonic_time();
+        shared.write_slot_requested_at = Some(now);
+        let is_quiet = shared.confirmed_at.is_none_or(|then| now > then + QUIET_AFTER);
         // A large last commit alone must not send a small one of an idle volume through the other queue.
         let expected = bytes.max(shared.inbox.expected_bytes.min(self.disk.sizes.small_commit));
         let needs_space = shared.inbox.tasks.reserve;
@@ -441,7 +449,7 @@ impl ShardLog {
         if needs_space {
             // A batch that waits for space holds up all later batches of its Kafka connection, also those for other shards.
             self.queues.segments.push_urgent(Arc::clone(self));
-        } else if has_tasks || self.commit_size(expected) != CommitSize::Small {
+        } else if has_tasks || is_large || (!is_quiet && self.commit_size(expected) != CommitSize::Small) {
             self.queues.segments.push(Arc::clone(self));
         } else {
             self.queues.journal.push(Some(Arc::clone(self)));

@@ -1,6 +1,6 @@
 //! Tests of a volume on which logs wait for the threads that write segments.
 
-use std::ops::Range;
+use std::{ops::Range, time::Duration};
 
 use felix_log::{BatchKind, Sizes, Worker};
 
@@ -71,6 +71,17 @@ fn a_busy_log_waits_once_for_its_commit_to_grow() {
     send(&broker, 1..2, MEDIUM);
     assert_eq!(waiting_after(&broker, Worker::Segments), [2, 3]);
     assert!(waiting_after(&broker, Worker::Journal).is_empty());
+}
+
+#[test]
+fn a_quiet_log_does_not_wait_behind_busy_ones() {
+    let broker = with_space();
+    assert!(publish(&broker, 0..4, LARGE));
+    broker.machine.state().pass(Duration::from_secs(2));
+    send(&broker, 0..1, LARGE);
+    send(&broker, 1..2, MEDIUM);
+    send(&broker, 2..3, SMALL);
+    assert_eq!(waiting_after(&broker, Worker::Journal), [0]);
 }
 
 #[test]

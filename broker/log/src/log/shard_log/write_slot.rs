@@ -202,6 +202,7 @@ impl WriteSlot<'_> {
             shared.unwritten.extend(written);
         }
         shared.inbox.commits_in_flight -= 1;
+        shared.confirmed_at = Some(now.monotonic);
         shared.unsaved_for = Some(0);
         self.log.request_write_slot(shared);
         self.log.notify(|listener| listener.synced_to(end.offset));
