@@ -13,6 +13,12 @@ use felix_wire::{
 use crate::known_ids::FirstRecord;
 pub(crate) use forgotten::Forgotten;
 
+/// A producer that has been absent for this long keeps only [`KEPT_RUNS`]. It is five times the default delivery timeout of Felix's
+/// clients. With all its runs, each producer that has ever left would add 1.5 KiB to the memory and to every state file.
+const LONG_ABSENCE: Nanos = Nanos(300_000_000_000);
+/// Kafka's clients may retry for ever, but have at most this many batches in flight.
+const KEPT_RUNS: usize = 5;
+
 /// What to do with a batch, decided by its producer, epoch, sequence number and id.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Verdict {
@@ -36,6 +42,8 @@ pub(crate) struct Producers {
     /// The absent producers in the order in which they left, which is the order in which they are forgotten.
     departures: BTreeMap<u64, ProducerId>,
     departed: u64,
+    /// The producers below this departure have been cut to [`KEPT_RUNS`].
+    shortened_below: u64,
     /// Bytes of memory that the absent producers take.
     absent_bytes: u64,
     limit: usize,
@@ -82,6 +90,7 @@ impl Producers {
             absent: BTreeMap::new(),
             departures: BTreeMap::new(),
             departed: 0,
+            shortened_below: 0,
             absent_bytes: 0,
             limit: limit.max(1),
             forgotten: None,
@@ -186,6 +195,23 @@ impl Producers {
             return;
         };
         self.add_absent(id, producer, now);
+        self.shorten_runs(now);
+    }
+
+    /// Drops the older runs of the producers that have been absent for long. A retry of such a batch is still not stored twice, but
+    /// its offset is unknown.
+    fn shorten_runs(&mut self, now: Nanos) {
+        while let Some((&departure, id)) = self.departures.range(self.shortened_below..).next()
+            && let Some(Absent { producer, since, .. }) = self.absent.get_mut(id)
+            && now.0.saturating_sub(since.0) >= LONG_ABSENCE.0
+        {
+            self.absent_bytes -= producer.bytes();
+            let dropped = producer.runs.len().saturating_sub(KEPT_RUNS);
+            // A new allocation, because a shrunk one would keep its page of the old one in use.
+            producer.runs = producer.runs.iter().skip(dropped).copied().collect();
+            self.absent_bytes += producer.bytes();
+            self.shortened_below = departure + 1;
+        }
     }
 
     fn add_absent(&mut self, id: ProducerId, producer: Producer, now: Nanos) {
@@ -207,6 +233,10 @@ impl Producers {
     /// Replays a batch that an absent producer has stored at `offset`. It is newer than all that is known of the producer.
     pub(crate) fn replay(&mut self, origin: Origin, records: u64, offset: Offset, at: Nanos) {
         let known = self.take_absent(origin.producer);
+        // Only new producers make the table grow, so the other batches are spared this.
+        if known.is_none() {
+            self.shorten_runs(at);
+        }
         let mut producer = known
             .filter(|known| known.epoch == origin.epoch && known.next <= origin.sequence)
             // The batch does not continue the known sequence, so the earlier runs are dropped.

@@ -196,7 +196,8 @@ impl Shard {
         self.producers.forgotten_until()
     }
 
-    /// Whether the shard still has the offsets of all that a producer with an open publisher has stored since it became known.
+    /// Whether the shard may still have the offsets of all that a producer with an open publisher has stored since it became known. After
+    /// a long absence it has only those of the last five batches, which are all that a Kafka client can retry.
     pub fn remembers_all_batches(&self, producer: ProducerId) -> bool {
         self.producers.remembers_all_batches(producer)
     }

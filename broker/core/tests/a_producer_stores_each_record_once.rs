@@ -122,6 +122,31 @@ fn every_batch_that_can_be_unacknowledged_is_remembered() {
 }
 
 #[test]
+fn after_five_minutes_an_absent_producer_keeps_the_offsets_of_five_batches() {
+    let mut shard = shard(1 << 20);
+    for n in 0..60 {
+        publish(&mut shard, origin(1, 0, n), 1).unwrap();
+        publish(&mut shard, origin(2, 0, n), 1).unwrap();
+    }
+    let mut bytes_after_visit = |second: u64| {
+        open(&mut shard, 3, 0);
+        shard.close_publisher(ProducerId(3), Nanos(second * 1_000_000_000));
+        shard.state_size().producers
+    };
+    let [at_first, early, late] = [0, 299, 300].map(&mut bytes_after_visit);
+    assert!(
+        early == at_first && late < at_first / 3,
+        "{at_first}, {early}, {late}"
+    );
+    assert_eq!(
+        publish(&mut shard, origin(1, 0, 54), 1),
+        refused(ErrorCode::DuplicateForgotten, 0)
+    );
+    assert_eq!(publish(&mut shard, origin(1, 0, 55), 1), stored(110));
+    assert_eq!(publish(&mut shard, origin(1, 0, 60), 1), stored(120));
+}
+
+#[test]
 fn the_producer_that_left_first_is_forgotten_first() {
     let mut shard = shard(1 << 20);
     for producer in 0..1024 {

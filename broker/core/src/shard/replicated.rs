@@ -239,10 +239,40 @@ impl Shard {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::{ErrorCode, ProducerId};
+    use felix_wire::{ErrorCode, ProducerId, Sequence};
 
     use super::*;
     use crate::producers::Verdict;
+
+    #[test]
+    fn producers_that_come_and_go_add_little_to_the_state_file() {
+        let mut state = ReplicatedState::from_summary(&[], Limits::default());
+        let mut summary_after = |minutes: core::ops::Range<u64>| {
+            for minute in minutes {
+                for sequence in 0..64 {
+                    state.apply(&StateUpdate::Stored {
+                        origin: Origin {
+                            producer: ProducerId(minute.into()),
+                            sequence: Sequence(sequence),
+                            ..Origin::default()
+                        },
+                        records: 1,
+                        offset: Offset(2 * (64 * minute + sequence)),
+                        time: Nanos(minute * 60_000_000_000),
+                        id: None,
+                        id_window: IdWindow(0),
+                        is_transactional: false,
+                    });
+                }
+            }
+            let mut summary = Vec::new();
+            state.summarize(&mut summary);
+            summary.len()
+        };
+        let [first, recent, all] = [0..1, 1..5, 5..105].map(&mut summary_after);
+        assert!(recent - first > 4 * 1500, "{first}, {recent}");
+        assert!(all - recent < 100 * 160, "{recent}, {all}");
+    }
 
     #[test]
     fn only_a_forgotten_producer_is_unknown_to_the_next_leader() {
