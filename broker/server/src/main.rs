@@ -6,6 +6,7 @@ use std::{
     os::unix::process::CommandExt,
     path::{Path, PathBuf},
     process::ExitCode,
+    time::Duration,
 };
 
 use anyhow::{Context, anyhow};
@@ -197,5 +198,7 @@ fn raise_file_limit() {
 fn background_runtime() -> anyhow::Result<Runtime> {
     let mut builder = runtime::Builder::new_multi_thread();
     builder.worker_threads(1).thread_name("felix-http").enable_all();
+    // Idle threads take turns with the tasks, so with the default of 10 s a task in each second would keep all those of a burst.
+    builder.thread_keep_alive(Duration::from_secs(2));
     builder.build().context("starting the runtime for HTTP")
 }
