@@ -182,8 +182,8 @@ impl Producers {
         }
     }
 
-    /// A producer has closed a publisher. After its last one, it may be forgotten.
-    pub(crate) fn leave(&mut self, id: ProducerId, now: Nanos) {
+    /// A producer has closed a publisher. After its last one, it may be forgotten. The log has the records below `synced`.
+    pub(crate) fn leave(&mut self, id: ProducerId, now: Nanos, synced: Offset) {
         let Some(present) = self.present.get_mut(&id) else {
             return;
         };
@@ -195,15 +195,19 @@ impl Producers {
             return;
         };
         self.add_absent(id, producer, now);
-        self.shorten_runs(now);
+        self.shorten_runs(now, synced);
     }
 
     /// Drops the older runs of the producers that have been absent for long. A retry of such a batch is still not stored twice, but
-    /// its offset is unknown.
-    fn shorten_runs(&mut self, now: Nanos) {
+    /// its offset is unknown. Runs from `synced` on stay, because [`Self::truncate`] needs them to go back to their sequences.
+    fn shorten_runs(&mut self, now: Nanos, synced: Offset) {
         while let Some((&departure, id)) = self.departures.range(self.shortened_below..).next()
             && let Some(Absent { producer, since, .. }) = self.absent.get_mut(id)
             && now.0.saturating_sub(since.0) >= LONG_ABSENCE.0
+            && producer
+                .runs
+                .back()
+                .is_none_or(|last| last.offset.plus(last.records) <= synced)
         {
             self.absent_bytes -= producer.bytes();
             let dropped = producer.runs.len().saturating_sub(KEPT_RUNS);
@@ -235,7 +239,7 @@ impl Producers {
         let known = self.take_absent(origin.producer);
         // Only new producers make the table grow, so the other batches are spared this.
         if known.is_none() {
-            self.shorten_runs(at);
+            self.shorten_runs(at, offset);
         }
         let mut producer = known
             .filter(|known| known.epoch == origin.epoch && known.next <= origin.sequence)

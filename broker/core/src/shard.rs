@@ -215,7 +215,7 @@ impl Shard {
     /// A publisher of this producer was closed at the time `now`. Waiting publishers have to call [`Self::admit`] again, because
     /// the shard does not know whether the closed one was the only one that waited.
     pub fn close_publisher(&mut self, producer: ProducerId, now: Nanos) {
-        self.producers.leave(producer, now);
+        self.producers.leave(producer, now, self.tail());
         self.publishers_wait = false;
     }
 

@@ -147,6 +147,26 @@ fn after_five_minutes_an_absent_producer_keeps_the_offsets_of_five_batches() {
 }
 
 #[test]
+fn an_absent_producer_keeps_the_offsets_of_all_batches_that_are_not_synced() {
+    let mut shard = shard(1 << 20);
+    let mut effects = Vec::new();
+    for producer in 1..4 {
+        open(&mut shard, producer, 0);
+    }
+    for n in 0..20 {
+        for producer in [1, 2] {
+            let batch = batch(origin(producer, 0, n), 1, 10);
+            let taken = shard.publish(PublisherId(1), batch, Nanos(0), &mut effects);
+            assert!(matches!(taken, Publish::Taken));
+        }
+    }
+    shard.close_publisher(ProducerId(1), Nanos(0));
+    shard.close_publisher(ProducerId(3), Nanos(3_600_000_000_000));
+    sync_at_once(&mut shard, &mut effects);
+    assert_eq!(publish(&mut shard, origin(1, 0, 0), 1), stored(0));
+}
+
+#[test]
 fn the_producer_that_left_first_is_forgotten_first() {
     let mut shard = shard(1 << 20);
     for producer in 0..1024 {
