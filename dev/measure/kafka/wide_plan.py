@@ -31,7 +31,7 @@ SHAPE = Shape(shards=100, publishers=4, consumers=4, keys=100_000, payload=1024,
 WIDE_FORMS = {
     "tiny": WideForm(1, 0, replace(SHAPE, shards=8, seconds=1, backlog_mib=32)),
     "short": WideForm(2, 210, SHAPE),
-    "default": WideForm(3, 210, SHAPE),
+    "default": WideForm(3, 360, SHAPE),
     "long": WideForm(9, 1200, SHAPE),
 }
 

@@ -62,7 +62,7 @@ def claim(measured: Measured) -> str:
         sentences.append(f"With TLS and batches of 1 KiB records, a memory stream has {times} times the throughput of NATS.")
         if kafka := measured.comparison(KAFKA_UDP):
             times = factor(kafka.ratio.median)
-            sentences.append(f"With fsync and three replicas, Felix has {times} times the throughput of Kafka.")
+            sentences.append(f"With fsync, one shard and three replicas, Felix has {times} times the throughput of Kafka.")
     rivals = {f"{PLAIN_NATS}/auto" if measured.comparison(AUTO) else PLAIN_NATS: "NATS", PLAIN_KAFKA: "Kafka"}
     faster = [rival for name, rival in rivals.items() if (one := measured.comparison(name)) and one.verdict() == "worse"]
     if faster:

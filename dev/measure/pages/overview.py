@@ -105,7 +105,7 @@ def page(measured: Measured) -> str:
         "## The machine",
         machine(measured),
         "## Summary",
-        """In each row, both sides encrypt. Where Felix syncs to the disk before it acknowledges, the other side does too.
+        """In the first table, both sides encrypt. Where Felix syncs to the disk before it acknowledges, the other side does too.
 Beside NATS, which gets a message for each record, Felix publishes batches of 64 records. Beside Kafka, its batches have about
 1 MiB. No row uses compression. The other side is measured with several settings,
 and its best result counts. A rate such as 1,000/s counts records.""",
