@@ -33,6 +33,8 @@ pub enum Command {
     Run(Box<RunArgs>),
     /// Raise the UDP buffer limits of a node to what the FelixClusters request, and keep them there.
     TuneNode(TuneNodeArgs),
+    /// Remove the finalizers of an operator that was uninstalled, so that no deletion waits for it.
+    RemoveFinalizers(RemoveFinalizersArgs),
 }
 
 /// The format of log lines.
@@ -134,6 +136,17 @@ pub struct TuneNodeArgs {
     /// Raise the limits once and exit.
     #[arg(long)]
     pub once: bool,
+}
+
+/// Settings of `remove-finalizers`.
+#[derive(Clone, Debug, Args)]
+pub struct RemoveFinalizersArgs {
+    /// The namespaces that the operator has watched, separated by commas, or `all`.
+    #[arg(long, required = true, value_delimiter = ',')]
+    pub watch_namespaces: Vec<String>,
+    /// Also look for FelixStreams of their clusters in all other namespaces.
+    #[arg(long)]
+    pub teams: bool,
 }
 
 /// Which namespaces are watched.

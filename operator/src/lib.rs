@@ -12,7 +12,9 @@ mod runtime;
 mod stream;
 #[cfg(test)]
 mod testing;
+mod uninstall;
 
-pub use config::{Cli, Command, LogFormat, RunArgs, TuneNodeArgs};
+pub use config::{Cli, Command, LogFormat, RemoveFinalizersArgs, RunArgs, TuneNodeArgs};
 pub use node_tuner::tune_node;
 pub use run::run;
+pub use uninstall::remove_finalizers;

@@ -19,6 +19,9 @@ fn run(cli: Cli) -> ExitCode {
         Command::TuneNode(args) => {
             start_log(LogFormat::Text, "info").and_then(|()| felix_operator::tune_node(&args))
         }
+        Command::RemoveFinalizers(args) => {
+            start_log(LogFormat::Text, "info").and_then(|()| felix_operator::remove_finalizers(&args))
+        }
     };
     match result {
         Ok(()) => ExitCode::SUCCESS,

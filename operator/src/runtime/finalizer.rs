@@ -4,7 +4,7 @@ use std::fmt::Debug;
 
 use felix_crds::{FelixCluster, FelixStream};
 use k8s_openapi::api::core::v1::Namespace;
-use kube::{Api, Resource, ResourceExt, api::ListParams, core::NamespaceResourceScope};
+use kube::{Api, Client, Resource, ResourceExt, api::ListParams, core::NamespaceResourceScope};
 use serde::de::DeserializeOwned;
 use serde_json::json;
 
@@ -36,6 +36,14 @@ where
     if wanted == is_present(object) || (wanted && is_namespace_terminating(context, &namespace).await?) {
         return Ok(());
     }
+    write(&context.client, object, wanted).await
+}
+
+/// Like [`set`], but it always writes.
+pub(crate) async fn write<K>(client: &Client, object: &mut K, wanted: bool) -> Result<(), kube::Error>
+where
+    K: Resource<DynamicType = (), Scope = NamespaceResourceScope> + Clone + Debug + DeserializeOwned,
+{
     let others = object
         .finalizers()
         .iter()
@@ -48,7 +56,7 @@ where
         "uid": object.uid(), "resourceVersion": object.resource_version(), "finalizers": finalizers,
     } });
 
-    let api: Api<K> = context.api(&namespace);
+    let api: Api<K> = Api::namespaced(client.clone(), &object.namespace().unwrap_or_default());
     match merge_patch(&api, &object.name_any(), &body).await {
         Ok(changed) => *object = changed,
         Err(error) if !wanted && is_not_found(&error) => {}

@@ -22,12 +22,15 @@ use self::watch::{Event, Watchers};
 
 /// The FelixStreams of all namespaces.
 const ALL_STREAMS: &str = "/apis/felix.dev/v1alpha1/felixstreams";
+/// The FelixClusters of all namespaces.
+const ALL_CLUSTERS: &str = "/apis/felix.dev/v1alpha1/felixclusters";
 /// The collections that belong to no namespace.
-const CLUSTER_WIDE: [&str; 4] = [
+const CLUSTER_WIDE: [&str; 5] = [
     "/api/v1/namespaces",
     "/api/v1/nodes",
     "/api/v1/persistentvolumes",
     ALL_STREAMS,
+    ALL_CLUSTERS,
 ];
 
 /// When the operator crashes, relative to a write.
@@ -480,6 +483,9 @@ impl Selection {
     fn covers(&self, path: &str, object: &Value) -> bool {
         if self.collection.starts_with(ALL_STREAMS) {
             return path.contains("/felixstreams/");
+        }
+        if self.collection.starts_with(ALL_CLUSTERS) {
+            return path.contains("/felixclusters/");
         }
         path.strip_prefix(&self.collection)
             .is_some_and(|name| !name.contains('/') && self.name.as_ref().is_none_or(|wanted| wanted == name))
