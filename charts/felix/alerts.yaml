@@ -1,7 +1,8 @@
 # Alerts for the Prometheus operator, and for any Prometheus as a rule file. Each says in `description` what to do.
 # `runbook_url` points at its section of the manual, under the address in the chart's value monitoring.prometheusRule.runbookUrl.
 # The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name, and for an operator before 0.3.0 from
-# the label cluster.
+# the label cluster. The label team names the namespace of the team that can act. Where a metric lacks it, it is the prefix of the
+# group or else of the stream, if the brokers report a budget for that name.
 groups:
   - name: felix
     rules:
@@ -71,13 +72,13 @@ groups:
           summary: Brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} replicate over UDP on {{ $value }} links
           description: That takes more processor time than TCP. The condition ReplicatesOverTcp of the FelixCluster names the pods. Let them reach each other at TCP port 5001.
       - alert: FelixStreamsNotReady
-        expr: max by (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
+        expr: max by (namespace, felix_cluster, team) (felix_team_streams{ready="false"} or on (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)"))) > 0
         for: 15m
         labels:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixstreamsnotready
-          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready
+          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} FelixStreams that are not ready{{ with $labels.team }}, in namespace {{ . }}{{ end }}
           description: The condition Ready of each FelixStream says why, and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
@@ -85,6 +86,8 @@ groups:
         for: 15m
         labels:
           severity: warning
+          team: >-
+            {{ with printf "last_over_time(felix_team_streams{felix_cluster=%q,team=%q}[5m])" $labels.felix_cluster $labels.namespace | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixconditionfalse
           summary: Condition {{ $labels.condition }} of a {{ $labels.kind }} of {{ $labels.felix_cluster }} in {{ $labels.namespace }} is False
@@ -93,6 +96,9 @@ groups:
         expr: sum by (namespace, stream, policy) (increase(felix_subscribe_dropped_total[10m])) > 0
         labels:
           severity: warning
+          team: >-
+            {{ $prefix := reReplaceAll "^([^.]*)[.].*|.*" "$1" $labels.stream -}}
+            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixrecordsdropped
           summary: Subscribers of stream {{ $labels.stream }} in {{ $labels.namespace }} lose records under the policy {{ $labels.policy }}
@@ -105,16 +111,27 @@ groups:
         for: 15m
         labels:
           severity: warning
+          team: >-
+            {{ $name := $labels.stream }}{{ if match "[.]" $labels.group }}{{ $name = $labels.group }}{{ end -}}
+            {{ $prefix := reReplaceAll "^(?:kafka:)?([^.]*)[.].*|.*" "$1" $name -}}
+            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixgroupwithoutmembers
           summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} lags by {{ $value }} records and has no member
-          description: Start its workers before the stream stops keeping these records, or delete the group if nobody needs it.
+          description: >-
+            Start its workers before the stream stops keeping these records. If nobody needs the group{{ if match "[.]" $labels.group }},
+            for example because the team {{ reReplaceAll "^kafka:|[.].*" "" $labels.group }} has left{{ end }}, the cluster's owner
+            deletes it with `kubectl felix groups delete {{ $labels.stream }} {{ $labels.group }}`.
       # Added shards wait for a stuck key of their parent, which another broker may report.
       - alert: FelixGroupHeldUpByKey
         expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_held_up_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 or (sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_waiting_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_stuck_key_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0)
         for: 5m
         labels:
           severity: warning
+          team: >-
+            {{ $name := $labels.stream }}{{ if match "[.]" $labels.group }}{{ $name = $labels.group }}{{ end -}}
+            {{ $prefix := reReplaceAll "^(?:kafka:)?([^.]*)[.].*|.*" "$1" $name -}}
+            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixgroupheldupbykey
           summary: A stuck key holds up the other keys of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
@@ -148,8 +165,9 @@ groups:
           runbook_url: docs/src/alerts.md#felixstreamfillsvolume
           summary: The volume of {{ $labels.pod }} in {{ $labels.namespace }} is short of space, and its largest stream {{ $labels.stream }} takes {{ $value | humanizePercentage }} of it
           description: Lower the retention of that stream, or raise storage.size of the FelixCluster. If the share is small, look for other streams and files.
+      # The streams of a team that has left have no budget. They are locked, so no publisher of the team waits for them.
       - alert: FelixShardNearlyFull
-        expr: max by (namespace, felix_cluster, team, stream) (label_replace(felix_log_max_bytes_used_ratio, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0.8
+        expr: max by (namespace, felix_cluster, team, stream) (label_replace(felix_log_max_bytes_used_ratio{team=""} or (felix_log_max_bytes_used_ratio and on (namespace, pod, team) felix_team_budget_shards), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0.8
         for: 5m
         labels:
           severity: warning
@@ -213,6 +231,9 @@ groups:
         for: 1m
         labels:
           severity: warning
+          team: >-
+            {{ $prefix := reReplaceAll "^([^.]*)[.].*|.*" "$1" $labels.stream -}}
+            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixtransactionold
           summary: A transaction has held up the readers of stream {{ $labels.stream }} in {{ $labels.namespace }} for {{ $value | humanizeDuration }}
@@ -244,12 +265,12 @@ groups:
           summary: The backups of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} succeed with a warning
           description: The prefix may have the backups of another cluster. The condition BackedUp has the warning.
       - alert: FelixStreamsLost
-        expr: max by (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) > 0
+        expr: max by (namespace, felix_cluster, team) (felix_team_lost_streams or on (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)"))) > 0
         labels:
           severity: critical
         annotations:
           runbook_url: docs/src/alerts.md#felixstreamslost
-          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams
+          summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has lost records of {{ $value }} streams{{ with $labels.team }} of namespace {{ . }}{{ end }}
           description: A volume was probably lost or replaced. A backup may have the records. The condition RecordsKept of each FelixStream says how to accept the loss.
       - alert: FelixConnectionsNearLimit
         expr: max by (namespace, pod) (felix_connections_used_ratio) > 0.8 or max by (namespace, pod) (topk by (namespace, felix_cluster) (2, label_replace(max by (namespace, pod) (felix_connections_used_ratio), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) and on (namespace, felix_cluster) sum by (namespace, felix_cluster) (topk by (namespace, felix_cluster) (2, label_replace(max by (namespace, pod) (felix_connections_used_ratio), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))) > 0.95)

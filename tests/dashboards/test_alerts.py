@@ -34,7 +34,34 @@ felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="grown"} 
 felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="grown"} 3
 felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="lagging"} 0
 felix_group_waiting_shards{pod="demo-broker-1",stream="hooks",group="lagging"} 3
+felix_team_budget_shards{pod="demo-broker-0",team="shop"} 16
+felix_team_budget_shards{pod="demo-broker-0",team="reports"} 16
+felix_cluster_streams{felix_cluster="demo",ready="false"} 3
+felix_team_streams{felix_cluster="demo",team="",ready="false"} 0
+felix_team_streams{felix_cluster="demo",team="shop",ready="false"} 3
+felix_cluster_streams{felix_cluster="without-teams",ready="false"} 1
+felix_cluster_lost_streams{felix_cluster="demo"} 2
+felix_team_lost_streams{felix_cluster="demo",team=""} 1
+felix_team_lost_streams{felix_cluster="demo",team="reports"} 1
+felix_resource_condition{namespace="shop",felix_cluster="demo",kind="FelixStream",condition="FitsMemory",status="False"} 1
+felix_resource_condition{felix_cluster="demo",kind="FelixCluster",condition="Spread",status="False"} 1
+felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="shop.carts",team="shop"} 0.9
+felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="gone.carts",team="gone"} 1
+felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="orders.eu",team=""} 1
 """
+# Groups without members: stream, group, and the team that can act.
+IDLE_GROUPS = [
+    ("shop.carts", "workers", "shop"),
+    ("shop.carts", "reports.daily", "reports"),
+    ("shop.carts", "gone.daily", ""),
+    ("orders.eu", "kafka:reports.hourly", "reports"),
+    ("orders.eu", "shop", ""),
+]
+SAMPLES += "".join(
+    f'{metric}{{pod="demo-broker-0",stream="{stream}",group="{group}"}} {value}\n'
+    for stream, group, _ in IDLE_GROUPS
+    for metric, value in [("felix_group_lag_records", 1), ("felix_group_members", 0)]
+).encode()
 
 
 class Exporter(BaseHTTPRequestHandler):
@@ -59,7 +86,13 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory, exporter: str) -> Itera
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": [str(ALERTS)],
-        "scrape_configs": [{"job_name": "felix", "static_configs": [{"targets": [exporter], "labels": {"namespace": "felix"}}]}],
+        "scrape_configs": [
+            {
+                "job_name": "felix",
+                "honor_labels": True,
+                "static_configs": [{"targets": [exporter], "labels": {"namespace": "felix"}}],
+            }
+        ],
     }
     (tmp_path / "config").write_text(json.dumps(config))
     address = f"127.0.0.1:{free_ports('127.0.0.1', 1)[0]}"
@@ -68,14 +101,23 @@ def prometheus(tmp_path_factory: pytest.TempPathFactory, exporter: str) -> Itera
         yield address
 
 
-def descriptions(prometheus: str, name: str) -> list[str]:
-    """Those of the pending and firing alerts of this name."""
+def active(prometheus: str, name: str) -> list[dict[str, dict[str, str]]]:
+    """The pending and firing alerts of this name."""
     try:
         with build_opener(ProxyHandler({})).open(f"http://{prometheus}/api/v1/alerts", timeout=DEADLINE_SECONDS) as response:
             alerts = json.load(response)["data"]["alerts"]
     except OSError:
         return []
-    return sorted(alert["annotations"]["description"] for alert in alerts if alert["labels"]["alertname"] == name)
+    return [alert for alert in alerts if alert["labels"]["alertname"] == name]
+
+
+def descriptions(prometheus: str, name: str) -> list[str]:
+    return sorted(alert["annotations"]["description"] for alert in active(prometheus, name))
+
+
+def labels(prometheus: str, name: str, *keys: str) -> list[tuple[str, ...]]:
+    alerts = wait_for("the alerts", lambda: active(prometheus, name))
+    return sorted(tuple(alert["labels"].get(key, "") for key in keys) for alert in alerts)
 
 
 def test_an_old_transaction_is_named_with_the_readers_of_its_cluster(prometheus: str) -> None:
@@ -91,3 +133,22 @@ def test_a_stuck_key_is_reported_only_if_other_keys_wait_for_it(prometheus: str)
         "Group full waits in 1 of its shards. `kubectl felix groups hooks` names the key.",
         "Group grown waits in 3 of its shards. `kubectl felix groups hooks` names the key.",
     ]
+
+
+def test_an_alert_about_a_teams_resource_names_the_team_and_keeps_its_namespace(prometheus: str) -> None:
+    keys = ("namespace", "felix_cluster", "team")
+    assert labels(prometheus, "FelixStreamsNotReady", *keys) == [("felix", "demo", "shop"), ("felix", "without-teams", "")]
+    assert labels(prometheus, "FelixStreamsLost", *keys) == [("felix", "demo", ""), ("felix", "demo", "reports")]
+    assert labels(prometheus, "FelixConditionFalse", *keys) == [("felix", "demo", ""), ("shop", "demo", "shop")]
+
+
+def test_an_alert_about_a_group_names_the_team_that_can_act(prometheus: str) -> None:
+    assert labels(prometheus, "FelixGroupWithoutMembers", "stream", "group", "team") == sorted(IDLE_GROUPS)
+
+
+def test_a_team_that_has_left_leaves_only_an_alert_that_explains_itself(prometheus: str) -> None:
+    assert labels(prometheus, "FelixShardNearlyFull", "stream", "team") == [("orders.eu", ""), ("shop.carts", "shop")]
+    advice = "the team gone has left, the cluster's owner deletes it with `kubectl felix groups delete shop.carts gone.daily`."
+    assert any(
+        text.endswith(advice) for text in wait_for("the alerts", lambda: descriptions(prometheus, "FelixGroupWithoutMembers"))
+    )

@@ -25,7 +25,7 @@ pub(crate) struct ReadyMetrics {
 }
 
 impl ReadyMetrics {
-    /// Registers the metrics whose names begin with `felix_cluster_`.
+    /// Registers the metrics whose names begin with `felix_cluster_` or `felix_team_`.
     pub(crate) fn register(registry: &mut Registry) -> Self {
         let metrics = Self::default();
         registry.register_collector(Box::new(metrics.clone()));
@@ -47,9 +47,22 @@ impl Collector for ReadyMetrics {
 struct Values {
     /// `None` if streams refer to a cluster that does not exist.
     cluster: Option<ClusterValues>,
-    ready_streams: i64,
-    other_streams: i64,
-    lost_streams: i64,
+    /// Its FelixStreams by team. Those of its own namespace have the empty name.
+    streams: BTreeMap<String, StreamCounts>,
+}
+
+impl Values {
+    fn total(&self, count: fn(&StreamCounts) -> i64) -> i64 {
+        self.streams.values().map(count).sum()
+    }
+}
+
+/// Numbers of FelixStreams.
+#[derive(Default)]
+struct StreamCounts {
+    ready: i64,
+    not_ready: i64,
+    lost: i64,
 }
 
 /// The conditions that are exported as 1 or 0, where a cluster has them: type, name of the metric and help.
@@ -124,12 +137,13 @@ fn summary(
         if stopped.contains(&key) || is_stranger {
             continue;
         }
-        let cluster = values.entry(key).or_default();
-        cluster.lost_streams += i64::from(status.is_some_and(|status| status.lost_incarnation.is_some()));
+        let team = stream.team().unwrap_or_default().to_owned();
+        let counts = values.entry(key).or_default().streams.entry(team).or_default();
+        counts.lost += i64::from(status.is_some_and(|status| status.lost_incarnation.is_some()));
         if status.is_some_and(|status| is_ready(&status.conditions)) {
-            cluster.ready_streams += 1;
+            counts.ready += 1;
         } else {
-            cluster.other_streams += 1;
+            counts.not_ready += 1;
         }
     }
     values
@@ -188,7 +202,8 @@ fn encode(
             )
         },
     )?;
-    encode_streams(&mut encoder, values)
+    encode_streams(&mut encoder, values)?;
+    encode_teams(&mut encoder, values)
 }
 
 fn encode_streams(
@@ -198,7 +213,10 @@ fn encode_streams(
     let help = "FelixStreams of the cluster that are ready, or not";
     let mut streams = encoder.encode_descriptor("felix_cluster_streams", help, None, MetricType::Gauge)?;
     for (cluster, values) in values {
-        for (ready, count) in [("true", values.ready_streams), ("false", values.other_streams)] {
+        for (ready, count) in [
+            ("true", values.total(|counts| counts.ready)),
+            ("false", values.total(|counts| counts.not_ready)),
+        ] {
             let mut labels = labels(cluster);
             labels.push(("ready", ready));
             streams.encode_family(&labels)?.encode_gauge(&count)?;
@@ -208,7 +226,40 @@ fn encode_streams(
     let mut lost = encoder.encode_descriptor("felix_cluster_lost_streams", help, None, MetricType::Gauge)?;
     for (cluster, values) in values {
         lost.encode_family(&labels(cluster))?
-            .encode_gauge(&values.lost_streams)?;
+            .encode_gauge(&values.total(|counts| counts.lost))?;
+    }
+    Ok(())
+}
+
+/// The same numbers for each team, if a cluster has FelixStreams of teams. They are metrics of their own, because a further label
+/// would split the totals that released queries read.
+fn encode_teams(
+    encoder: &mut DescriptorEncoder<'_>,
+    values: &BTreeMap<(String, String), Values>,
+) -> Result<(), fmt::Error> {
+    let mut teams = Vec::new();
+    for (cluster, values) in values {
+        if values.streams.keys().any(|team| !team.is_empty()) {
+            for (team, counts) in &values.streams {
+                let mut labels = labels(cluster);
+                labels.push(("team", team));
+                teams.push((labels, counts));
+            }
+        }
+    }
+    let help = "FelixStreams of a team that are ready, or not";
+    let mut streams = encoder.encode_descriptor("felix_team_streams", help, None, MetricType::Gauge)?;
+    for (labels, counts) in &teams {
+        for (ready, count) in [("true", counts.ready), ("false", counts.not_ready)] {
+            let mut labels = labels.clone();
+            labels.push(("ready", ready));
+            streams.encode_family(&labels)?.encode_gauge(&count)?;
+        }
+    }
+    let help = "FelixStreams of a team that have lost records, until the loss is accepted";
+    let mut lost = encoder.encode_descriptor("felix_team_lost_streams", help, None, MetricType::Gauge)?;
+    for (labels, counts) in &teams {
+        lost.encode_family(labels)?.encode_gauge(&counts.lost)?;
     }
     Ok(())
 }
@@ -381,6 +432,34 @@ pub(super) mod tests {
             r#"felix_cluster_lost_streams{namespace="team-a",cluster="empty",felix_cluster="empty"} 0"#,
             r#"felix_cluster_lost_streams{namespace="team-a",cluster="gone",felix_cluster="gone"} 0"#,
             r#"felix_cluster_lost_streams{namespace="team-a",cluster="main",felix_cluster="main"} 1"#,
+        ];
+        assert_eq!(samples(&text), expected);
+    }
+
+    #[test]
+    fn the_streams_of_each_team_are_counted_beside_the_total() {
+        let in_namespace = |namespace: &str| {
+            let mut stream = stream("a", "main", Some("False"));
+            stream["metadata"]["namespace"] = json!(namespace);
+            stream["spec"]["clusterRef"]["namespace"] = json!("team-a");
+            stream
+        };
+        let amounts = json!({ "disk": "1Gi", "memory": "0", "shards": 1 });
+        let mut of_team = in_namespace("shop");
+        of_team["status"]["team"] = json!({ "name": "shop", "budget": amounts, "used": amounts });
+        of_team["status"]["lostIncarnation"] = json!("1");
+        let text = scrape(&[], &[in_namespace("team-a"), of_team, in_namespace("stranger")]);
+        let text = text.replace(r#"namespace="team-a",cluster="main",felix_cluster="main""#, "");
+        let expected = [
+            r#"felix_cluster_streams{,ready="true"} 0"#,
+            r#"felix_cluster_streams{,ready="false"} 2"#,
+            "felix_cluster_lost_streams{} 1",
+            r#"felix_team_streams{,team="",ready="true"} 0"#,
+            r#"felix_team_streams{,team="",ready="false"} 1"#,
+            r#"felix_team_streams{,team="shop",ready="true"} 0"#,
+            r#"felix_team_streams{,team="shop",ready="false"} 1"#,
+            r#"felix_team_lost_streams{,team=""} 0"#,
+            r#"felix_team_lost_streams{,team="shop"} 1"#,
         ];
         assert_eq!(samples(&text), expected);
     }
