@@ -52,6 +52,10 @@ teams:
 crds:
   enabled: true
 
+# After an uninstall, run a Job that removes the operator's finalizers, so that no namespace waits for it. The Job deletes
+# nothing, and needs rbac.create. Turn it off if your tool deletes the release's namespace first, or ignores Helm's hooks.
+removeFinalizers: true
+
 rbac:
   # Create the operator's Roles and bindings; otherwise you have to. With the CRDs or teams, the chart also creates two
   # ClusterRoles that add Felix's resources to Kubernetes' roles view, edit and admin.

@@ -216,6 +216,11 @@ spec:
           image: "localhost/felix-operator:0.7.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
+          envFrom:
+            - prefix: FELIX_OPERATOR_TEAM_
+              configMapRef:
+                name: felix-operator-teams
+                optional: true
           env:
             - name: FELIX_OPERATOR_NAMESPACE
               valueFrom:

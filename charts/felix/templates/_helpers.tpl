@@ -124,3 +124,32 @@ covers the tuner's namespace.
 {{- define "felix.hasReplicas" -}}
 {{- if gt (.Values.operator.replicas | int64) 1 -}}true{{- end -}}
 {{- end -}}
+
+{{/* The security context of the operator's pod. */}}
+{{- define "felix.podSecurityContext" -}}
+{{- if kindIs "map" .Values.operator.podSecurityContext -}}
+{{- $context := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") -}}
+{{- range $key, $value := .Values.operator.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end -}}
+{{- toYaml $context -}}
+{{- else -}}
+runAsNonRoot: true
+runAsUser: 65532
+runAsGroup: 65532
+fsGroup: 65532
+seccompProfile:
+  type: RuntimeDefault
+{{- end -}}
+{{- end -}}
+
+{{/* The metadata of a hook that runs after an uninstall: call with (list . (dict "name" NAME "namespace" NAMESPACE)). */}}
+{{- define "felix.uninstallMetadata" -}}
+name: {{ (index . 1).name }}
+{{- with (index . 1).namespace }}
+namespace: {{ . | quote }}
+{{- end }}
+labels:
+  {{- include "felix.labels" (index . 0) | nindent 2 }}
+annotations:
+  helm.sh/hook: post-delete
+  helm.sh/hook-delete-policy: before-hook-creation,hook-succeeded
+{{- end -}}

@@ -46,18 +46,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
       securityContext:
-        {{- if kindIs "map" .Values.operator.podSecurityContext }}
-        {{- $context := dict "runAsNonRoot" true "seccompProfile" (dict "type" "RuntimeDefault") }}
-        {{- range $key, $value := .Values.operator.podSecurityContext }}{{ $_ := set $context $key $value }}{{ end }}
-        {{- toYaml $context | nindent 8 }}
-        {{- else }}
-        runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
-        fsGroup: 65532
-        seccompProfile:
-          type: RuntimeDefault
-        {{- end }}
+        {{- include "felix.podSecurityContext" . | nindent 8 }}
       containers:
         - name: operator
           image: {{ include "felix.image" (list . "operator") | quote }}

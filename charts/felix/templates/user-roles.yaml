@@ -1,8 +1,7 @@
 {{- if and .Values.rbac.create (or .Values.crds.enabled (.Values.teams).clusters) }}
-# Aggregated roles: whoever may view or edit a namespace through Kubernetes' own roles may do the same with Felix's
-# resources.
 {{- range $role, $verbs := dict "view" (list "get" "list" "watch") "edit" (list "create" "delete" "deletecollection" "patch" "update") }}
 ---
+# An aggregated role: whoever may {{ $role }} a namespace through Kubernetes' own roles may do the same with Felix's resources.
 apiVersion: rbac.authorization.k8s.io/v1
 kind: ClusterRole
 metadata:

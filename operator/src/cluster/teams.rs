@@ -133,7 +133,8 @@ async fn list_namespaces(context: &Context, object: &FelixCluster) -> Result<Vec
     let name = object.name_any();
     if !context.allows_teams(&name) {
         let message = format!(
-            "the operator has no rights in the teams' namespaces: add {name} to teams.clusters of the chart"
+            "the operator has no rights in the teams' namespaces: add {name} to teams.clusters of the chart. Without Helm, apply \
+             charts/plain/teams.yaml with that name in place of demo, and restart the operator"
         );
         return Err(Finding::no(TEAMS_APPLIED, "TeamsNotEnabled", message));
     }

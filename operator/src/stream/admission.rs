@@ -51,7 +51,7 @@ pub(super) async fn check(context: &Context, stream: &FelixStream) -> Result<Adm
     if !context.allows_teams(names.cluster()) {
         return Ok(Admission::Denied(Outcome::NotAllowed(format!(
             "{cluster_name} takes no streams of other namespaces. If spec.clusterRef is wrong, delete this FelixStream and \
-             create it again. Otherwise ask the cluster's owner to add it to teams.clusters of the chart"
+             create it again. Otherwise ask the cluster's owner to add it to teams.clusters of the chart, or to the manifest teams.yaml"
         ))));
     }
     let Some(cluster) = lookup::cluster(context, stream).await? else {
