@@ -48,6 +48,8 @@ pub(crate) const REPLACE_CA: &str = "felix.dev/replace-ca";
 pub(crate) const REPLACE_CA_DELAY: &str = "felix.dev/replace-ca-delay";
 /// On a FelixStream: acknowledges the loss of this incarnation, so that the status stops reporting it.
 pub(crate) const ACCEPT_LOSS: &str = "felix.dev/accept-loss";
+/// Annotation on a FelixStream: the incarnation of a topic of Kafka's clients that it may adopt.
+pub(crate) const ADOPT_TOPIC: &str = "felix.dev/adopt-topic";
 /// On a FelixStream of class memory: the number of shards for which it may lose its records.
 pub(crate) const DISCARD_RECORDS: &str = "felix.dev/discard-records-for-shards";
 /// On the CA's Secret, which outlives pods, volumes and the FelixCluster: the cluster was bootstrapped, and needs this number of

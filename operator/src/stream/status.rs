@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use felix_admin::{KAFKA_OWNER, Resources, Storage};
+use felix_admin::{Resources, Storage};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, RetentionSpec, merge};
 
 use super::{growth::Shortfall, logs};
 use crate::{
     brokers::{convert, log_conditions::with_warning},
-    k8s::names::DELETE_STREAMS,
     runtime::failure::Obstacle,
 };
 
@@ -72,6 +71,8 @@ pub(crate) enum Outcome {
         /// The owner that the broker recorded.
         owner: String,
     },
+    /// Kafka's clients hold the name with a topic that the FelixStream may not adopt, for this reason.
+    TopicNotAdopted(String),
     /// Only one of the FelixStream and the stream of this name belongs to a team.
     OtherTeam(String),
     /// The cluster takes no streams of this namespace.
@@ -112,7 +113,10 @@ impl Outcome {
             | Self::NotAllowed(_)
             | Self::OverBudget(_)
             | Self::NoRoom(_) => resync.min(DRIFT_CHECK),
-            Self::ClusterNotReady(_) | Self::NameTaken { .. } | Self::Failed(..) => NOT_YET,
+            Self::ClusterNotReady(_)
+            | Self::NameTaken { .. }
+            | Self::TopicNotAdopted(_)
+            | Self::Failed(..) => NOT_YET,
             Self::Invalid(_)
             | Self::ClusterMissing(_)
             | Self::NoOperator
@@ -153,8 +157,11 @@ impl Outcome {
             ),
             Self::ClusterNotReady(message) => Finding::no("Ready", "ClusterNotReady", message.as_str()),
             Self::NameTaken { name, owner } => {
-                Finding::no("Ready", "NameTaken", name_taken(stream, name, owner))
+                let message =
+                    format!("stream {name} already belongs to {owner}: {RENAME}, or delete that owner");
+                Finding::no("Ready", "NameTaken", message)
             }
+            Self::TopicNotAdopted(message) => Finding::no("Ready", "NameTaken", message.as_str()),
             Self::OtherTeam(name) => {
                 let holder = stream.team().map_or("a team", |_| "the cluster's owner");
                 Finding::no(
@@ -194,23 +201,6 @@ impl Outcome {
             Self::Failed(obstacle, _) => Finding::no("Ready", obstacle.reason, &obstacle.message),
         }
     }
-}
-
-fn name_taken(stream: &FelixStream, name: &str, owner: &str) -> String {
-    if owner != KAFKA_OWNER {
-        return format!("stream {name} already belongs to {owner}: {RENAME}, or delete that owner");
-    }
-    let other_ways = if stream.team().is_some() {
-        "or stop the topic's clients and delete it with its records through Kafka's admin client".to_owned()
-    } else {
-        format!(
-            "let it adopt the topic by DELETE /streams/{name}/owner?owner={KAFKA_OWNER} in the admin API, or stop the topic's clients \
-             and delete it with its records, by the annotation {DELETE_STREAMS}={name} on the FelixCluster"
-        )
-    };
-    format!(
-        "a Kafka client has created the topic {name}, perhaps automatically by using it: {RENAME}, {other_ways}"
-    )
 }
 
 /// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.
@@ -340,16 +330,6 @@ mod tests {
         assert_eq!(status.incarnation.as_deref(), Some("1"));
         assert_eq!(status.observed_generation, Some(3));
         assert_eq!(status.conditions[0].status, ConditionStatus::True);
-    }
-
-    #[test]
-    fn a_name_that_a_topic_has_taken_comes_with_the_way_out() {
-        let taken = Outcome::NameTaken {
-            name: "orders".to_owned(),
-            owner: KAFKA_OWNER.to_owned(),
-        };
-        let status = status(&FelixStreamStatus::default(), &taken, 1, "2026-01-01T00:00:00Z");
-        assert!(status.conditions[0].message.contains("delete-streams=orders"));
     }
 
     #[test]
