@@ -186,3 +186,25 @@ async fn an_expansion_that_does_not_end_by_itself_says_what_it_needs() {
         lab.assert_says("StorageBound", state, words);
     }
 }
+
+#[tokio::test]
+async fn a_driver_that_expands_no_mounted_file_system_needs_only_a_restart() {
+    let lab = short_of_space(class(true)).await;
+    lab.settle().await;
+    for (code, state) in [
+        ("FailedPrecondition", "False RestartNeeded"),
+        ("Internal", "False CannotGrow"),
+    ] {
+        let message = format!(
+            "failed to expand pvc with Expander.NodeExpand failed to expand the volume : rpc error: code = {code} desc = no"
+        );
+        let mut claim = lab.api.get(CLAIM).unwrap();
+        claim["status"]["conditions"] = json!([
+            { "type": "FileSystemResizePending", "status": "True" },
+            { "type": "NodeResizeError", "status": "True", "message": message },
+        ]);
+        lab.api.put(CLAIM, claim);
+        lab.settle().await;
+        assert_eq!(lab.state("StorageBound"), state);
+    }
+}

@@ -27,6 +27,7 @@ impl Expansion {
         if let Some(pending) = condition(claim, FILE_SYSTEM_PENDING) {
             let since = pending.last_transition_time.as_ref().map_or(now, |time| time.0);
             return match condition(claim, "NodeResizeError") {
+                Some(error) if is_refused_while_mounted(error) => Self::NeedsRestart,
                 Some(error) => Self::reported(error),
                 None if now.duration_since(since) > ONLINE_RESIZE => Self::NeedsRestart,
                 None => Self::Running,
@@ -50,6 +51,12 @@ impl Expansion {
             error.message.as_ref().unwrap_or(&error.type_)
         ))
     }
+}
+
+/// A CSI driver that cannot expand a mounted file system answers with this gRPC code, which the kubelet quotes.
+fn is_refused_while_mounted(error: &PersistentVolumeClaimCondition) -> bool {
+    let message = error.message.as_deref().unwrap_or_default();
+    message.contains("code = FailedPrecondition")
 }
 
 /// Whether a restart of the claim's pod gives it more space.
