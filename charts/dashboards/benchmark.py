@@ -110,7 +110,7 @@ def runs() -> Panel:
         "Runs that have ended",
         "The outcome of each benchmark, and its reason. kubectl describe felixbenchmark shows the whole message.",
         {"condition": "Outcome", "reason": "Reason", "namespace": "Namespace", "name": "Benchmark", "felix_cluster": "Cluster"},
-        condition('status="True"'),
+        condition('condition=~"Complete|Failed"', 'status="True"'),
     ).sort_by([TableSortByFieldState().display_name("Outcome").desc(True)])
 
 

@@ -8,7 +8,7 @@ use kube::{
     core::cel::{CompiledSchema, ValidationErrors, Validator, compile_schema},
 };
 use serde::Serialize;
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::{FelixBenchmark, FelixCluster, FelixStream, reference::markdown};
 
@@ -115,7 +115,7 @@ fn to_value<T: Serialize>(value: &T) -> Value {
 }
 
 /// Removes `nullable` from the schema. An explicit null then means "absent", so that defaults apply to it. Also removes the
-/// defaults within lists.
+/// defaults within lists, and gives the status a default.
 #[expect(
     clippy::expect_used,
     reason = "the schema came from the same type a moment ago"
@@ -132,6 +132,8 @@ fn finish(mut definition: CustomResourceDefinition) -> CustomResourceDefinition 
         let mut value = to_value(schema);
         drop_nullable(&mut value);
         drop_defaults_in_lists(&mut value, false);
+        // For Helm and Flux, an object without a status is ready. With this one, it is in progress until an operator has seen it.
+        value["properties"]["status"]["default"] = json!({ "observedGeneration": 0 });
         *schema = serde_json::from_value(value).expect("a schema without nullable is a schema");
     }
     definition

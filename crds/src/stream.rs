@@ -370,7 +370,7 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
+    /// Ready, and Stalled while the stream waits for a person. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
     /// the others; AccessChecked of one with spec.access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

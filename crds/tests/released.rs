@@ -114,7 +114,9 @@ fn refuses(released: &Value, today: &Value, place: &str, found: &mut Vec<String>
         let about_type = ["type", "format", INT_OR_STRING].contains(&word);
         // The operator applies the defaults within lists. The stored objects above show that they are the same.
         let has_moved = word == "default" && place.contains("/items/") && today[word].is_null();
-        if released[word] != today[word] && !(takes_both && about_type || has_moved) {
+        // No user writes a status, and released operators take its default for an outdated one.
+        let is_first_status = word == "default" && place.ends_with("/status") && released["type"] == "object";
+        if released[word] != today[word] && !(takes_both && about_type || has_moved || is_first_status) {
             differs(word);
         }
     }

@@ -521,6 +521,8 @@ spec:
             - message: 'spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together'
               rule: '!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320'
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of a run.
             properties:
               completionTime:
@@ -529,7 +531,7 @@ spec:
                 maxLength: 40
                 type: string
               conditions:
-                description: Complete and Failed, as in a Job.
+                description: Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person.
                 items:
                   description: One aspect of an object's state.
                   properties:

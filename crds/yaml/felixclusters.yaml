@@ -1796,6 +1796,8 @@ spec:
             - message: 'teams: set authentication.type to Token; otherwise each team could use the streams of all others'
               rule: '!has(self.teams) || size(self.teams) == 0 || self.authentication.type == ''Token'''
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of a cluster.
             properties:
               address:
@@ -1993,6 +1995,7 @@ spec:
                   keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
                   tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp and BackupVerified, recovery Recovered,
                   and holdFormatsAt FormatsHeld. A marked claim adds Replacing, and external.kafka ExternalKafkaReady.
+                  Stalled is True while the cluster is not ready and waits for a person.
                 items:
                   description: One aspect of an object's state.
                   properties:

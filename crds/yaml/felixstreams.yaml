@@ -350,6 +350,8 @@ spec:
             - message: 'maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both'
               rule: '!has(self.maxBytes) || !has(self.retention) || !has(self.retention.bytes) || (has(self.compacted) && self.compacted)'
           status:
+            default:
+              observedGeneration: 0
             description: Observed state of a stream.
             properties:
               charge:
@@ -376,7 +378,7 @@ spec:
                 type: object
               conditions:
                 description: |-
-                  Ready. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
+                  Ready, and Stalled while the stream waits for a person. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
                   the others; AccessChecked of one with spec.access.
                 items:
                   description: One aspect of an object's state.

@@ -14,7 +14,7 @@ pub struct FelixBenchmarkStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Complete and Failed, as in a Job.
+    /// Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_crds::{BenchmarkPhase, FelixBenchmark};
+use felix_crds::{BenchmarkPhase, FelixBenchmark, FelixBenchmarkStatus};
 use k8s_openapi::api::{batch::v1::Job, core::v1::ConfigMap};
 use kube::{
     Resource, ResourceExt,
@@ -16,7 +16,7 @@ use super::{
     build::build,
     observed::{self, Run},
     pods,
-    status::{Findings, status},
+    status::{Findings, of_ended, status},
     turn,
     validate::{Defaults, run_name, validate},
     verdict::{self, Evidence, Progress},
@@ -35,6 +35,7 @@ use crate::{
         controllers::Reconciler,
         failure::{Failures, Obstacle, reporting},
         retry::ReconcileError,
+        stalled::Stall,
         status::write,
     },
 };
@@ -81,6 +82,10 @@ impl BenchmarkReconciler {
         let run = observed::run(&self.context, benchmark).await?;
         if is_over(benchmark) {
             self.end_job(benchmark, run.job).await?;
+            let before = benchmark.status.clone().unwrap_or_default();
+            let generation = benchmark.meta().generation.unwrap_or_default();
+            self.store(benchmark, &of_ended(&before, generation, clock::now()))
+                .await?;
             return Ok(Action::await_change());
         }
         let mut failures = Failures::default();
@@ -104,6 +109,10 @@ impl BenchmarkReconciler {
                 waiting.flatten().unwrap_or_else(|| verdict::progress(&evidence))
             }
         };
+        // The phase is also Suspended for a moment after the run was resumed.
+        if benchmark.spec.suspend && progress.phase == BenchmarkPhase::Suspended {
+            progress.stall = Stall::Now;
+        }
         let obstacle = if progress.phase.is_final() {
             None
         } else {
@@ -257,6 +266,22 @@ impl BenchmarkReconciler {
         Ok(delete_unchanged(&api, &job, PropagationPolicy::Background).await?)
     }
 
+    /// Returns whether it has written the status.
+    async fn store(
+        &self,
+        benchmark: &FelixBenchmark,
+        status: &FelixBenchmarkStatus,
+    ) -> Result<bool, kube::Error> {
+        let api = self
+            .context
+            .api::<FelixBenchmark>(&benchmark.namespace().unwrap_or_default());
+        match write(&api, benchmark, benchmark.status.as_ref(), status).await {
+            // The FelixBenchmark was deleted meanwhile.
+            Err(error) if is_not_found(&error) => Ok(false),
+            result => result,
+        }
+    }
+
     /// Writes the status if it has changed. Also writes an event if the phase has changed or a step has newly `failed`.
     async fn write_status(
         &self,
@@ -279,14 +304,9 @@ impl BenchmarkReconciler {
             now: clock::now(),
         };
         let after = status(&before, &findings);
-        let api = self
-            .context
-            .api::<FelixBenchmark>(&benchmark.namespace().unwrap_or_default());
-        match write(&api, benchmark, benchmark.status.as_ref(), &after).await {
-            // The FelixBenchmark was deleted meanwhile.
-            Err(error) if is_not_found(&error) => return Ok(()),
-            result => result?,
-        };
+        if !self.store(benchmark, &after).await? {
+            return Ok(());
+        }
         if before.phase == after.phase && !(failed && before.message != after.message) {
             return Ok(());
         }
@@ -308,6 +328,9 @@ fn has_begun(benchmark: &FelixBenchmark) -> bool {
 }
 
 #[cfg(test)]
+mod waiting;
+
+#[cfg(test)]
 mod tests {
     use kube::runtime::{reflector, watcher};
     use serde_json::Value;
@@ -315,9 +338,9 @@ mod tests {
     use super::{super::summary::tests::document, *};
     use crate::testing::{self, fake_api::FakeApi};
 
-    const PATH: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixbenchmarks/b";
+    pub(super) const PATH: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixbenchmarks/b";
 
-    fn benchmark(uid: &str, status: &Value) -> Value {
+    pub(super) fn benchmark(uid: &str, status: &Value) -> Value {
         json!({
             "apiVersion": "felix.dev/v1alpha1", "kind": "FelixBenchmark",
             "metadata": { "name": "b", "namespace": "ns", "uid": uid, "generation": 1 },
@@ -330,7 +353,7 @@ mod tests {
     }
 
     /// Stores a cluster and a stream that are ready.
-    fn put_what_it_names(api: &FakeApi) {
+    pub(super) fn put_what_it_names(api: &FakeApi) {
         for (kind, name) in [("FelixCluster", "c"), ("FelixStream", "s")] {
             let ready = json!({
                 "type": "Ready", "status": "True", "observedGeneration": 1, "reason": "Serving", "message": "",
@@ -372,7 +395,7 @@ mod tests {
         BenchmarkReconciler::new(Arc::new(context), store)
     }
 
-    async fn reconcile(api: &FakeApi, seen: Value) -> Result<Action, ReconcileError> {
+    pub(super) async fn reconcile(api: &FakeApi, seen: Value) -> Result<Action, ReconcileError> {
         let seen = serde_json::from_value(seen).unwrap();
         reconciler(api).reconcile(Arc::new(seen)).await
     }

@@ -1,6 +1,8 @@
 //! Computes the status of a FelixBenchmark from the progress of its run. Pure.
 
-use felix_crds::{BenchmarkPhase, FelixBenchmark, FelixBenchmarkStatus, Finding, ResultReference, merge};
+use felix_crds::{
+    BenchmarkPhase, Condition, FelixBenchmark, FelixBenchmarkStatus, Finding, ResultReference, merge,
+};
 use k8s_openapi::{
     api::{batch::v1::Job, core::v1::Pod},
     jiff::Timestamp,
@@ -9,7 +11,10 @@ use k8s_openapi::{
 use super::{pods, summary::Summary, verdict::Progress};
 use crate::{
     k8s::jobs::{condition, since},
-    runtime::status::time_stamp,
+    runtime::{
+        stalled::{self, Stall},
+        status::time_stamp,
+    },
 };
 
 /// Maximum number of nodes in a status, which is that of load pods.
@@ -99,11 +104,12 @@ fn results(name: &str) -> ResultReference {
 }
 
 /// The conditions Complete and Failed, as in a Job, so that a script can wait for either.
-fn conditions(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> Vec<felix_crds::Condition> {
+fn conditions(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> Vec<Condition> {
     let Progress {
         phase,
         reason,
         message,
+        stall,
     } = findings.progress;
     let finding = |kind, holds| {
         if holds {
@@ -114,12 +120,43 @@ fn conditions(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> Vec<fel
     };
     let complete = finding("Complete", *phase == BenchmarkPhase::Succeeded);
     let failed = finding("Failed", *phase == BenchmarkPhase::Failed);
-    merge(
+    let now = time_stamp(findings.now);
+    let mut conditions = merge(&before.conditions, &[complete, failed], findings.generation, &now);
+    let stall = if phase.is_final() { Stall::Now } else { *stall };
+    add_for_tools(&mut conditions, &before.conditions, stall, &now);
+    conditions
+}
+
+/// The status of a run that has ended, for this generation. Its spec can still change, and a run of an earlier release lacks
+/// Ready and Stalled. Tools would wait for the one forever, and take the other for a success.
+pub(crate) fn of_ended(
+    before: &FelixBenchmarkStatus,
+    generation: i64,
+    now: Timestamp,
+) -> FelixBenchmarkStatus {
+    let mut status = before.clone();
+    status.observed_generation = Some(generation);
+    for condition in &mut status.conditions {
+        condition.observed_generation = generation;
+    }
+    add_for_tools(
+        &mut status.conditions,
         &before.conditions,
-        &[complete, failed],
-        findings.generation,
-        &time_stamp(findings.now),
-    )
+        Stall::Now,
+        &time_stamp(now),
+    );
+    status
+}
+
+/// Adds Ready, which equals Complete, and Stalled. Helm and Flux read only these.
+fn add_for_tools(conditions: &mut Vec<Condition>, before: &[Condition], stall: Stall, now: &str) {
+    conditions.retain(|c| c.kind != "Ready");
+    let complete = conditions.iter().find(|c| c.kind == "Complete").cloned();
+    conditions.extend(complete.map(|complete| Condition {
+        kind: "Ready".to_owned(),
+        ..complete
+    }));
+    stalled::set(conditions, before, stall, now);
 }
 
 /// When the Job ended, by its own status.
@@ -181,7 +218,7 @@ mod tests {
             .map(|c| (c.kind.as_str(), c.status))
             .collect();
         use felix_crds::ConditionStatus::{False, True};
-        assert_eq!(kinds, [("Complete", True), ("Failed", False)]);
+        assert_eq!(kinds, [("Complete", True), ("Failed", False), ("Ready", True)]);
     }
 
     #[test]

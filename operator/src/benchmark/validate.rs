@@ -20,6 +20,7 @@ use crate::{
         names::{ClusterNames, stream_name},
         security_context,
     },
+    runtime::stalled::{SAME_RELEASE, Stall, is_stalled},
 };
 
 /// Maximum number of characters of a benchmark's name in the names of its objects. The host name of an Indexed Job's pod (name,
@@ -218,7 +219,10 @@ fn check_rights(
          FelixStream {}. Each run has its own ServiceAccount; {namespace}/* allows all of them, and every other pod of this namespace",
         stream.name_any()
     );
-    Err(pending("RuleMissing", message))
+    Err(Progress {
+        stall: Stall::After(SAME_RELEASE),
+        ..pending("RuleMissing", message)
+    })
 }
 
 fn invalid(message: impl Into<String>) -> Progress {
@@ -240,10 +244,13 @@ fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'
     if status.is_some_and(|status| holds_ready(cluster, &status.conditions)) {
         Ok(cluster)
     } else {
-        Err(pending(
-            "ClusterNotReady",
-            format!("FelixCluster {name} is not ready; its conditions say why"),
-        ))
+        Err(Progress {
+            stall: stall_of(cluster, status.map(|status| &status.conditions[..])),
+            ..pending(
+                "ClusterNotReady",
+                format!("FelixCluster {name} is not ready; its conditions say why"),
+            )
+        })
     }
 }
 
@@ -271,10 +278,23 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
     let ready = status.is_some_and(|status| holds_ready(stream, &status.conditions));
     match status.and_then(|status| status.stream_name.clone()) {
         Some(resolved) if ready => Ok(resolved),
-        _ => Err(pending(
-            "StreamNotReady",
-            format!("FelixStream {name} is not ready; its conditions say why"),
-        )),
+        _ => Err(Progress {
+            stall: stall_of(stream, status.map(|status| &status.conditions[..])),
+            ..pending(
+                "StreamNotReady",
+                format!("FelixStream {name} is not ready; its conditions say why"),
+            )
+        }),
+    }
+}
+
+/// A run stalls with its cluster or stream, because Helm waits as long as any resource is in progress. The same release may be
+/// about to correct that object.
+fn stall_of(object: &impl Resource, conditions: Option<&[Condition]>) -> Stall {
+    if is_stalled(conditions.unwrap_or_default(), object.meta().generation) {
+        Stall::After(SAME_RELEASE)
+    } else {
+        Stall::No
     }
 }
 

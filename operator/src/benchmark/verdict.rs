@@ -14,9 +14,12 @@ use super::{
     pods::{self, BENCH_CONTAINER},
     summary::{Summary, SummaryError, lost_pod},
 };
-use crate::k8s::{
-    jobs::{condition, is_suspended, since},
-    names::BROKER_CONTAINER,
+use crate::{
+    k8s::{
+        jobs::{condition, is_suspended, since},
+        names::BROKER_CONTAINER,
+    },
+    runtime::stalled::Stall,
 };
 
 /// Timeout for pulling the image. It allows for a short outage of the registry.
@@ -63,6 +66,8 @@ pub(crate) struct Progress {
     pub(crate) reason: &'static str,
     /// Why, for people.
     pub(crate) message: String,
+    /// Whether a run that has not ended waits for a person.
+    pub(crate) stall: Stall,
 }
 
 impl Progress {
@@ -72,6 +77,7 @@ impl Progress {
             phase,
             reason,
             message: message.into(),
+            stall: Stall::No,
         }
     }
 

@@ -34,6 +34,7 @@ use crate::{
         failure::{Failures, Obstacle, reporting},
         finalizer,
         retry::ReconcileError,
+        stalled,
     },
 };
 
@@ -201,8 +202,11 @@ fn terminating(observed: &Observed) -> FelixClusterStatus {
 async fn write_status(
     context: &Context,
     cluster: &FelixCluster,
-    status: FelixClusterStatus,
+    mut status: FelixClusterStatus,
 ) -> Result<(), kube::Error> {
+    let stall = status::stall(&status.conditions);
+    let now = crate::runtime::status::now();
+    stalled::set(&mut status.conditions, conditions(cluster), stall, &now);
     let api: Api<FelixCluster> = context.api(&cluster.namespace().unwrap_or_default());
     if !crate::runtime::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
         return Ok(());

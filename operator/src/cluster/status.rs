@@ -14,9 +14,11 @@ mod recovery;
 mod retention;
 mod shards;
 mod spread;
+mod stall;
 mod storage;
 mod summary;
 mod transport;
+mod unapplied_teams;
 mod workload;
 
 use felix_crds::{
@@ -26,6 +28,7 @@ use kube::ResourceExt;
 
 pub(crate) use self::{
     expiry::CERTIFICATE_EXPIRED, health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED,
+    stall::stall,
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
@@ -166,6 +169,7 @@ fn findings(
     findings.extend(state.outcomes.external.finding.clone());
     findings.extend(state.outcomes.budget.clone());
     recovery::add(&mut findings, cluster, state);
+    unapplied_teams::correct(&mut findings);
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
     summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
@@ -250,7 +254,10 @@ fn not_kept(
     now: &str,
 ) -> FelixClusterStatus {
     let ready = Finding::no(READY, obstacle.reason, &obstacle.message);
-    let available = health::by_pods(cluster, workload, obstacle);
+    let mut available = health::by_pods(cluster, workload, obstacle);
+    if recovery::was_pending(cluster) {
+        recovery::close(&mut available);
+    }
     let findings = with_findings(cluster, &[ready, progressing, available], now);
     let known = cluster.status.clone().unwrap_or_default();
     FelixClusterStatus {

@@ -9,5 +9,6 @@ pub(crate) mod leader;
 pub(crate) mod probes;
 pub(crate) mod retained;
 pub(crate) mod retry;
+pub(crate) mod stalled;
 pub(crate) mod status;
 pub(crate) mod watch_pause;

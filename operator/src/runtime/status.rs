@@ -11,7 +11,7 @@ use kube::{
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
-use crate::runtime::{clock, context::Context};
+use crate::runtime::{clock, context::Context, stalled::STALLED};
 
 /// The field manager of the status. It is separate, so that applying the status does not touch the operator's other fields.
 const STATUS_MANAGER: &str = "felix-operator-status";
@@ -114,14 +114,17 @@ where
 /// Keeps all other fields, because an apply without them would delete them: a cluster's image and ID, or a benchmark's Job.
 fn unreadable(before: &Value, error: &str, generation: i64) -> Value {
     let message = format!("this operator cannot read the object: {error}");
-    let finding = Finding::no("Ready", "Unreadable", message);
     let mut conditions = before["conditions"].as_array().cloned().unwrap_or_default();
-    let index = conditions.iter().position(|c| c["type"] == finding.kind);
-    let ready = index.and_then(|index| serde_json::from_value::<Condition>(conditions[index].clone()).ok());
-    let ready = felix_crds::merge(ready.as_slice(), &[finding], generation, &now());
-    let ready = ready.into_iter().map(|condition| json!(condition));
-    let index = index.map_or(conditions.len()..conditions.len(), |index| index..index + 1);
-    conditions.splice(index, ready);
+    for finding in [
+        Finding::no("Ready", "Unreadable", &message),
+        Finding::yes(STALLED, "Unreadable", &message),
+    ] {
+        let index = conditions.iter().position(|c| c["type"] == finding.kind);
+        let old = index.and_then(|index| serde_json::from_value::<Condition>(conditions[index].clone()).ok());
+        let new = felix_crds::merge(old.as_slice(), &[finding], generation, &now());
+        let index = index.map_or(conditions.len()..conditions.len(), |index| index..index + 1);
+        conditions.splice(index, new.into_iter().map(|condition| json!(condition)));
+    }
     let mut status = before.clone();
     status["observedGeneration"] = json!(generation);
     status["conditions"] = json!(conditions);

@@ -9,6 +9,7 @@ use tokio::time::Instant;
 
 use super::{
     admission::{self, Admission},
+    adoption,
     deletion::{self, Claim, Progress},
     growth::{self, Shortfall},
     logs,
@@ -16,6 +17,7 @@ use super::{
     plan::{self, Plan, ValidatedStream},
     refusal::{cannot_change, refused},
     rules,
+    stall::stall,
     status::{self, NOT_YET, Outcome},
 };
 use crate::{
@@ -25,11 +27,13 @@ use crate::{
         names::stream_name,
     },
     runtime::{
+        clock,
         context::Context,
         controllers::Reconciler,
         failure::{Failures, reporting},
         finalizer,
         retry::ReconcileError,
+        stalled,
         status::{now, write},
     },
 };
@@ -81,7 +85,15 @@ impl StreamReconciler {
                 Box::pin(self.sync(&mut stream, &validated)).await?
             }
         };
-        let requeue = outcome.requeue(self.context.resync);
+        let mut requeue = outcome.requeue(self.context.resync);
+        // The write that has made Stalled Unknown has caused this reconcile.
+        if stream
+            .status
+            .as_ref()
+            .is_some_and(|status| stalled::is_undecided(&status.conditions))
+        {
+            requeue = requeue.min(NOT_YET);
+        }
         let mut failures = Failures::default();
         if matches!(outcome, Outcome::Ready { .. }) {
             failures.record(deletion::sync_finalizer(&self.context, &mut stream).await)?;
@@ -144,7 +156,7 @@ impl StreamReconciler {
     }
 
     /// Retries version conflicts at once. One command may revoke a rule in many streams; their updates then conflict with each
-    /// other, and a revocation must not wait for a back-off.
+    /// other, and a revocation must not wait for a back-off. It also reads a stream again that a client has just created.
     async fn sync_with_retries(
         &self,
         stream: &mut FelixStream,
@@ -154,7 +166,7 @@ impl StreamReconciler {
         for _ in 0..MAX_CONFLICTS {
             match self.try_once(stream, wanted, shared).await {
                 Err(ReconcileError::Broker(BrokerApiError::Rejected { body: refusal, .. }))
-                    if refusal.code == "VersionConflict" => {}
+                    if matches!(refusal.code.as_str(), "VersionConflict" | "OwnedByAnother") => {}
                 result => return result,
             }
         }
@@ -169,9 +181,13 @@ impl StreamReconciler {
         shared: &SharedBroker,
     ) -> Result<Outcome, ReconcileError> {
         let broker = &shared.api;
-        let found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
+        let mut found: Option<StreamResponse> = broker.stream(&wanted.name).await?;
         self.context.backoff.record(&broker.endpoint().pod, None);
-        if shared.is_recovering && found.as_ref().is_none_or(|found| found.stream.owner.is_none()) {
+        let is_topic = found
+            .as_ref()
+            .is_some_and(|found| adoption::is_candidate(wanted, &found.stream));
+        let is_unclaimed = is_topic || found.as_ref().is_none_or(|found| found.stream.owner.is_none());
+        if shared.is_recovering && is_unclaimed {
             let why = "its streams wait until spec.recovery is complete; the condition Recovered there says how far it is";
             return Ok(not_ready(stream, why));
         }
@@ -195,6 +211,24 @@ impl StreamReconciler {
         if let Some(found) = &found {
             wanted.keep_longer_retention(&found.stream.spec);
         }
+        if is_topic && let Some(topic) = &mut found {
+            if let Some(message) = adoption::obstacle(stream, wanted, &topic.stream, clock::now()) {
+                return Ok(Outcome::TopicNotAdopted(message));
+            }
+            *topic = adoption::release(wanted, topic, broker).await?;
+        }
+        self.follow_plan(stream, wanted, found, shared).await
+    }
+
+    /// Makes the request that the stream needs. `found` is what the broker holds under its name.
+    async fn follow_plan(
+        &self,
+        stream: &mut FelixStream,
+        wanted: &ValidatedStream,
+        found: Option<StreamResponse>,
+        shared: &SharedBroker,
+    ) -> Result<Outcome, ReconcileError> {
+        let broker = &shared.api;
         match plan::plan(wanted, found.as_ref()) {
             Plan::Keep(held) => Ok(grown(stream, wanted, held, shared).await?),
             Plan::Put(request) => {
@@ -287,6 +321,8 @@ impl StreamReconciler {
     ) -> Result<(), ReconcileError> {
         let before = stream.status.clone().unwrap_or_default();
         let mut after = status::next_status(stream, outcome, &now());
+        let stall = Box::pin(stall(&self.context, stream, &after.conditions)).await;
+        stalled::set(&mut after.conditions, &before.conditions, stall, &now());
         if let Some(admission) = admission {
             admission.describe(&mut after);
         }

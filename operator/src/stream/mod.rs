@@ -1,6 +1,7 @@
 //! The controller of FelixStreams. It creates, updates and deletes streams through the admin API of their cluster's brokers.
 
 mod admission;
+mod adoption;
 mod controller;
 mod deletion;
 mod growth;
@@ -10,6 +11,7 @@ mod plan;
 mod refusal;
 mod responsibility;
 mod rules;
+mod stall;
 mod status;
 #[cfg(test)]
 mod tests;

@@ -30,8 +30,12 @@ impl Reconciler for StreamsOfTarget {
         if self.target.covers(stream.cluster_namespace()) {
             return self.reconciler.reconcile(stream).await;
         }
-        // Only a missing status is written, so that two operators never overwrite each other.
-        if stream.status.is_some() || !self.may_be_unserved(&stream) {
+        // Only the first status is written, so that two operators never overwrite each other. The default one has no conditions.
+        let is_taken = stream
+            .status
+            .as_ref()
+            .is_some_and(|status| !status.conditions.is_empty());
+        if is_taken || !self.may_be_unserved(&stream) {
             return Ok(Action::await_change());
         }
         let created = stream.metadata.creation_timestamp.as_ref();

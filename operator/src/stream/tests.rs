@@ -11,6 +11,7 @@ mod partitioner;
 mod recovery;
 mod several_brokers;
 mod teams;
+mod waiting;
 
 use std::{
     collections::BTreeMap,

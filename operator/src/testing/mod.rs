@@ -3,6 +3,7 @@
 pub(crate) mod clock;
 pub(crate) mod fake_api;
 pub(crate) mod fake_broker;
+pub(crate) mod states;
 
 use clap::Parser as _;
 use prometheus_client::registry::Registry;

@@ -121,8 +121,12 @@ pub(crate) async fn refresh(
     let Some(cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) else {
         return Ok(());
     };
-    // Without a status, the cluster's first reconcile is still to come.
-    let Some(before) = &cluster.status else {
+    // Without a status, or with the default one, the cluster's first reconcile is still to come.
+    let Some(before) = cluster
+        .status
+        .as_ref()
+        .filter(|status| status.observed_generation != Some(0))
+    else {
         return Ok(());
     };
     let mut after = before.clone();

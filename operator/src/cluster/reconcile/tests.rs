@@ -26,6 +26,7 @@ mod teams;
 mod transport;
 mod unmounted_disks;
 mod users;
+mod waiting;
 mod zones;
 
 use std::collections::BTreeMap;

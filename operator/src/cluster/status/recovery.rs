@@ -1,6 +1,6 @@
 //! Computes `status.recovery` and the condition Recovered, and makes the other conditions say that the cluster waits for it. Pure.
 
-use felix_crds::{ConditionStatus, Finding, RecoveryPhase};
+use felix_crds::{ConditionStatus, FelixCluster, Finding, RecoveryPhase};
 
 use super::{PROGRESSING, READY, RECOVERING, health::AVAILABLE};
 use crate::{
@@ -15,8 +15,9 @@ use crate::{
     k8s::names::START_EMPTY,
 };
 
-const RECOVERED: &str = "Recovered";
-const NO_BACKUP: &str = "NoBackup";
+pub(super) const RECOVERED: &str = "Recovered";
+pub(super) const NO_BACKUP: &str = "NoBackup";
+pub(super) const RECOVERY_FAILED: &str = "RecoveryFailed";
 
 /// The phase to store. The next reconcile then opens the Services and resumes the backups.
 pub(super) fn phase(cluster: &ValidatedCluster, state: &ClusterState) -> Option<RecoveryPhase> {
@@ -49,24 +50,39 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
         );
         let reason = match recovered.reason {
             NO_BACKUP => NO_BACKUP,
-            "Failed" | "Retrying" => "RecoveryFailed",
+            "Failed" | "Retrying" => RECOVERY_FAILED,
             _ => RECOVERING,
         };
         for finding in findings.iter_mut() {
             if finding.kind == READY && finding.status == ConditionStatus::True {
                 *finding = Finding::no(READY, reason, &message);
-            } else if finding.kind == AVAILABLE && finding.reason == "Healthy" {
-                *finding = Finding::no(
-                    AVAILABLE,
-                    RECOVERING,
-                    "the brokers run, but their Services route no client to them until the recovery is complete",
-                );
+            } else if finding.kind == AVAILABLE {
+                close(finding);
             } else if finding.kind == PROGRESSING && finding.reason == "Settled" {
                 *finding = Finding::yes(PROGRESSING, RECOVERING, "see condition Recovered");
             }
         }
     }
     findings.push(recovered);
+}
+
+/// Whether the stored status says that the cluster is closed for its recovery.
+pub(super) fn was_pending(object: &FelixCluster) -> bool {
+    object.status.as_ref().and_then(|status| status.recovery) == Some(RecoveryPhase::Pending)
+}
+
+/// Makes Available False. Any reason but Healthy stays, because the next reconcile tells a start from a failure by it.
+pub(super) fn close(available: &mut Finding) {
+    if available.reason == "Healthy" {
+        *available = Finding::no(
+            AVAILABLE,
+            RECOVERING,
+            "the brokers run, but their Services route no client to them until the recovery is complete",
+        );
+    } else if available.status == ConditionStatus::True {
+        available.status = ConditionStatus::False;
+        available.message += "; the Services route no client to them until the recovery is complete";
+    }
 }
 
 fn complete(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {

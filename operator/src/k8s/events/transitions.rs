@@ -4,6 +4,7 @@ use felix_crds::{Condition, ConditionStatus};
 use kube::runtime::events::EventType;
 
 use super::SEE_CONDITION;
+use crate::runtime::stalled::STALLED;
 
 /// Reasons that every start goes through. They are a warning only if the condition was True before.
 const TRANSIENT: [&str; 8] = [
@@ -50,7 +51,8 @@ pub(super) fn events<'a>(
         .iter()
         .any(|c| c.kind == "BrokersConnected" && c.status == ConditionStatus::True);
     let mut events = Vec::new();
-    for new in after {
+    // Stalled only repeats Ready.
+    for new in after.iter().filter(|new| new.kind != STALLED) {
         let old = before.iter().find(|old| old.kind == new.kind);
         // A condition that is Unknown or unchanged causes no event.
         if new.status == ConditionStatus::Unknown || old.is_some_and(|old| is_same(old, new)) {

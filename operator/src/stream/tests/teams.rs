@@ -1,14 +1,16 @@
 //! FelixStreams in the namespace `shop`, of the cluster in the namespace `ns`.
 
+mod topics;
+
 use super::*;
 use crate::{runtime::finalizer, stream::responsibility::StreamsOfTarget};
 
 const SHOP: &str = "/api/v1/namespaces/shop";
-const ORDERS: &str = "/apis/felix.dev/v1alpha1/namespaces/shop/felixstreams/orders";
+pub(super) const ORDERS: &str = "/apis/felix.dev/v1alpha1/namespaces/shop/felixstreams/orders";
 const LONG_AGO: &str = "2020-01-01T00:00:00Z";
 
 /// Its broker finds a ring of 1 GiB over the budget, and no room for several shards.
-async fn shared() -> Lab {
+pub(super) async fn shared() -> Lab {
     let mut lab = lab_with(1, |asked| {
         let spec = &asked.body["spec"];
         let refusal = |code| Some((409, json!({ "code": code, "message": "the sum" })));
@@ -67,7 +69,7 @@ async fn reconcile_in(lab: &Lab, namespace: &str) -> String {
         .unwrap_or_default()
 }
 
-async fn reconcile(lab: &Lab) -> String {
+pub(super) async fn reconcile(lab: &Lab) -> String {
     reconcile_in(lab, "ns").await
 }
 

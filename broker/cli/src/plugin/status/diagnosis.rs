@@ -124,7 +124,8 @@ impl Diagnosis {
         let mut groups: BTreeMap<_, BTreeMap<_, _>> = BTreeMap::new();
         for stream in streams {
             let conditions = items(&stream["status"]["conditions"]).iter();
-            let failing = conditions.filter(|condition| condition["status"] != "True");
+            let failing = conditions
+                .filter(|condition| condition["status"] != "True" && condition["type"] != "Stalled");
             let entries = if condition(stream, "Ready").is_null() {
                 vec![Entry::not_reported()]
             } else {
@@ -203,6 +204,7 @@ impl Diagnosis {
             let [kind, status, reason] = ["type", "status", "reason"].map(|field| text(&condition[field]));
             let is_problem = match (kind, status, reason) {
                 ("Ready", "True", _)
+                | ("Stalled", _, _)
                 | ("Progressing", _, "Settled")
                 | (_, "Unknown", "Skipped" | "NotVerifiedYet") => {
                     continue;

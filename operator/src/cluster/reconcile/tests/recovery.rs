@@ -18,7 +18,7 @@ fn recovering() -> Value {
 }
 
 /// A new cluster whose Job has been created.
-async fn restoring() -> Lab {
+pub(super) async fn restoring() -> Lab {
     let lab = lab(&recovering());
     lab.serve().await;
     assert!(lab.has_job(JOB), "{:?}", lab.condition("Ready"));
@@ -288,6 +288,23 @@ async fn a_killed_job_is_repeated_although_its_restore_holds_up_a_scale_down() {
     model.brokers().restoring = vec!["orders"];
     lab.settle().await;
     assert!(lab.has_job(JOB));
+}
+
+#[tokio::test]
+async fn a_closed_cluster_is_not_available_whatever_its_brokers_do() {
+    let model = Model::of(3).await;
+    let lab = &model.lab;
+    let mut cluster = lab.api.get(CLUSTER).unwrap();
+    cluster["spec"]["recovery"] = recovering()["recovery"].take();
+    cluster["status"]["recovery"] = json!("Pending");
+    lab.api.put(CLUSTER, cluster);
+    model.kill(1);
+    lab.settle().await;
+    assert_eq!(lab.state("Available"), "False Degraded");
+    lab.edit(CLUSTER, "/spec/storage/size", json!("0"));
+    lab.settle().await;
+    assert_eq!(lab.state("Ready"), "False Invalid");
+    assert_eq!(lab.condition("Available").status, ConditionStatus::False);
 }
 
 #[tokio::test]
