@@ -132,11 +132,24 @@ fn finish(mut definition: CustomResourceDefinition) -> CustomResourceDefinition 
         let mut value = to_value(schema);
         drop_nullable(&mut value);
         drop_defaults_in_lists(&mut value, false);
-        // For Helm and Flux, an object without a status is ready. With this one, it is in progress until an operator has seen it.
-        value["properties"]["status"]["default"] = json!({ "observedGeneration": 0 });
+        value["properties"]["status"]["default"] = first_status(&definition.spec.names.kind);
         *schema = serde_json::from_value(value).expect("a schema without nullable is a schema");
     }
     definition
+}
+
+/// For Helm and Flux, an object without a status is ready. With this one, it is in progress until an operator has seen it.
+fn first_status(kind: &str) -> Value {
+    let mut status = json!({ "observedGeneration": 0 });
+    // The operator has no rights to a team's FelixBenchmarks, so only the definition can say why they do not run.
+    if kind == "FelixBenchmark" {
+        status["reason"] = json!("NoOperator");
+        status["message"] = json!(
+            "no operator has taken this FelixBenchmark yet. It runs only in the namespace of its FelixCluster, so a team has to ask \
+             the cluster's owner. Otherwise check that the operator runs and watches this namespace"
+        );
+    }
+    status
 }
 
 fn drop_nullable(value: &mut Value) {

@@ -525,7 +525,9 @@ spec:
               rule: '!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320'
           status:
             default:
+              message: no operator has taken this FelixBenchmark yet. It runs only in the namespace of its FelixCluster, so a team has to ask the cluster's owner. Otherwise check that the operator runs and watches this namespace
               observedGeneration: 0
+              reason: NoOperator
             description: Observed state of a run.
             properties:
               completionTime:
