@@ -53,7 +53,7 @@ async fn remove_all(client: &Client, args: &RemoveFinalizersArgs) -> Result<(), 
     }
     let with_streams = if args.teams { &[None][..] } else { &watched };
     for namespace in with_streams {
-        result = result.and(remove_in::<FelixStream>(client, *namespace, &is_ours).await);
+        result = result.and(remove_in::<FelixStream>(client, *namespace, is_ours).await);
     }
     result
 }
