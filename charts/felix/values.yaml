@@ -53,8 +53,9 @@ crds:
   enabled: true
 
 # After an uninstall, run a Job that removes the operator's finalizers, so that no namespace waits for it. The Job deletes
-# nothing, and needs rbac.create. Turn it off if your tool deletes the release's namespace first, or ignores Helm's hooks.
-removeFinalizers: true
+# nothing, and needs rbac.create. By default it runs only with teams.clusters, because a team cannot remove a finalizer once the
+# chart's roles are gone. Set it to false if your tool deletes the release's namespace first, or ignores Helm's hooks.
+removeFinalizers: null
 
 rbac:
   # Create the operator's Roles and bindings; otherwise you have to. With the CRDs or teams, the chart also creates two

@@ -1,4 +1,5 @@
-{{- if and .Values.rbac.create (ne (toString .Values.removeFinalizers) "false") }}
+{{- $wanted := ternary .Values.removeFinalizers (.Values.teams).clusters (kindIs "bool" .Values.removeFinalizers) }}
+{{- if and .Values.rbac.create $wanted }}
 {{- /*
 A deletion that waits for the operator's finalizer would hang once the operator is gone. These hooks run after it has lost its
 permissions, so it cannot add a finalizer again. They have only permissions that it had. A failed hook before the deletion would
@@ -56,8 +57,8 @@ metadata:
     helm.sh/hook-weight: "1"
 spec:
   backoffLimit: 3
-  # Below Helm's timeout of five minutes.
-  activeDeadlineSeconds: 240
+  # Helm waits this long if the image cannot be pulled.
+  activeDeadlineSeconds: 90
   ttlSecondsAfterFinished: 86400
   template:
     metadata:

@@ -81,8 +81,8 @@ metadata:
     helm.sh/hook-weight: "1"
 spec:
   backoffLimit: 3
-  # Below Helm's timeout of five minutes.
-  activeDeadlineSeconds: 240
+  # Helm waits this long if the image cannot be pulled.
+  activeDeadlineSeconds: 90
   ttlSecondsAfterFinished: 86400
   template:
     metadata:

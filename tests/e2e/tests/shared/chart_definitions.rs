@@ -151,8 +151,6 @@ impl Copy {
     async fn helm(&self, space: &Space, arguments: &[&str]) -> Result<()> {
         let mut all = arguments.to_vec();
         all.extend(["--namespace", &space.name]);
-        // These releases have no resources, so the Job that removes finalizers would only take time.
-        all.push("--no-hooks");
         helm(&all).await.map(drop)
     }
 }
