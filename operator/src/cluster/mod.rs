@@ -53,7 +53,7 @@ pub(crate) use self::{
     backup::recovery::holds_streams as recovery_holds_streams,
     network::udp_buffers::sync as sync_udp_buffers,
     status::{CERTIFICATE_EXPIRED, is_planned},
-    teams::{TEAMS_APPLIED, consent as team_consent},
+    teams::{TEAMS_APPLIED, consent as team_consent, survey::AbandonedGroups},
 };
 use crate::{
     k8s::{
@@ -114,7 +114,11 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
     {
         controller = watch(controller, context.api_in(target), cluster_of::<NetworkPolicy>);
     }
-    controllers::run(controller, clusters, context, stop).await;
+    let groups = teams::groups::run(&context, target, controller.store());
+    tokio::join!(
+        controllers::run(controller, clusters, context.clone(), stop.clone()),
+        stop.run_until_cancelled(groups),
+    );
 }
 
 /// Watches clusters and everything that belongs to them.

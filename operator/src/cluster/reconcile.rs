@@ -127,6 +127,8 @@ async fn reconcile_valid(
     let mut requeue = Box::pin(plan_and_execute(context, inputs, &mut state, &mut failures)).await?;
     let explanations = failures.record(diagnostics::gather(context, cluster, &state.workload).await)?;
     state.explanations = explanations.unwrap_or_default();
+    let abandoned = context.abandoned_groups.lock().get(&observed.names).cloned();
+    state.abandoned_groups = abandoned.unwrap_or_default();
     let mut kept = observed.cluster.status.clone().unwrap_or_default();
     if let Some(held) = &state.reports.streams {
         failures.record(kept_streams::list(context, &observed.names, held, &mut kept).await)?;

@@ -16,7 +16,7 @@ use super::{
     network::external::ExternalStatus,
     observed::Workload,
     restarts::restart::RestartStep,
-    teams::TeamsState,
+    teams::{TeamsState, survey::AbandonedGroups},
     validated::{Evictions, ValidatedCluster},
     volumes::{
         expansion::{Refusal, capacity},
@@ -46,6 +46,8 @@ pub(crate) struct ClusterState {
     pub(crate) own_certificate: Option<OwnCertificate>,
     /// What Kubernetes reports about missing volumes and pods.
     pub(crate) explanations: Explanations,
+    /// The groups that teams may have left behind.
+    pub(crate) abandoned_groups: AbandonedGroups,
     /// The failures of this reconcile, if any.
     pub(crate) obstacle: Option<Obstacle>,
     /// What the steps of the plan have found.

@@ -7,6 +7,7 @@ mod external_kafka;
 mod formats;
 mod health;
 mod kafka;
+mod leftovers;
 mod logs;
 mod membership;
 mod own_certificate;
@@ -153,6 +154,7 @@ fn findings(
     findings.extend(external_kafka);
     findings.extend(backup::findings(&observed.cluster, cluster, &state.backups, now));
     findings.extend(state.outcomes.teams.finding.clone());
+    findings.extend(leftovers::finding(&cluster.names, state));
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports

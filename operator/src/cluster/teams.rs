@@ -1,5 +1,8 @@
 //! Gives the brokers the teams that `spec.teams` selects, and computes `status.teams` and the condition TeamsApplied.
 
+pub(super) mod groups;
+pub(super) mod survey;
+
 use std::collections::BTreeMap;
 
 use felix_admin::{KAFKA_OWNER, PutTeams, Stream, Team, Teams, TeamsResponse};

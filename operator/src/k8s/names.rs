@@ -15,6 +15,12 @@ pub(crate) const CLUSTER_LABEL: &str = "felix.dev/cluster";
 pub(crate) const CLUSTER_ID_LABEL: &str = "felix.dev/cluster-id";
 /// On a copy of a cluster's CA bundle in another namespace: the namespace of the FelixCluster.
 pub(crate) const COPIED_FROM_LABEL: &str = "felix.dev/copied-from";
+/// On a team's copy of the CA bundle: the image in which `kubectl felix` runs the team's commands.
+pub(crate) const IMAGE: &str = "felix.dev/image";
+/// On a team's copy of the CA bundle: the team's consumer groups with their lag, as JSON.
+pub(crate) const GROUPS: &str = "felix.dev/groups";
+/// On a team's copy of the CA bundle: when the operator last changed that JSON.
+pub(crate) const GROUPS_CHANGED_AT: &str = "felix.dev/groups-changed-at";
 /// The label that names the instance of an application, here the FelixCluster.
 pub(crate) const INSTANCE_LABEL: &str = "app.kubernetes.io/instance";
 /// The label that names who manages an object.

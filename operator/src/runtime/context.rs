@@ -1,12 +1,14 @@
 //! The state that all reconciles share: the Kubernetes client, settings, events, metrics and caches.
 
-use std::{net::IpAddr, time::Duration};
+use std::{collections::HashMap, net::IpAddr, time::Duration};
 
 use felix_crds::FelixStream;
 use kube::{Api, Client, Resource, core::NamespaceResourceScope};
+use parking_lot::Mutex;
 
 use crate::{
     brokers::{BrokerBackoff, BrokerCache, PasswordHashes},
+    cluster::AbandonedGroups,
     config::{RunArgs, Scope},
     k8s::{
         events::Events,
@@ -74,6 +76,8 @@ pub(crate) struct Context {
     pub(crate) signing_keys: SigningKeys,
     /// The hashes of the users' passwords.
     pub(crate) password_hashes: PasswordHashes,
+    /// What the last survey of each cluster with teams has found, for its next reconcile.
+    pub(crate) abandoned_groups: Mutex<HashMap<ClusterNames, AbandonedGroups>>,
 }
 
 impl Context {
@@ -101,6 +105,7 @@ impl Context {
             backoff: BrokerBackoff::default(),
             signing_keys: SigningKeys::default(),
             password_hashes: PasswordHashes::default(),
+            abandoned_groups: Mutex::default(),
             client,
         }
     }

@@ -286,7 +286,7 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
 }
 
 /// A new image is used once a broker serves with it. So a wrong one does not stop the backups of the brokers that still serve.
-fn image(cluster: &ValidatedCluster) -> &String {
+pub(super) fn image(cluster: &ValidatedCluster) -> &String {
     let wanted = &cluster.image.reference;
     match cluster.serving_images.first() {
         Some(former) if !cluster.serving_images.contains(wanted) => former,

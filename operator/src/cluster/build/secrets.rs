@@ -8,11 +8,15 @@ use k8s_openapi::{
     apimachinery::pkg::apis::meta::v1::ObjectMeta,
 };
 
-use super::metadata::{owned, retained, with_common};
+use super::{
+    backup::image,
+    metadata::{owned, retained, with_common},
+};
 use crate::{
     cluster::{backup::recovery, certificates::material::Material, validated::ValidatedCluster},
     k8s::names::{
-        CLAIM_UID, COPIED_FROM_LABEL, FIELD_MANAGER, MANAGED_BY_LABEL, MIN_REPLICAS, RECOVERY, string_map,
+        CLAIM_UID, COPIED_FROM_LABEL, FIELD_MANAGER, IMAGE, MANAGED_BY_LABEL, MIN_REPLICAS, RECOVERY,
+        string_map,
     },
 };
 
@@ -60,8 +64,8 @@ pub(super) fn ca_bundle(cluster: &ValidatedCluster, material: &Material) -> Conf
 }
 
 /// The clients' bundle for another namespace. It lacks the cluster's label, so that a FelixCluster of the same name there does not
-/// take it for its own.
-pub(crate) fn ca_copy(cluster: &ValidatedCluster, namespace: &str, bundle: &str) -> ConfigMap {
+/// take it for its own. A team's copy also names the brokers' image, because the team may read nothing else of its cluster.
+pub(crate) fn ca_copy(cluster: &ValidatedCluster, namespace: &str, is_team: bool, bundle: &str) -> ConfigMap {
     let labels = string_map([
         (MANAGED_BY_LABEL, FIELD_MANAGER),
         (COPIED_FROM_LABEL, cluster.names.namespace()),
@@ -71,6 +75,7 @@ pub(crate) fn ca_copy(cluster: &ValidatedCluster, namespace: &str, bundle: &str)
             name: Some(cluster.names.ca()),
             namespace: Some(namespace.to_owned()),
             labels: Some(with_common(cluster, labels)),
+            annotations: is_team.then(|| string_map([(IMAGE, image(cluster).as_str())])),
             ..ObjectMeta::default()
         },
         data: Some(string_map([("ca.crt", bundle)])),

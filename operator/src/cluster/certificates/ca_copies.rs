@@ -53,7 +53,7 @@ pub(crate) async fn sync(
         ..Copies::default()
     };
     for namespace in &wanted {
-        let written = write(context, cluster, namespace, bundle).await;
+        let written = write(context, cluster, namespace, teams.contains(namespace), bundle).await;
         if written.is_ok() || recorded.contains(namespace) {
             copies.namespaces.push(namespace.clone());
         }
@@ -65,7 +65,7 @@ pub(crate) async fn sync(
     }
     for namespace in teams.iter().filter(|name| !wanted.contains(*name)) {
         // Not even a race ends the reconcile, because a team could cause one each time.
-        if let Err(error) = write(context, cluster, namespace, bundle).await {
+        if let Err(error) = write(context, cluster, namespace, true, bundle).await {
             copies
                 .obstacles
                 .push(explain_for_team(&cluster.names, namespace, error));
@@ -135,7 +135,7 @@ fn recorded(observed: &Observed) -> &[String] {
 }
 
 /// Clusters of the same name in two namespaces must not take each other's copy.
-fn is_copy_of(names: &ClusterNames, live: &impl ResourceExt) -> bool {
+pub(crate) fn is_copy_of(names: &ClusterNames, live: &impl ResourceExt) -> bool {
     live.labels().get(COPIED_FROM_LABEL).map(String::as_str) == Some(names.namespace())
 }
 
@@ -143,9 +143,10 @@ async fn write(
     context: &Context,
     cluster: &ValidatedCluster,
     namespace: &str,
+    is_team: bool,
     bundle: &str,
 ) -> Result<(), ApplyError> {
-    let desired = Desired::new(&build::ca_copy(cluster, namespace, bundle))?;
+    let desired = Desired::new(&build::ca_copy(cluster, namespace, is_team, bundle))?;
     match find(&context.client, &desired).await? {
         None => create(&context.client, &desired).await.map(drop),
         Some(live) if is_copy_of(&cluster.names, &live) => {

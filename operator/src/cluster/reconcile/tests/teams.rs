@@ -3,7 +3,7 @@
 use std::sync::Mutex;
 
 use super::*;
-use crate::testing::fake_broker::broker_info;
+use crate::{cluster::teams::groups, testing::fake_broker::broker_info};
 
 /// A cluster that selects `shop` twice, `bank` once and `stranger` not at all. Its broker has an overcommitted volume.
 async fn shared(knows_teams: bool) -> Lab {
@@ -28,6 +28,10 @@ async fn shared(knows_teams: bool) -> Lab {
                 200,
                 json!({ "streams": [{ "name": "shop.topic", "owner": "kafka", "spec": spec }] }),
             )
+        }
+        "/api/v1/streams/shop.topic/groups" => {
+            let groups = json!([{ "name": "bank.audit", "lag": 7 }, { "name": "workers", "lag": 2 }]);
+            (200, json!({ "groups": groups }))
         }
         _ => (404, json!({ "code": "NotFound", "message": "no such route" })),
     })
@@ -102,6 +106,71 @@ async fn teams_follow_labels_and_spec_and_get_the_ca_and_the_network() {
     lab.edit(CLUSTER, "/spec/teams", json!([]));
     lab.settle().await;
     assert!(teams(&lab).is_empty());
+}
+
+/// Runs one round of the reports, and the reconciles that follow it.
+async fn report_groups(lab: &Lab) {
+    let cluster = lab.cluster().unwrap();
+    groups::report(&lab.context, &cluster).await.unwrap();
+    lab.settle().await;
+}
+
+fn annotations(lab: &Lab, team: &str) -> Value {
+    let path = format!("/api/v1/namespaces/{team}/configmaps/demo-ca");
+    lab.api.get(&path).unwrap()["metadata"]["annotations"].clone()
+}
+
+#[tokio::test]
+async fn a_team_learns_the_image_and_the_lag_of_its_own_groups() {
+    let lab = shared(true).await;
+    report_groups(&lab).await;
+    for (team, name, lag) in [("bank", "bank.audit", 7), ("shop", "workers", 2)] {
+        let annotations = annotations(&lab, team);
+        assert_eq!(annotations["felix.dev/image"], lab.context.broker_image);
+        let report: Value = serde_json::from_str(annotations["felix.dev/groups"].as_str().unwrap()).unwrap();
+        assert_eq!(report["complete"], true);
+        assert_eq!(report["count"], 1);
+        assert_eq!(report["groups"][0]["name"], name);
+        assert_eq!(report["groups"][0]["lag"], lag);
+    }
+    let cluster = lab.cluster().unwrap();
+    groups::report(&lab.context, &cluster).await.unwrap();
+    assert_eq!(lab.api.take_writes(), Vec::<String>::new());
+
+    lab.edit(POD, "/status/conditions", json!([]));
+    groups::report(&lab.context, &cluster).await.unwrap();
+    let report = annotations(&lab, "shop")["felix.dev/groups"].take();
+    assert!(report.as_str().unwrap().contains(r#""complete":false"#));
+}
+
+#[tokio::test]
+async fn a_config_map_of_the_team_itself_gets_no_report() {
+    let lab = shared(true).await;
+    let theirs = json!({ "metadata": { "name": "demo-ca" } });
+    lab.api.put("/api/v1/namespaces/bank/configmaps/demo-ca", theirs);
+    report_groups(&lab).await;
+    assert!(annotations(&lab, "bank").is_null());
+    assert!(annotations(&lab, "shop")["felix.dev/groups"].is_string());
+}
+
+#[tokio::test]
+async fn what_a_team_has_left_behind_is_named_until_it_returns() {
+    let lab = shared(true).await;
+    for (team, command) in [
+        ("bank", "-- shop.topic bank.audit`"),
+        ("shop", "delete-streams=shop.topic`"),
+    ] {
+        label(&lab, team, "no");
+        lab.settle().await;
+        report_groups(&lab).await;
+        let message = lab.condition("Leftovers").message;
+        assert!(message.ends_with(command), "{message}");
+        label(&lab, team, "small");
+        lab.settle().await;
+        report_groups(&lab).await;
+        let conditions = lab.cluster().unwrap().status.unwrap().conditions;
+        assert!(conditions.iter().all(|c| c.kind != "Leftovers"));
+    }
 }
 
 #[tokio::test]

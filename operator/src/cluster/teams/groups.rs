@@ -1,0 +1,130 @@
+//! Tells each team how far its consumer groups are, in an annotation of its copy of the CA bundle. A team may not use the admin API.
+//!
+//! This runs beside the reconciles, because it takes one request for each stream, and a restart or a change of members must not
+//! wait for that.
+
+use std::time::Duration;
+
+use felix_admin::Stream;
+use felix_crds::FelixCluster;
+use futures::future::join_all;
+use k8s_openapi::api::core::v1::ConfigMap;
+use kube::{Api, ResourceExt, runtime::reflector::Store};
+use serde_json::json;
+use tokio::time::{Instant, sleep};
+
+use super::{recorded, survey::Survey};
+use crate::{
+    brokers::api::BrokerApi,
+    cluster::{any_broker, certificates::ca_copies::is_copy_of},
+    k8s::{
+        apply::merge_patch,
+        names::{ClusterNames, GROUPS, GROUPS_CHANGED_AT},
+        stores::Guarded,
+    },
+    runtime::{
+        context::{Context, WatchTarget},
+        controllers::with_timeout,
+        retry::ReconcileError,
+        status::now,
+    },
+};
+
+/// Time between two rounds. Each round writes once for each team whose numbers have changed.
+const PAUSE: Duration = Duration::from_secs(30);
+/// Time after which a round asks for no further stream of a cluster.
+const READ_TIMEOUT: Duration = Duration::from_secs(30);
+/// Time for all the work on one cluster, for which the other clusters wait.
+const CLUSTER_TIMEOUT: Duration = Duration::from_secs(120);
+/// Maximum number of concurrent requests to a broker.
+const MAX_REQUESTS: usize = 4;
+
+/// Reports on the clusters of a target until it is dropped.
+pub(crate) async fn run(context: &Context, target: &WatchTarget, clusters: Store<Guarded<FelixCluster>>) {
+    loop {
+        sleep(PAUSE).await;
+        let mut shared = Vec::new();
+        for object in clusters.state() {
+            let Ok(cluster) = &object.0 else { continue };
+            if cluster.spec.teams.is_empty() || !context.allows_teams(&cluster.name_any()) {
+                continue;
+            }
+            shared.push(names_of(cluster));
+            if let Err(error) = with_timeout(CLUSTER_TIMEOUT, Box::pin(report(context, cluster))).await {
+                tracing::info!(cluster = cluster.name_any(), %error, "the teams' groups were not reported");
+            }
+        }
+        context
+            .abandoned_groups
+            .lock()
+            .retain(|names, _| !target.covers(names.namespace()) || shared.contains(names));
+    }
+}
+
+/// One round for one cluster. While no broker responds, the teams get an incomplete report, so that old numbers mislead nobody.
+pub(crate) async fn report(context: &Context, cluster: &FelixCluster) -> Result<(), ReconcileError> {
+    let names = names_of(cluster);
+    let teams = Vec::from_iter(recorded(cluster).iter().map(|team| team.name.clone()));
+    let mut survey = Survey::new(names.namespace(), &teams);
+    if let Some(broker) = any_broker(context, &names, None).await?
+        && let Ok(list) = broker.streams().await
+    {
+        read_groups(&broker, &list.streams, &mut survey).await;
+        context
+            .abandoned_groups
+            .lock()
+            .insert(names.clone(), survey.abandoned.clone());
+    } else {
+        survey.is_complete = false;
+    }
+    for team in &teams {
+        // A policy in one namespace must not keep the other teams from their reports.
+        if let Err(error) = write(context, &names, team, survey.report(team)).await {
+            tracing::info!(team, %error, "a team's groups were not reported");
+        }
+    }
+    Ok(())
+}
+
+async fn read_groups(broker: &BrokerApi, streams: &[Stream], survey: &mut Survey) {
+    let deadline = Instant::now() + READ_TIMEOUT;
+    for some in streams.chunks(MAX_REQUESTS) {
+        if Instant::now() > deadline {
+            survey.is_complete = false;
+            return;
+        }
+        let requests = Vec::from_iter(some.iter().map(|stream| broker.groups(&stream.name)));
+        let responses = join_all(requests).await;
+        for (stream, response) in some.iter().zip(responses) {
+            match response {
+                Ok(list) => survey.add(stream, &list.groups),
+                // The stream was deleted meanwhile.
+                Err(error) if error.is_not_found() => {}
+                Err(_) => survey.is_complete = false,
+            }
+        }
+    }
+}
+
+async fn write(
+    context: &Context,
+    names: &ClusterNames,
+    team: &str,
+    report: String,
+) -> Result<(), kube::Error> {
+    let api: Api<ConfigMap> = context.api(team);
+    let Some(copy) = api.get_opt(&names.ca()).await? else {
+        return Ok(());
+    };
+    if !is_copy_of(names, &copy) || copy.annotations().get(GROUPS) == Some(&report) {
+        return Ok(());
+    }
+    let body = json!({ "metadata": {
+        "resourceVersion": copy.resource_version(), "annotations": { GROUPS: report, GROUPS_CHANGED_AT: now() },
+    } });
+    merge_patch(&api, &names.ca(), &body).await.map(drop)
+}
+
+fn names_of(cluster: &FelixCluster) -> ClusterNames {
+    ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any())
+}

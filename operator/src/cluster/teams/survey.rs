@@ -1,0 +1,193 @@
+//! Decides which consumer groups each team is told of, and which ones a team may have left behind. Pure.
+
+use std::{cmp::Reverse, collections::BTreeMap};
+
+use felix_admin::{Group, GroupKind, KAFKA_GROUP_PREFIX, Stream};
+use serde::Serialize;
+use serde_json::json;
+
+/// Maximum number of groups in a team's report. The annotations of an object are limited to 256 KiB.
+const MAX_REPORTED: usize = 100;
+/// Maximum number of abandoned groups whose names are kept.
+const MAX_ABANDONED: usize = 10;
+
+/// The groups that lag and have no member, and whose prefix is neither that of a team nor that of the cluster's namespace. Nothing
+/// records who has been a team, so a name with a dot for another reason counts too.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct AbandonedGroups {
+    /// The number of all of them.
+    pub(crate) count: usize,
+    /// The stream and the name of the first ones.
+    pub(crate) first: Vec<(String, String)>,
+}
+
+/// The groups of a cluster, as far as they have been read.
+pub(super) struct Survey {
+    /// The cluster's namespace.
+    home: String,
+    teams: BTreeMap<String, TeamGroups>,
+    pub(super) abandoned: AbandonedGroups,
+    /// Whether the groups of all streams could be read.
+    pub(super) is_complete: bool,
+}
+
+#[derive(Default)]
+struct TeamGroups {
+    count: usize,
+    /// Those that lag most.
+    rows: Vec<Row>,
+}
+
+/// What a team learns of a group. `kubectl felix groups` reads these fields.
+#[derive(Serialize)]
+#[serde(rename_all = "camelCase")]
+struct Row {
+    stream: String,
+    name: String,
+    kind: GroupKind,
+    member_count: usize,
+    lag: u64,
+    unacknowledged: u64,
+    highest_attempt: u32,
+    postponed: u64,
+}
+
+impl Survey {
+    pub(super) fn new(home: &str, teams: &[String]) -> Self {
+        let without_groups = |team: &String| (team.clone(), TeamGroups::default());
+        Self {
+            home: home.to_owned(),
+            teams: teams.iter().map(without_groups).collect(),
+            abandoned: AbandonedGroups::default(),
+            is_complete: true,
+        }
+    }
+
+    /// A group belongs to the namespace whose prefix it has, and otherwise to the team of its stream.
+    pub(super) fn add(&mut self, stream: &Stream, groups: &[Group]) {
+        let of_stream = stream.spec.team.as_deref();
+        let is_locked = of_stream.is_some_and(|team| !self.teams.contains_key(team));
+        for group in groups {
+            let id = group.name.strip_prefix(KAFKA_GROUP_PREFIX).unwrap_or(&group.name);
+            let prefix = id.split_once('.').map(|(prefix, _)| prefix);
+            let known = prefix.filter(|name| *name == self.home || self.teams.contains_key(*name));
+            if let Some(team) = known.or(of_stream).and_then(|name| self.teams.get_mut(name)) {
+                team.add(stream, group);
+            }
+            // The groups of a locked stream are deleted with it.
+            let is_idle = group.members.is_empty() && group.lag > 0;
+            if is_idle && prefix.is_some() && known.is_none() && !is_locked {
+                self.abandoned.count += 1;
+                self.abandoned
+                    .first
+                    .push((stream.name.clone(), group.name.clone()));
+                self.abandoned.first.truncate(MAX_ABANDONED);
+            }
+        }
+    }
+
+    /// A team's report as JSON.
+    pub(super) fn report(&self, team: &str) -> String {
+        let groups = self.teams.get(team);
+        let rows = groups.map_or(&[][..], |groups| &groups.rows);
+        let report = json!({
+            "complete": self.is_complete,
+            "count": groups.map_or(0, |groups| groups.count),
+            "groups": rows,
+        });
+        report.to_string()
+    }
+}
+
+impl TeamGroups {
+    fn add(&mut self, stream: &Stream, group: &Group) {
+        self.count += 1;
+        self.rows.push(Row {
+            stream: stream.name.clone(),
+            name: group.name.clone(),
+            kind: group.kind,
+            member_count: group.members.len(),
+            lag: group.lag,
+            unacknowledged: group.unacknowledged,
+            highest_attempt: group.highest_attempt,
+            postponed: group.postponed,
+        });
+        self.rows.sort_by_key(|row| Reverse(row.lag));
+        self.rows.truncate(MAX_REPORTED);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::Value;
+
+    use super::*;
+
+    fn survey() -> Survey {
+        Survey::new("felix", &["reports", "shop"].map(str::to_owned))
+    }
+
+    fn stream(name: &str, team: Option<&str>) -> Stream {
+        serde_json::from_value(json!({ "name": name, "spec": { "team": team } })).unwrap()
+    }
+
+    fn group(name: &str, lag: u64) -> Group {
+        Group {
+            name: name.to_owned(),
+            lag,
+            ..Group::default()
+        }
+    }
+
+    fn report(survey: &Survey, team: &str) -> Value {
+        serde_json::from_str(&survey.report(team)).unwrap()
+    }
+
+    fn names(survey: &Survey, team: &str) -> Vec<Value> {
+        let groups = report(survey, team)["groups"].as_array().unwrap().clone();
+        groups.iter().map(|group| group["name"].clone()).collect()
+    }
+
+    #[test]
+    fn a_team_is_told_only_of_its_own_groups() {
+        let mut survey = survey();
+        let on_carts = ["workers", "mail.v2", "reports.daily", "felix.audit"].map(|name| group(name, 1));
+        survey.add(&stream("shop.carts", Some("shop")), &on_carts);
+        let on_payments = ["billing", "kafka:reports.sums", "shop.refunds"].map(|name| group(name, 1));
+        survey.add(&stream("payments", None), &on_payments);
+        assert_eq!(names(&survey, "shop"), ["workers", "mail.v2", "shop.refunds"]);
+        assert_eq!(names(&survey, "reports"), ["reports.daily", "kafka:reports.sums"]);
+    }
+
+    #[test]
+    fn a_group_is_abandoned_if_it_lags_without_members_under_the_prefix_of_nobody() {
+        let mut survey = survey();
+        let mut busy = group("gone.busy", 1);
+        busy.members.insert("1".to_owned());
+        let groups = [
+            group("gone.daily", 1),
+            group("gone.done", 0),
+            busy,
+            group("reports.daily", 1),
+            group("felix.audit", 1),
+            group("workers", 1),
+        ];
+        survey.add(&stream("gone.locked", Some("gone")), &groups);
+        survey.add(&stream("shop.carts", Some("shop")), &groups);
+        let first = vec![("shop.carts".to_owned(), "gone.daily".to_owned())];
+        assert_eq!(survey.abandoned, AbandonedGroups { count: 1, first });
+    }
+
+    #[test]
+    fn of_many_groups_those_that_lag_most_are_kept() {
+        let mut survey = survey();
+        let groups = Vec::from_iter((1..=150).map(|lag| group(&format!("gone.{lag}"), lag)));
+        survey.add(&stream("shop.carts", Some("shop")), &groups);
+        let report = report(&survey, "shop");
+        assert_eq!(report["count"], 150);
+        assert_eq!(report["groups"][0]["lag"], 150);
+        assert_eq!(names(&survey, "shop").len(), MAX_REPORTED);
+        assert_eq!(survey.abandoned.count, 150);
+        assert_eq!(survey.abandoned.first.len(), MAX_ABANDONED);
+    }
+}
