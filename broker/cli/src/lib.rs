@@ -11,6 +11,7 @@ mod escape;
 mod exit;
 mod hash_password;
 mod help;
+mod idle;
 mod input;
 mod json;
 mod json_record;

@@ -19,6 +19,7 @@ mod start_empty;
 mod status;
 mod streams;
 mod target;
+mod team;
 
 use std::io::{self, IsTerminal};
 
@@ -41,6 +42,7 @@ use report::Report;
 use restart::Restart;
 use start_empty::StartEmpty;
 use target::Target;
+use team::Team;
 
 /// Runs felix in a pod beside a FelixCluster
 #[derive(Parser)]
@@ -133,12 +135,17 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
     let options = request.options;
     let identity = Identity::choose(&request.command, flags.service_account)?;
     let kubectl = flags.kubectl;
-    let cluster = match stop
-        .guard(Cluster::find(&kubectl, flags.cluster.as_deref()))
-        .await
-    {
+    let wanted = flags.cluster.as_deref();
+    let cluster = match stop.guard(Cluster::find(&kubectl, wanted)).await {
         Ok(cluster) => cluster,
         Err(mut failure) => {
+            if scope::may_be_team(&failure, wanted) {
+                match stop.guard(Team::find(&kubectl, wanted)).await {
+                    Ok(Some(team)) => return team.run(&kubectl, identity, &request, stop).await,
+                    Ok(None) => {}
+                    Err(other) => failure = other,
+                }
+            }
             if matches!(request.command, Command::Tail(_)) && kubectl.is_namespace_a_number() {
                 failure.message +=
                     ". In kubectl felix, -n is the namespace; for the last records, write --last";

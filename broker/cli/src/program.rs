@@ -5,7 +5,6 @@ use std::{
     num::NonZero,
     path::PathBuf,
     thread,
-    time::Duration,
 };
 
 use clap::{Parser, Subcommand};
@@ -24,7 +23,7 @@ use crate::{
     completions, confirm,
     connection::Connection,
     exit::{Exit, Failure},
-    hash_password,
+    hash_password, idle,
     input::Input,
     latest_values, publish, relay, reply, request,
     stop::Stop,
@@ -67,7 +66,12 @@ enum Task {
     Relay,
     /// Keep the pod of kubectl felix running; its image has no sleep
     #[command(hide = true)]
-    Idle { seconds: u64 },
+    Idle {
+        seconds: u64,
+        /// End once no command has run for this many seconds
+        #[arg(long, value_name = "SECONDS", env = idle::UNUSED_VARIABLE)]
+        unused: Option<u64>,
+    },
 }
 
 impl Arguments {
@@ -132,10 +136,8 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         }
         // The plugin has checked the request, and has asked the user.
         Task::Relay => relay::receive(stop.clone()).map(|(request, input)| (request, Some(input)))?,
-        Task::Idle { seconds } => {
-            tokio::time::timeout(Duration::from_secs(seconds), stop.requested())
-                .await
-                .ok();
+        Task::Idle { seconds, unused } => {
+            idle::run(seconds, unused, stop).await;
             return Ok(Exit::Done);
         }
     };

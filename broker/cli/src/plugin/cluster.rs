@@ -19,7 +19,7 @@ pub(super) const CLUSTERS: &str = "felixclusters.felix.dev";
 /// Most namespaces that a message suggests.
 const SUGGESTIONS: usize = 5;
 
-#[cfg_attr(test, derive(Default))]
+#[derive(Default)]
 pub(super) struct Cluster {
     pub(super) name: String,
     pub(super) namespace: String,
@@ -258,9 +258,14 @@ async fn advice_without_rights(kubectl: &Kubectl) -> String {
     let Some(owner) = of_team.map(cluster_namespace) else {
         return "choose another with --namespace".to_owned();
     };
+    advice_for_team(owner)
+}
+
+/// `owner` is the cluster's namespace.
+pub(super) fn advice_for_team(owner: &str) -> String {
     format!(
-        "only status and report work in a team's namespace. Run felix in a pod, as the manual's page Teams shows, or use \
-         --namespace {owner} if you have rights there"
+        "a team can use publish, tail, table, request, reply, status, report and the list of groups. For other commands, ask the \
+         cluster's owner, or use --namespace {owner} if you have rights there"
     )
 }
 

@@ -156,6 +156,13 @@ impl Job {
         terms.push(json!({ "weight": 100, "preference": other }));
         *preferred = terms.into();
     }
+
+    pub(super) fn add_variable(&mut self, name: &str, value: &str) {
+        let variables = &mut self.object["spec"]["template"]["spec"]["containers"][0]["env"];
+        if let Some(variables) = variables.as_array_mut() {
+            variables.push(json!({ "name": name, "value": value }));
+        }
+    }
 }
 
 pub(super) fn build(cluster: &Cluster, broker: &Broker, identity: &Identity) -> Job {

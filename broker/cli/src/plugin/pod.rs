@@ -73,7 +73,8 @@ fn is_reusable(pod: &Value, now: Timestamp) -> bool {
         && created.is_ok_and(|created| now.duration_since(created).as_secs() < LIFETIME_SECONDS / 2)
 }
 
-async fn await_start(kubectl: &Kubectl, job: &str) -> Result<String, Failure> {
+/// Returns the name of the Job's pod.
+pub(super) async fn await_start(kubectl: &Kubectl, job: &str) -> Result<String, Failure> {
     let deadline = Instant::now() + START_TIMEOUT;
     loop {
         sleep(POLL_INTERVAL).await;

@@ -17,9 +17,7 @@ impl Scope {
             Ok(cluster) => return Ok(Self::Cluster(cluster)),
             Err(failure) => failure,
         };
-        // A team may have a cluster of its own, and name the shared one.
-        let names_another = failure.exit == Exit::Usage && wanted.is_some();
-        if failure.exit != Exit::Final && !names_another {
+        if !may_be_team(&failure, wanted) {
             return Err(failure);
         }
         let mut streams = kubectl.list(&[STREAMS]).await.unwrap_or_default();
@@ -29,4 +27,11 @@ impl Scope {
         }
         Ok(Self::Streams(streams))
     }
+}
+
+/// Whether the search for a cluster fails in this way in a team's namespace.
+pub(super) fn may_be_team(failure: &Failure, wanted: Option<&str>) -> bool {
+    // A team may have a cluster of its own, and name the shared one.
+    let names_another = failure.exit == Exit::Usage && wanted.is_some();
+    failure.exit == Exit::Final || names_another
 }

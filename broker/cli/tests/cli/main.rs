@@ -31,5 +31,6 @@ mod subscriptions;
 mod support;
 mod table;
 mod tail;
+mod team;
 mod tokens;
 mod update;

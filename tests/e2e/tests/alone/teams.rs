@@ -4,6 +4,7 @@
 mod borders;
 mod flood;
 mod leaving;
+mod own_rights;
 mod tenant;
 
 use std::time::Duration;
@@ -38,6 +39,12 @@ fn nobody_crosses_a_border_and_leaving_deletes_nothing() -> Result<()> {
 #[ignore = "takes minutes; the part teams of the long checks runs it"]
 fn a_flood_through_a_failover_harms_only_its_team() -> Result<()> {
     with_platform(3, async |platform| flood::check(platform).await)
+}
+
+#[test]
+#[ignore = "takes minutes; the part teams of the long checks runs it"]
+fn a_team_looks_after_itself_and_its_leftovers_are_named() -> Result<()> {
+    with_platform(1, async |platform| own_rights::check(platform).await)
 }
 
 fn with_platform(brokers: u32, body: impl AsyncFnOnce(&Platform<'_>) -> Result<()>) -> Result<()> {

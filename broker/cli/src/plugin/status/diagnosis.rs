@@ -211,7 +211,7 @@ impl Diagnosis {
                 }
                 ("Ready", _, _) if text(&condition["message"]).contains(BORROWED_REASON) => continue,
                 ("Progressing", _, _)
-                | ("Replacing", "True", _)
+                | ("Replacing" | "Leftovers", "True", _)
                 | ("CaReplaced", _, "Pending")
                 | ("ReplicatesOverTcp", _, "BrokerTooOld") => false,
                 ("BrokersConnected" | "ShardsReplicated", "False", _) | (_, _, "NoAnswer") => !is_planned,
@@ -333,6 +333,14 @@ mod tests {
         ] {
             assert!(screen(&[READY, bad]).starts_with("Problems:"), "{bad:?}");
         }
+    }
+
+    #[test]
+    fn what_a_team_has_left_behind_is_noted() {
+        assert_eq!(
+            screen(&[READY, ["Leftovers", "True", "TeamLeft", "delete it"]]),
+            "No problems found.\n\nNotes:\n- TeamLeft (Leftovers): delete it\n"
+        );
     }
 
     #[test]
