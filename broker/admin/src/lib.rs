@@ -57,6 +57,9 @@ pub use self::{
         PutOptions, PutStream, Retention, SlowSubscriber, SlowSubscriberPolicy, Stream, StreamClass,
         StreamList, StreamResponse, StreamSpec,
     },
-    team::{PutTeams, Resources, Team, Teams, TeamsResponse, VolumeRoom},
+    team::{
+        MAX_SHARED_NAMES, PutTeams, ReserveName, Resources, SharedName, Team, Teams, TeamsResponse,
+        VolumeRoom,
+    },
     transaction::{AbortTransaction, Transaction, TransactionList, TransactionShard, TransactionState},
 };

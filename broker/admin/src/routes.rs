@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use crate::{
     AbortTransaction, AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList,
     ClusterStatus, DeleteRecords, DeletedRecords, Error, GroupList, Growth, LimitsResponse, MayStop,
-    PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven, ResetGroup, Restore,
-    ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, Transaction, TransactionList,
-    UnfinishedJobs, Upload,
+    PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven, ReserveName, ResetGroup,
+    Restore, ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, Transaction,
+    TransactionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -165,6 +165,14 @@ impl Client {
     ) -> Result<Redriven, Error> {
         let path = format!("{}/{}/redrive", paths::groups(stream), encode(name));
         self.call_with(Method::POST, &path, request).await
+    }
+
+    /// Makes a namespace the only user of the name of a group or a named subscription. A broker before 0.7.0 responds with 404.
+    pub async fn reserve_name(&self, stream: &str, name: &str, request: &ReserveName) -> Result<(), Error> {
+        let path = format!("{}/{}/reserve", paths::groups(stream), encode(name));
+        self.call_with(Method::POST, &path, request)
+            .await
+            .map(|IgnoredAny| ())
     }
 
     /// Deletes a group, which ends its members. The broker responds with 404 if there is no such group.

@@ -63,6 +63,33 @@ pub struct TeamsResponse {
     /// The volumes, while there are teams.
     #[serde(default)]
     pub volumes: Vec<VolumeRoom>,
+    /// The first [`MAX_SHARED_NAMES`] names that a team shares with another namespace. It is missing without teams, and while a broker is
+    /// older than 0.7.0 or holds its formats.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shared_names: Option<Vec<SharedName>>,
+}
+
+/// Maximum number of shared names in a response.
+pub const MAX_SHARED_NAMES: usize = 100;
+
+/// A group or a named subscription that several namespaces use.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct SharedName {
+    /// Its stream.
+    pub stream: String,
+    /// Its name. A group of Kafka's clients is written `kafka:ID`.
+    pub name: String,
+    /// The namespaces that have used it. `(users)` stands for clients that are no service accounts.
+    pub namespaces: Vec<String>,
+}
+
+/// The body of `POST /api/v1/streams/{name}/groups/{group}/reserve`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct ReserveName {
+    /// The namespace that gets the name.
+    pub namespace: String,
 }
 
 /// The body of `PUT /api/v1/teams`.

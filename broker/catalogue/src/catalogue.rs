@@ -5,6 +5,7 @@ mod access;
 mod budgets;
 mod change;
 mod cluster;
+mod group_names;
 mod growth;
 mod limits;
 mod moves;
@@ -30,6 +31,7 @@ pub use access::PutAuthentication;
 pub use budgets::BudgetRefusal;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
+pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName};
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
 pub use moves::Move;
@@ -145,6 +147,9 @@ pub struct StreamEntry {
     /// Each rise of the number of shards, oldest first.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub growths: Vec<Growth>,
+    /// Which namespaces use the names of its groups and named subscriptions.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub group_names: GroupNames,
 }
 
 /// Fields with their default value are not serialised, so that brokers which do not know them can read the document.
@@ -321,7 +326,12 @@ impl Catalogue {
         put: PutStream<'_>,
         unreachable: &[u64],
     ) -> Result<PutOutcome, ChangeError> {
-        self.within_budget(put, unreachable, |next, put| next.write_stream(put, unreachable))
+        let name = put.name;
+        let readers = self.readers_before_change(name);
+        let outcome =
+            self.within_budget(put, unreachable, |next, put| next.write_stream(put, unreachable))?;
+        self.remember_readers(name, readers);
+        Ok(outcome)
     }
 
     /// The part of a put that ignores budgets.
@@ -505,6 +515,7 @@ impl StreamEntry {
             created_at_ms: put.now_ms,
             shards: vec![ShardEntry::NEW; usize::from(put.spec.shards)],
             growths: Vec::new(),
+            group_names: GroupNames::default(),
         };
         entry.set_spec(put.spec.clone());
         entry

@@ -87,6 +87,7 @@ pub(crate) enum Command {
     List(Listed),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
+    ReserveName(ReserveName),
     DeleteGroup(DeleteGroup),
     Brokers,
     Clients,
@@ -314,6 +315,23 @@ pub(crate) struct ResetGroup {
     /// Where the group resumes: earliest, latest, an age such as 10m, or a time such as 2026-05-04T12:00Z
     #[arg(long, value_name = "START", value_parser = values::group_origin, allow_negative_numbers = true)]
     pub(crate) to: Origin,
+    /// Do not ask for confirmation
+    #[arg(long, short)]
+    pub(crate) yes: bool,
+}
+
+#[derive(Args, Debug, Deserialize, Serialize)]
+#[serde(deny_unknown_fields)]
+pub(crate) struct ReserveName {
+    /// Name of the stream
+    #[arg(value_parser = values::stream)]
+    pub(crate) stream: String,
+    /// Name of the group or the named subscription. For a group of Kafka's clients, write kafka:ID
+    #[arg(value_parser = values::group)]
+    pub(crate) name: String,
+    /// The namespace that gets the name
+    #[arg(long = "for", value_name = "NAMESPACE")]
+    pub(crate) owner: String,
     /// Do not ask for confirmation
     #[arg(long, short)]
     pub(crate) yes: bool,

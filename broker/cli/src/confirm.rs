@@ -65,6 +65,14 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
                 flags.name, flags.stream, flags.to
             )
         }),
+        Command::ReserveName(flags) => (!flags.yes).then(|| {
+            format!(
+                "reserve the name {} on {} for the namespace {}, and end the consumers that lose it",
+                flags.name,
+                flags.stream,
+                escape::text(&flags.owner)
+            )
+        }),
         Command::DeleteGroup(flags) => (!flags.yes).then(|| {
             format!(
                 "end the members of the group {} of {} and delete it",

@@ -56,6 +56,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "groups list", "List the groups of one stream", "groups list orders"),
     (ShownIn::Both, "groups reset", "Let a group process all stored records again", "groups reset orders billing --to earliest"),
     (ShownIn::Both, "groups redrive", "Let a group try its dead letters again", "groups redrive orders billing --dead-letters failed-orders"),
+    (ShownIn::Both, "groups reserve", "Keep teams out of a group that they share", "groups reserve orders billing --for felix"),
     (ShownIn::Both, "groups delete", "Delete a group", "groups delete orders billing"),
     (ShownIn::Both, "transactions list", "List the open transactions, from the oldest on", "transactions list"),
     (ShownIn::Both, "transactions abort", "Abort the transaction of a producer that is gone for good", "transactions abort transfers-1"),

@@ -206,6 +206,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::List(_)
         | Command::ResetGroup(_)
         | Command::Redrive(_)
+        | Command::ReserveName(_)
         | Command::DeleteGroup(_)
         | Command::Brokers
         | Command::Limits(_)

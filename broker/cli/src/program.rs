@@ -109,6 +109,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                     | Command::DeleteSubscription(_)
                     | Command::ResetGroup(_)
                     | Command::Redrive(_)
+                    | Command::ReserveName(_)
                     | Command::DeleteGroup(_)
                     | Command::AbortTransaction(_)
             ) || matches!(&request.command, Command::Limits(flags) if flags.is_change())
@@ -208,6 +209,7 @@ async fn execute(
         }
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
+        Command::ReserveName(flags) => stop.guard(groups::reserve(&flags, &connection, options)).await?,
         Command::DeleteGroup(flags) => stop.guard(groups::delete(&flags, &connection, options)).await?,
         Command::Transactions => {
             stop.guard(admin::transactions::list(&connection, options))

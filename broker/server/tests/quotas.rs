@@ -2,6 +2,7 @@
 
 mod connections;
 mod flood;
+pub(crate) mod group_names;
 mod max_bytes;
 mod pacing;
 pub(crate) mod rate;

@@ -106,7 +106,10 @@ pub mod access {
             sessions::Sessions,
             unauthenticated::{Admission, RelayedLogins, UnauthenticatedConnections},
         },
-        service::access::{authorize_consumer, find_allowed, find_stream},
+        service::{
+            access::{authorize_commit, authorize_consumer, find_allowed, find_stream},
+            group_names,
+        },
     };
 }
 

@@ -3,6 +3,7 @@
 
 pub(crate) mod access;
 pub mod deletion;
+pub mod group_names;
 pub(crate) mod growth;
 mod kafka_errors;
 pub(crate) mod leaders;

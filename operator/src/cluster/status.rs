@@ -14,6 +14,7 @@ mod own_certificate;
 mod recovery;
 mod retention;
 mod shards;
+mod shared_names;
 mod spread;
 mod stall;
 mod storage;
@@ -155,6 +156,7 @@ fn findings(
     findings.extend(backup::findings(&observed.cluster, cluster, &state.backups, now));
     findings.extend(state.outcomes.teams.finding.clone());
     findings.extend(leftovers::finding(&cluster.names, state));
+    findings.extend(shared_names::finding(state.outcomes.teams.held.as_ref()));
     findings.extend(limits::finding(&observed.cluster.spec, state));
     let finalized = state
         .reports

@@ -74,6 +74,8 @@ pub struct Requirement {
 impl Requirement {
     /// The compression of a stream, and compressed batches.
     pub const COMPRESSION: Self = Self::new("compressed streams", Release::V0_5);
+    /// The records of which namespace uses the name of a group or a named subscription.
+    pub const GROUP_NAMES: Self = Self::new("reserved names of groups", Release::V0_7);
     /// More shards for a stream that exists.
     pub const GROWTH: Self = Self::new("more shards for a stream", Release::V0_6);
     /// The limits of a cluster, and the rate limit of a stream.

@@ -6,7 +6,7 @@ use felix_access::{
     Authentication, Identity, Invalid, Issuer, Mode, ProviderKeys, Right, Rule, Trust, check_stream_rules,
 };
 
-use super::{Catalogue, ChangeError, Teams};
+use super::{Catalogue, ChangeError, GroupNames, Teams};
 use crate::Requirement;
 
 /// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
@@ -88,9 +88,12 @@ impl Catalogue {
                 .set_spec(put.spec, now);
         }
         let mut changed = trust != self.authentication;
+        let names = self.streams.keys();
+        let readers = Vec::from_iter(names.map(|name| (name.clone(), self.readers_before_change(name))));
         for (name, entry) in &mut self.streams {
             if trust.is_none() {
                 changed |= entry.spec.access.take().is_some();
+                entry.group_names = GroupNames::default();
             } else if let Some(rules) = put.streams.remove(name) {
                 changed |= entry.spec.access.as_ref() != Some(&rules);
                 entry.spec.access = Some(rules);
@@ -101,6 +104,9 @@ impl Catalogue {
             self.volumes.clear();
         }
         self.authentication = trust;
+        for (name, before) in readers {
+            self.remember_readers(&name, before);
+        }
         self.format = self.oldest_format();
         self.version += u64::from(changed);
         Ok(())

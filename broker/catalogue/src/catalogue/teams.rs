@@ -5,13 +5,15 @@ use std::{collections::BTreeMap, ops::Bound};
 use felix_access::{Identity, Invalid, Mode, Right, printable};
 use serde::{Deserialize, Serialize};
 
-use super::{Catalogue, ChangeError};
+use super::{Catalogue, ChangeError, NameRefusal};
 use crate::{MIN_RETENTION_BYTES, Requirement, Resources};
 
 /// Maximum number of teams. Each has its own series of metrics.
 const MAX_TEAMS: usize = 1000;
 /// Maximum length of a namespace's name in Kubernetes.
 const MAX_NAME_BYTES: usize = 63;
+/// Precedes the id of a group of Kafka's clients, as in the admin API.
+pub(super) const KAFKA_GROUP_PREFIX: &str = "kafka:";
 
 /// The settings of one team.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -41,14 +43,7 @@ impl Teams {
             return Err(Invalid::new("spec.teams", message));
         }
         for (name, team) in &self.teams {
-            let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
-            if !(1..=MAX_NAME_BYTES).contains(&name.len()) || !name.bytes().all(is_allowed) {
-                let message = format!(
-                    "`{}` must be the name of a namespace: 1 to {MAX_NAME_BYTES} lower-case letters, digits and hyphens",
-                    printable(name)
-                );
-                return Err(Invalid::new("spec.teams", message));
-            }
+            check_namespace("spec.teams", name)?;
             if team.default_max_bytes < MIN_RETENTION_BYTES {
                 let message = format!(
                     "is {}, must be at least {MIN_RETENTION_BYTES}",
@@ -64,9 +59,26 @@ impl Teams {
     }
 }
 
+pub(super) fn check_namespace(field: &str, name: &str) -> Result<(), Invalid> {
+    let is_allowed = |byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-');
+    if (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(is_allowed) {
+        return Ok(());
+    }
+    let message = format!(
+        "`{}` must be the name of a namespace: 1 to {MAX_NAME_BYTES} lower-case letters, digits and hyphens",
+        printable(name)
+    );
+    Err(Invalid::new(field, message))
+}
+
 /// What a name has before its first dot. A team's name has no dot, so no two teams share a prefix.
 pub(super) fn prefix_of(name: &str) -> Option<&str> {
     name.split_once('.').map(|(prefix, _)| prefix)
+}
+
+/// The same for a named subscription or a group.
+pub(super) fn prefix_of_group(name: &str) -> Option<&str> {
+    prefix_of(name.strip_prefix(KAFKA_GROUP_PREFIX).unwrap_or(name))
 }
 
 impl Catalogue {
@@ -86,6 +98,7 @@ impl Catalogue {
             // Older releases can read a document that has never had a team.
             teams.volume_bytes = None;
             self.volumes.clear();
+            self.forget_earlier_readers();
         } else if self.mode() == Mode::None {
             let message = "would have no effect, since this broker lets everybody in; set the type of its authentication to token first";
             return Err(Invalid::new("spec.teams", message).into());
@@ -128,17 +141,25 @@ impl Catalogue {
         }
     }
 
-    /// The team that keeps `who` from using a group or a named subscription of this name.
+    /// Why `who` may not use a group or a named subscription of this name, on one stream or on any.
+    pub fn name_refusal(&self, who: &Identity, name: &str, stream: Option<&str>) -> Option<NameRefusal> {
+        match self.group_reserved_for(who, name, stream) {
+            Some(team) => Some(NameRefusal::OfTeam(team.to_owned())),
+            None => self.recorded_name_refusal(who, stream?, name),
+        }
+    }
+
+    /// The team that keeps `who` from using this name.
     ///
     /// A team has the names under its prefix. On its own `stream`, it leaves other namespaces only the names under their prefixes.
-    pub fn group_reserved_for<'a>(
+    fn group_reserved_for<'a>(
         &'a self,
         who: &Identity,
         group: &'a str,
         stream: Option<&str>,
     ) -> Option<&'a str> {
         let namespace = who.namespace();
-        let prefix = prefix_of(group);
+        let prefix = prefix_of_group(group);
         if prefix == namespace {
             return None;
         }
@@ -147,14 +168,16 @@ impl Catalogue {
             .and_then(|stream| self.team_of_stream(stream))
             .filter(|team| namespace.is_some_and(|own| own != *team));
         let team = by_prefix.or(by_stream)?;
-        // The tools of the cluster's owner work on the groups of all teams.
-        let is_exempt =
-            self.team_of(who).is_none() && self.cluster_allows(who, &format!("{team}."), Right::Subscribe);
-        (!is_exempt).then_some(team)
+        (!self.is_tool_for(who, team)).then_some(team)
+    }
+
+    /// Whether `who` is a tool of the cluster's owner, which works on the groups of this team.
+    pub(super) fn is_tool_for(&self, who: &Identity, team: &str) -> bool {
+        self.team_of(who).is_none() && self.cluster_allows(who, &format!("{team}."), Right::Subscribe)
     }
 
     /// A team keeps its groups for as long as it has locked streams, because it may come back.
-    fn is_or_was_team(&self, name: &str) -> bool {
+    pub(super) fn is_or_was_team(&self, name: &str) -> bool {
         if self.teams.teams.contains_key(name) {
             return true;
         }

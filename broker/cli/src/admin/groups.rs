@@ -1,4 +1,4 @@
-//! `felix groups`, with its `reset` and `delete`: the consumer groups of one stream or of all.
+//! `felix groups`, with its `reset`, `reserve` and `delete`: the consumer groups of one stream or of all.
 
 use std::time::Duration;
 
@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::{get, get_of_stream, group_waits, is_empty, not_a_broker};
 use crate::{
-    command::{DeleteGroup, Options, Origin, ResetGroup},
+    command::{DeleteGroup, Options, Origin, ReserveName, ResetGroup},
     connection::Connection,
     escape,
     exit::{Exit, Failure},
@@ -143,6 +143,33 @@ pub(crate) async fn reset(
         options.json,
     )
     .await
+}
+
+pub(crate) async fn reserve(
+    flags: &ReserveName,
+    connection: &Connection,
+    options: Options,
+) -> Result<(), Failure> {
+    let ReserveName {
+        stream, name, owner, ..
+    } = flags;
+    let api = connection.admin(options)?;
+    fetch(&api, stream, options).await?;
+    let request = felix_admin::ReserveName {
+        namespace: owner.clone(),
+    };
+    match api.reserve_name(stream, name, &request).await {
+        Ok(()) => {}
+        Err(error) if error.is_not_found() => {
+            return Err(Failure::permanent(
+                "reserved names need brokers of 0.7.0; upgrade them",
+            ));
+        }
+        Err(error) => return Err(error.into()),
+    }
+    let json = json!({ "stream": stream, "name": name, "namespace": owner });
+    let line = format!("name {name} on {stream} reserved for {owner}");
+    output::result(&line, &json, options.json).await
 }
 
 pub(crate) async fn delete(

@@ -6,8 +6,8 @@ use clap::{Args, Subcommand};
 
 use super::{
     AbortTransaction, Access, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
-    DeleteSubscription, LimitStream, Listed, Publish, Redrive, Reply, ResetGroup, ResetSubscription,
-    SendRequest, ShowTable, Tail, UpdateStream, values,
+    DeleteSubscription, LimitStream, Listed, Publish, Redrive, Reply, ReserveName, ResetGroup,
+    ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream, values,
 };
 use crate::{completions::Shell, exit::Failure};
 
@@ -156,6 +156,8 @@ enum GroupChange {
     Reset(ResetGroup),
     /// Deliver a group's dead letters to it again. Other groups do not get them
     Redrive(Redrive),
+    /// Give the name of a group or a named subscription to one namespace. Consumers of teams that share it are disconnected
+    Reserve(ReserveName),
     /// Delete a group with its position. Its members are disconnected
     Delete(DeleteGroup),
 }
@@ -255,6 +257,7 @@ impl CommandLine {
                 }
                 (None, Some(GroupChange::Reset(flags))) => Command::ResetGroup(flags),
                 (None, Some(GroupChange::Redrive(flags))) => Command::Redrive(flags),
+                (None, Some(GroupChange::Reserve(flags))) => Command::ReserveName(flags),
                 (None, Some(GroupChange::Delete(flags))) => Command::DeleteGroup(flags),
                 (Some(_), Some(_)) => {
                     return Err(Failure::usage(

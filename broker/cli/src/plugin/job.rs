@@ -91,6 +91,7 @@ impl Identity {
             | Command::AllGroups
             | Command::List(_)
             | Command::ResetGroup(_)
+            | Command::ReserveName(_)
             | Command::DeleteGroup(_)
             | Command::Brokers
             | Command::Access(_)

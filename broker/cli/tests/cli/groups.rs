@@ -56,6 +56,9 @@ async fn mistakes_name_the_remedy() {
         ("groups delete describe billing -y", 1, "`streams` lists them"),
         ("streams show info", 1, "`streams` lists them"),
         ("groups nowhere", 1, "there is no stream nowhere"),
+        ("groups reserve orders billing --for felix -y", 1, "has no teams"),
+        ("groups reserve orders billing --for Felix -y", 1, "lower-case"),
+        ("groups reserve orders billing --for felix", 2, "add --yes"),
         (
             "groups delete nowhere billing -y",
             1,

@@ -5,6 +5,7 @@ pub(super) mod consumer;
 pub(super) mod former_member;
 pub(super) mod offsets;
 pub(super) mod rights;
+mod teams;
 
 use std::sync::Arc;
 
@@ -28,13 +29,13 @@ use crate::coordinator::{CoordinatorState, home};
 /// The groups, if this broker coordinates them and the id is valid.
 pub(super) fn loaded_for(client: &Client, group_id: &str) -> Result<Arc<CoordinatorState>, ErrorCode> {
     groups::check_group_id(group_id)?;
-    rights::check_name(client, group_id)?;
+    teams::check_name(client, group_id)?;
     let loaded = client.context.coordinator.loaded().inspect_err(|error| {
         if *error == ErrorCode::NotCoordinator {
             wrong_broker::note(client);
         }
     })?;
-    rights::check_team(client, &loaded, group_id)?;
+    teams::check_namespace(client, &loaded, group_id)?;
     Ok(loaded)
 }
 
@@ -113,6 +114,7 @@ pub(super) async fn join_group(client: &Client, request: JoinGroupRequest) -> Jo
         });
         match join.await? {
             Answer::Joined(response) => {
+                teams::report_sharing(client, &loaded, &group_id).await;
                 rights::note_user(client, &loaded, &group_id, true);
                 Ok(response)
             }

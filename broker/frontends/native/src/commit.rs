@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use felix_broker_service::{
     BrokerContext, RequestError,
-    access::{Action, Session, find_stream},
+    access::{Action, Session, authorize_commit, find_stream},
     read::{check_holder, commit_offset},
     routing::ELECTION_TIMEOUT,
 };
@@ -31,7 +31,7 @@ pub(crate) async fn commit(
     })
     .await?;
     let stream = find_stream(context, session, &commit.stream, Action::Subscribe)?;
-    session.check_group(&commit.stream, commit.name.as_str())?;
+    authorize_commit(context, session, commit).await?;
     check_holder(context, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use felix_broker_service::{
     BrokerContext, RequestError,
-    access::{Detail, authorize_consumer},
+    access::{Detail, authorize_consumer, group_names::Consumer},
     groups::GroupMember,
 };
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};
@@ -60,7 +60,11 @@ async fn join_and_serve(
         Role::Subscribe,
     )
     .await?;
-    authorize_consumer(&grant, &stream, &shard, &request.group)?;
+    let consumer = Consumer {
+        name: &request.group,
+        resumes: request.resumes,
+    };
+    Box::pin(authorize_consumer(context, &grant, &stream, &shard, consumer)).await?;
     grant.show(Detail::Member(request.group.clone()));
     let lane = caller.connection.lane.index;
     let member = tokio::select! {

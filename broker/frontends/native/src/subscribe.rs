@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use felix_broker_service::{
     BrokerContext, Feature, LocalShard, Phase, RequestError,
-    access::authorize_consumer,
+    access::{authorize_consumer, group_names::Consumer},
     close_code,
     memory::{Batches, Permit, STREAM_BYTES},
     metrics::Limit,
@@ -155,7 +155,11 @@ async fn open_and_serve(
     ))
     .await?;
     if let Some(named) = &named {
-        authorize_consumer(&grant, &stream, &shard, &named.name)?;
+        let consumer = Consumer {
+            name: &named.name,
+            resumes: named.committed.is_some(),
+        };
+        Box::pin(authorize_consumer(context, &grant, &stream, &shard, consumer)).await?;
     }
     let (mut subscription, response) = Box::pin(open(
         context,

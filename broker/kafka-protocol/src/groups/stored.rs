@@ -178,6 +178,11 @@ pub(super) fn encode_user(identity: &str) -> Vec<u8> {
     [&[USER], identity.as_bytes()].concat()
 }
 
+/// The identity in the value at [`Key::of_user`].
+pub fn decode_user(value: &[u8]) -> Option<&str> {
+    str::from_utf8(value.strip_prefix(&[USER])?).ok()
+}
+
 pub(crate) fn reader(value: &[u8], kind: i8) -> Option<Reader> {
     let mut value = Reader::new(Bytes::copy_from_slice(value));
     (value.i8("kind") == Ok(kind)).then_some(value)

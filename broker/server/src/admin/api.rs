@@ -93,6 +93,10 @@ pub(crate) fn router(node: Arc<Node>, coordinator: Arc<Coordinator>) -> Router {
         .route("/api/v1/streams/{name}/groups/{group}", delete(groups::delete))
         .route("/api/v1/streams/{name}/groups/{group}/reset", post(groups::reset))
         .route(
+            "/api/v1/streams/{name}/groups/{group}/reserve",
+            post(teams::reserve_name),
+        )
+        .route(
             "/api/v1/streams/{name}/groups/{group}/redrive",
             post(groups::redrive),
         )

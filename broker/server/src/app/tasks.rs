@@ -28,6 +28,7 @@ const TASKS: &[(&str, Task)] = &[
     ("unpacker cache",        |broker| tasks::expire_unpacked(&broker.node).boxed()),
     // Groups and named subscriptions
     ("groups",                |broker| tasks::tick_groups(&broker.node).boxed()),
+    ("group names",           |broker| tasks::record_group_names(&broker.node).boxed()),
     ("control state",         |broker| tasks::write_control_state(&broker.node).boxed()),
     ("failed batches",        |broker| tasks::trim_failed_batches(&broker.node).boxed()),
     ("Kafka coordinator",     |broker| broker.coordinator.coordinate().boxed()),

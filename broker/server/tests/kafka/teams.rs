@@ -15,7 +15,10 @@ use super::{
 };
 use crate::{
     authentication::setup::{BOTH, get, rule},
-    quotas::teams::{broker_with_teams, put_spec, set_teams},
+    quotas::{
+        group_names::reserve,
+        teams::{broker_with_teams, put_spec, set_teams},
+    },
 };
 
 const SET: i8 = 0;
@@ -176,6 +179,67 @@ async fn a_group_on_a_topic_without_a_team_belongs_to_the_team_that_uses_it_firs
     assert_eq!(tools.committed().await, Ok(7));
     owner.delete().await.unwrap();
     other.enter().await.unwrap();
+}
+
+#[tokio::test]
+async fn no_team_takes_a_group_of_a_namespace_that_is_no_team() {
+    let broker = broker_with_teams().await;
+    let access = [rule("platform/*", BOTH), rule("shop/*", BOTH)];
+    put_spec(&broker, "events", json!({"class": "durable", "access": access})).await;
+    let denied = Some(ResponseError::GroupAuthorizationFailed);
+    let mut early = member(&broker, "shop/app", "platform.billing", "events").await;
+    assert_eq!(early.enter().await.err(), denied);
+    for group in ["billing", "platform.billing"] {
+        let mut owner = member(&broker, "platform/app", group, "events").await;
+        let mut team = member(&broker, "shop/app", group, "events").await;
+        owner.commit(7).await.unwrap();
+        let errors = [
+            team.commit(0).await.err(),
+            team.enter().await.err(),
+            team.delete().await.err(),
+        ];
+        assert_eq!(errors, [denied; 3], "{group}");
+        assert_eq!(owner.committed().await, Ok(7));
+    }
+    // A tool prepares a group on the team's own topic.
+    let mut tools = member(&broker, "felix/tools", "moved", "shop.orders").await;
+    tools.commit(3).await.unwrap();
+    let mut team = member(&broker, "shop/app", "moved", "shop.orders").await;
+    assert_eq!(team.committed().await, Ok(3));
+}
+
+#[tokio::test]
+async fn a_group_that_a_team_has_used_first_is_reported_until_it_is_reserved() {
+    let broker = broker_with_teams().await;
+    let access = [rule("platform/*", BOTH), rule("shop/*", BOTH)];
+    put_spec(&broker, "events", json!({"class": "durable", "access": access})).await;
+    let mut team = member(&broker, "shop/app", "billing", "events").await;
+    team.commit(7).await.unwrap();
+    let mut owner = member(&broker, "platform/app", "billing", "events").await;
+    owner.enter().await.unwrap();
+    let shared = json!([{"stream": "events", "name": "kafka:billing", "namespaces": ["platform", "shop"]}]);
+    assert_eq!(get(&broker, "teams").await["sharedNames"], shared);
+    assert_eq!(reserve(&broker, "kafka:billing", "platform").await.0, 204);
+    assert_eq!(
+        team.enter().await.err(),
+        Some(ResponseError::GroupAuthorizationFailed)
+    );
+    assert_eq!(owner.committed().await, Ok(7));
+    assert_eq!(get(&broker, "teams").await["sharedNames"], json!([]));
+
+    owner.leave().await.unwrap();
+    let access = [rule("platform/*", BOTH), rule("reports/*", BOTH)];
+    put_spec(&broker, "events", json!({"class": "durable", "access": access})).await;
+    assert_eq!(reserve(&broker, "kafka:billing", "reports").await.0, 204);
+    let mut next = member(&broker, "reports/app", "billing", "events").await;
+    next.commit(8).await.unwrap();
+    assert_eq!(reserve(&broker, "kafka:billing", "platform").await.0, 204);
+    let mut tools = member(&broker, "felix/tools", "billing", "events").await;
+    tools.commit(9).await.unwrap();
+    assert_eq!(
+        next.commit(0).await.err(),
+        Some(ResponseError::GroupAuthorizationFailed)
+    );
 }
 
 #[tokio::test]

@@ -55,7 +55,7 @@ pub(crate) async fn broker_with_teams() -> EmbeddedBroker {
     broker
 }
 
-fn is_allowed<T>(outcome: Result<T, impl ToString>) -> bool {
+pub(crate) fn is_allowed<T>(outcome: Result<T, impl ToString>) -> bool {
     let error = outcome.err().map(|error| error.to_string());
     assert!(error.iter().all(|error| error.contains("Forbidden")), "{error:?}");
     error.is_none()

@@ -6,8 +6,8 @@ use std::{sync::Arc, time::UNIX_EPOCH};
 
 use arc_swap::ArcSwap;
 use felix_access::{Identity, Mode, Right, Verifier};
-use felix_catalogue::Catalogue;
-use felix_wire::StreamName;
+use felix_catalogue::{Catalogue, NameRefusal};
+use felix_wire::{RESPONDERS_GROUP, StreamName};
 use tokio::sync::watch;
 
 /// What a client wants to do with a stream.
@@ -85,17 +85,22 @@ impl Policy {
 
     /// The same for the name of a group or a named subscription, on one stream or on any.
     pub(super) fn group_denial(&self, who: &Identity, group: &str, stream: Option<&str>) -> Option<String> {
-        let team = self.catalogue.group_reserved_for(who, group, stream)?;
-        let remedy = match who.namespace() {
-            Some(own) => format!("use a name that begins with `{own}.`"),
-            None => "use a name without that prefix".to_owned(),
-        };
-        let who = felix_access::printable(&who.to_string());
-        let group = felix_access::printable(group);
-        Some(format!(
-            "{who} may not use the group or subscription {group}, because team {team} has that name; {remedy}"
-        ))
+        let refusal = self.catalogue.name_refusal(who, group, stream)?;
+        Some(explain_name_refusal(who, group, &refusal))
     }
+}
+
+pub(super) fn explain_name_refusal(who: &Identity, group: &str, refusal: &NameRefusal) -> String {
+    let remedy = match who.namespace() {
+        _ if group == RESPONDERS_GROUP => {
+            "all responders of a stream share that group, so use another stream".to_owned()
+        }
+        Some(own) => format!("use a name that begins with `{own}.`"),
+        None => "use another name, without a team's prefix".to_owned(),
+    };
+    let who = felix_access::printable(&who.to_string());
+    let group = felix_access::printable(group);
+    format!("{who} may not use the group or subscription {group}, because {refusal}; {remedy}")
 }
 
 /// Follows the catalogue and the clock.

@@ -19,7 +19,7 @@ use crate::{
     compaction,
     net::udp_buffers,
     node::direct_segments,
-    service::{growth, volume_size},
+    service::{group_names, growth, volume_size},
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
 };
@@ -99,6 +99,11 @@ pub async fn finish_growths(node: &Node) {
 /// Keeps the size of this broker's volume in the catalogue.
 pub async fn report_volume_size(node: &Node) {
     volume_size::run(&node.context).await;
+}
+
+/// Keeps the users of the names of groups in the catalogue.
+pub async fn record_group_names(node: &Node) {
+    group_names::record_running_consumers(&node.context).await;
 }
 
 /// Counts and logs the seconds in which memory is short.

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use felix_wire::{ErrorCode, StreamName, SubscriptionName};
+use felix_catalogue::NameUse;
+use felix_wire::{Commit, ErrorCode, StreamName};
 
 use crate::{
     auth::{
@@ -11,7 +12,10 @@ use crate::{
     },
     base::request_error::RequestError,
     context::BrokerContext,
-    service::local_shard::LocalShard,
+    service::{
+        group_names::{self, Consumer},
+        local_shard::LocalShard,
+    },
     shards::{size_limit::is_above_charge, streams::Stream},
 };
 
@@ -64,13 +68,14 @@ pub fn find_allowed<T>(
 }
 
 /// Checks that a client may join a group or claim a named subscription. Both add a control batch to the shard's log.
-pub fn authorize_consumer(
+pub async fn authorize_consumer(
+    context: &BrokerContext,
     grant: &Grant,
     stream: &Stream,
     shard: &LocalShard,
-    name: &SubscriptionName,
+    consumer: Consumer<'_>,
 ) -> Result<(), RequestError> {
-    grant.bind_to_group(stream.name(), name)?;
+    grant.bind_to_group(stream.name(), consumer.name)?;
     if shard
         .0
         .disk_log()
@@ -82,5 +87,26 @@ pub fn authorize_consumer(
         );
         return Err(RequestError::new(ErrorCode::StorageFull, message));
     }
-    Ok(())
+    group_names::record_user(context, grant.session(), stream, shard, &consumer).await
+}
+
+/// Checks that a client may commit for a named subscription.
+pub async fn authorize_commit(
+    context: &BrokerContext,
+    session: &Session,
+    commit: &Commit,
+) -> Result<(), RequestError> {
+    let name = commit.name.as_str();
+    if session
+        .first_use_denial(&commit.stream, name, NameUse::Running)
+        .is_some()
+    {
+        // Another broker may just have recorded the client as the name's user.
+        context.catalogue.catch_up().await.map_err(|error| {
+            let message = format!("the user of the subscription {name} cannot be looked up: {error}");
+            RequestError::new(ErrorCode::NotLeader, message)
+        })?;
+        session.check_first_use(&commit.stream, name, NameUse::Running)?;
+    }
+    session.check_group(&commit.stream, name)
 }

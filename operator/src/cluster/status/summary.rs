@@ -17,7 +17,7 @@ const WORST: [&str; 6] = [
     "BackupVerified",
 ];
 /// These come last. They report a risk, with which a cluster may run for years.
-const MILDEST: [&str; 3] = ["RetentionFits", "Spread", "UdpBuffersGranted"];
+const MILDEST: [&str; 4] = ["TeamsIsolated", "RetentionFits", "Spread", "UdpBuffersGranted"];
 
 /// `is_planned`: a start or a restart explains the absence of brokers. `is_restart_held`: all pods are ready, and the restart waits.
 pub(super) fn name_worst_problem(findings: &mut [Finding], is_planned: bool, is_restart_held: bool) {

@@ -11,7 +11,7 @@ use felix_kafka_protocol::{
 };
 use tokio::task::consume_budget;
 
-use super::{counted, loaded_for, rights};
+use super::{counted, loaded_for, rights, teams};
 use crate::client::Client;
 
 /// Clients ask every broker, so one that is not the coordinator has no groups.
@@ -26,7 +26,7 @@ pub(crate) async fn list_groups(client: &Client, request: ListGroupsRequest) -> 
         for group_id in loaded.group_ids()? {
             let topics = rights::guarded_topics(client, &loaded, &group_id)?;
             if rights::may_list(client, &group_id, &topics)
-                && !rights::is_of_other_team(client, &loaded, &group_id)?
+                && !teams::is_of_other_namespace(client, &loaded, &group_id)?
             {
                 let group = loaded.with_groups(|groups, _| {
                     let group = groups.get(&group_id)?;

@@ -19,7 +19,7 @@ use felix_kafka_protocol::{
 use felix_wire::StreamName;
 use tokio::task::{consume_budget, yield_now};
 
-use super::{counted, loaded_for, rights, sender, warn_of_other_protocol};
+use super::{counted, loaded_for, rights, sender, teams, warn_of_other_protocol};
 use crate::{
     client::Client,
     coordinator::{CatalogueTopics, CoordinatorState},
@@ -77,6 +77,7 @@ async fn take_heartbeat(
         warn_of_other_protocol(client, group_id, refusal.code);
     })?;
     if is_joining {
+        teams::report_sharing(client, &loaded, group_id).await;
         rights::note_user(client, &loaded, group_id, true);
     }
     warn_of_unassigned_partitions(client, &loaded, group_id)?;

@@ -15,7 +15,7 @@ use felix_kafka_protocol::{
     },
 };
 
-use super::{counted, loaded_for, rights};
+use super::{counted, loaded_for, rights, teams};
 use crate::{
     client::{Client, stream_name},
     coordinator::CoordinatorState,
@@ -108,6 +108,9 @@ pub(crate) async fn offset_commit(client: &Client, request: OffsetCommitRequest)
         Ok(loaded) if !offsets.is_empty() => {
             let team = client.session.team();
             let stored = loaded.commit(&membership, team.as_deref(), &offsets).await;
+            if stored.is_ok() && membership.generation < 0 {
+                teams::report_sharing(client, &loaded, &membership.group_id).await;
+            }
             stored.inspect(|()| {
                 rights::note_user(client, &loaded, &membership.group_id, membership.generation < 0)
             })

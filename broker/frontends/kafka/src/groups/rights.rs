@@ -1,9 +1,9 @@
 //! Who may use a group. Rules name streams and not groups, so a group needs the right to subscribe to the streams that it reads.
-//! Beside that, teams reserve names of groups.
 
 use std::collections::BTreeSet;
 
 use felix_access::{Mode, Right};
+use felix_admin::KAFKA_GROUP_PREFIX;
 use felix_broker_service::access::Action;
 use felix_kafka_protocol::{
     ErrorCode,
@@ -13,6 +13,11 @@ use felix_kafka_protocol::{
 use felix_wire::StreamName;
 
 use crate::{client::Client, coordinator::CoordinatorState};
+
+/// The name by which the catalogue and `felix groups` tell the group from one of Felix's clients.
+pub(super) fn listed_name(group_id: &str) -> String {
+    format!("{KAFKA_GROUP_PREFIX}{group_id}")
+}
 
 /// Rights are enforced only in the mode `token`. In the other modes everybody is let in, and the audit log learns of a missing right from
 /// the client's fetches.
@@ -37,59 +42,12 @@ pub(super) fn check_topic(client: &Client, topic: &str) -> Result<(), ErrorCode>
     Ok(())
 }
 
-/// Refuses the id of a group under another team's prefix.
-pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCode> {
-    if are_enforced(client)
-        && let Some(reason) = client.session.group_denial(group_id, None)
-    {
-        // Most responses have no place for the message.
-        client.context.warn("group_names", reason);
-        return Err(ErrorCode::GroupAuthorizationFailed);
-    }
-    Ok(())
-}
-
-/// Whether the client is in a team, and another team has used this id first. An id under a team's prefix is always its own.
-pub(super) fn is_of_other_team(
-    client: &Client,
-    loaded: &CoordinatorState,
-    group_id: &str,
-) -> Result<bool, ErrorCode> {
-    if !are_enforced(client) {
-        return Ok(false);
-    }
-    let Some(own) = client.session.team() else {
-        return Ok(false);
-    };
-    if client.broker.catalogue().current().team_of_name(group_id) == Some(&own) {
-        return Ok(false);
-    }
-    loaded.with_groups(|groups, _| groups.team_of(group_id).is_some_and(|team| team != own))
-}
-
-/// Refuses the group of another team. Its topics do not guard it if both teams may read them.
-pub(super) fn check_team(
-    client: &Client,
-    loaded: &CoordinatorState,
-    group_id: &str,
-) -> Result<(), ErrorCode> {
-    if is_of_other_team(client, loaded, group_id)? {
-        let group = felix_access::printable(group_id);
-        let reason = format_args!(
-            "a client may not use the group {group}, because another team has used it first; begin the group.id with the client's namespace and a dot"
-        );
-        client.context.warn("group_names", reason);
-        return Err(ErrorCode::GroupAuthorizationFailed);
-    }
-    Ok(())
-}
-
 /// Checks the right to a topic, and to a group of this name on it.
 pub(super) fn check_in_group(client: &Client, group_id: &str, topic: &str) -> Result<(), ErrorCode> {
     check_topic(client, topic)?;
     if are_enforced(client)
         && let Ok(name) = StreamName::new(topic)
-        && client.session.check_group(&name, group_id).is_err()
+        && client.session.check_group(&name, &listed_name(group_id)).is_err()
     {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
@@ -98,7 +56,8 @@ pub(super) fn check_in_group(client: &Client, group_id: &str, topic: &str) -> Re
 
 /// Whether a client may use a group with these topics. Nothing is logged.
 pub(super) fn may_list(client: &Client, group_id: &str, topics: &BTreeSet<String>) -> bool {
-    let has_name = |topic: Option<&str>| client.session.group_denial(group_id, topic).is_none();
+    let name = listed_name(group_id);
+    let has_name = |topic: Option<&str>| client.session.group_denial(&name, topic).is_none();
     let may_read = |topic: &String| may_subscribe(client, topic) && has_name(Some(topic));
     !are_enforced(client) || (has_name(None) && topics.iter().all(may_read))
 }
@@ -257,7 +216,7 @@ fn committed_topics(
 }
 
 /// The topics of one member, or of all. A deleted stream is left out: its rules are gone, and would lock everybody out.
-fn subscribed(
+pub(super) fn subscribed(
     client: &Client,
     loaded: &CoordinatorState,
     group_id: &str,

@@ -12,6 +12,7 @@ use felix_admin::{
 };
 use felix_broker_service::{
     Feature, RequestError,
+    access::group_names,
     routing::{
         request_leader,
         requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
@@ -138,7 +139,14 @@ pub(super) async fn delete(
 ) -> Result<StatusCode, ApiError> {
     let stream = find_stream(&api, &stream)?;
     if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
-        api.coordinator.delete(&stream, group_id).await?;
+        let deleted = api.coordinator.delete(&stream, group_id).await;
+        // Kafka's clients may have deleted the group, or it may have expired.
+        let refusal = deleted.as_ref().err();
+        let is_gone = refusal.is_none_or(|error| error.refusal.code == ErrorCode::UnknownGroup);
+        let was_recorded = is_gone && group_names::forget_if_unused(&api.broker, &stream, &name).await?;
+        if !was_recorded {
+            deleted?;
+        }
         return Ok(StatusCode::NO_CONTENT);
     }
     let name = parse_name(&name)?;
@@ -164,7 +172,8 @@ pub(super) async fn delete(
     if groups_of(&api, &stream).await?.iter().any(is_left_over) {
         request_leaders(&api.broker, &stream, &request(u64::MAX)).await?;
     }
-    if !was_known {
+    let was_recorded = group_names::forget_if_unused(&api.broker, &stream, name.as_str()).await?;
+    if !was_known && !was_recorded {
         return Err(ApiError::no_such_group());
     }
     Ok(StatusCode::NO_CONTENT)

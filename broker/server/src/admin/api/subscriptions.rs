@@ -7,6 +7,7 @@ use axum::{
 };
 use felix_admin::SubscriptionList;
 use felix_broker_service::{
+    access::group_names,
     routing::requests::{DeleteName, ListNames},
     wiring::{committed_offsets, request_leaders, request_shards},
 };
@@ -32,6 +33,7 @@ pub(super) async fn delete(
     let stream = api.live_stream(&stream)?;
     let name =
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("subscription", error.to_string()))?;
+    group_names::record_deletion(&api.broker, stream.name().as_str(), name.as_str()).await?;
     let mut request = DeleteName {
         stream: stream.name().to_string(),
         name: name.to_string(),

@@ -1,9 +1,15 @@
-//! The routes that show and set the teams of the cluster.
+//! The routes that show and set the teams of the cluster, and reserve names of groups against them.
 
-use axum::{Json, extract::State};
-use felix_admin::{TeamsResponse, VolumeRoom};
+use axum::{
+    Json,
+    extract::{Path, State},
+    http::StatusCode,
+};
+use felix_admin::{KAFKA_GROUP_PREFIX, MAX_SHARED_NAMES, ReserveName, SharedName, TeamsResponse, VolumeRoom};
 use felix_broker_service::wiring::volume_size;
-use felix_catalogue::{Catalogue, Resources, Teams};
+use felix_catalogue::{Catalogue, Requirement, Resources, Teams};
+use felix_kafka_protocol::groups::{MAX_GROUP_ID_BYTES, check_group_id};
+use felix_wire::SubscriptionName;
 use serde::Deserialize;
 
 use super::{Api, body::JsonBody, error::ApiError};
@@ -37,8 +43,37 @@ pub(super) async fn put(
         })
     };
     let gate = broker.upgrade_gate();
-    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
-    Ok(response(&catalogue))
+    gate.change_with_upgrade(body.catalogue_version, change).await??;
+    if !teams.teams.is_empty() {
+        // The next request may be a rule that admits a team, which the catalogue notices only from this level on. Teams also work without it.
+        gate.finalize_upgrade(Requirement::GROUP_NAMES).await.ok();
+    }
+    Ok(response(&broker.catalogue().current()))
+}
+
+pub(super) async fn reserve_name(
+    State(api): State<Api>,
+    Path((stream, name)): Path<(String, String)>,
+    JsonBody(body): JsonBody<ReserveName>,
+) -> Result<StatusCode, ApiError> {
+    api.live_stream(&stream)?;
+    if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
+        let message = format!(
+            "must have an id of 1 to {MAX_GROUP_ID_BYTES} printable bytes after {KAFKA_GROUP_PREFIX}"
+        );
+        check_group_id(group_id).map_err(|_| ApiError::invalid("group", message))?;
+    } else {
+        SubscriptionName::new(&name).map_err(|error| ApiError::invalid("group", error.to_string()))?;
+    }
+    let change = |_| {
+        api.node
+            .change_catalogue(|next| next.reserve_name(&stream, &name, &body.namespace))
+    };
+    api.broker
+        .upgrade_gate()
+        .change_with_upgrade(None, change)
+        .await??;
+    Ok(StatusCode::NO_CONTENT)
 }
 
 pub(super) const fn describe_resources(resources: Resources) -> felix_admin::Resources {
@@ -80,5 +115,13 @@ fn response(catalogue: &Catalogue) -> Json<TeamsResponse> {
     response
         .volumes
         .sort_by(|one, other| one.broker.cmp(&other.broker));
+    if !catalogue.teams().teams.is_empty() && catalogue.is_finalized(Requirement::GROUP_NAMES.release) {
+        let shared = catalogue.shared_names().map(|shared| SharedName {
+            stream: shared.stream.to_owned(),
+            name: shared.name.to_owned(),
+            namespaces: shared.namespaces.iter().cloned().collect(),
+        });
+        response.shared_names = Some(shared.take(MAX_SHARED_NAMES).collect());
+    }
     Json(response)
 }

@@ -4,7 +4,10 @@ use std::collections::BTreeSet;
 
 use felix_kafka_protocol::{
     ErrorCode,
-    groups::{LastUser, stored::Key},
+    groups::{
+        LastUser,
+        stored::{Key, decode_user},
+    },
 };
 
 use super::{CoordinatorState, error_code, live_commit};
@@ -13,6 +16,15 @@ impl CoordinatorState {
     pub(crate) fn last_user(&self, group_id: &str, identity: &str) -> Result<LastUser, ErrorCode> {
         let key = Key::of_user(group_id);
         let found = self.table.read(|table| LastUser::of(table.get(&key), identity));
+        found.map_err(error_code)
+    }
+
+    /// The identity of the last user, if that is known.
+    pub(crate) fn last_identity(&self, group_id: &str) -> Result<Option<String>, ErrorCode> {
+        let key = Key::of_user(group_id);
+        let found = self
+            .table
+            .read(|table| table.get(&key).and_then(decode_user).map(str::to_owned));
         found.map_err(error_code)
     }
 

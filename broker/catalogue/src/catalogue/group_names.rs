@@ -1,0 +1,239 @@
+//! The records of which namespaces use the names of groups and named subscriptions that no team's prefix protects.
+//!
+//! While a cluster has teams, a new name belongs to the namespace that uses it first. A name that is older than these records stays
+//! open to the namespaces that could already use it, so that no running consumer stops.
+
+mod readers;
+mod refusals;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use felix_access::{Identity, Invalid};
+use serde::{Deserialize, Serialize};
+
+use super::{
+    Catalogue, ChangeError, StreamEntry, is_default,
+    teams::{KAFKA_GROUP_PREFIX, check_namespace, prefix_of_group},
+};
+use crate::Requirement;
+pub use refusals::{NameRefusal, NameUse};
+
+/// Maximum number of recorded names in a cluster. The document is cloned for each change.
+const MAX_NAMES: usize = 20_000;
+/// Maximum number of them that one team may have, so that it leaves room for the others.
+const MAX_NAMES_OF_TEAM: usize = 500;
+/// A namespace loses its unused names on a stream when it has this many. The groups of memory streams end without a deletion.
+const MAX_UNUSED_NAMES: usize = 50;
+/// Stands for the clients that are no service accounts. No namespace has such a name.
+const WITHOUT_NAMESPACE: &str = "(users)";
+
+/// The recorded names of one stream.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct GroupNames {
+    /// By name. A group of Kafka's clients is written `kafka:ID`.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    names: BTreeMap<String, NameUsers>,
+    /// The namespaces that could subscribe before a rule admitted a further one. `None` until that happens.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    earlier_readers: Option<BTreeSet<String>>,
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+struct NameUsers {
+    namespaces: BTreeSet<String>,
+    /// The name was in use before it was recorded, so it may have further users.
+    #[serde(default, skip_serializing_if = "is_default")]
+    is_old: bool,
+    /// Its named subscription was deleted once. A reset does that, and then opens the name from the cluster's own namespace.
+    #[serde(default, skip_serializing_if = "is_default")]
+    was_deleted: bool,
+}
+
+/// A name that a team shares with another namespace.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SharedName<'a> {
+    /// The stream that has the name.
+    pub stream: &'a str,
+    /// The name of the group or the named subscription.
+    pub name: &'a str,
+    /// All namespaces that have used it.
+    pub namespaces: &'a BTreeSet<String>,
+}
+
+impl Catalogue {
+    /// Whether the client's namespace has yet to be recorded as a user of this name.
+    pub fn lacks_name_user(&self, who: &Identity, stream: &str, name: &str) -> bool {
+        let Some(entry) = self.entry_that_records(stream, name) else {
+            return false;
+        };
+        let users = entry.group_names.names.get(name);
+        users.is_none_or(|users| !users.namespaces.contains(user_of(who)))
+    }
+
+    /// Records the client's namespace as a user of a name, unless it is refused or there is no room.
+    pub fn record_name_user(&mut self, who: &Identity, stream: &str, name: &str, kind: NameUse) {
+        if self.lacks_name_user(who, stream, name)
+            && self.first_use_refusal(who, stream, name, kind).is_none()
+        {
+            self.add_name_user(stream, name, user_of(who), kind != NameUse::New);
+        }
+    }
+
+    /// Records that a client uses a group of Kafka's clients after another namespace, or after a client without one.
+    pub fn record_shared_name(&mut self, who: &Identity, stream: &str, name: &str, other: Option<&str>) {
+        // The earlier user must not get back a name that has since been reserved.
+        if !self.has_name_users(stream, name) {
+            self.add_name_user(stream, name, other.unwrap_or(WITHOUT_NAMESPACE), true);
+        }
+        self.add_name_user(stream, name, user_of(who), true);
+    }
+
+    /// Makes a namespace the only user of a name.
+    ///
+    /// # Errors
+    /// See [`ChangeError`]; the document is then unchanged.
+    pub fn reserve_name(&mut self, stream: &str, name: &str, namespace: &str) -> Result<(), ChangeError> {
+        check_namespace("namespace", namespace)?;
+        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        if self.teams.teams.is_empty() {
+            let message = "would have no effect, since the cluster has no teams; add them first";
+            return Err(Invalid::new("namespace", message).into());
+        }
+        if self.entry_that_records(stream, name).is_none() {
+            let message = "belongs to a team by its prefix or its stream; choose another name";
+            return Err(Invalid::new("group", message).into());
+        }
+        if !entry.group_names.names.contains_key(name) && !self.has_room_for_name(None) {
+            let message =
+                format!("would exceed the {MAX_NAMES} names of a cluster; delete groups that nobody needs");
+            return Err(Invalid::new("group", message).into());
+        }
+        self.check_finalized([Requirement::GROUP_NAMES])?;
+        let users = NameUsers {
+            namespaces: [namespace.to_owned()].into(),
+            ..NameUsers::default()
+        };
+        self.change_names(stream, |names| {
+            names.insert(name.to_owned(), users);
+        });
+        Ok(())
+    }
+
+    /// Whether a name has a record.
+    pub fn has_name_users(&self, stream: &str, name: &str) -> bool {
+        let entry = self.streams.get(stream);
+        entry.is_some_and(|entry| entry.group_names.names.contains_key(name))
+    }
+
+    /// Whether this namespace has the name on any stream, by its first use or by [`Self::reserve_name`].
+    pub fn is_name_reserved_for(&self, name: &str, namespace: &str) -> bool {
+        let mut records = self
+            .streams
+            .values()
+            .filter_map(|entry| entry.group_names.names.get(name));
+        records.any(|users| !users.is_old && users.namespaces.contains(namespace))
+    }
+
+    /// Frees a name whose group is deleted.
+    pub fn forget_name(&mut self, stream: &str, name: &str) {
+        self.change_names(stream, |names| {
+            names.remove(name);
+        });
+    }
+
+    /// Keeps a name for its users although its named subscription is deleted, because that may be the first step of a reset.
+    pub fn record_deleted_subscription(&mut self, stream: &str, name: &str) {
+        self.change_names(stream, |names| {
+            if let Some(users) = names.get_mut(name) {
+                users.was_deleted = true;
+            }
+        });
+    }
+
+    /// Frees the names that only the client's namespace has and that are not `in_use`, if these are many.
+    pub fn forget_unused_names(&mut self, who: &Identity, stream: &str, in_use: &BTreeSet<String>) {
+        let is_unused = |name: &String, users: &NameUsers| {
+            let is_own = users.namespaces.iter().all(|user| user == user_of(who));
+            is_own && !in_use.contains(name) && !name.starts_with(KAFKA_GROUP_PREFIX)
+        };
+        self.change_names(stream, |names| {
+            if names
+                .iter()
+                .filter(|(name, users)| is_unused(name, users))
+                .count()
+                >= MAX_UNUSED_NAMES
+            {
+                names.retain(|name, users| !is_unused(name, users));
+            }
+        });
+    }
+
+    /// The names that a team shares with another namespace.
+    pub fn shared_names(&self) -> impl Iterator<Item = SharedName<'_>> {
+        let all = self.streams.iter().flat_map(|(stream, entry)| {
+            entry.group_names.names.iter().map(|(name, users)| SharedName {
+                stream,
+                name,
+                namespaces: &users.namespaces,
+            })
+        });
+        all.filter(|shared| {
+            let mut users = shared.namespaces.iter();
+            users.len() > 1 && users.any(|user| self.teams.teams.contains_key(user))
+        })
+    }
+
+    fn records_names(&self) -> bool {
+        !self.teams.teams.is_empty() && self.is_finalized(Requirement::GROUP_NAMES.release)
+    }
+
+    /// The entry of the stream, if the name needs a record there. A team needs none for its prefix, or for the names on its own
+    /// stream that lack the prefix of another namespace.
+    fn entry_that_records(&self, stream: &str, name: &str) -> Option<&StreamEntry> {
+        let entry = self.streams.get(stream)?;
+        let prefix = prefix_of_group(name);
+        if self.teams.teams.is_empty() || prefix.is_some_and(|prefix| self.is_or_was_team(prefix)) {
+            return None;
+        }
+        let is_of_other_namespace = prefix.is_some_and(|prefix| self.is_reader(stream, prefix));
+        (entry.spec.team.is_none() || is_of_other_namespace).then_some(entry)
+    }
+
+    fn has_room_for_name(&self, team: Option<&str>) -> bool {
+        let all = self
+            .streams
+            .values()
+            .flat_map(|entry| entry.group_names.names.values());
+        let is_of_team = |users: &&NameUsers| team.is_some_and(|team| users.namespaces.contains(team));
+        all.clone().count() < MAX_NAMES && all.filter(is_of_team).count() < MAX_NAMES_OF_TEAM
+    }
+
+    fn add_name_user(&mut self, stream: &str, name: &str, user: &str, is_old: bool) {
+        let team = self.teams.teams.contains_key(user).then_some(user);
+        let fits = self.has_name_users(stream, name) || self.has_room_for_name(team);
+        if !self.records_names() || self.entry_that_records(stream, name).is_none() || !fits {
+            return;
+        }
+        self.change_names(stream, |names| {
+            let users = names.entry(name.to_owned()).or_insert_with(|| NameUsers {
+                is_old,
+                ..NameUsers::default()
+            });
+            users.namespaces.insert(user.to_owned());
+        });
+    }
+
+    fn change_names(&mut self, stream: &str, change: impl FnOnce(&mut BTreeMap<String, NameUsers>)) {
+        if let Some(entry) = self.streams.get_mut(stream) {
+            let before = entry.group_names.names.clone();
+            change(&mut entry.group_names.names);
+            self.version += u64::from(entry.group_names.names != before);
+        }
+    }
+}
+
+fn user_of(who: &Identity) -> &str {
+    who.namespace().unwrap_or(WITHOUT_NAMESPACE)
+}

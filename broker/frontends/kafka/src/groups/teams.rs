@@ -1,0 +1,122 @@
+//! Keeps a team from the groups of other namespaces. Their topics do not guard them if the team may read those too.
+
+use std::collections::BTreeSet;
+
+use felix_access::printable;
+use felix_broker_service::access::group_names;
+use felix_kafka_protocol::ErrorCode;
+
+use super::rights::{are_enforced, listed_name, subscribed};
+use crate::{client::Client, coordinator::CoordinatorState};
+
+/// Refuses the id of a group under another team's prefix.
+pub(super) fn check_name(client: &Client, group_id: &str) -> Result<(), ErrorCode> {
+    if are_enforced(client)
+        && let Some(reason) = client.session.group_denial(&listed_name(group_id), None)
+    {
+        // Most responses have no place for the message.
+        client.context.warn("group_names", reason);
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    Ok(())
+}
+
+/// Whether the client is in a team, and another namespace has this id. An id under a team's prefix is always its own.
+pub(super) fn is_of_other_namespace(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<bool, ErrorCode> {
+    if !are_enforced(client) {
+        return Ok(false);
+    }
+    let Some(own) = client.session.team() else {
+        return Ok(false);
+    };
+    let catalogue = client.broker.catalogue().current();
+    if catalogue.team_of_name(group_id) == Some(&own) {
+        return Ok(false);
+    }
+    Ok(was_used_by_others(client, loaded, group_id, &own)?
+        && !catalogue.is_name_reserved_for(&listed_name(group_id), &own))
+}
+
+fn was_used_by_others(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+    own: &str,
+) -> Result<bool, ErrorCode> {
+    let is_own = loaded.with_groups(|groups, _| groups.team_of(group_id).map(|team| team == own))?;
+    if let Some(is_own) = is_own {
+        return Ok(!is_own);
+    }
+    let last_user = loaded.last_identity(group_id)?;
+    if last_user.as_deref().and_then(namespace_of) == Some(own) {
+        return Ok(false);
+    }
+    let catalogue = client.broker.catalogue().current();
+    if catalogue.namespace_with_prefix(&listed_name(group_id)).is_some() {
+        return Ok(true);
+    }
+    // A restored group has no last user, and must admit its team again.
+    if last_user.is_none() {
+        return Ok(false);
+    }
+    // A tool of the cluster's owner, such as MirrorMaker, may have prepared the group on the team's own topics.
+    let topics = topics_of(client, loaded, group_id)?;
+    Ok(topics
+        .iter()
+        .any(|topic| catalogue.team_of_name(topic) != Some(own)))
+}
+
+fn topics_of(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<BTreeSet<String>, ErrorCode> {
+    let mut topics = subscribed(client, loaded, group_id, None)?;
+    topics.extend(loaded.committed_topics(group_id)?);
+    Ok(topics)
+}
+
+/// Refuses the group of another namespace.
+pub(super) fn check_namespace(
+    client: &Client,
+    loaded: &CoordinatorState,
+    group_id: &str,
+) -> Result<(), ErrorCode> {
+    if is_of_other_namespace(client, loaded, group_id)? {
+        let group = printable(group_id);
+        let reason = format_args!(
+            "a client may not use the group {group}, because another namespace has used it first, or has its prefix; begin the group.id with the client's namespace and a dot"
+        );
+        client.context.warn("group_names", reason);
+        return Err(ErrorCode::GroupAuthorizationFailed);
+    }
+    Ok(())
+}
+
+/// Has the catalogue record it if the client and the group's last user are in different namespaces, of which one is a team.
+pub(super) async fn report_sharing(client: &Client, loaded: &CoordinatorState, group_id: &str) {
+    let (Ok(Some(last_user)), Some(member)) = (loaded.last_identity(group_id), client.session.owner()) else {
+        return;
+    };
+    let other = namespace_of(&last_user);
+    let catalogue = client.broker.catalogue().current();
+    let is_team = |namespace: &str| catalogue.teams().teams.contains_key(namespace);
+    let namespaces = [namespace_of(&member), other];
+    if namespaces[0] == other || !namespaces.into_iter().flatten().any(is_team) {
+        return;
+    }
+    let name = listed_name(group_id);
+    for topic in topics_of(client, loaded, group_id).unwrap_or_default() {
+        group_names::record_shared(&client.broker, &client.session, &topic, &name, other).await;
+    }
+}
+
+/// A service account is written `NAMESPACE/NAME`, and a user `ISSUER:NAME`.
+fn namespace_of(identity: &str) -> Option<&str> {
+    let (namespace, _) = identity.split_once('/')?;
+    (!namespace.contains(':')).then_some(namespace)
+}
