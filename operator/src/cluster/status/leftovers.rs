@@ -40,7 +40,7 @@ fn describe(names: &ClusterNames, locked: &[String], groups: &AbandonedGroups) -
             format!("`kubectl felix groups delete --namespace {namespace} --cluster {cluster} -- {stream} {group}`")
         }));
         parts.push(format!(
-            "groups that lag without members, and whose prefix names no team: {}. If their team has left, delete them: {}",
+            "groups of teams that have left, which lag without members: {}. Unless their namespace returns, delete them: {}",
             groups.count,
             join_first(&commands, ", ")
         ));

@@ -8,12 +8,15 @@ use std::time::Duration;
 use felix_admin::Stream;
 use felix_crds::FelixCluster;
 use futures::future::join_all;
-use k8s_openapi::api::core::v1::ConfigMap;
-use kube::{Api, ResourceExt, runtime::reflector::Store};
+use k8s_openapi::api::core::v1::{ConfigMap, Namespace};
+use kube::{Api, ResourceExt, api::ListParams, runtime::reflector::Store};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use super::{recorded, survey::Survey};
+use super::{
+    recorded,
+    survey::{Namespaces, Survey, namespace_of},
+};
 use crate::{
     brokers::api::BrokerApi,
     cluster::{any_broker, certificates::ca_copies::is_copy_of},
@@ -65,10 +68,11 @@ pub(crate) async fn run(context: &Context, target: &WatchTarget, clusters: Store
 pub(crate) async fn report(context: &Context, cluster: &FelixCluster) -> Result<(), ReconcileError> {
     let names = names_of(cluster);
     let teams = Vec::from_iter(recorded(cluster).iter().map(|team| team.name.clone()));
-    let mut survey = Survey::new(names.namespace(), &teams);
+    let mut survey = Survey::new(Namespaces::default(), &teams);
     if let Some(broker) = any_broker(context, &names, None).await?
         && let Ok(list) = broker.streams().await
     {
+        survey = Survey::new(namespaces(context, cluster, &list.streams).await?, &teams);
         read_groups(&broker, &list.streams, &mut survey).await;
         context
             .abandoned_groups
@@ -84,6 +88,26 @@ pub(crate) async fn report(context: &Context, cluster: &FelixCluster) -> Result<
         }
     }
     Ok(())
+}
+
+async fn namespaces(
+    context: &Context,
+    cluster: &FelixCluster,
+    streams: &[Stream],
+) -> Result<Namespaces, kube::Error> {
+    let api: Api<Namespace> = Api::all(context.client.clone());
+    let existing = api.list(&ListParams::default()).await?;
+    let rules = cluster.spec.authentication.access.iter();
+    let with_rule = rules.filter_map(|rule| namespace_of(rule.service_account.as_deref()));
+    Ok(Namespaces {
+        home: cluster.namespace().unwrap_or_default(),
+        existing: existing.items.iter().map(ResourceExt::name_any).collect(),
+        with_rule: with_rule.map(str::to_owned).collect(),
+        with_streams: streams
+            .iter()
+            .filter_map(|stream| stream.spec.team.clone())
+            .collect(),
+    })
 }
 
 async fn read_groups(broker: &BrokerApi, streams: &[Stream], survey: &mut Survey) {

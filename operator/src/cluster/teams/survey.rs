@@ -1,6 +1,9 @@
 //! Decides which consumer groups each team is told of, and which ones a team may have left behind. Pure.
 
-use std::{cmp::Reverse, collections::BTreeMap};
+use std::{
+    cmp::Reverse,
+    collections::{BTreeMap, BTreeSet},
+};
 
 use felix_admin::{Group, GroupKind, KAFKA_GROUP_PREFIX, Stream};
 use serde::Serialize;
@@ -11,8 +14,7 @@ const MAX_REPORTED: usize = 100;
 /// Maximum number of abandoned groups whose names are kept.
 const MAX_ABANDONED: usize = 10;
 
-/// The groups that lag and have no member, and whose prefix is neither that of a team nor that of the cluster's namespace. Nothing
-/// records who has been a team, so a name with a dot for another reason counts too.
+/// The groups that lag and have no member, and whose prefix is that of a team that has left.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct AbandonedGroups {
     /// The number of all of them.
@@ -21,10 +23,27 @@ pub(crate) struct AbandonedGroups {
     pub(crate) first: Vec<(String, String)>,
 }
 
+/// What tells the prefix of a namespace from another name with a dot.
+#[derive(Default)]
+pub(super) struct Namespaces {
+    /// That of the cluster.
+    pub(super) home: String,
+    /// All that exist.
+    pub(super) existing: BTreeSet<String>,
+    /// Those that a rule of the cluster names.
+    pub(super) with_rule: BTreeSet<String>,
+    /// Those that have streams as a team, or have had them.
+    pub(super) with_streams: BTreeSet<String>,
+}
+
+/// The namespace in the `serviceAccount` of a rule.
+pub(super) fn namespace_of(account: Option<&str>) -> Option<&str> {
+    account?.split_once('/').map(|(namespace, _)| namespace)
+}
+
 /// The groups of a cluster, as far as they have been read.
 pub(super) struct Survey {
-    /// The cluster's namespace.
-    home: String,
+    namespaces: Namespaces,
     teams: BTreeMap<String, TeamGroups>,
     pub(super) abandoned: AbandonedGroups,
     /// Whether the groups of all streams could be read.
@@ -53,10 +72,10 @@ struct Row {
 }
 
 impl Survey {
-    pub(super) fn new(home: &str, teams: &[String]) -> Self {
+    pub(super) fn new(namespaces: Namespaces, teams: &[String]) -> Self {
         let without_groups = |team: &String| (team.clone(), TeamGroups::default());
         Self {
-            home: home.to_owned(),
+            namespaces,
             teams: teams.iter().map(without_groups).collect(),
             abandoned: AbandonedGroups::default(),
             is_complete: true,
@@ -70,13 +89,13 @@ impl Survey {
         for group in groups {
             let id = group.name.strip_prefix(KAFKA_GROUP_PREFIX).unwrap_or(&group.name);
             let prefix = id.split_once('.').map(|(prefix, _)| prefix);
-            let known = prefix.filter(|name| *name == self.home || self.teams.contains_key(*name));
+            let known = prefix.filter(|name| self.is_namespace(stream, name));
             if let Some(team) = known.or(of_stream).and_then(|name| self.teams.get_mut(name)) {
                 team.add(stream, group);
             }
             // The groups of a locked stream are deleted with it.
             let is_idle = group.members.is_empty() && group.lag > 0;
-            if is_idle && prefix.is_some() && known.is_none() && !is_locked {
+            if is_idle && !is_locked && known.is_some_and(|name| self.has_left(stream, name)) {
                 self.abandoned.count += 1;
                 self.abandoned
                     .first
@@ -84,6 +103,25 @@ impl Survey {
                 self.abandoned.first.truncate(MAX_ABANDONED);
             }
         }
+    }
+
+    fn is_namespace(&self, stream: &Stream, prefix: &str) -> bool {
+        prefix == self.namespaces.home
+            || self.teams.contains_key(prefix)
+            || self.namespaces.with_streams.contains(prefix)
+            || self.has_rule(stream, prefix)
+    }
+
+    /// A namespace that is no team can still read while it exists and a rule names it. The rules of a deleted one usually stay.
+    fn has_left(&self, stream: &Stream, namespace: &str) -> bool {
+        let can_read = self.namespaces.existing.contains(namespace) && self.has_rule(stream, namespace);
+        namespace != self.namespaces.home && !self.teams.contains_key(namespace) && !can_read
+    }
+
+    fn has_rule(&self, stream: &Stream, namespace: &str) -> bool {
+        let mut rules = stream.spec.access.iter().flatten();
+        self.namespaces.with_rule.contains(namespace)
+            || rules.any(|rule| namespace_of(rule.service_account.as_deref()) == Some(namespace))
     }
 
     /// A team's report as JSON.
@@ -123,12 +161,22 @@ mod tests {
 
     use super::*;
 
+    /// `gone` and `former` have locked streams, and only the second still exists. A rule of the cluster names `platform`.
     fn survey() -> Survey {
-        Survey::new("felix", &["reports", "shop"].map(str::to_owned))
+        let set = |names: &str| names.split(' ').map(str::to_owned).collect();
+        let namespaces = Namespaces {
+            home: "felix".to_owned(),
+            existing: set("felix reports shop platform billing former mail"),
+            with_rule: set("platform"),
+            with_streams: set("shop gone former"),
+        };
+        Survey::new(namespaces, &["reports", "shop"].map(str::to_owned))
     }
 
+    /// Its rules name `billing`, which exists, and `deleted`.
     fn stream(name: &str, team: Option<&str>) -> Stream {
-        serde_json::from_value(json!({ "name": name, "spec": { "team": team } })).unwrap()
+        let rules = ["billing/*", "deleted/*"].map(|account| json!({ "serviceAccount": account, "may": [] }));
+        serde_json::from_value(json!({ "name": name, "spec": { "team": team, "access": rules } })).unwrap()
     }
 
     fn group(name: &str, lag: u64) -> Group {
@@ -151,7 +199,16 @@ mod tests {
     #[test]
     fn a_team_is_told_only_of_its_own_groups() {
         let mut survey = survey();
-        let on_carts = ["workers", "mail.v2", "reports.daily", "felix.audit"].map(|name| group(name, 1));
+        let on_carts = [
+            "workers",
+            "mail.v2",
+            "reports.daily",
+            "felix.audit",
+            "platform.audit",
+            "billing.nightly",
+            "gone.daily",
+        ]
+        .map(|name| group(name, 1));
         survey.add(&stream("shop.carts", Some("shop")), &on_carts);
         let on_payments = ["billing", "kafka:reports.sums", "shop.refunds"].map(|name| group(name, 1));
         survey.add(&stream("payments", None), &on_payments);
@@ -160,28 +217,27 @@ mod tests {
     }
 
     #[test]
-    fn a_group_is_abandoned_if_it_lags_without_members_under_the_prefix_of_nobody() {
+    fn a_group_is_abandoned_only_if_its_namespace_cannot_read_any_more() {
         let mut survey = survey();
         let mut busy = group("gone.busy", 1);
         busy.members.insert("1".to_owned());
-        let groups = [
-            group("gone.daily", 1),
-            group("gone.done", 0),
-            busy,
-            group("reports.daily", 1),
-            group("felix.audit", 1),
-            group("workers", 1),
-        ];
+        let left = ["gone.daily", "former.daily", "kafka:deleted.daily"];
+        let live =
+            "reports.daily felix.audit platform.audit billing.nightly mail.v2 kafka:com.acme.app workers";
+        let mut groups = vec![group("gone.done", 0), busy];
+        groups.extend(left.into_iter().chain(live.split(' ')).map(|name| group(name, 1)));
         survey.add(&stream("gone.locked", Some("gone")), &groups);
         survey.add(&stream("shop.carts", Some("shop")), &groups);
-        let first = vec![("shop.carts".to_owned(), "gone.daily".to_owned())];
-        assert_eq!(survey.abandoned, AbandonedGroups { count: 1, first });
+        let expected = left.map(|name| ("shop.carts".to_owned(), name.to_owned()));
+        assert_eq!(survey.abandoned.first, expected);
     }
 
     #[test]
     fn of_many_groups_those_that_lag_most_are_kept() {
         let mut survey = survey();
-        let groups = Vec::from_iter((1..=150).map(|lag| group(&format!("gone.{lag}"), lag)));
+        let groups = Vec::from_iter(
+            (1..=150).flat_map(|lag| ["shop", "gone"].map(|team| group(&format!("{team}.{lag}"), lag))),
+        );
         survey.add(&stream("shop.carts", Some("shop")), &groups);
         let report = report(&survey, "shop");
         assert_eq!(report["count"], 150);

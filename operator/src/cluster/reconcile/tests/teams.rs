@@ -23,7 +23,8 @@ async fn shared(knows_teams: bool) -> Lab {
             )
         }
         "/api/v1/streams" => {
-            let spec = json!({ "class": "durable", "team": "shop", "maxBytes": 1 << 20 });
+            let access = json!([{ "serviceAccount": "bank/*", "may": ["subscribe"] }]);
+            let spec = json!({ "class": "durable", "team": "shop", "maxBytes": 1 << 20, "access": access });
             (
                 200,
                 json!({ "streams": [{ "name": "shop.topic", "owner": "kafka", "spec": spec }] }),
@@ -160,7 +161,7 @@ async fn what_a_team_has_left_behind_is_named_until_it_returns() {
         ("bank", "-- shop.topic bank.audit`"),
         ("shop", "delete-streams=shop.topic`"),
     ] {
-        label(&lab, team, "no");
+        lab.api.remove(&format!("/api/v1/namespaces/{team}"));
         lab.settle().await;
         report_groups(&lab).await;
         let message = lab.condition("Leftovers").message;
