@@ -74,7 +74,16 @@ impl Catalogue {
 
     /// Records the client's namespace as a user of a name, unless it is refused or there is no room.
     pub fn record_name_user(&mut self, who: &Identity, stream: &str, name: &str, kind: NameUse) {
-        if self.lacks_name_user(who, stream, name)
+        let users = self
+            .streams
+            .get(stream)
+            .and_then(|entry| entry.group_names.names.get(name));
+        // A reset only opens the subscription for a moment, and shares nothing with its team.
+        let may_be_reset = users.is_some_and(|users| users.was_deleted)
+            && self.team_of(who).is_none()
+            && kind != NameUse::Running;
+        if !may_be_reset
+            && self.lacks_name_user(who, stream, name)
             && self.first_use_refusal(who, stream, name, kind).is_none()
         {
             self.add_name_user(stream, name, user_of(who), kind != NameUse::New);
