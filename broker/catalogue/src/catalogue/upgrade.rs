@@ -161,6 +161,21 @@ impl Catalogue {
         self.raise_level(release.level());
         Ok(())
     }
+
+    /// Like [`Self::finalize_upgrade`], as a part of a change that has raised the version already.
+    ///
+    /// # Errors
+    /// See [`UpgradeError`]; the document is then unchanged.
+    pub fn finalize_in_same_version(
+        &mut self,
+        release: Release,
+        announced: impl Fn(u64) -> Option<Announcement>,
+    ) -> Result<(), UpgradeError> {
+        let version = self.version;
+        self.finalize_upgrade(release, announced)?;
+        self.version = version;
+        Ok(())
+    }
 }
 
 #[cfg(test)]

@@ -106,6 +106,14 @@ impl UpgradeGate {
         Ok(raised_version.or(expected_version))
     }
 
+    /// Finalizes an upgrade within a change that has raised the version of `next`, unless a broker is older or holds its formats.
+    pub fn finalize_if_possible(&self, next: &mut Catalogue, requirement: Requirement) {
+        if self.check(requirement).is_ok() {
+            next.finalize_in_same_version(requirement.release, |broker| self.announcement(broker))
+                .ok();
+        }
+    }
+
     /// A copy of a catalogue in which a change can be tried that needs an upgrade. That is finalized there if it can be.
     pub(crate) fn trial(&self, catalogue: &Catalogue, release: Release) -> Catalogue {
         let mut trial = catalogue.clone();

@@ -34,21 +34,22 @@ pub(super) async fn put(
 ) -> Result<Json<TeamsResponse>, ApiError> {
     let teams = &body.spec;
     let (node_id, size) = volume_size::measure(&broker);
+    let gate = broker.upgrade_gate();
     let change = |expected_version: Option<u64>| {
         node.change_catalogue(move |next| {
+            let version = next.version();
             next.put_teams(teams.clone(), expected_version)?;
             // The first stream may come before any other broker has recorded its size.
             next.record_volume(node_id, size);
+            // The next request may be a rule that admits a team, which the catalogue notices only from this level on.
+            if next.version() > version && !teams.teams.is_empty() {
+                gate.finalize_if_possible(next, Requirement::GROUP_NAMES);
+            }
             Ok(())
         })
     };
-    let gate = broker.upgrade_gate();
-    gate.change_with_upgrade(body.catalogue_version, change).await??;
-    if !teams.teams.is_empty() {
-        // The next request may be a rule that admits a team, which the catalogue notices only from this level on. Teams also work without it.
-        gate.finalize_upgrade(Requirement::GROUP_NAMES).await.ok();
-    }
-    Ok(response(&broker.catalogue().current()))
+    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
+    Ok(response(&catalogue))
 }
 
 pub(super) async fn reserve_name(
