@@ -16,7 +16,7 @@ use super::{
     network::external::ExternalStatus,
     observed::Workload,
     restarts::restart::RestartStep,
-    teams::{TeamsState, survey::AbandonedGroups},
+    teams::{TeamsState, collector::AbandonedGroups},
     validated::{Evictions, ValidatedCluster},
     volumes::{
         expansion::{Refusal, capacity},

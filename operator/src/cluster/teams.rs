@@ -1,7 +1,7 @@
 //! Gives the brokers the teams that `spec.teams` selects, and computes `status.teams` and the condition TeamsApplied.
 
+pub(super) mod collector;
 pub(super) mod groups;
-pub(super) mod survey;
 
 use std::collections::BTreeMap;
 

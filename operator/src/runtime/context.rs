@@ -76,7 +76,7 @@ pub(crate) struct Context {
     pub(crate) signing_keys: SigningKeys,
     /// The hashes of the users' passwords.
     pub(crate) password_hashes: PasswordHashes,
-    /// What the last survey of each cluster with teams has found, for its next reconcile.
+    /// The abandoned groups that were last found in each cluster with teams, for its next reconcile.
     pub(crate) abandoned_groups: Mutex<HashMap<ClusterNames, AbandonedGroups>>,
 }
 

@@ -14,8 +14,8 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use super::{
+    collector::{GroupCollector, KnownNamespaces, namespace_of},
     recorded,
-    survey::{Namespaces, Survey, namespace_of},
 };
 use crate::{
     brokers::api::BrokerApi,
@@ -68,22 +68,22 @@ pub(crate) async fn run(context: &Context, target: &WatchTarget, clusters: Store
 pub(crate) async fn report(context: &Context, cluster: &FelixCluster) -> Result<(), ReconcileError> {
     let names = names_of(cluster);
     let teams = Vec::from_iter(recorded(cluster).iter().map(|team| team.name.clone()));
-    let mut survey = Survey::new(Namespaces::default(), &teams);
+    let mut collector = GroupCollector::new(KnownNamespaces::default(), &teams);
     if let Some(broker) = any_broker(context, &names, None).await?
         && let Ok(list) = broker.streams().await
     {
-        survey = Survey::new(namespaces(context, cluster, &list.streams).await?, &teams);
-        read_groups(&broker, &list.streams, &mut survey).await;
+        collector = GroupCollector::new(namespaces(context, cluster, &list.streams).await?, &teams);
+        read_groups(&broker, &list.streams, &mut collector).await;
         context
             .abandoned_groups
             .lock()
-            .insert(names.clone(), survey.abandoned.clone());
+            .insert(names.clone(), collector.abandoned.clone());
     } else {
-        survey.is_complete = false;
+        collector.is_complete = false;
     }
     for team in &teams {
         // A policy in one namespace must not keep the other teams from their reports.
-        if let Err(error) = write(context, &names, team, survey.report(team)).await {
+        if let Err(error) = write(context, &names, team, collector.report(team)).await {
             tracing::info!(team, %error, "a team's groups were not reported");
         }
     }
@@ -94,12 +94,12 @@ async fn namespaces(
     context: &Context,
     cluster: &FelixCluster,
     streams: &[Stream],
-) -> Result<Namespaces, kube::Error> {
+) -> Result<KnownNamespaces, kube::Error> {
     let api: Api<Namespace> = Api::all(context.client.clone());
     let existing = api.list(&ListParams::default()).await?;
     let rules = cluster.spec.authentication.access.iter();
     let with_rule = rules.filter_map(|rule| namespace_of(rule.service_account.as_deref()));
-    Ok(Namespaces {
+    Ok(KnownNamespaces {
         home: cluster.namespace().unwrap_or_default(),
         existing: existing.items.iter().map(ResourceExt::name_any).collect(),
         with_rule: with_rule.map(str::to_owned).collect(),
@@ -110,21 +110,21 @@ async fn namespaces(
     })
 }
 
-async fn read_groups(broker: &BrokerApi, streams: &[Stream], survey: &mut Survey) {
+async fn read_groups(broker: &BrokerApi, streams: &[Stream], collector: &mut GroupCollector) {
     let deadline = Instant::now() + READ_TIMEOUT;
     for some in streams.chunks(MAX_REQUESTS) {
         if Instant::now() > deadline {
-            survey.is_complete = false;
+            collector.is_complete = false;
             return;
         }
         let requests = Vec::from_iter(some.iter().map(|stream| broker.groups(&stream.name)));
         let responses = join_all(requests).await;
         for (stream, response) in some.iter().zip(responses) {
             match response {
-                Ok(list) => survey.add(stream, &list.groups),
+                Ok(list) => collector.add(stream, &list.groups),
                 // The stream was deleted meanwhile.
                 Err(error) if error.is_not_found() => {}
-                Err(_) => survey.is_complete = false,
+                Err(_) => collector.is_complete = false,
             }
         }
     }

@@ -25,7 +25,7 @@ pub(crate) struct AbandonedGroups {
 
 /// What tells the prefix of a namespace from another name with a dot.
 #[derive(Default)]
-pub(super) struct Namespaces {
+pub(super) struct KnownNamespaces {
     /// That of the cluster.
     pub(super) home: String,
     /// All that exist.
@@ -42,8 +42,8 @@ pub(super) fn namespace_of(account: Option<&str>) -> Option<&str> {
 }
 
 /// The groups of a cluster, as far as they have been read.
-pub(super) struct Survey {
-    namespaces: Namespaces,
+pub(super) struct GroupCollector {
+    namespaces: KnownNamespaces,
     teams: BTreeMap<String, TeamGroups>,
     pub(super) abandoned: AbandonedGroups,
     /// Whether the groups of all streams could be read.
@@ -71,8 +71,8 @@ struct Row {
     postponed: u64,
 }
 
-impl Survey {
-    pub(super) fn new(namespaces: Namespaces, teams: &[String]) -> Self {
+impl GroupCollector {
+    pub(super) fn new(namespaces: KnownNamespaces, teams: &[String]) -> Self {
         let without_groups = |team: &String| (team.clone(), TeamGroups::default());
         Self {
             namespaces,
@@ -162,15 +162,15 @@ mod tests {
     use super::*;
 
     /// `gone` and `former` have locked streams, and only the second still exists. A rule of the cluster names `platform`.
-    fn survey() -> Survey {
+    fn collector() -> GroupCollector {
         let set = |names: &str| names.split(' ').map(str::to_owned).collect();
-        let namespaces = Namespaces {
+        let namespaces = KnownNamespaces {
             home: "felix".to_owned(),
             existing: set("felix reports shop platform billing former mail"),
             with_rule: set("platform"),
             with_streams: set("shop gone former"),
         };
-        Survey::new(namespaces, &["reports", "shop"].map(str::to_owned))
+        GroupCollector::new(namespaces, &["reports", "shop"].map(str::to_owned))
     }
 
     /// Its rules name `billing`, which exists, and `deleted`.
@@ -187,18 +187,18 @@ mod tests {
         }
     }
 
-    fn report(survey: &Survey, team: &str) -> Value {
-        serde_json::from_str(&survey.report(team)).unwrap()
+    fn report(collector: &GroupCollector, team: &str) -> Value {
+        serde_json::from_str(&collector.report(team)).unwrap()
     }
 
-    fn names(survey: &Survey, team: &str) -> Vec<Value> {
-        let groups = report(survey, team)["groups"].as_array().unwrap().clone();
+    fn names(collector: &GroupCollector, team: &str) -> Vec<Value> {
+        let groups = report(collector, team)["groups"].as_array().unwrap().clone();
         groups.iter().map(|group| group["name"].clone()).collect()
     }
 
     #[test]
     fn a_team_is_told_only_of_its_own_groups() {
-        let mut survey = survey();
+        let mut collector = collector();
         let on_carts = [
             "workers",
             "mail.v2",
@@ -209,16 +209,19 @@ mod tests {
             "gone.daily",
         ]
         .map(|name| group(name, 1));
-        survey.add(&stream("shop.carts", Some("shop")), &on_carts);
+        collector.add(&stream("shop.carts", Some("shop")), &on_carts);
         let on_payments = ["billing", "kafka:reports.sums", "shop.refunds"].map(|name| group(name, 1));
-        survey.add(&stream("payments", None), &on_payments);
-        assert_eq!(names(&survey, "shop"), ["workers", "mail.v2", "shop.refunds"]);
-        assert_eq!(names(&survey, "reports"), ["reports.daily", "kafka:reports.sums"]);
+        collector.add(&stream("payments", None), &on_payments);
+        assert_eq!(names(&collector, "shop"), ["workers", "mail.v2", "shop.refunds"]);
+        assert_eq!(
+            names(&collector, "reports"),
+            ["reports.daily", "kafka:reports.sums"]
+        );
     }
 
     #[test]
     fn a_group_is_abandoned_only_if_its_namespace_cannot_read_any_more() {
-        let mut survey = survey();
+        let mut collector = collector();
         let mut busy = group("gone.busy", 1);
         busy.members.insert("1".to_owned());
         let left = ["gone.daily", "former.daily", "kafka:deleted.daily"];
@@ -226,24 +229,24 @@ mod tests {
             "reports.daily felix.audit platform.audit billing.nightly mail.v2 kafka:com.acme.app workers";
         let mut groups = vec![group("gone.done", 0), busy];
         groups.extend(left.into_iter().chain(live.split(' ')).map(|name| group(name, 1)));
-        survey.add(&stream("gone.locked", Some("gone")), &groups);
-        survey.add(&stream("shop.carts", Some("shop")), &groups);
+        collector.add(&stream("gone.locked", Some("gone")), &groups);
+        collector.add(&stream("shop.carts", Some("shop")), &groups);
         let expected = left.map(|name| ("shop.carts".to_owned(), name.to_owned()));
-        assert_eq!(survey.abandoned.first, expected);
+        assert_eq!(collector.abandoned.first, expected);
     }
 
     #[test]
     fn of_many_groups_those_that_lag_most_are_kept() {
-        let mut survey = survey();
+        let mut collector = collector();
         let groups = Vec::from_iter(
             (1..=150).flat_map(|lag| ["shop", "gone"].map(|team| group(&format!("{team}.{lag}"), lag))),
         );
-        survey.add(&stream("shop.carts", Some("shop")), &groups);
-        let report = report(&survey, "shop");
+        collector.add(&stream("shop.carts", Some("shop")), &groups);
+        let report = report(&collector, "shop");
         assert_eq!(report["count"], 150);
         assert_eq!(report["groups"][0]["lag"], 150);
-        assert_eq!(names(&survey, "shop").len(), MAX_REPORTED);
-        assert_eq!(survey.abandoned.count, 150);
-        assert_eq!(survey.abandoned.first.len(), MAX_ABANDONED);
+        assert_eq!(names(&collector, "shop").len(), MAX_REPORTED);
+        assert_eq!(collector.abandoned.count, 150);
+        assert_eq!(collector.abandoned.first.len(), MAX_ABANDONED);
     }
 }
