@@ -74,10 +74,7 @@ impl Catalogue {
 
     /// Records the client's namespace as a user of a name, unless it is refused or there is no room.
     pub fn record_name_user(&mut self, who: &Identity, stream: &str, name: &str, kind: NameUse) {
-        let users = self
-            .streams
-            .get(stream)
-            .and_then(|entry| entry.group_names.names.get(name));
+        let users = self.name_users(stream, name);
         // A reset only opens the subscription for a moment, and shares nothing with its team.
         let may_be_reset = users.is_some_and(|users| users.was_deleted)
             && self.team_of(who).is_none()
@@ -105,7 +102,9 @@ impl Catalogue {
     /// See [`ChangeError`]; the document is then unchanged.
     pub fn reserve_name(&mut self, stream: &str, name: &str, namespace: &str) -> Result<(), ChangeError> {
         check_namespace("namespace", namespace)?;
-        let entry = self.streams.get(stream).ok_or(ChangeError::NotFound)?;
+        if !self.streams.contains_key(stream) {
+            return Err(ChangeError::NotFound);
+        }
         if self.teams.teams.is_empty() {
             let message = "would have no effect, since the cluster has no teams; add them first";
             return Err(Invalid::new("namespace", message).into());
@@ -114,7 +113,7 @@ impl Catalogue {
             let message = "belongs to a team by its prefix or its stream; choose another name";
             return Err(Invalid::new("group", message).into());
         }
-        if !entry.group_names.names.contains_key(name) && !self.has_room_for_name(None) {
+        if !self.has_name_users(stream, name) && !self.has_room_for_name(None) {
             let message =
                 format!("would exceed the {MAX_NAMES} names of a cluster; delete groups that nobody needs");
             return Err(Invalid::new("group", message).into());
@@ -132,8 +131,7 @@ impl Catalogue {
 
     /// Whether a name has a record.
     pub fn has_name_users(&self, stream: &str, name: &str) -> bool {
-        let entry = self.streams.get(stream);
-        entry.is_some_and(|entry| entry.group_names.names.contains_key(name))
+        self.name_users(stream, name).is_some()
     }
 
     /// Whether this namespace has the name on any stream, by its first use or by [`Self::reserve_name`].
@@ -192,6 +190,10 @@ impl Catalogue {
             let mut users = shared.namespaces.iter();
             users.len() > 1 && users.any(|user| self.teams.teams.contains_key(user))
         })
+    }
+
+    fn name_users(&self, stream: &str, name: &str) -> Option<&NameUsers> {
+        self.streams.get(stream)?.group_names.names.get(name)
     }
 
     fn records_names(&self) -> bool {

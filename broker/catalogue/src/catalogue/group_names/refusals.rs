@@ -45,7 +45,7 @@ impl Catalogue {
         name: &str,
     ) -> Option<NameRefusal> {
         let team = self.team_of(who)?;
-        let users = self.streams.get(stream)?.group_names.names.get(name)?;
+        let users = self.name_users(stream, name)?;
         if users.is_old || users.namespaces.contains(team) {
             return None;
         }

@@ -56,10 +56,13 @@ pub(super) fn check_in_group(client: &Client, group_id: &str, topic: &str) -> Re
 
 /// Whether a client may use a group with these topics. Nothing is logged.
 pub(super) fn may_list(client: &Client, group_id: &str, topics: &BTreeSet<String>) -> bool {
+    if !are_enforced(client) {
+        return true;
+    }
     let name = listed_name(group_id);
     let has_name = |topic: Option<&str>| client.session.group_denial(&name, topic).is_none();
     let may_read = |topic: &String| may_subscribe(client, topic) && has_name(Some(topic));
-    !are_enforced(client) || (has_name(None) && topics.iter().all(may_read))
+    has_name(None) && topics.iter().all(may_read)
 }
 
 /// Refuses a client that may subscribe to no stream at all. A consumer may start before the first topic with its prefix exists.

@@ -99,11 +99,14 @@ pub(super) fn check_namespace(
 
 /// Has the catalogue record it if the client and the group's last user are in different namespaces, of which one is a team.
 pub(super) async fn report_sharing(client: &Client, loaded: &CoordinatorState, group_id: &str) {
+    let catalogue = client.broker.catalogue().current();
+    if catalogue.teams().teams.is_empty() {
+        return;
+    }
     let (Ok(Some(last_user)), Some(member)) = (loaded.last_identity(group_id), client.session.owner()) else {
         return;
     };
     let other = namespace_of(&last_user);
-    let catalogue = client.broker.catalogue().current();
     let is_team = |namespace: &str| catalogue.teams().teams.contains_key(namespace);
     let namespaces = [namespace_of(&member), other];
     if namespaces[0] == other || !namespaces.into_iter().flatten().any(is_team) {
