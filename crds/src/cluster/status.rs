@@ -23,7 +23,7 @@ pub struct FelixClusterStatus {
     /// brokers BrokersConnected, ReplicatesOverTcp and Spread, and with quorum streams ShardsReplicated. BudgetApplied appears while a policy
     /// keeps the disruption budget from forbidding evictions. VolumesReplaceable comes with storage.replaceLostVolumes.
     /// tls.secretName adds CertificateAccepted, tls.caNamespaces CaCopied, kafka KafkaReady, backup BackedUp and BackupVerified, recovery Recovered,
-    /// and holdFormatsAt FormatsHeld. A marked claim adds Replacing, a team that has left Leftovers, and external.kafka ExternalKafkaReady.
+    /// and holdFormatsAt FormatsHeld. A marked claim adds Replacing, and external.kafka adds ExternalKafkaReady. teams adds TeamsApplied and TeamsIsolated, and a team that has left adds Leftovers.
     /// Stalled is True while the cluster is not ready and waits for a person.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
