@@ -122,11 +122,8 @@ async fn latest_from(
         return Ok(Some(Offset::ZERO));
     }
     // In a former shard, the fence keeps publishers from adding the key once the client has a version of its new shard.
-    shard.fence(request.shards, context.clock.now()).await?;
-    if request.has_moved {
-        return Ok(None);
-    }
-    Ok(shard.try_fence(request.shards, context.clock.now())?)
+    let cut = shard.fence(request.shards, context.clock.now()).await?;
+    Ok((!request.has_moved).then_some(cut))
 }
 
 /// Fails if the client may have chosen the wrong shard for its key.

@@ -54,11 +54,10 @@ impl ShardPublisher {
         if self.shard.disk_log().is_none() || !self.stream.has_returned(key) {
             return;
         }
-        self.ensure_fence().await;
-        match self.shard.try_fence(count, self.context.clock.now()) {
-            Ok(Some(cut)) if condition.version.offset >= cut => {}
-            Ok(Some(_)) => batch.add_finding(Err(ErrorCode::VersionExpired.into())),
-            Ok(None) | Err(_) => batch.add_finding(Err(ErrorCode::ConditionUndecided.into())),
+        match self.shard.fence(count, self.context.clock.now()).await {
+            Ok(cut) if condition.version.offset >= cut => {}
+            Ok(_) => batch.add_finding(Err(ErrorCode::VersionExpired.into())),
+            Err(_) => batch.add_finding(Err(ErrorCode::ConditionUndecided.into())),
         }
     }
 

@@ -106,11 +106,19 @@ impl ShardHandle {
         &self,
         mut attempt: impl FnMut() -> Result<bool, ControlStateError>,
     ) -> Result<(), ControlStateError> {
+        self.until_some(|| Ok(attempt()?.then_some(()))).await
+    }
+
+    /// Like [`Self::until`], for an attempt that has a result.
+    pub(super) async fn until_some<T>(
+        &self,
+        mut attempt: impl FnMut() -> Result<Option<T>, ControlStateError>,
+    ) -> Result<T, ControlStateError> {
         loop {
             let synced = self.readers().notified();
             let room_or_failure = self.publishers().notified();
-            if attempt()? {
-                return Ok(());
+            if let Some(result) = attempt()? {
+                return Ok(result);
             }
             tokio::select! {
                 () = synced => {}

@@ -28,8 +28,8 @@ impl ShardHandle {
         self.read_core(|core| core.is_fenced(shards))
     }
 
-    /// Repeats [`Self::try_fence`] until the fence is synced.
-    pub(crate) async fn fence(&self, shards: u32, now: Nanos) -> Result<(), ControlStateError> {
-        self.until(|| Ok(self.try_fence(shards, now)?.is_some())).await
+    /// Repeats [`Self::try_fence`] until the fence is synced, and returns the cut.
+    pub(crate) async fn fence(&self, shards: u32, now: Nanos) -> Result<Offset, ControlStateError> {
+        self.until_some(|| self.try_fence(shards, now)).await
     }
 }
