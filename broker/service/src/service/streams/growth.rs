@@ -9,9 +9,10 @@ use tokio::time;
 use super::{PutError, PutMode, apply, readiness};
 use crate::{
     base::request_error::RequestError,
+    cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    peers::requests::{KeyedProducers, ListKeyedProducers, ListOlderClients},
-    service::peers::{PEER_TIMEOUT, Serve, request_all_peers},
+    peers::requests::{KeyedProducers, ListKeyedProducers, ListOlderClients, PeerRequest},
+    service::peers::{PEER_TIMEOUT, Serve},
     shards::catalogue::CatalogueError,
 };
 
@@ -101,27 +102,22 @@ async fn check_clients(
     catalogue: &Catalogue,
     name: &str,
 ) -> Result<(), GrowthRefusal> {
-    let mut clients = own_clients(context, name).await;
-    let mut unanswered = None;
-    if let Some(cluster) = &context.cluster {
-        let request = &ListOlderClients(name.to_owned());
-        let mut asked = Vec::new();
-        for (&node_id, member) in catalogue.members() {
-            if node_id != cluster.node_id && !member.silent && member.boot_id != 0 {
-                let response = time::timeout(PEER_TIMEOUT, cluster.peers.request(node_id, request));
-                asked.push(async move { (member, response.await) });
-            }
-        }
-        for (member, response) in join_all(asked).await {
-            match response {
-                Ok(Some(Ok(more))) => clients.extend(more),
-                Ok(Some(Err(_)) | None) | Err(_) => unanswered = Some(member.contact.name.clone()),
-            }
-        }
+    let (older_request, keyed_request) = (
+        ListOlderClients(name.to_owned()),
+        ListKeyedProducers(name.to_owned()),
+    );
+    let (older, keyed) = tokio::join!(
+        request_running(context, catalogue, &older_request),
+        request_running(context, catalogue, &keyed_request),
+    );
+    let mut clients = BTreeSet::from_iter(older.responses.into_iter().flatten());
+    // Kafka's producers of keys and the conditions may have gone to different brokers.
+    if keyed.responses.iter().any(|response| response.has_had_conditions) {
+        clients.extend(keyed.responses.into_iter().flat_map(|response| response.clients));
     }
-    if unanswered.is_none() {
-        clients.extend(producers_beside_conditions(context, name).await);
-    }
+    // A broker that is too old for conditions does not know the second request.
+    let has_conditions = context.upgrade_gate.check(Feature::Conditions).is_ok();
+    let unanswered = older.unanswered.or(keyed.unanswered.filter(|_| has_conditions));
     if clients.is_empty() {
         return unanswered.map_or(Ok(()), |broker| Err(GrowthRefusal::Unanswered(broker)));
     }
@@ -132,27 +128,46 @@ async fn check_clients(
     Err(GrowthRefusal::OlderClients(named.join(", ")))
 }
 
-/// Kafka's producers of keys, if the stream has had conditions. Producers and conditions may have gone to different brokers.
-async fn producers_beside_conditions(context: &BrokerContext, name: &str) -> Vec<String> {
-    let request = ListKeyedProducers(name.to_owned());
-    let mut responses = request_all_peers(context, &request).await;
-    responses.extend(request.serve(context).await);
-    if !responses.iter().any(|response| response.has_had_conditions) {
-        return Vec::new();
-    }
-    Vec::from_iter(responses.into_iter().flat_map(|response| response.clients))
+/// What the running brokers have said, this one included.
+struct Responses<R: PeerRequest> {
+    responses: Vec<R::Response>,
+    /// The name of one whose response is missing.
+    unanswered: Option<String>,
 }
 
-async fn own_clients(context: &BrokerContext, name: &str) -> BTreeSet<String> {
-    match context.catalogue.streams().get(name) {
-        Some(stream) => context.sessions.delaying_growth(&stream, MAX_NAMED + 1).await,
-        None => BTreeSet::new(),
+async fn request_running<R>(context: &BrokerContext, catalogue: &Catalogue, request: &R) -> Responses<R>
+where
+    R: PeerRequest + Serve<BrokerContext>,
+{
+    let mut responses = Vec::from_iter(request.serve(context).await);
+    let mut unanswered = None;
+    if let Some(cluster) = &context.cluster {
+        let mut asked = Vec::new();
+        for (&node_id, member) in catalogue.members() {
+            if node_id != cluster.node_id && !member.silent && member.boot_id != 0 {
+                let response = time::timeout(PEER_TIMEOUT, cluster.peers.request(node_id, request));
+                asked.push(async move { (member, response.await) });
+            }
+        }
+        for (member, response) in join_all(asked).await {
+            match response {
+                Ok(Some(Ok(response))) => responses.push(response),
+                Ok(Some(Err(_)) | None) | Err(_) => unanswered = Some(member.contact.name.clone()),
+            }
+        }
+    }
+    Responses {
+        responses,
+        unanswered,
     }
 }
 
 impl Serve<BrokerContext> for ListOlderClients {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
-        Ok(own_clients(context, &self.0).await)
+        let Some(stream) = context.catalogue.streams().get(&self.0) else {
+            return Ok(BTreeSet::new());
+        };
+        Ok(context.sessions.delaying_growth(&stream, MAX_NAMED + 1).await)
     }
 }
 
