@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use felix_wire::{
-    Batch, ErrorCode, ErrorKind, FEATURE_GET, Frame, Get, Got, MAX_FRAME_BYTES, MAX_GET_KEY_BYTES, Nanos,
-    Owner, ShardId, StreamName, Version,
+    Batch, ErrorCode, ErrorKind, FEATURE_GET, Frame, Get, GetResponse, MAX_FRAME_BYTES, MAX_GET_KEY_BYTES,
+    Nanos, Owner, ShardId, StreamName, Version,
 };
 use tokio::time::timeout;
 
@@ -57,8 +57,8 @@ struct KnownStream {
 }
 
 /// One shard's response.
-struct Response {
-    got: Got,
+struct ShardResponse {
+    response: GetResponse,
     latest: Option<Found>,
 }
 
@@ -163,19 +163,19 @@ impl KnownStream {
     /// The version comes first. Asking a former shard closes that for the key, so every later record is beyond the version.
     async fn get(&self, client: &Client, key: &Bytes) -> Result<Entry, OpenFailure> {
         let shard = self.shard_of(key);
-        let Response { mut got, latest } = self.ask(client, shard, key).await?;
-        let version = got.version;
-        let mut after_gap = got.is_after_gap;
+        let ShardResponse { mut response, latest } = self.ask(client, shard, key).await?;
+        let version = response.version;
+        let mut after_gap = response.is_after_gap;
         let mut found = Vec::from_iter(latest);
         let (former_shards, has_returned) = former_shards(&self.layout, key);
         for former in former_shards {
             // A record that retention has removed must not uncover an older one.
-            if got.is_latest || (!found.is_empty() && !has_returned) || got.lacks_oldest {
+            if response.is_latest || (!found.is_empty() && !has_returned) || response.lacks_oldest {
                 break;
             }
             let earlier = Box::pin(self.ask(client, former, key)).await?;
-            got = earlier.got;
-            after_gap |= got.is_after_gap;
+            response = earlier.response;
+            after_gap |= response.is_after_gap;
             found.extend(earlier.latest);
         }
         let record = latest_of(found).map_err(OpenFailure::Final)?;
@@ -196,7 +196,7 @@ impl KnownStream {
         })
     }
 
-    async fn ask(&self, client: &Client, shard: ShardId, key: &Bytes) -> Result<Response, OpenFailure> {
+    async fn ask(&self, client: &Client, shard: ShardId, key: &Bytes) -> Result<ShardResponse, OpenFailure> {
         let route = &self.routes[shard.0 as usize];
         let request = Get {
             stream: self.layout.metadata.stream.clone(),
@@ -214,17 +214,17 @@ impl KnownStream {
         {
             client.links().begin_to_reach(&leader, false);
         }
-        let (got, mut reader) = begun?;
+        let (response, mut reader) = begun?;
         let mut latest = None;
-        if got.has_record {
+        if response.has_record {
             let (record, stored) = record_of(reader.next().await?, shard).map_err(OpenFailure::Final)?;
             latest = Some(Found {
                 record,
                 stored,
-                is_compacted: got.is_compacted,
+                is_compacted: response.is_compacted,
             });
         }
-        Ok(Response { got, latest })
+        Ok(ShardResponse { response, latest })
     }
 }
 
@@ -251,7 +251,7 @@ fn former_shards(layout: &Layout, key: &[u8]) -> (Vec<ShardId>, bool) {
     (former, has_returned)
 }
 
-type Begun = Result<(Got, FrameReader), OpenFailure>;
+type Begun = Result<(GetResponse, FrameReader), OpenFailure>;
 
 /// The outer error makes the route try another broker. The inner one is the answer of a working leader.
 async fn begin_response(
@@ -273,13 +273,13 @@ async fn begin_response(
     send.finish();
     let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
     let unanswered = |end| OpenFailure::unanswered(end, &request.stream, request.shard);
-    let response = reader.next().await.map_err(unanswered)?;
-    if let Frame::Got(mut got) = response {
-        let leader = got.owner.take();
-        return Ok((Ok((got, reader)), leader));
+    let frame = reader.next().await.map_err(unanswered)?;
+    if let Frame::GetResponse(mut response) = frame {
+        let leader = response.owner.take();
+        return Ok((Ok((response, reader)), leader));
     }
-    let Frame::Error(error) = response else {
-        return Err(OpenFailure::Final(unexpected(&response)));
+    let Frame::Error(error) = frame else {
+        return Err(OpenFailure::Final(unexpected(&frame)));
     };
     let (code, message) = (error.code, error.message);
     let failure = OpenFailure::Broker { code, message };

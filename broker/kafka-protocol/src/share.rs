@@ -7,9 +7,9 @@ mod members;
 mod session;
 pub mod settings;
 
-pub use acknowledgements::{Discarded, Reason, Verdicts};
+pub use acknowledgements::{Discarded, Reason, Settlements};
 pub use members::{Heartbeat, ISOLATION_LEASE, MAX_MEMBER_ID_BYTES, Members};
-pub use session::{Delivery, Rules, Session, Turn};
+pub use session::{Delivery, NextAcquisition, Rules, Session};
 pub use settings::Settings;
 
 /// The type of a share group in ListGroups, and its protocol type.

@@ -70,7 +70,7 @@ pub mod read {
 pub mod groups {
     pub use crate::{
         service::{
-            hosted_member::{HostedMember, Hosting},
+            hosted_member::{HostedMember, MemberOptions},
             member::GroupMember,
             share_settings::change_share_settings,
         },

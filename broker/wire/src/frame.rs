@@ -9,7 +9,7 @@ use crate::{
     deliver_at::Retention,
     error::ErrorCode,
     filter::FilterError,
-    get::{Get, Got},
+    get::{Get, GetResponse},
     group::{Assignment, GroupJoined, JoinGroup},
     growth::{AwaitedParent, GrownMetadata},
     jobs::{FetchIsolated, GroupStatus, Jobs, MemberCredit, Settle},
@@ -130,8 +130,8 @@ frame_kinds! {
     Committed = 0x28,
     /// [`Get`], client to broker.
     Get = 0x2c,
-    /// [`Got`], broker to client.
-    Got = 0x2d,
+    /// [`GetResponse`], broker to client.
+    GetResponse = 0x2d,
     /// [`ErrorFrame`], either way; nothing follows it on its stream.
     Error = 0x30,
     /// [`GoAway`], broker to client.
@@ -273,7 +273,7 @@ pub enum Frame {
     /// The only frame of a client that reads one key.
     Get(Get),
     /// The response to it.
-    Got(Got),
+    GetResponse(GetResponse),
     /// Acks or refusals of batches, in their order.
     Acks(Acks),
     /// The first frame of a requester's QUIC stream.
@@ -385,7 +385,7 @@ impl Frame {
             FrameKind::Publish => Self::Publish(body),
             FrameKind::Condition => Self::Condition(Version::decode(body)?),
             FrameKind::Get => Self::Get(Get::decode(body)?),
-            FrameKind::Got => Self::Got(Got::decode(body)?),
+            FrameKind::GetResponse => Self::GetResponse(GetResponse::decode(body)?),
             FrameKind::Acks => Self::Acks(Acks::decode(body)?),
             FrameKind::OpenRequest => Self::OpenRequest(OpenRequest::decode(body)?),
             FrameKind::Reply => Self::Reply(Reply::decode(body)?),
@@ -450,7 +450,7 @@ impl Frame {
             Self::Publish(_) => FrameKind::Publish,
             Self::Condition(_) => FrameKind::Condition,
             Self::Get(_) => FrameKind::Get,
-            Self::Got(_) => FrameKind::Got,
+            Self::GetResponse(_) => FrameKind::GetResponse,
             Self::Acks(_) => FrameKind::Acks,
             Self::OpenRequest(_) => FrameKind::OpenRequest,
             Self::Reply(_) => FrameKind::Reply,
@@ -515,7 +515,7 @@ impl Frame {
             Self::Publish(batch) => out.put_slice(batch),
             Self::Condition(frame) => frame.encode(out),
             Self::Get(frame) => frame.encode(out),
-            Self::Got(frame) => frame.encode(out),
+            Self::GetResponse(frame) => frame.encode(out),
             Self::Acks(frame) => frame.encode(out),
             Self::OpenRequest(frame) => frame.encode(out),
             Self::Reply(frame) => frame.encode(out),

@@ -57,7 +57,7 @@ impl Get {
 
 /// The response to a [`Get`].
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Got {
+pub struct GetResponse {
     /// The end of the shard, from which the leader has searched.
     pub version: Version,
     /// Whether a [`Deliver`](crate::Deliver) frame with the record follows.
@@ -74,7 +74,7 @@ pub struct Got {
     pub owner: Option<Owner>,
 }
 
-impl Got {
+impl GetResponse {
     pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
         let mut fields = Fields::new(body);
         Ok(Self {

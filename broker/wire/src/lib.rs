@@ -24,7 +24,7 @@
 //! [`Subscribed`], then [`Deliver`] and [`Gap`] frames one way and [`Credit`] the other way. A named subscription begins with
 //! [`SubscribeNamed`] and [`SubscribedNamed`], and sends its [`Commit`]s on the control stream. [`RenewToken`] and [`Routes`]
 //! travel there too.
-//! A [`Version`] before a publish frame is the condition of that batch. A QUIC stream with [`Get`] and [`Got`] reads one key.
+//! A [`Version`] before a publish frame is the condition of that batch. A QUIC stream with [`Get`] and [`GetResponse`] reads one key.
 //!
 //! A member of a consumer group has one QUIC stream for each shard: [`JoinGroup`], [`GroupJoined`], then [`Jobs`], [`GroupStatus`] and
 //! [`Assignment`] one way and [`MemberCredit`] and [`Settle`] the other way. A requester is a publisher that begins with
@@ -83,7 +83,7 @@ pub use deliver_at::{Retention, deliver_at, is_within_retention, needed_until};
 pub use error::{ErrorCode, ErrorKind};
 pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};
-pub use get::{FEATURE_GET, Get, Got, MAX_GET_KEY_BYTES};
+pub use get::{FEATURE_GET, Get, GetResponse, MAX_GET_KEY_BYTES};
 pub use group::{
     Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
 };

@@ -61,19 +61,20 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
                 key: key.into(),
             })
         });
-    let got = (version(), any::<[bool; 5]>(), option::of(owner())).prop_map(|(version, flags, owner)| {
-        let [has_record, is_after_gap, lacks_oldest, is_latest, is_compacted] = flags;
-        Frame::Got(felix_wire::Got {
-            version,
-            has_record,
-            is_after_gap,
-            lacks_oldest,
-            is_latest,
-            is_compacted,
-            owner,
-        })
-    });
-    prop_oneof![version().prop_map(Frame::Condition), get, got]
+    let response =
+        (version(), any::<[bool; 5]>(), option::of(owner())).prop_map(|(version, flags, owner)| {
+            let [has_record, is_after_gap, lacks_oldest, is_latest, is_compacted] = flags;
+            Frame::GetResponse(felix_wire::GetResponse {
+                version,
+                has_record,
+                is_after_gap,
+                lacks_oldest,
+                is_latest,
+                is_compacted,
+                owner,
+            })
+        });
+    prop_oneof![version().prop_map(Frame::Condition), get, response]
 }
 
 fn pacing_frame() -> impl Strategy<Value = Frame> {

@@ -144,7 +144,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("publish-opened-conditions", 0xf3601731),
     ("condition", 0x387795c2),
     ("get", 0xf5730f7d),
-    ("got", 0x350dc86c),
+    ("get-response", 0x350dc86c),
 ];
 
 fn folder() -> PathBuf {

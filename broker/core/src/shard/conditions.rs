@@ -13,7 +13,7 @@ use crate::producers::Verdict;
 use crate::recent_keys::RecentKeys;
 
 /// Why a batch with a condition cannot go on like any other.
-pub(super) enum Unmet {
+pub(super) enum ConditionFailure {
     /// The key may have a record between the version and this offset.
     MayHaveChanged(Offset),
     Refused(Refusal),
@@ -34,7 +34,7 @@ impl Shard {
         batch: &IncomingBatch,
         verdict: Verdict,
         now: Nanos,
-    ) -> Option<Unmet> {
+    ) -> Option<ConditionFailure> {
         let (condition, key) = batch.condition()?;
         match verdict {
             Verdict::Next => self.judge(condition, key, now),
@@ -43,52 +43,57 @@ impl Shard {
                 if refusal.code == ErrorCode::DuplicateForgotten
                     && self.producers.has_skipped(batch.header().origin) =>
             {
-                let expired = Unmet::Refused(ErrorCode::VersionExpired.into());
+                let expired = ConditionFailure::Refused(ErrorCode::VersionExpired.into());
                 Some(self.judge(condition, key, now).unwrap_or(expired))
             }
             Verdict::Refuse(_) | Verdict::Duplicate(_) | Verdict::KnownId(_) => None,
         }
     }
 
-    fn judge(&mut self, Condition { version, refusal }: Condition, key: &[u8], now: Nanos) -> Option<Unmet> {
+    fn judge(
+        &mut self,
+        Condition { version, refusal }: Condition,
+        key: &[u8],
+        now: Nanos,
+    ) -> Option<ConditionFailure> {
         let end = self.end();
         if (version.incarnation, version.shard) != (self.config.incarnation, self.config.shard) {
-            return Some(Unmet::Refused(ErrorCode::VersionExpired.into()));
+            return Some(ConditionFailure::Refused(ErrorCode::VersionExpired.into()));
         }
         if version.offset > end {
-            return Some(Unmet::BeyondEnd);
+            return Some(ConditionFailure::BeyondEnd);
         }
         if let Some(refusal) = refusal {
-            return Some(Unmet::Refused(refusal));
+            return Some(ConditionFailure::Refused(refusal));
         }
         let recent_keys = self
             .recent_keys
             .get_or_insert_with(|| RecentKeys::new(end, now).into());
         let unchanged_from = recent_keys.unchanged_from(key, now);
-        (unchanged_from > version.offset).then_some(Unmet::MayHaveChanged(unchanged_from))
+        (unchanged_from > version.offset).then_some(ConditionFailure::MayHaveChanged(unchanged_from))
     }
 
     pub(super) fn handle_unmet(
         &mut self,
         publisher: PublisherId,
         batch: IncomingBatch,
-        unmet: Unmet,
+        failure: ConditionFailure,
         now: Nanos,
         effects: &mut Vec<Effect>,
     ) -> Publish {
         let header = *batch.header();
         let expired = ErrorCode::VersionExpired.into();
-        match unmet {
-            Unmet::MayHaveChanged(until) => return Publish::Search { batch, until },
-            Unmet::Refused(refusal) => self.refuse(publisher, refusal, effects),
+        match failure {
+            ConditionFailure::MayHaveChanged(until) => return Publish::Search { batch, until },
+            ConditionFailure::Refused(refusal) => self.refuse(publisher, refusal, effects),
             // The version may come from this leader's successor, where it is still good.
-            Unmet::BeyondEnd if self.config.reached == Reached::Quorum => {
+            ConditionFailure::BeyondEnd if self.config.reached == Reached::Quorum => {
                 let responded = self.respond_as_leader(publisher, batch, Err(expired), now, effects);
                 if matches!(responded, Publish::Wait(_)) {
                     return responded;
                 }
             }
-            Unmet::BeyondEnd => self.refuse(publisher, expired, effects),
+            ConditionFailure::BeyondEnd => self.refuse(publisher, expired, effects),
         }
         self.producers.skip_to(Origin {
             sequence: header.origin.sequence.plus(header.offsets()),

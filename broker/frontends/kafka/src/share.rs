@@ -9,7 +9,7 @@ mod heartbeat;
 mod registry;
 mod session;
 mod settings;
-mod verdicts;
+mod settlements;
 
 use felix_catalogue::Requirement;
 use felix_kafka_protocol::{ErrorCode, Refusal, share::MAX_MEMBER_ID_BYTES};

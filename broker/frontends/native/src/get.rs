@@ -13,7 +13,7 @@ use felix_broker_service::{
     sockets::{BATCH_CHECK, BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, StallTimeout},
 };
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{Deliver, ErrorCode, Frame, Get, Got, Selection};
+use felix_wire::{Deliver, ErrorCode, Frame, Get, GetResponse, Selection};
 use tokio::time::{self, Instant};
 
 use crate::{
@@ -60,7 +60,7 @@ async fn look_up<'a>(
 
 async fn respond(context: &BrokerContext, caller: &Caller, lookup: &KeyLookup<'_>, send: &mut SendStream) {
     let mut head = BytesMut::with_capacity(512);
-    let got = Got {
+    let response = GetResponse {
         version: lookup.version,
         has_record: lookup.record.is_some(),
         is_after_gap: lookup.is_after_gap,
@@ -69,7 +69,7 @@ async fn respond(context: &BrokerContext, caller: &Caller, lookup: &KeyLookup<'_
         is_compacted: lookup.is_compacted,
         owner: context.as_owner(),
     };
-    Frame::Got(got).encode(&mut head);
+    Frame::GetResponse(response).encode(&mut head);
     let mut large = None;
     if let Some(record) = &lookup.record {
         let batch = record.batch.bytes();

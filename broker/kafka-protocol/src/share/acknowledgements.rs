@@ -56,7 +56,7 @@ pub struct Discarded {
 
 /// What the group has to be told about records of one partition. The session has forgotten them.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct Verdicts {
+pub struct Settlements {
     /// They are done.
     pub accepted: Vec<Range<Offset>>,
     /// They have failed, and come again after the backoff.

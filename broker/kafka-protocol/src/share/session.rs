@@ -7,7 +7,7 @@ use std::{collections::BTreeMap, ops::Range, time::Duration};
 
 use felix_wire::Offset;
 
-use super::acknowledgements::{AcknowledgeType, Discarded, Reason, Verdicts, runs};
+use super::acknowledgements::{AcknowledgeType, Discarded, Reason, Settlements, runs};
 use crate::{
     ErrorCode, Refusal,
     messages::{
@@ -63,7 +63,7 @@ impl Delivery {
 
 /// What a session may acquire next.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum Turn {
+pub enum NextAcquisition {
     /// Up to so many records that are not isolated.
     Ordinary(u64),
     /// Up to so many isolated records, from one partition.
@@ -126,16 +126,16 @@ impl Session {
     }
 
     /// What the session may acquire for a request that wants `max_records`, which is not 0.
-    pub fn turn(&self, max_records: u64) -> Turn {
+    pub fn next_acquisition(&self, max_records: u64) -> NextAcquisition {
         let records = max_records
             .min(MAX_ACQUIRED)
             .min(MAX_HELD.saturating_sub(self.held));
         if records == 0 || self.holds_isolated() || (self.sees_isolated && self.held > 0) {
-            Turn::Wait
+            NextAcquisition::Wait
         } else if self.sees_isolated {
-            Turn::Isolated(records)
+            NextAcquisition::Isolated(records)
         } else {
-            Turn::Ordinary(records)
+            NextAcquisition::Ordinary(records)
         }
     }
 
@@ -178,10 +178,10 @@ impl Session {
         is_closing: bool,
         rules: Rules,
         now: Duration,
-    ) -> Verdicts {
-        let mut verdicts = Verdicts::default();
+    ) -> Settlements {
+        let mut settlements = Settlements::default();
         let runs = runs(batches, base).unwrap_or_else(|refusal| {
-            verdicts.refusal = Some(refusal);
+            settlements.refusal = Some(refusal);
             Vec::new()
         });
         for (offsets, kind) in runs {
@@ -191,20 +191,20 @@ impl Session {
                 unheld.push(next..part.start);
                 next = part.end;
                 match kind {
-                    AcknowledgeType::Gap | AcknowledgeType::Accept => verdicts.accepted.push(part),
+                    AcknowledgeType::Gap | AcknowledgeType::Accept => settlements.accepted.push(part),
                     // Clients release all that their programs have not begun, and some also the record that has made them close.
-                    AcknowledgeType::Release if is_closing => verdicts.lost.push(part),
-                    AcknowledgeType::Release => verdicts.fail(part, attempt, Reason::Released, rules),
-                    AcknowledgeType::Reject => verdicts.fail(part, attempt, Reason::Rejected, rules),
+                    AcknowledgeType::Release if is_closing => settlements.lost.push(part),
+                    AcknowledgeType::Release => settlements.fail(part, attempt, Reason::Released, rules),
+                    AcknowledgeType::Reject => settlements.fail(part, attempt, Reason::Rejected, rules),
                     AcknowledgeType::Renew => self.lock(partition, part, attempt, now + rules.lock),
                 }
             }
             unheld.push(next..offsets.end);
             for part in unheld.into_iter().filter(|part| !part.is_empty()) {
-                self.take_unheld(partition, part, kind, &mut verdicts);
+                self.take_unheld(partition, part, kind, &mut settlements);
             }
         }
-        verdicts
+        settlements
     }
 
     /// An acceptance counts after the lock's end, or a consumer that is always a little late would never finish anything. It is not
@@ -214,17 +214,17 @@ impl Session {
         partition: Partition,
         offsets: Range<Offset>,
         kind: AcknowledgeType,
-        verdicts: &mut Verdicts,
+        settlements: &mut Settlements,
     ) {
         if kind == AcknowledgeType::Gap {
             return;
         }
         let message = "the consumer does not hold a record, perhaps because its lock has ended; raise share.record.lock.duration.ms, or lower max.poll.records";
-        verdicts.refusal = Some(Refusal::new(ErrorCode::InvalidRecordState, message));
+        settlements.refusal = Some(Refusal::new(ErrorCode::InvalidRecordState, message));
         if let Some(expired) = self.expired.get(&partition) {
             let late = offsets.start.max(expired.start)..offsets.end.min(expired.end);
             if kind == AcknowledgeType::Accept && !late.is_empty() {
-                verdicts.accepted.push(late);
+                settlements.accepted.push(late);
             }
         }
     }
@@ -234,7 +234,7 @@ impl Session {
         self.earliest_deadline
     }
 
-    /// Ends the locks whose time is up, and returns their records. They are [lost](Verdicts::lost): one record that hangs must not use
+    /// Ends the locks whose time is up, and returns their records. They are [lost](Settlements::lost): one record that hangs must not use
     /// up the attempts of those that wait behind it.
     pub fn expire(&mut self, now: Duration) -> Vec<(Partition, Range<Offset>)> {
         if now < self.earliest_deadline {
@@ -295,7 +295,7 @@ impl Session {
     }
 }
 
-impl Verdicts {
+impl Settlements {
     fn fail(&mut self, offsets: Range<Offset>, attempt: u32, reason: Reason, rules: Rules) {
         let is_last = |limit| reason == Reason::Rejected || attempt >= limit;
         if rules.attempts.is_some_and(is_last) {

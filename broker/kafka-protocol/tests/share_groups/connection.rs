@@ -10,7 +10,7 @@ use felix_kafka_protocol::{
         consumer_group_heartbeat::Partition,
         share_acknowledge::{AcknowledgementBatch, CLOSING, OPENING},
     },
-    share::{Delivery, Discarded, Reason, Session, Turn, Verdicts},
+    share::{Delivery, Discarded, NextAcquisition, Reason, Session, Settlements},
 };
 use felix_wire::{MemberId, Offset, Outcome, Settlement, Term};
 
@@ -134,14 +134,15 @@ impl Connection {
         }
         let session = self.session.as_mut()?;
         let is_closing = request.epoch == CLOSING;
-        let verdicts = session.acknowledge(key(partition), &batches, 0, is_closing, world.rules, world.now);
-        if verdicts.refusal.is_some() && !verdicts.accepted.is_empty() {
+        let settlements =
+            session.acknowledge(key(partition), &batches, 0, is_closing, world.rules, world.now);
+        if settlements.refusal.is_some() && !settlements.accepted.is_empty() {
             world.count("late acceptance");
         }
-        carry_out(&verdicts, partition, consumer, leader, world);
+        carry_out(&settlements, partition, consumer, leader, world);
         let confirmed = own
             .iter()
-            .filter(|(_, kind)| *kind == ACCEPT && verdicts.refusal.is_none());
+            .filter(|(_, kind)| *kind == ACCEPT && settlements.refusal.is_none());
         Some(Unsynced {
             partition,
             term: *term,
@@ -199,8 +200,8 @@ impl Connection {
     fn acquire(&mut self, max_records: u64, leaders: &mut Leaders, world: &mut World) -> Vec<(JobId, i16)> {
         let session = self.session.as_mut().unwrap();
         let held_nothing = (0..PARTITIONS).all(|partition| !session.holds(key(partition)));
-        let (choice, records) = match session.turn(max_records) {
-            Turn::Wait => {
+        let (choice, records) = match session.next_acquisition(max_records) {
+            NextAcquisition::Wait => {
                 let mut has_isolated = false;
                 for (leader, member) in leaders.iter_mut().zip(&self.members) {
                     if let Some((consumer, _)) = member {
@@ -210,8 +211,8 @@ impl Connection {
                 session.see_isolated(has_isolated);
                 return Vec::new();
             }
-            Turn::Ordinary(records) => (Choice::OrdinaryUnlessIsolated, records),
-            Turn::Isolated(records) => (Choice::Isolated, records),
+            NextAcquisition::Ordinary(records) => (Choice::OrdinaryUnlessIsolated, records),
+            NextAcquisition::Isolated(records) => (Choice::Isolated, records),
         };
         let mut has_isolated = false;
         let mut delivered = Vec::new();
@@ -317,24 +318,24 @@ fn take(
 }
 
 fn carry_out(
-    verdicts: &Verdicts,
+    settlements: &Settlements,
     partition: usize,
     consumer: &Consumer,
     leader: &mut Leader,
     world: &mut World,
 ) {
-    for offsets in &verdicts.accepted {
+    for offsets in &settlements.accepted {
         settle(leader, consumer, Outcome::Ack, offsets);
     }
-    for offsets in &verdicts.failed {
+    for offsets in &settlements.failed {
         settle(leader, consumer, Outcome::Nack, offsets);
     }
-    for offsets in &verdicts.lost {
+    for offsets in &settlements.lost {
         leader
             .groups(|groups| groups.lose(consumer, offsets.clone()))
             .unwrap();
     }
-    for discarded in &verdicts.discarded {
+    for discarded in &settlements.discarded {
         discard(discarded, partition, consumer, leader, world);
     }
 }

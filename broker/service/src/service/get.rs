@@ -26,13 +26,13 @@ pub struct KeyLookup<'a> {
     pub version: Version,
     /// The latest committed record of the key, if the shard has one.
     pub record: Option<FoundRecord>,
-    /// See [`Got::is_after_gap`](felix_wire::Got::is_after_gap).
+    /// See [`GetResponse::is_after_gap`](felix_wire::GetResponse::is_after_gap).
     pub is_after_gap: bool,
-    /// See [`Got::lacks_oldest`](felix_wire::Got::lacks_oldest).
+    /// See [`GetResponse::lacks_oldest`](felix_wire::GetResponse::lacks_oldest).
     pub lacks_oldest: bool,
-    /// See [`Got::is_latest`](felix_wire::Got::is_latest).
+    /// See [`GetResponse::is_latest`](felix_wire::GetResponse::is_latest).
     pub is_latest: bool,
-    /// See [`Got::is_compacted`](felix_wire::Got::is_compacted).
+    /// See [`GetResponse::is_compacted`](felix_wire::GetResponse::is_compacted).
     pub is_compacted: bool,
     context: &'a BrokerContext,
     held: Option<(Permit, HeldByWrite<'a>)>,

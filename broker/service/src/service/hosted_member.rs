@@ -22,7 +22,7 @@ use crate::{
 };
 
 /// Whom a [`HostedMember`] stands for.
-pub struct Hosting<'a> {
+pub struct MemberOptions<'a> {
     /// The group's name.
     pub group: &'a SubscriptionName,
     /// The member's id, which is the same in all shards.
@@ -47,19 +47,19 @@ impl HostedMember {
     pub async fn join(
         context: &Arc<BrokerContext>,
         reader: &ShardReader,
-        hosting: &Hosting<'_>,
+        options: &MemberOptions<'_>,
     ) -> Result<Self, RequestError> {
         let ShardReader { stream, id, shard } = reader;
         context
             .upgrade_gate
             .finalize_upgrade(Requirement::SHARE_GROUPS)
             .await?;
-        let request = hosted::join_request(stream, *id, hosting.group, hosting.member, hosting.start);
+        let request = hosted::join_request(stream, *id, options.group, options.member, options.start);
         // Boxed, because a client joins many shards at once, and most joins find their group.
         Box::pin(hosted::ensure(context, stream, shard, &request)).await?;
         storage::prepare(context, shard)?;
         let now = context.session_clock.now();
-        let joined = shard.host_member(&request, stream.shard_count(), hosting.woken, now);
+        let joined = shard.host_member(&request, stream.shard_count(), options.woken, now);
         let member = Self {
             consumer: confirmed(shard, joined).await?,
             context: Arc::clone(context),

@@ -50,7 +50,7 @@ pub use attached::Attached;
 pub use control_state::ControlStateError;
 pub(crate) use filter::RegisteredFilter;
 pub(crate) use groups::GroupError;
-pub(crate) use key_search::Extent;
+pub(crate) use key_search::ShardOffsets;
 pub(crate) use members::{MemberView, Membership};
 pub(crate) use named_subscriptions::Takeover;
 

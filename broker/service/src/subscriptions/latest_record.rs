@@ -19,7 +19,7 @@ use crate::{
     },
     context::BrokerContext,
     shards::{
-        shard::{Extent, ShardHandle},
+        shard::{ShardHandle, ShardOffsets},
         unpacker::may_wait,
     },
 };
@@ -89,18 +89,18 @@ impl<'a> KeyReader<'a> {
     async fn find_in_one_snapshot(&mut self, from: Offset) -> Result<Option<Latest>, RequestError> {
         let searches = &self.context.key_searches;
         let spans = self.shard.key_spans(searches);
-        let mut extent = self.shard.extent()?;
-        let snapshot = extent.snapshot.as_deref().and_then(Snapshot::completed_at);
-        let end = extent.tail;
+        let mut shard_offsets = self.shard.offsets()?;
+        let snapshot = shard_offsets.snapshot.as_deref().and_then(Snapshot::completed_at);
+        let end = shard_offsets.tail;
         let mut search = KeySearch::new(self.key, from..end, searches.max_filter_bytes());
         let mut read: Option<(KeyStep, Vec<Piece>)> = None;
         let mut turn = None;
         let mut has_read = false;
         loop {
-            search.stop_at(extent.first);
+            search.stop_at(shard_offsets.first);
             let step = searches.search(spans, |spans| {
-                let is_current = spans.follow(extent.snapshot.as_deref());
-                spans.remove_below(extent.first);
+                let is_current = spans.follow(shard_offsets.snapshot.as_deref());
+                spans.remove_below(shard_offsets.first);
                 is_current.then(|| next_step(&mut search, spans, read.take()))
             });
             let Some(step) = step else { return Ok(None) };
@@ -109,7 +109,7 @@ impl<'a> KeyReader<'a> {
                     return Ok(Some(Latest {
                         end,
                         is_after_gap: search.has_passed_gap_after(record.offset),
-                        is_compacted: extent
+                        is_compacted: shard_offsets
                             .snapshot
                             .is_some_and(|snapshot| record.offset < snapshot.end()),
                         record: Some(record),
@@ -117,7 +117,7 @@ impl<'a> KeyReader<'a> {
                         lacks_tombstones: false,
                     }));
                 }
-                KeyStep::Absent => return Ok(Some(self.absent(&search, &extent, from..end))),
+                KeyStep::Absent => return Ok(Some(self.absent(&search, &shard_offsets, from..end))),
                 KeyStep::TooLong => return Err(too_long()),
                 KeyStep::Pause => {
                     turn = None;
@@ -140,7 +140,7 @@ impl<'a> KeyReader<'a> {
                 KeyStep::ReadUnknown(ref offsets) | KeyStep::ReadCandidate(ref offsets) => {
                     let needs_all = matches!(step, KeyStep::ReadCandidate(_));
                     match self
-                        .read(offsets.clone(), needs_all, &extent, turn.take())
+                        .read(offsets.clone(), needs_all, &shard_offsets, turn.take())
                         .await?
                     {
                         Some(pieces) => {
@@ -152,22 +152,28 @@ impl<'a> KeyReader<'a> {
                     }
                 }
             }
-            extent = self.shard.extent()?;
-            if extent.snapshot.as_deref().and_then(Snapshot::completed_at) != snapshot {
+            shard_offsets = self.shard.offsets()?;
+            if shard_offsets.snapshot.as_deref().and_then(Snapshot::completed_at) != snapshot {
                 return Ok(None);
             }
         }
     }
 
-    fn absent(&self, search: &KeySearch<'_>, extent: &Extent, searched: Range<Offset>) -> Latest {
+    fn absent(
+        &self,
+        search: &KeySearch<'_>,
+        shard_offsets: &ShardOffsets,
+        searched: Range<Offset>,
+    ) -> Latest {
         let from = searched.start;
-        let expired_below = extent.snapshot.as_deref().map(Snapshot::expired_below);
+        let expired_below = shard_offsets.snapshot.as_deref().map(Snapshot::expired_below);
         Latest {
             end: searched.end,
             record: None,
             is_compacted: false,
-            is_after_gap: search.has_passed_gap_after(from.max(extent.first)),
-            lacks_oldest: from < extent.first && from < self.shard.start_of_control_before(extent.first),
+            is_after_gap: search.has_passed_gap_after(from.max(shard_offsets.first)),
+            lacks_oldest: from < shard_offsets.first
+                && from < self.shard.start_of_control_before(shard_offsets.first),
             lacks_tombstones: expired_below.is_some_and(|below| from < below),
         }
     }
@@ -177,21 +183,21 @@ impl<'a> KeyReader<'a> {
         &self,
         offsets: Range<Offset>,
         needs_all: bool,
-        extent: &Extent,
+        shard_offsets: &ShardOffsets,
         turn: Option<Permit>,
     ) -> Result<Option<Vec<Piece>>, RequestError> {
         let mut pieces = Vec::new();
         let mut next = offsets.start;
         while pieces.is_empty() || (needs_all && next < offsets.end) {
             // An open transaction holds up only the searches for its own keys.
-            let isolation = if next < extent.stable {
+            let isolation = if next < shard_offsets.stable {
                 Isolation::Committed
             } else {
                 Isolation::Uncommitted
             };
             let mut deliveries = Vec::new();
             let mut source = Source::Log;
-            if next >= extent.horizon() {
+            if next >= shard_offsets.horizon() {
                 (source, _) = self
                     .shard
                     .read_as(isolation, next, CREDIT.ring, &mut deliveries)?;
@@ -201,7 +207,7 @@ impl<'a> KeyReader<'a> {
             }
             if source == Source::Log {
                 // Boxed, so that the searches which stay in memory are small.
-                deliveries = Box::pin(self.read_log(next, isolation, extent)).await?;
+                deliveries = Box::pin(self.read_log(next, isolation, shard_offsets)).await?;
             }
             if deliveries.is_empty() {
                 let message = "the shard's log waits for its repair; try again";
@@ -223,19 +229,19 @@ impl<'a> KeyReader<'a> {
         &self,
         from: Offset,
         isolation: Isolation,
-        extent: &Extent,
+        shard_offsets: &ShardOffsets,
     ) -> Result<Vec<Delivery>, RequestError> {
         let Some(log) = self.shard.disk_log() else {
             // The ring has evicted these records during the search.
             return Ok(vec![Delivery::Gap(Gap {
                 from,
-                to: Some(self.shard.extent()?.first.max(from.plus(1))),
+                to: Some(self.shard.offsets()?.first.max(from.plus(1))),
                 reason: GapReason::NotKept,
                 lost: Lost::Unknown,
             })]);
         };
         // It prefers the snapshot to the full history, as a reader from the earliest record does.
-        let snapshots = SnapshotCursor::resume(extent.horizon());
+        let snapshots = SnapshotCursor::resume(shard_offsets.horizon());
         let mut cursor = LogCursor::internal(self.context, self.shard, log, snapshots, from);
         cursor.set_isolation(isolation);
         cursor.set_conversion(Conversion {

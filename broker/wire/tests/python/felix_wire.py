@@ -151,7 +151,7 @@ def _get(body: Fields) -> Values:
     }
 
 
-def _got(body: Fields) -> Values:
+def _get_response(body: Fields) -> Values:
     flags = ("has record", "after gap", "lacks oldest", "is latest", "is compacted")
     return _version(body) | _flags(body, *flags) | _owner_or_nothing(body)
 
@@ -475,7 +475,7 @@ _FRAMES = {
     0x27: ("commit", _commit),
     0x28: ("committed", _no_fields),
     0x2C: ("get", _get),
-    0x2D: ("got", _got),
+    0x2D: ("get response", _get_response),
     0x30: ("error", _error),
     0x31: ("go away", _go_away),
     0x40: ("join group", _join_group),

@@ -1,7 +1,7 @@
 //! The frames of conditions and gets, whose bytes and values are stored under `tests/golden`.
 
 use bytes::Bytes;
-use felix_wire::{Compression, Frame, Get, Got, Offset, Owner, PublishOpened, ShardId, Version};
+use felix_wire::{Compression, Frame, Get, GetResponse, Offset, Owner, PublishOpened, ShardId, Version};
 
 use super::made::{LIFE, stream};
 
@@ -31,7 +31,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         has_moved: true,
         key: Bytes::from_static(b"12A"),
     };
-    let got = Got {
+    let response = GetResponse {
         version,
         has_record: true,
         is_after_gap: false,
@@ -48,6 +48,6 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         ("publish-opened-conditions", Frame::PublishOpened(opened)),
         ("condition", Frame::Condition(version)),
         ("get", Frame::Get(get)),
-        ("got", Frame::Got(got)),
+        ("get-response", Frame::GetResponse(response)),
     ]
 }

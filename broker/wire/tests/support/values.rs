@@ -23,7 +23,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::Error(_)
         | Frame::GoAway(_)
         | Frame::Optional { .. } => session(frame),
-        Frame::Condition(_) | Frame::Get(_) | Frame::Got(_) => of_keys(frame),
+        Frame::Condition(_) | Frame::Get(_) | Frame::GetResponse(_) => of_keys(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
         Frame::Waiting(waiting) => json!({ "frame": "waiting", "open for": waiting.open_ms }),
@@ -446,14 +446,14 @@ fn of_keys(frame: &Frame) -> Value {
             "has moved": u8::from(get.has_moved),
             "key": hex(&get.key),
         }),
-        Frame::Got(got) => {
-            let mut values = of_version("got", &got.version);
-            values["has record"] = u8::from(got.has_record).into();
-            values["after gap"] = u8::from(got.is_after_gap).into();
-            values["lacks oldest"] = u8::from(got.lacks_oldest).into();
-            values["is latest"] = u8::from(got.is_latest).into();
-            values["is compacted"] = u8::from(got.is_compacted).into();
-            with_owner(values, got.owner.as_ref())
+        Frame::GetResponse(response) => {
+            let mut values = of_version("get response", &response.version);
+            values["has record"] = u8::from(response.has_record).into();
+            values["after gap"] = u8::from(response.is_after_gap).into();
+            values["lacks oldest"] = u8::from(response.lacks_oldest).into();
+            values["is latest"] = u8::from(response.is_latest).into();
+            values["is compacted"] = u8::from(response.is_compacted).into();
+            with_owner(values, response.owner.as_ref())
         }
         other => panic!("{other:?} is no frame of conditions"),
     }

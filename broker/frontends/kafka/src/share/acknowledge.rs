@@ -14,7 +14,7 @@ use felix_kafka_protocol::{
 use super::{
     registry::InUse,
     session::{explain, joined_in},
-    settings, verdicts,
+    settings, settlements,
 };
 use crate::client::Client;
 
@@ -71,16 +71,17 @@ pub(super) async fn apply(
         });
         match allowed {
             Ok((base, rules)) => {
-                let verdicts = session
-                    .locks
-                    .acknowledge(key, batches, base, in_use.is_closing, rules, now);
-                decided.push((key, verdicts));
+                let settlements =
+                    session
+                        .locks
+                        .acknowledge(key, batches, base, in_use.is_closing, rules, now);
+                decided.push((key, settlements));
             }
             Err(refusal) => {
                 outcomes.insert(key, Err(refusal));
             }
         }
     }
-    outcomes.extend(verdicts::carry_out(client, session, settings, decided).await);
+    outcomes.extend(settlements::carry_out(client, session, settings, decided).await);
     outcomes
 }

@@ -7,7 +7,7 @@ use felix_core::{Choice, Demand, TakenJobs};
 use felix_kafka_protocol::{
     Refusal,
     messages::consumer_group_heartbeat::Partition as Key,
-    share::{Settings, Turn},
+    share::{NextAcquisition, Settings},
 };
 use felix_wire::{Gap, GapReason};
 use tokio::time::{Instant, sleep_until, timeout, timeout_at};
@@ -31,7 +31,7 @@ const MAX_WHOLE_BYTES: usize = 16 << 20;
 
 /// What a request asks for.
 #[derive(Clone, Copy)]
-pub(super) struct Wanted {
+pub(super) struct FetchLimits {
     pub(super) records: u64,
     pub(super) bytes: u64,
     pub(super) deadline: Instant,
@@ -53,9 +53,9 @@ pub(super) async fn acquire(
     client: &Client,
     session: &mut ShareSession,
     settings: &Settings,
-    wanted: Wanted,
+    limits: FetchLimits,
 ) -> Acquired {
-    let reads_until = wanted.deadline.max(Instant::now() + MIN_READ_TIME);
+    let reads_until = limits.deadline.max(Instant::now() + MIN_READ_TIME);
     let mut acquired = Acquired::default();
     loop {
         session.end_expired_locks();
@@ -64,9 +64,9 @@ pub(super) async fn acquire(
             // Boxed, because few requests need it.
             acquired.errors = Box::pin(session.join_pending(client, settings)).await;
         }
-        let Some((choice, records)) = choose(session, wanted.records).await else {
+        let Some((choice, records)) = choose(session, limits.records).await else {
             withdraw(session);
-            sleep_until(wanted.deadline.min(Instant::now() + SHORT_WAIT)).await;
+            sleep_until(limits.deadline.min(Instant::now() + SHORT_WAIT)).await;
             // Another consumer may have taken the isolated records.
             let fetched = session
                 .partitions
@@ -82,9 +82,9 @@ pub(super) async fn acquire(
             client,
             acquired: &mut acquired,
             choice,
-            limits: Wanted {
+            limits: FetchLimits {
                 records,
-                bytes: wanted.bytes,
+                bytes: limits.bytes,
                 deadline: reads_until,
             },
             has_isolated: false,
@@ -105,17 +105,17 @@ pub(super) async fn acquire(
         if has_other_turn && Instant::now() < reads_until {
             continue;
         }
-        if Instant::now() >= wanted.deadline {
+        if Instant::now() >= limits.deadline {
             break;
         }
         if has_isolated {
             look_at = look_at.min(Instant::now() + RETRY_INTERVAL);
         }
         let look_at = look_at
-            .min(wanted.deadline)
+            .min(limits.deadline)
             .min(session.next_join().unwrap_or(look_at));
         let is_woken = timeout_at(look_at, session.woken.notified()).await.is_ok();
-        if !is_woken && (look_at == wanted.deadline || client.context.reserves.others.is_full()) {
+        if !is_woken && (look_at == limits.deadline || client.context.reserves.others.is_full()) {
             break;
         }
     }
@@ -125,10 +125,10 @@ pub(super) async fn acquire(
 
 /// Which records the session takes now, and how many. `None` if it has to wait.
 async fn choose(session: &mut ShareSession, max_records: u64) -> Option<(Choice, u64)> {
-    match session.locks.turn(max_records) {
-        Turn::Wait => None,
-        Turn::Ordinary(records) => Some((Choice::OrdinaryUnlessIsolated, records)),
-        Turn::Isolated(records) => {
+    match session.locks.next_acquisition(max_records) {
+        NextAcquisition::Wait => None,
+        NextAcquisition::Ordinary(records) => Some((Choice::OrdinaryUnlessIsolated, records)),
+        NextAcquisition::Isolated(records) => {
             withdraw(session);
             match Box::pin(session.lease_isolation()).await {
                 Some(true) => Some((Choice::Isolated, records)),
@@ -158,7 +158,7 @@ struct Round<'a> {
     acquired: &'a mut Acquired,
     choice: Choice,
     /// After its deadline, no log is read.
-    limits: Wanted,
+    limits: FetchLimits,
     has_isolated: bool,
     /// When a group has to be asked again, even if it wakes nobody.
     look_at: Instant,

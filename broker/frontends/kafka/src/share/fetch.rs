@@ -10,16 +10,16 @@ use felix_kafka_protocol::{
         consumer_group_heartbeat::Partition as Key,
         share_fetch::{AcquiredRecords, ShareFetchRequest, ShareFetchResponse, SharePartition},
     },
-    share::{Delivery, Settings, Verdicts},
+    share::{Delivery, Settings, Settlements},
 };
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use super::{
     acknowledge,
-    acquire::{Acquired, Wanted, acquire},
+    acquire::{Acquired, FetchLimits, acquire},
     registry::InUse,
     session::{Joined, ShareSession, count, joined_in},
-    settings, verdicts,
+    settings, settlements,
 };
 use crate::client::Client;
 
@@ -82,12 +82,12 @@ async fn handle(
             .await
             .is_ok()
     {
-        let wanted = Wanted {
+        let limits = FetchLimits {
             records,
             bytes: max_bytes(client, request),
             deadline,
         };
-        let acquired = acquire(client, session, settings, wanted).await;
+        let acquired = acquire(client, session, settings, limits).await;
         deliver(client, session, settings, acquired, &mut partitions).await;
     }
     in_use.keep()?;
@@ -126,7 +126,7 @@ async fn deliver(
         };
         let rules = joined.rules(settings);
         all.sort_unstable_by_key(|jobs| jobs.offsets.start);
-        let mut verdicts = Verdicts::default();
+        let mut settlements = Settlements::default();
         let mut converted = Converted::with_capacity(&all);
         for jobs in all {
             let delivery = Delivery {
@@ -136,23 +136,23 @@ async fn deliver(
                 is_isolated: acquired.are_isolated,
             };
             if let Some(exhausted) = delivery.exhausted(rules) {
-                verdicts.discarded.push(exhausted);
+                settlements.discarded.push(exhausted);
             } else if converted.add(client, joined, &jobs, delivery.count()).await {
                 session
                     .locks
                     .deliver(key, &delivery, rules, client.broker.session_time());
             } else {
-                verdicts.lost.push(jobs.offsets);
+                settlements.lost.push(jobs.offsets);
             }
         }
         converted.finish(client, joined, partitions.entry(key).or_default());
-        if verdicts != Verdicts::default() {
-            decided.push((key, verdicts));
+        if settlements != Settlements::default() {
+            decided.push((key, settlements));
         }
     }
     drop(reserved);
-    // The consumer knows nothing of these records. If their verdicts are lost, they are decided again.
-    verdicts::carry_out(client, session, settings, decided).await;
+    // The consumer knows nothing of these records. If their settlements are lost, they are decided again.
+    settlements::carry_out(client, session, settings, decided).await;
 }
 
 /// The records of one partition in Kafka's format.

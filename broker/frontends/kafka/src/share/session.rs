@@ -10,7 +10,7 @@ use std::{
 use felix_broker_service::{
     RequestError,
     access::{Action, Detail, Grant, authorize_consumer, group_names::Consumer},
-    groups::{HostedMember, Hosting},
+    groups::{HostedMember, MemberOptions},
     memory::Permit,
     metrics::Limit,
 };
@@ -214,7 +214,7 @@ impl ShareSession {
                 *topic = names.get(id).cloned();
             }
         }
-        let hosting = Hosting {
+        let options = MemberOptions {
             group: &self.group,
             member: member_id(&self.member_id),
             start: settings.start(client.broker.clock().now()),
@@ -228,7 +228,7 @@ impl ShareSession {
                     client,
                     *key,
                     topic.as_deref(),
-                    &hosting,
+                    &options,
                     began + JOIN_TIMEOUT,
                 ));
             }
@@ -303,7 +303,7 @@ async fn join(
     client: &Client,
     (id, index): Key,
     topic: Option<&str>,
-    hosting: &Hosting<'_>,
+    options: &MemberOptions<'_>,
     deadline: Instant,
 ) -> Result<Box<Joined>, Refusal> {
     let has_id = |topic: &&str| topic_ids::of(client, &client.broker.catalogue().current(), topic) == id;
@@ -315,7 +315,7 @@ async fn join(
         let reader = &partition.reader;
         let grant = client.session.open(reader.stream().name(), Action::Subscribe)?;
         let consumer = Consumer {
-            name: hosting.group,
+            name: options.group,
             resumes: false,
         };
         let shard = reader.shard();
@@ -327,8 +327,8 @@ async fn join(
             consumer,
         ))
         .await?;
-        grant.show(Detail::Member(hosting.group.clone()));
-        let member = HostedMember::join(&client.broker, reader, hosting).await?;
+        grant.show(Detail::Member(options.group.clone()));
+        let member = HostedMember::join(&client.broker, reader, options).await?;
         Ok::<_, RequestError>((grant, member))
     };
     let late = |_| {

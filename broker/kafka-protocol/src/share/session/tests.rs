@@ -40,31 +40,31 @@ fn batch(first: i64, last: i64, types: &[u8]) -> [AcknowledgementBatch; 1] {
     }]
 }
 
-fn acknowledge(session: &mut Session, first: i64, last: i64, types: &[u8], seconds: u64) -> Verdicts {
+fn acknowledge(session: &mut Session, first: i64, last: i64, types: &[u8], seconds: u64) -> Settlements {
     let now = Duration::from_secs(seconds);
     session.acknowledge(JOBS, &batch(first, last, types), BASE, false, RULES, now)
 }
 
-fn code(verdicts: &Verdicts) -> Option<ErrorCode> {
-    verdicts.refusal.as_ref().map(|refusal| refusal.code)
+fn code(settlements: &Settlements) -> Option<ErrorCode> {
+    settlements.refusal.as_ref().map(|refusal| refusal.code)
 }
 
 #[test]
 fn each_type_has_its_verdict() {
     let mut session = holding(0, 5, 1);
-    let verdicts = acknowledge(&mut session, 0, 4, &[ACCEPT, ACCEPT, RELEASE, REJECT, RENEW], 20);
+    let settlements = acknowledge(&mut session, 0, 4, &[ACCEPT, ACCEPT, RELEASE, REJECT, RENEW], 20);
     let rejected = Discarded {
         offsets: offsets(3, 4),
         attempts: 1,
         reason: Reason::Rejected,
     };
-    let expected = Verdicts {
+    let expected = Settlements {
         accepted: vec![offsets(0, 2)],
         failed: vec![offsets(2, 3)],
         discarded: vec![rejected],
-        ..Verdicts::default()
+        ..Settlements::default()
     };
-    assert_eq!(verdicts, expected);
+    assert_eq!(settlements, expected);
     assert_eq!(session.expire(Duration::from_secs(49)), []);
     assert_eq!(session.expire(Duration::from_secs(50)), [(JOBS, offsets(4, 5))]);
     assert!(!session.holds(JOBS));
@@ -72,7 +72,7 @@ fn each_type_has_its_verdict() {
 
 #[test]
 fn the_last_attempt_is_discarded_unless_the_rules_keep_all_or_the_session_closes() {
-    let verdicts = |kind, is_closing, attempts| {
+    let settlements = |kind, is_closing, attempts| {
         let rules = Rules { attempts, ..RULES };
         holding(0, 1, 2).acknowledge(
             JOBS,
@@ -84,12 +84,12 @@ fn the_last_attempt_is_discarded_unless_the_rules_keep_all_or_the_session_closes
         )
     };
     assert_eq!(
-        verdicts(RELEASE, false, Some(2)).discarded[0].reason,
+        settlements(RELEASE, false, Some(2)).discarded[0].reason,
         Reason::Released
     );
-    assert_eq!(verdicts(RELEASE, true, Some(2)).lost, [offsets(0, 1)]);
-    assert_eq!(verdicts(RELEASE, false, None).failed, [offsets(0, 1)]);
-    assert_eq!(verdicts(REJECT, false, None).failed, [offsets(0, 1)]);
+    assert_eq!(settlements(RELEASE, true, Some(2)).lost, [offsets(0, 1)]);
+    assert_eq!(settlements(RELEASE, false, None).failed, [offsets(0, 1)]);
+    assert_eq!(settlements(REJECT, false, None).failed, [offsets(0, 1)]);
 }
 
 #[test]
@@ -115,8 +115,8 @@ fn malformed_acknowledgements_change_nothing() {
         (0, 2, &[]),
         (0, 2, &[9]),
     ] {
-        let verdicts = acknowledge(&mut session, first, last, types, 0);
-        assert_eq!(code(&verdicts), Some(ErrorCode::InvalidRequest));
+        let settlements = acknowledge(&mut session, first, last, types, 0);
+        assert_eq!(code(&settlements), Some(ErrorCode::InvalidRequest));
     }
     let all = acknowledge(&mut session, 0, i64::MAX - BASE, &[ACCEPT], 0);
     assert_eq!(code(&all), Some(ErrorCode::InvalidRecordState));
@@ -126,12 +126,15 @@ fn malformed_acknowledgements_change_nothing() {
 #[test]
 fn isolated_records_wait_until_nothing_else_is_held() {
     let mut session = holding(0, 1, 1);
-    assert_eq!(session.turn(u64::MAX), Turn::Ordinary(MAX_ACQUIRED));
+    assert_eq!(
+        session.next_acquisition(u64::MAX),
+        NextAcquisition::Ordinary(MAX_ACQUIRED)
+    );
     session.see_isolated(true);
-    assert_eq!(session.turn(7), Turn::Wait);
+    assert_eq!(session.next_acquisition(7), NextAcquisition::Wait);
     acknowledge(&mut session, 0, 0, &[ACCEPT], 0);
-    assert_eq!(session.turn(7), Turn::Isolated(7));
-    assert_eq!(holding(0, MAX_HELD, 1).turn(7), Turn::Wait);
+    assert_eq!(session.next_acquisition(7), NextAcquisition::Isolated(7));
+    assert_eq!(holding(0, MAX_HELD, 1).next_acquisition(7), NextAcquisition::Wait);
 }
 
 #[test]

@@ -68,7 +68,10 @@ impl ShardPublisher {
         };
         let turn = &self.context.key_searches.turn_of_conditions;
         let mut reader = KeyReader::new(&self.context, &self.shard, key, turn);
-        let stable = self.shard.extent().map_or(0, |extent| extent.stable.0);
+        let stable = self
+            .shard
+            .offsets()
+            .map_or(0, |shard_offsets| shard_offsets.stable.0);
         let waited_in_vain_at = &self.shard.key_spans(&self.context.key_searches).waited_in_vain_at;
         let has_waited = waited_in_vain_at.load(Relaxed) == stable;
         reader.patience = if has_waited { LATER_PATIENCE } else { PATIENCE };

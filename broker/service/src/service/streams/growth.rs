@@ -115,9 +115,11 @@ async fn check_clients(
     if keyed.responses.iter().any(|response| response.has_had_conditions) {
         clients.extend(keyed.responses.into_iter().flat_map(|response| response.clients));
     }
+    let mut unanswered = older.unanswered;
     // A broker that is too old for conditions does not know the second request.
-    let has_conditions = context.upgrade_gate.check(Feature::Conditions).is_ok();
-    let unanswered = older.unanswered.or(keyed.unanswered.filter(|_| has_conditions));
+    if context.upgrade_gate.check(Feature::Conditions).is_ok() {
+        unanswered = unanswered.or(keyed.unanswered);
+    }
     if clients.is_empty() {
         return unanswered.map_or(Ok(()), |broker| Err(GrowthRefusal::Unanswered(broker)));
     }

@@ -9,7 +9,7 @@ use super::{Ended, ShardHandle};
 use crate::shards::key_searches::{KeySearches, ShardSpans};
 
 /// The offsets that a shard has at one moment.
-pub(crate) struct Extent {
+pub(crate) struct ShardOffsets {
     /// Its records below this offset are removed.
     pub(crate) first: Offset,
     pub(crate) stable: Offset,
@@ -17,7 +17,7 @@ pub(crate) struct Extent {
     pub(crate) snapshot: Option<Arc<Snapshot>>,
 }
 
-impl Extent {
+impl ShardOffsets {
     /// The snapshot stands for the log below this offset.
     pub(crate) fn horizon(&self) -> Offset {
         self.snapshot
@@ -28,7 +28,7 @@ impl Extent {
 
 impl ShardHandle {
     /// Fails once this broker no longer serves the shard.
-    pub(crate) fn extent(&self) -> Result<Extent, Ended> {
+    pub(crate) fn offsets(&self) -> Result<ShardOffsets, Ended> {
         let first_in_log = self.disk_log().map(|log| log.first_offset());
         let locked = self.lock_served()?;
         let core = locked.core();
@@ -40,7 +40,7 @@ impl ShardHandle {
                 .oldest_in_ring()
                 .map_or_else(|| core.tail(), Batch::base_offset),
         };
-        Ok(Extent {
+        Ok(ShardOffsets {
             first,
             stable: core.stable_offset(),
             tail: core.tail(),

@@ -6,7 +6,7 @@ use felix_broker_service::RequestError;
 use felix_kafka_protocol::{
     ErrorCode, Refusal,
     messages::consumer_group_heartbeat::Partition as Key,
-    share::{Discarded, Reason, Settings, Verdicts},
+    share::{Discarded, Reason, Settings, Settlements},
 };
 use felix_wire::{Offset, Outcome, ProducerId};
 use futures::future::join_all;
@@ -30,7 +30,7 @@ pub(super) async fn carry_out(
     client: &Client,
     session: &mut ShareSession,
     settings: &Settings,
-    decided: Vec<(Key, Verdicts)>,
+    decided: Vec<(Key, Settlements)>,
 ) -> Vec<(Key, Result<(), Refusal>)> {
     let mut discarding = Discarding {
         client,
@@ -40,17 +40,17 @@ pub(super) async fn carry_out(
         deadline: Instant::now() + DEAD_LETTER_TIMEOUT,
     };
     let mut stores = Vec::new();
-    for (key, verdicts) in decided {
-        // The verdicts are those of a member that the session had a moment ago.
+    for (key, settlements) in decided {
+        // The settlements are those of a member that the session had a moment ago.
         let Ok(joined) = joined_in(&session.partitions, key) else {
             continue;
         };
-        let mut settled = settle(client, joined, &verdicts);
-        if settled.is_ok() && !verdicts.discarded.is_empty() {
+        let mut settled = settle(client, joined, &settlements);
+        if settled.is_ok() && !settlements.discarded.is_empty() {
             // Boxed, because few requests need it.
-            settled = Box::pin(discarding.discard(joined, &verdicts.discarded)).await;
+            settled = Box::pin(discarding.discard(joined, &settlements.discarded)).await;
         }
-        stores.push(async move { (key, store(client, joined, settled, verdicts).await) });
+        stores.push(async move { (key, store(client, joined, settled, settlements).await) });
     }
     let outcomes = join_all(stores).await;
     for (key, outcome) in &outcomes {
@@ -64,16 +64,16 @@ pub(super) async fn carry_out(
     outcomes
 }
 
-fn settle(client: &Client, joined: &Joined, verdicts: &Verdicts) -> Result<(), RequestError> {
-    joined.member.settle(Outcome::Ack, &verdicts.accepted)?;
-    joined.member.settle(Outcome::Nack, &verdicts.failed)?;
-    for offsets in &verdicts.lost {
+fn settle(client: &Client, joined: &Joined, settlements: &Settlements) -> Result<(), RequestError> {
+    joined.member.settle(Outcome::Ack, &settlements.accepted)?;
+    joined.member.settle(Outcome::Nack, &settlements.failed)?;
+    for offsets in &settlements.lost {
         joined.member.lose(offsets.clone())?;
     }
     let metrics = client.context.metrics();
-    metrics.count_share_records("accepted", verdicts.accepted.iter().map(count).sum());
-    metrics.count_share_records("released", verdicts.failed.iter().map(count).sum());
-    metrics.count_share_records("lost", verdicts.lost.iter().map(count).sum());
+    metrics.count_share_records("accepted", settlements.accepted.iter().map(count).sum());
+    metrics.count_share_records("released", settlements.failed.iter().map(count).sum());
+    metrics.count_share_records("lost", settlements.lost.iter().map(count).sum());
     Ok(())
 }
 
@@ -81,12 +81,12 @@ async fn store(
     client: &Client,
     joined: &Joined,
     settled: Result<(), RequestError>,
-    mut verdicts: Verdicts,
+    mut settlements: Settlements,
 ) -> Result<(), Refusal> {
     let refused = |error| explain(&client.context, error);
     settled.map_err(refused)?;
-    let refusal = verdicts.refusal.take();
-    if verdicts == Verdicts::default() {
+    let refusal = settlements.refusal.take();
+    if settlements == Settlements::default() {
         // A renewal changes nothing in the shard, but must not be confirmed after the member's end.
         joined.member.check().map_err(refused)?;
     } else {
