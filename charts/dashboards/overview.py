@@ -123,9 +123,9 @@ def warnings() -> list[stat.Panel]:
         tile(
             "UDP drops, 1 h",
             "Packets that the kernel dropped in the last hour because a broker's receive buffer was full. QUIC sends them again. "
-            "See the brokers' details.",
+            "A burst drops a few, so the tile turns yellow only at 1,000. See the brokers' details.",
             {"packets": in_last_hour(of_brokers("felix_udp_receive_dropped_packets_total"))},
-        ).thresholds(colours("green", yellow=1)),
+        ).thresholds(colours("green", yellow=1000)),
         tile(
             "Certificate expires in",
             "Shortest time left for a server certificate. The operator renews at two thirds of its lifetime.",
