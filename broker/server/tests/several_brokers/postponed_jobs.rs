@@ -71,7 +71,10 @@ impl Schedule {
 async fn postponed_jobs_come_at_their_time_across_a_failover() {
     let is_long = std::env::var_os("LONG").is_some();
     let (jobs, lead, spread) = if is_long { (90_000, 30, 60) } else { (3000, 3, 6) };
-    let mut cluster = TestCluster::new().with_three_brokers().await;
+    let mut cluster = TestCluster::new();
+    // A fast machine postpones all 45,000 jobs before any is replicated, and until then each counts three times.
+    cluster.flags.insert("memory-budget", "1GiB".to_owned());
+    let mut cluster = cluster.with_three_brokers().await;
     let spec = json!({"class": "quorum", "shards": 1});
     cluster.put_stream(0, STREAM, spec).await;
     let leader = cluster.stable_leaders(STREAM).await[0];
