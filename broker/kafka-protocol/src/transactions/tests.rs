@@ -79,9 +79,13 @@ impl World {
         self.table.iter().map(|(key, value)| (&key[..], &value[..]))
     }
 
-    fn fail_over(&mut self) {
+    fn store(&mut self) {
         self.table.extend(self.transactions.unstored.drain(..).flatten());
         self.table.retain(|_, value| !value.is_empty());
+    }
+
+    fn fail_over(&mut self) {
+        self.store();
         self.transactions = Transactions::load(self.entries(), 1, self.now);
     }
 
@@ -397,6 +401,26 @@ fn an_outdated_table_uses_no_number_again() {
     world.fail_over();
     assert!(world.transactions.has_lost(lost.producer, lost.number));
     assert!(world.begin(&caller, 1).unwrap().markers.number > lost.number);
+}
+
+/// The clock stands still, so it cannot raise the number.
+#[test]
+fn a_new_coordinator_skips_the_number_that_shards_may_have_got_before_its_sync() {
+    let mut world = World::default();
+    let caller = world.init("", "a", None).unwrap();
+    assert!(!world.begin(&caller, 1).unwrap().may_precede_sync);
+    world.end(&caller, Outcome::Commit);
+    world.store();
+    let lost = world.begin(&caller, 1).unwrap();
+    assert!(lost.may_precede_sync);
+    world.transactions.unstored.clear();
+    world.fail_over();
+    world.finish();
+    let next = world.begin(&caller, 1).unwrap();
+    assert!(
+        next.markers.number > lost.markers.number,
+        "two transactions have one number"
+    );
 }
 
 #[test]
