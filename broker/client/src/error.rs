@@ -588,10 +588,10 @@ pub enum SubscribeError {
         /// Its length.
         bytes: usize,
     },
-    /// Several shards have a record of the key, and [`get`](crate::Client::get) cannot tell which is the latest.
+    /// Several shards have had the key, and [`get`](crate::Client::get) cannot tell which is the latest.
     #[error(
-        "growths have moved the key to another shard and back, and compaction has removed the order of its records; \
-         publish its value again without a condition, and from now on only multiply the number of shards"
+        "growths have moved the key to another shard and back, and after compaction or retention its latest record is unknown; \
+         publish its value again without a condition, which each later growth makes necessary again"
     )]
     KeyWithoutOrder,
 }

@@ -178,6 +178,10 @@ impl KnownStream {
             after_gap |= response.is_after_gap;
             found.extend(earlier.latest);
         }
+        // The shard that has lost its oldest records may have had the key after the one that still has a record.
+        if has_returned && response.lacks_oldest && !found.is_empty() {
+            return Err(OpenFailure::Final(SubscribeError::KeyWithoutOrder));
+        }
         let record = latest_of(found).map_err(OpenFailure::Final)?;
         if after_gap && !self.has_warned.swap(true, Ordering::Relaxed) {
             let stream = self.layout.metadata.stream.as_str();

@@ -135,8 +135,9 @@ def test_no_version_outlasts_a_change_in_a_shard_that_its_key_has_left_again(bro
         assert client.get("seats", key).value == b"2"
 
 
-def test_compaction_brings_back_no_value_from_a_shard_that_a_key_has_left_again(broker: Broker, client: felix.Client) -> None:
-    broker.put_stream("seats", COMPACTED | {"shards": 2, "partitioner": "kafka", "retention": {"bytes": 1 << 20}})
+def keys_that_return(broker: Broker, client: felix.Client, spec: dict[str, object]) -> list[str]:
+    """Grows the stream `seats` from 2 to 3 to 5 shards. The keys have "1" in their present shard, and then got "2" in shard 2."""
+    broker.put_stream("seats", spec | {"shards": 2, "partitioner": "kafka", "retention": {"bytes": 1 << 20}})
     publisher, keys = client.publisher("seats"), [str(key) for key in range(60)]
     first = {key: publisher.publish("1", key=key).shard for key in keys}
     broker.admin(timeout=120).update_stream("seats", shards=3)
@@ -144,19 +145,33 @@ def test_compaction_brings_back_no_value_from_a_shard_that_a_key_has_left_again(
     broker.admin(timeout=120).update_stream("seats", shards=5)
     broker.put_stream("probe", {"shards": 5, "partitioner": "kafka"})
     probe = client.publisher("probe")
-    written, untouched = [key for key in away if probe.publish("", key=key).shard == first[key]][:2]
-    count_up(client, publisher, written)
-    filler = next(f"f{key}" for key in keys if publisher.publish("", key=f"f{key}").shard == 2)
+    return [key for key in away if probe.publish("", key=key).shard == first[key]]
+
+
+def fill_shard_2(publisher: felix.Publisher) -> None:
+    filler = next(f"f{number}" for number in range(60) if publisher.publish("", key=f"f{number}").shard == 2)
+    for ack in [publisher.send(bytes(50_000), key=filler) for _ in range(20)]:
+        ack.result()
+
+
+@pytest.mark.parametrize("spec", [COMPACTED, {"class": "durable"}], ids=["compaction", "retention"])
+def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(
+    broker: Broker, client: felix.Client, spec: dict[str, object]
+) -> None:
+    written, untouched = keys_that_return(broker, client, spec)[:2]
+    publisher = client.publisher("seats")
+    # No get or condition has reached the shard since the growth.
+    publisher.publish("3", key=written)
 
     def fill_and_read() -> None:
-        for ack in [publisher.send(bytes(50_000), key=filler) for _ in range(20)]:
-            ack.result()
+        fill_shard_2(publisher)
         assert client.get("seats", written).value == b"3"
         assert client.get("seats", untouched).value == b"2"
 
     with pytest.raises(felix.FinalError, match="publish its value again without a condition"):
         until(fill_and_read)
-    assert client.get("seats", written).value == b"3"
+    count_up(client, publisher, written)
+    assert client.get("seats", written).value == b"4"
     publisher.publish("4", key=untouched)
     assert client.get("seats", untouched).value == b"4"
 

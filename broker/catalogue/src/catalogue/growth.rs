@@ -112,7 +112,7 @@ pub enum GrowthRefusal {
     )]
     OlderClients(String),
     /// The broker of this name may have such clients.
-    #[error("broker {0} has not said whether clients before 0.6.0 use the stream; try again")]
+    #[error("broker {0} has not said which clients use the stream; try again")]
     Unanswered(String),
 }
 

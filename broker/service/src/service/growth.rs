@@ -84,11 +84,26 @@ async fn end_outdated_clients(
         };
         let growth = (stream.incarnation(), count);
         if !handled.contains(&growth) {
+            fence_for_returned_keys(context, &stream);
             context.sessions.end_outdated(&stream).await;
         }
         grown.insert(growth);
     }
     grown
+}
+
+/// A get knows that a returned key's record is the latest only if it lies after the fence. So the fence must not wait for the first get.
+fn fence_for_returned_keys(context: &BrokerContext, stream: &Stream) {
+    let growths = stream.growths().all();
+    // Only a growth without cuts brings a key back, and only after another one.
+    if let [_, .., last] = &growths.0[..]
+        && last.cuts.is_empty()
+    {
+        for (_, shard) in stream.shards() {
+            // If this fails, the first get appends the fence.
+            shard.try_fence(last.to, context.clock.now()).ok();
+        }
+    }
 }
 
 /// Fences the shards without a cut that this broker leads, and stores the cuts of those whose fences are synced. It waits for no log,
