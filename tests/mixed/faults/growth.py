@@ -15,6 +15,8 @@ from scene import Scene
 from streams import Stream
 
 MAX_SHARDS = 12
+# With their small budget, the brokers rightly refuse a quorum stream whose shards together remember many more ids.
+MAX_IDS = 30_000
 STUCK_KEY = "the other keys of group"
 
 
@@ -30,7 +32,8 @@ class Growth(Fault):
 
     def grown(self, stream: Stream) -> Stream:
         shards = stream.shards * self.factor
-        return replace(stream, shards=shards) if stream.may_grow and shards <= MAX_SHARDS else stream
+        fits = shards <= MAX_SHARDS and shards * (stream.deduplication_window or 0) <= MAX_IDS
+        return replace(stream, shards=shards) if stream.may_grow and fits else stream
 
     @contextmanager
     def applied(self, scene: Scene) -> Iterator[None]:
