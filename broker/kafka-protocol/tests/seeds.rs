@@ -20,8 +20,8 @@ pub(crate) fn simulate(
         Err(_) => 0..default_seeds,
     };
     let runs = seeds.end - seeds.start;
-    // Other seeds may miss a rare case by chance.
-    let has_default_seeds = seeds.start == 0 && runs >= default_seeds;
+    // A small range of other seeds may miss a rare case by chance.
+    let meets_all_cases = (seeds.start == 0 && runs >= default_seeds) || runs >= 20 * default_seeds;
     let mut cases = BTreeMap::<_, u64>::new();
     for seed in seeds {
         let met = panic::catch_unwind(|| run(seed, runs == 1))
@@ -31,7 +31,7 @@ pub(crate) fn simulate(
         }
     }
     println!("{runs} seeds: {cases:?}");
-    if has_default_seeds {
+    if meets_all_cases {
         for case in expected {
             assert!(cases.contains_key(case), "no seed has met the case: {case}");
         }
