@@ -261,8 +261,8 @@ impl Shard {
                 Err(reason) => return self.refuse_in_transaction(publisher, batch, reason, now, effects),
             }
         };
-        if let Some(unmet) = self.check_condition(&batch, verdict, now) {
-            return self.handle_unmet(publisher, batch, unmet, now, effects);
+        if let Some(failure) = self.check_condition(&batch, verdict, now) {
+            return self.handle_condition_failure(publisher, batch, failure, now, effects);
         }
         let budget = self.config.ring_bytes;
         let needs_majority = self.config.reached == Reached::Quorum;

@@ -73,7 +73,7 @@ impl Shard {
         (unchanged_from > version.offset).then_some(ConditionFailure::MayHaveChanged(unchanged_from))
     }
 
-    pub(super) fn handle_unmet(
+    pub(super) fn handle_condition_failure(
         &mut self,
         publisher: PublisherId,
         batch: IncomingBatch,
