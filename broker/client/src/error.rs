@@ -590,8 +590,9 @@ pub enum SubscribeError {
     },
     /// Several shards have had the key, and [`get`](crate::Client::get) cannot tell which is the latest.
     #[error(
-        "growths have moved the key to another shard and back, and after compaction or retention its latest record is unknown; \
-         publish its value again without a condition, which each later growth makes necessary again"
+        "the key's latest record is unknown: added shards have moved the key away from its shard and back, and compaction or retention \
+         has removed records since; publish its value again without a condition. Repeat that whenever you add shards, and only multiply \
+         their number, so that no other key returns"
     )]
     KeyWithoutOrder,
 }

@@ -178,11 +178,9 @@ impl KnownStream {
             after_gap |= response.is_after_gap;
             found.extend(earlier.latest);
         }
-        // The shard that has lost its oldest records may have had the key after the one that still has a record.
-        if has_returned && response.lacks_oldest && !found.is_empty() {
-            return Err(OpenFailure::Final(SubscribeError::KeyWithoutOrder));
-        }
-        let record = latest_of(found).map_err(OpenFailure::Final)?;
+        // A shard that has lost its oldest records may have had a returned key after the one that still has a record.
+        let may_lack_latest = has_returned && response.lacks_oldest;
+        let record = latest_of(found, may_lack_latest).map_err(OpenFailure::Final)?;
         if after_gap && !self.has_warned.swap(true, Ordering::Relaxed) {
             let stream = self.layout.metadata.stream.as_str();
             tracing::warn!(
@@ -233,10 +231,12 @@ impl KnownStream {
 }
 
 /// Several shards answer only for a key that has returned to one of them.
-fn latest_of(found: Vec<Found>) -> Result<Option<Received>, SubscribeError> {
+fn latest_of(found: Vec<Found>, may_lack_latest: bool) -> Result<Option<Received>, SubscribeError> {
     let has_rivals = found.len() > 1;
     match found.into_iter().max_by_key(|one| one.stored) {
-        Some(latest) if has_rivals && latest.is_compacted => Err(SubscribeError::KeyWithoutOrder),
+        Some(latest) if may_lack_latest || (has_rivals && latest.is_compacted) => {
+            Err(SubscribeError::KeyWithoutOrder)
+        }
         latest => Ok(latest.map(|latest| latest.record)),
     }
 }
