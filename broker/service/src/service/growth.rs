@@ -99,9 +99,12 @@ fn fence_for_returned_keys(context: &BrokerContext, stream: &Stream) {
     if let [_, .., last] = &growths.0[..]
         && last.cuts.is_empty()
     {
-        for (_, shard) in stream.shards() {
-            // If this fails, the first get appends the fence.
-            shard.try_fence(last.to, context.clock.now()).ok();
+        for (number, shard) in stream.shards() {
+            // No key returns to a shard that has just been added.
+            if number < last.from as usize {
+                // If this fails, the first get appends the fence.
+                shard.try_fence(last.to, context.clock.now()).ok();
+            }
         }
     }
 }
