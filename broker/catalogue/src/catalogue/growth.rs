@@ -114,6 +114,11 @@ pub enum GrowthRefusal {
     /// The broker of this name may have such clients.
     #[error("broker {0} has not said which clients use the stream; try again")]
     Unanswered(String),
+    /// The stream has had conditions, and the silent broker of this name may have Kafka's producers of keys.
+    #[error(
+        "spec.shards cannot rise while broker {0} is unreachable, because the stream has conditional writes and that broker may have Kafka's producers; try again when it is back or removed"
+    )]
+    Unreachable(String),
 }
 
 impl GrowthRefusal {
@@ -131,6 +136,7 @@ impl GrowthRefusal {
                 }
                 | Self::OlderClients(_)
                 | Self::Unanswered(_)
+                | Self::Unreachable(_)
         )
     }
 }

@@ -74,3 +74,29 @@ async fn a_growth_waits_for_kafkas_producer_at_another_broker_than_the_condition
     drop(producer);
     until(grow, |(status, _)| *status == 200).await;
 }
+
+#[tokio::test]
+async fn slow_test_only_a_stream_with_conditions_waits_with_its_growth_for_a_silent_broker() {
+    let mut cluster = three_brokers().await;
+    let spec = |shards: u16| json!({"class": "durable", "partitioner": "kafka", "shards": shards});
+    let mut leaders = Vec::new();
+    for stream in [STREAM, "other"] {
+        cluster.put_stream(0, stream, spec(1)).await;
+        leaders.extend(cluster.leaders(0, stream).await);
+    }
+    let lost = (0..3).find(|number| !leaders.contains(number)).unwrap();
+    count_up(&cluster[leaders[0]].client().await, "a", 1).await;
+    cluster.kill(lost).await;
+
+    let api = cluster[leaders[0]].api();
+    let grow = async |stream: &str| {
+        let body = json!({"owner": "test", "spec": spec(2)});
+        let path = format!("/api/v1/streams/{stream}");
+        api.call(Method::PUT, &path, Some(body)).await
+    };
+    until(async || grow("other").await, |(status, _)| *status == 200).await;
+    let (_, refusal) = grow(STREAM).await;
+    assert!(refusal.to_string().contains("is unreachable"), "{refusal}");
+    cluster.start(lost).await;
+    until(async || grow(STREAM).await, |(status, _)| *status == 200).await;
+}

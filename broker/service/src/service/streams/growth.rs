@@ -111,11 +111,16 @@ async fn check_clients(
         request_running(context, catalogue, &keyed_request),
     );
     let mut clients = BTreeSet::from_iter(older.responses.into_iter().flatten());
+    let mut unanswered = older.unanswered;
     // Kafka's producers of keys and the conditions may have gone to different brokers.
     if keyed.responses.iter().any(|response| response.has_had_conditions) {
         clients.extend(keyed.responses.into_iter().flat_map(|response| response.clients));
+        // A producer at an unreachable broker keeps its metadata, and goes on when that broker is back.
+        let silent = catalogue.members().values().find(|member| member.silent);
+        if let Some(member) = silent.filter(|_| clients.is_empty()) {
+            return Err(GrowthRefusal::Unreachable(member.contact.name.clone()));
+        }
     }
-    let mut unanswered = older.unanswered;
     // A broker that is too old for conditions does not know the second request.
     if context.upgrade_gate.check(Feature::Conditions).is_ok() {
         unanswered = unanswered.or(keyed.unanswered);
