@@ -1,6 +1,7 @@
 """Backups and restores of a stream that gets more shards. Each key has one record in each round, whose value is its number."""
 
 import json
+import subprocess
 from collections import defaultdict
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,6 +21,7 @@ NAME = ["--name=audit", "--from=earliest"]
 ORDERED = ["--group=billing", "--ordered", "--from=earliest"]
 SHARED = ["--group=workers", "--from=earliest"]
 SAMPLE = Store(f"file://{Path(__file__).parents[1]}/released/backup-grown")
+FAULTY_DISK = Path(__file__).parents[2] / "broker/server/tests/support/syncs.c"
 
 
 @pytest.fixture
@@ -47,6 +49,16 @@ def described(brokers: Brokers, stream: str = "orders") -> Any:
 def grow(brokers: Brokers, shards: int) -> None:
     felix(brokers, "streams", "update", "orders", f"--shards={shards}", "--yes")
     wait_for("the cuts", lambda: None not in described(brokers)["growths"][-1]["cuts"])
+
+
+def start_with_faulty_disk(brokers: Brokers, number: int) -> Path:
+    """Returns the file that tells the broker's syncs what to do."""
+    library, order = brokers.folder / "syncs.so", brokers.folder / "syncs"
+    subprocess.run(["cc", "-shared", "-fPIC", "-o", library, FAULTY_DISK], check=True)
+    brokers.start(number, [f"LD_PRELOAD={library}", f"SYNCS_FILE={order}"])
+    brokers.wait_until_serving()
+    brokers.wait_for_preferred_leaders("orders")
+    return order
 
 
 def publish_round(brokers: Brokers, number: int) -> None:
@@ -185,11 +197,12 @@ def test_a_backup_during_a_growth_that_waits_for_a_broker(cluster: Brokers, brok
     grow(cluster, 6)
     publish_round(cluster, 0)
     store.run(cluster, "backup", "URL")
-    cluster.kill(3)
-    wait_for("shards to wait", lambda: described(cluster).get("waitingShards"))
-    # Growth waits until the others know that the broker is down.
+    # A growth begins only while each parent has a leader. So broker 3 passes that check, and dies before it has synced its fences.
+    start_with_faulty_disk(cluster, 3).write_text("hang")
     update = ["streams", "update", "orders", "--shards=12", "--yes"]
     wait_for("the growth", lambda: ended(store.start(cluster, *update), 0, RETRY) and described(cluster)["spec"]["shards"] == 12)
+    cluster.kill(3)
+    wait_for("shards to wait", lambda: described(cluster).get("waitingShards"))
     assert "is not served" in store.run(cluster, "backup", "URL", "--timeout=5s", code=RETRY)
     assert None in described(cluster)["growths"][-1]["cuts"]
     store.run(broker, "backup", "verify", "URL")

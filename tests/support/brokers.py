@@ -61,8 +61,8 @@ class Brokers:
         addresses = {"FELIX_ADDRESS": self.address(1, "quic"), "FELIX_ADMIN_API": self.address(1, "admin")}
         return addresses | {"FELIX_CA": str(self.ca), "FELIX_ADMIN_API_TOKEN_FILE": str(self.folder / "token")}
 
-    def start(self, number: int) -> None:
-        """Does not wait until it serves. A former process of that broker is killed."""
+    def start(self, number: int, variables: Sequence[str] = ()) -> None:
+        """Does not wait until it serves. A former process of that broker is killed. Each of `variables` is NAME=VALUE."""
         self.kill(number)
         cert, key = self.folder / "broker.crt", self.folder / "broker.key"
         flags = [f"--data-dir={self.folder}/{number}", f"--admin-token-file={self.folder}/token", "--cluster-id=test"]
@@ -73,7 +73,7 @@ class Brokers:
             flags += [f"--peer-ca={self.ca}", f"--peer-cert={cert}", f"--peer-key={key}", f"--join={peers}"]
         log = self._running[number].enter_context((self.folder / f"{number}.log").open("a"))
         # A broker refuses unknown variables with its prefix, such as those of the test scripts.
-        command: Command = ["env", *(f"--unset={name}" for name in os.environ if name.startswith("FELIX_")), self._program]
+        command: Command = ["env", *(f"--unset={name}" for name in os.environ if name.startswith("FELIX_")), *variables, self._program]
         self.processes[number] = self._running[number].enter_context(started([*command, *flags, *self._flags], log, log))
 
     def upgrade(self, program: Path, *, gracefully: bool = False) -> None:
