@@ -114,11 +114,16 @@ pub enum GrowthRefusal {
     /// The broker of this name may have such clients.
     #[error("broker {0} has not said which clients use the stream; try again")]
     Unanswered(String),
-    /// The stream has had conditions, and the silent broker of this name may have Kafka's producers of keys.
+    /// The stream has had conditions, and a silent broker may have Kafka's producers of keys.
     #[error(
-        "spec.shards cannot rise while broker {0} is unreachable, because the stream has conditional writes and that broker may have Kafka's producers; try again when it is back or removed"
+        "spec.shards cannot rise while broker {name} (id {id}) is unreachable, because the stream has conditional writes and that broker may have Kafka's producers; stop those that send keys, and try again when the broker is back or removed"
     )]
-    Unreachable(String),
+    Unreachable {
+        /// The broker's name.
+        name: String,
+        /// Tells it from a replacement of the same name.
+        id: String,
+    },
 }
 
 impl GrowthRefusal {
@@ -136,7 +141,7 @@ impl GrowthRefusal {
                 }
                 | Self::OlderClients(_)
                 | Self::Unanswered(_)
-                | Self::Unreachable(_)
+                | Self::Unreachable { .. }
         )
     }
 }

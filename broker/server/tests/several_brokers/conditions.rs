@@ -76,9 +76,16 @@ async fn a_growth_waits_for_kafkas_producer_at_another_broker_than_the_condition
 }
 
 #[tokio::test]
-async fn slow_test_only_a_stream_with_conditions_waits_with_its_growth_for_a_silent_broker() {
+async fn slow_test_a_growth_waits_for_a_silent_broker_only_with_conditions_and_kafkas_partitioner() {
+    tokio::join!(
+        grow_beside_a_silent_broker("kafka"),
+        grow_beside_a_silent_broker("felix")
+    );
+}
+
+async fn grow_beside_a_silent_broker(partitioner: &str) {
     let mut cluster = three_brokers().await;
-    let spec = |shards: u16| json!({"class": "durable", "partitioner": "kafka", "shards": shards});
+    let spec = |shards: u16| json!({"class": "durable", "partitioner": partitioner, "shards": shards});
     let mut leaders = Vec::new();
     for stream in [STREAM, "other"] {
         cluster.put_stream(0, stream, spec(1)).await;
@@ -95,8 +102,10 @@ async fn slow_test_only_a_stream_with_conditions_waits_with_its_growth_for_a_sil
         api.call(Method::PUT, &path, Some(body)).await
     };
     until(async || grow("other").await, |(status, _)| *status == 200).await;
-    let (_, refusal) = grow(STREAM).await;
-    assert!(refusal.to_string().contains("is unreachable"), "{refusal}");
-    cluster.start(lost).await;
+    if partitioner == "kafka" {
+        let (_, refusal) = grow(STREAM).await;
+        assert!(refusal.to_string().contains("is unreachable"), "{refusal}");
+        cluster.start(lost).await;
+    }
     until(async || grow(STREAM).await, |(status, _)| *status == 200).await;
 }

@@ -248,9 +248,9 @@ impl From<GrowthRefusal> for ApiError {
             | GrowthRefusal::StuckKey {
                 is_lasting: false, ..
             } => "Growing",
-            GrowthRefusal::OlderClients(_) | GrowthRefusal::Unanswered(_) | GrowthRefusal::Unreachable(_) => {
-                "OlderClients"
-            }
+            GrowthRefusal::OlderClients(_)
+            | GrowthRefusal::Unanswered(_)
+            | GrowthRefusal::Unreachable { .. } => "OlderClients",
         };
         let kind = if refusal.is_transient() {
             ErrorKind::Retry

@@ -2,7 +2,9 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement, StreamEntry};
+use felix_catalogue::{
+    Catalogue, ChangeError, GrowthRefusal, Partitioner, PutStream, Requirement, StreamEntry,
+};
 use futures::future::join_all;
 use tokio::time;
 
@@ -115,10 +117,8 @@ async fn check_clients(
     // Kafka's producers of keys and the conditions may have gone to different brokers.
     if keyed.responses.iter().any(|response| response.has_had_conditions) {
         clients.extend(keyed.responses.into_iter().flat_map(|response| response.clients));
-        // A producer at an unreachable broker keeps its metadata, and goes on when that broker is back.
-        let silent = catalogue.members().values().find(|member| member.silent);
-        if let Some(member) = silent.filter(|_| clients.is_empty()) {
-            return Err(GrowthRefusal::Unreachable(member.contact.name.clone()));
+        if clients.is_empty() {
+            check_silent_brokers(catalogue, name)?;
         }
     }
     // A broker that is too old for conditions does not know the second request.
@@ -133,6 +133,20 @@ async fn check_clients(
         named.push("and others");
     }
     Err(GrowthRefusal::OlderClients(named.join(", ")))
+}
+
+/// A Kafka producer at a silent broker keeps its metadata, and goes on when that broker is back. Its keys are refused after a growth
+/// unless the stream has Kafka's partitioner.
+fn check_silent_brokers(catalogue: &Catalogue, name: &str) -> Result<(), GrowthRefusal> {
+    let entry = catalogue.streams().get(name);
+    let takes_kafkas_keys = entry.is_some_and(|entry| entry.spec.partitioner == Partitioner::Kafka);
+    match catalogue.members().values().find(|member| member.silent) {
+        Some(member) if takes_kafkas_keys => Err(GrowthRefusal::Unreachable {
+            name: member.contact.name.clone(),
+            id: member.contact.id.clone(),
+        }),
+        Some(_) | None => Ok(()),
+    }
 }
 
 /// What the running brokers have said, this one included.
