@@ -73,7 +73,8 @@ class Brokers:
             flags += [f"--peer-ca={self.ca}", f"--peer-cert={cert}", f"--peer-key={key}", f"--join={peers}"]
         log = self._running[number].enter_context((self.folder / f"{number}.log").open("a"))
         # A broker refuses unknown variables with its prefix, such as those of the test scripts.
-        command: Command = ["env", *(f"--unset={name}" for name in os.environ if name.startswith("FELIX_")), *variables, self._program]
+        unset = [f"--unset={name}" for name in os.environ if name.startswith("FELIX_")]
+        command: Command = ["env", *unset, *variables, self._program]
         self.processes[number] = self._running[number].enter_context(started([*command, *flags, *self._flags], log, log))
 
     def upgrade(self, program: Path, *, gracefully: bool = False) -> None:
