@@ -197,7 +197,7 @@ def test_a_backup_during_a_growth_that_waits_for_a_broker(cluster: Brokers, brok
     grow(cluster, 6)
     publish_round(cluster, 0)
     store.run(cluster, "backup", "URL")
-    # A growth begins only while each parent has a leader. So broker 3 passes that check, and dies before it has synced its fences.
+    # A growth begins only while each parent has a leader. Broker 3 passes that check, and dies before it syncs its fences.
     start_with_faulty_disk(cluster, 3).write_text("hang")
     update = ["streams", "update", "orders", "--shards=12", "--yes"]
     wait_for("the growth", lambda: ended(store.start(cluster, *update), 0, RETRY) and described(cluster)["spec"]["shards"] == 12)
