@@ -48,7 +48,7 @@ e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
-figures: ## measures, and writes the manual's page of figures in 50 to 85 quiet minutes and the builds (ARGS=--short takes up to 23; PART=--list names other measurements)
+figures: ## measures, and writes the manual's page of figures in 50 to 85 quiet minutes, after compiling (ARGS=--short takes up to 23; PART=--list names other measurements)
 	@$(if $(PART),dev/measure/parts $(PART),dev/measure/figures $(ARGS))
 
 kube-up: ## a real Kubernetes of three nodes on this machine (NODES=0..3)
