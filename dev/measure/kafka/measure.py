@@ -54,6 +54,8 @@ from results import (
 from sides import FelixSide, KafkaSide, Listener, ListenerSide, Side
 
 DISK_BYTES = 16 << 30
+# Kafka removes no file during these runs, so a faster machine writes more. Two cores have written 22 GB.
+WIDE_DISK_BYTES = 32 << 30
 BEGAN = time.monotonic()
 
 AddOptions = Callable[[argparse.ArgumentParser], None]
@@ -88,8 +90,9 @@ def read_options(add_options: AddOptions) -> argparse.Namespace:
             parser.error(f"{flag} {folder} needs felix-bench and felix-broker")
     if options.results.exists() or not os.access(options.results.parent, os.W_OK):
         parser.error(f"--results {options.results} must be a new file in a folder that you can write to")
-    if not options.data_dir.is_dir() or shutil.disk_usage(options.data_dir).free < DISK_BYTES:
-        parser.error(f"--data-dir {options.data_dir} must be a folder with {DISK_BYTES >> 30} GiB free")
+    disk_bytes = WIDE_DISK_BYTES if options.wide and options.form != "tiny" else DISK_BYTES
+    if not options.data_dir.is_dir() or shutil.disk_usage(options.data_dir).free < disk_bytes:
+        parser.error(f"--data-dir {options.data_dir} must be a folder with {disk_bytes >> 30} GiB free")
     return options
 
 
