@@ -18,7 +18,7 @@ ROWS = {
     UDP: "in memory, over UDP",
     TCP: "in memory, over TCP",
     KAFKA_UDP: "three replicas, over UDP",
-    f"{many_shards.SECTION}/rate/{OWN}": "",
+    f"{many_shards.SECTION}/rate/{OWN}": "100 shards with three replicas",
 }
 
 # For each other side, the names of the comparisons in which it does without TLS or fsync. The README gives its largest advantage.
@@ -27,6 +27,8 @@ DEFEATS = {
     "Kafka": "kafka/default/./(tcp|udp|listener)|wide/(rate|backlog)/.*",
     "JetStream": "weaker/periodic/acked",
 }
+# The latency of single records, beside core NATS with TLS.
+SINGLE_RECORD = "layout2/acked-1to1/nats"
 
 
 def of_files(measured: Measured) -> dict[str, dict[str, str]]:
@@ -107,9 +109,14 @@ def defeats(measured: Measured) -> str:
     sentences = [f"Without TLS or fsync, {listed(winners)}."] if winners else []
     if (kafka := measured.comparison(ONE_KAFKA_UDP)) and kafka.advantage() < 1:
         sentences.append("With one broker, Kafka is ahead of Felix over UDP even with TLS and fsync.")
+    subjects = []
+    if any(one.name == SINGLE_RECORD and one.advantage() < 1 for one in measured.comparisons):
+        subjects.append("of latency")
     # The sweep and the comparison of requests can disagree on a number of clients, so none is named.
     if sweeps.ahead_of_felix(measured, sweeps.REQUESTS).get("core NATS"):
-        sentences.append("In some tests of request and reply, NATS is ahead even with TLS.")
+        subjects.append("of request and reply")
+    if subjects:
+        sentences.append(f"Even with TLS, NATS is ahead in some tests {listed(subjects)}.")
     return " ".join(sentences)
 
 

@@ -114,6 +114,8 @@ Beside NATS, which gets a message for each record, Felix publishes batches of 64
 1 MiB. No row uses compression. The other side is measured with several settings,
 and its best result counts. A rate such as 1,000/s counts records. With the transport [`auto`](network.md#udp-or-tcp), a
 connection begins on UDP and moves to TCP under heavy traffic.""",
+        """Kafka waits for three replicas and Felix for two, which favours Felix. So does its build: `make figures` has the
+compiler optimise the broker with a profile of this benchmark, as for a release.""",
         comparison_table(summary(measured)) or NOT_MEASURED,
         how_to_read(measured),
         many_shards.workload(measured.wide) if measured.wide else "",
@@ -200,12 +202,15 @@ def defeats(measured: Measured) -> str:
         for name, points in sweeps.ahead_of_felix(measured, sweep).items()
         if points and "libzmq" not in name
     ]
-    counted = """This table counts all comparisons without compression whose median is on the side of NATS or Kafka, including
-the unclear ones. The linked sections have each of them."""
+    counted = """This table counts the comparisons of this page whose median is on the side of NATS or Kafka. It includes the
+unclear ones, and leaves out those with compression. The linked sections have each of them."""
     return paragraphs(
         paragraphs(counted, lost) if lost else "No comparison without compression has its median on the side of NATS or Kafka.",
         paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
         libzmq(measured),
+        """Others also win some of the further measurements: [between pods](measurements.md#between-pods), with
+[producers that overload the brokers](measurements.md#overload), in [share groups](measurements.md#share-groups), and at the
+[first `get` after a restart](measurements.md#conditional-writes).""",
     )
 
 
@@ -341,8 +346,8 @@ def method(measured: Measured) -> str:
                 "**Every delivery is checked.** A run fails if a record is lost, duplicated, changed or out of order.",
                 f"**NATS {setup['nats']} gets [its fastest settings](measurements.md#nats-at-its-best).** With TLS it is "
                 "slow for small records, which favours Felix at 256 B and below.",
-                "**Where the clients are on one [lane](glossary.md#lane)**, one thread of the broker serves both. "
-                "That favours Felix.",
+                "**Where the clients are on one [lane](glossary.md#lane)**, one thread of the broker serves both, "
+                "so no record passes between its threads.",
                 "**Each comparison measures Felix anew**, so one workload can have "
                 "[two figures](measurements.md#why-similar-figures-differ).",
                 f"**The result of every run** is in [{ARCHIVE}](figures/{ARCHIVE}).",

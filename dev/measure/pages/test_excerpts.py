@@ -47,3 +47,9 @@ def test_the_defeats_name_requests_only_if_nats_answers_more() -> None:
     for of_nats, is_ahead in ((("9", "30"), True), (("9", "19"), False)):
         measured = Measured(SETUP, tables=requests({"Felix": ("10", "20"), "core NATS": of_nats}))
         assert ("request and reply" in excerpts.defeats(measured)) == is_ahead
+
+
+def test_the_defeats_name_latency_if_its_median_is_on_the_side_of_nats() -> None:
+    for ratio, is_ahead in (((1.14, 0.96, 1.44), True), ((0.9, 0.8, 1.1), False)):
+        latency = replace(compared("layout2/acked-1to1/nats", ratio), unit="ns")
+        assert ("tests of latency" in excerpts.defeats(Measured(SETUP, comparisons=[latency]))) == is_ahead
