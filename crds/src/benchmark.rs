@@ -104,7 +104,7 @@ pub struct FelixBenchmarkSpec {
         "pods cannot change: create another FelixBenchmark instead"
     ))]
     pub pods: i32,
-    /// How the load pods connect. auto is UDP, and TCP if UDP does not answer. It cannot change.
+    /// How the load pods connect. auto is UDP, and TCP if UDP does not answer or the traffic is heavy. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "transport cannot change: create another FelixBenchmark instead"
@@ -254,7 +254,7 @@ pub struct SweepSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum BenchmarkTransport {
-    /// UDP, and TCP if UDP does not answer.
+    /// UDP, and TCP if UDP does not answer or the traffic is heavy.
     #[default]
     Auto,
     /// QUIC over UDP.

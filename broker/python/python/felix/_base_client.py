@@ -58,6 +58,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             delivery_timeout: How long a record may wait for its acknowledgement, and a subscription for a lost stream or right.
             agent: Program and version, for the broker's log.
             transport: How QUIC is carried. `"auto"` uses UDP, and also tries TCP if UDP has not answered within 300 ms.
+                Under heavy traffic to a nearby broker, it moves to TCP.
             keep_alive: The interval between pings on an idle connection, from 0.1 to 20 s. A proxy may need a shorter one.
         """
         if ca_file is not None and ca_pem is not None:

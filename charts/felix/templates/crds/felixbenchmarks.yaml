@@ -491,7 +491,7 @@ spec:
                   rule: self == oldSelf
               transport:
                 default: auto
-                description: How the load pods connect. auto is UDP, and TCP if UDP does not answer. It cannot change.
+                description: How the load pods connect. auto is UDP, and TCP if UDP does not answer or the traffic is heavy. It cannot change.
                 enum:
                 - auto
                 - udp
