@@ -114,8 +114,8 @@ Beside NATS, which gets a message for each record, Felix publishes batches of 64
 1 MiB. No row uses compression. The other side is measured with several settings,
 and its best result counts. A rate such as 1,000/s counts records. With the transport [`auto`](network.md#udp-or-tcp), a
 connection begins on UDP and moves to TCP under heavy traffic.""",
-        """Kafka waits for three replicas and Felix for two, which favours Felix. So does its build: `make figures` has the
-compiler optimise the broker with a profile of this benchmark, as for a release.""",
+        """Two more things favour Felix. With three brokers, Kafka waits for three replicas and Felix for two. And the compiler
+optimises Felix's broker with a profile of this benchmark, as it does for a release.""",
         comparison_table(summary(measured)) or NOT_MEASURED,
         how_to_read(measured),
         many_shards.workload(measured.wide) if measured.wide else "",
@@ -209,8 +209,8 @@ unclear ones, and leaves out those with compression. The linked sections have ea
         paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
         libzmq(measured),
         """Others also win some of the further measurements: [between pods](measurements.md#between-pods), with
-[producers that overload the brokers](measurements.md#overload), in [share groups](measurements.md#share-groups), and at the
-[first `get` after a restart](measurements.md#conditional-writes).""",
+[producers that overload the brokers](measurements.md#overload), in [transactions](measurements.md#transactions) and
+[share groups](measurements.md#share-groups), and at the [first `get` after a restart](measurements.md#conditional-writes).""",
     )
 
 
