@@ -338,7 +338,7 @@ def lanes() -> list[Panel]:
         graph(
             "Connections of each lane and transport",
             "Client connections. One connection stays on its lane, so a few heavy ones may load lanes unevenly. Clients with "
-            "the transport auto use TCP only if UDP does not answer.",
+            "the transport auto use TCP if UDP does not answer or their traffic is heavy.",
             {
                 "lane {{lane}} " + POD: value_of("felix_lane_connections", "lane"),
                 "all over {{transport}}": f"sum by (transport) ({of_brokers('felix_transport_connections')})",
