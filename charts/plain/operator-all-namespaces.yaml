@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 # The pod mounts its token explicitly.
 automountServiceAccountToken: false
 ---
@@ -22,7 +22,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 rules:
   # Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
   - apiGroups: [felix.dev]
@@ -95,7 +95,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -116,7 +116,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -136,7 +136,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -157,7 +157,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 spec:
   type: ClusterIP
   selector:
@@ -180,7 +180,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 spec:
   replicas: 1
   strategy:
@@ -201,7 +201,7 @@ spec:
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -218,7 +218,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.7.0"
+          image: "localhost/felix-operator:0.8.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           envFrom:
@@ -251,9 +251,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "all"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.7.0"
+              value: "localhost/felix-broker:0.8.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.7.0"
+              value: "localhost/felix-bench:0.8.0"
             - name: FELIX_OPERATOR_LOG_LEVEL
               value: "info"
             - name: FELIX_OPERATOR_LOG_FORMAT

@@ -9,7 +9,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 # The pod mounts its token explicitly.
 automountServiceAccountToken: false
 ---
@@ -23,7 +23,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 rules:
   # Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
   - apiGroups: [felix.dev]
@@ -91,7 +91,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 rules:
   - apiGroups: [coordination.k8s.io]
     resources: [leases]
@@ -111,7 +111,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -131,7 +131,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: Role
@@ -152,7 +152,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 spec:
   type: ClusterIP
   selector:
@@ -175,7 +175,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 spec:
   replicas: 1
   strategy:
@@ -196,7 +196,7 @@ spec:
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
       annotations:
         kubectl.kubernetes.io/default-container: operator
     spec:
@@ -213,7 +213,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.7.0"
+          image: "localhost/felix-operator:0.8.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           envFrom:
@@ -246,9 +246,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "felix"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.7.0"
+              value: "localhost/felix-broker:0.8.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.7.0"
+              value: "localhost/felix-bench:0.8.0"
             - name: FELIX_OPERATOR_LOG_LEVEL
               value: "info"
             - name: FELIX_OPERATOR_LOG_FORMAT

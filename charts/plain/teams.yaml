@@ -20,7 +20,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 rules:
   # The teams' FelixStreams. They are patched only for the finalizer.
   - apiGroups: [felix.dev]
@@ -52,7 +52,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
 roleRef:
   apiGroup: rbac.authorization.k8s.io
   kind: ClusterRole
@@ -72,7 +72,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     rbac.authorization.k8s.io/aggregate-to-edit: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:
@@ -90,7 +90,7 @@ metadata:
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     rbac.authorization.k8s.io/aggregate-to-view: "true"
     rbac.authorization.k8s.io/aggregate-to-admin: "true"
 rules:

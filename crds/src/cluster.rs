@@ -198,8 +198,8 @@ pub struct FelixClusterSpec {
     /// with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
-    #[x_kube(validation = Rule::new("self.matches('^v?0[.][234567]([.][0-9]+)?$')").message(
-        "holdFormatsAt: name a release from 0.2.0 to 0.7.0, or remove the field"
+    #[x_kube(validation = Rule::new("self.matches('^v?0[.][2345678]([.][0-9]+)?$')").message(
+        "holdFormatsAt: name a release from 0.2.0 to 0.8.0, or remove the field"
     ))]
     pub hold_formats_at: Option<String>,
     /// Secrets with registry credentials, for the brokers and benchmarks of this cluster.

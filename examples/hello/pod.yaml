@@ -7,7 +7,7 @@ spec:
   automountServiceAccountToken: false # it needs no token for the API server
   containers:
     - name: hello
-      image: localhost/felix-hello:0.7.0
+      image: localhost/felix-hello:0.8.0
       # What namespaces with quotas and restricted pods ask for.
       resources:
         requests: { cpu: 100m, memory: 64Mi }

@@ -18,18 +18,21 @@ pub enum Release {
     V0_6,
     /// 0.7.0
     V0_7,
+    /// 0.8.0
+    V0_8,
 }
 
 impl Release {
     /// The release of this program.
-    pub const CURRENT: Self = Self::V0_7;
-    const ALL: [Self; 6] = [
+    pub const CURRENT: Self = Self::V0_8;
+    const ALL: [Self; 7] = [
         Self::V0_2,
         Self::V0_3,
         Self::V0_4,
         Self::V0_5,
         Self::V0_6,
         Self::V0_7,
+        Self::V0_8,
     ];
 
     /// The highest feature level of a cluster that this release can take part in.
@@ -41,6 +44,7 @@ impl Release {
             Self::V0_5 => 5,
             Self::V0_6 => 6,
             Self::V0_7 => 7,
+            Self::V0_8 => 8,
         }
     }
 
@@ -58,6 +62,7 @@ impl Release {
             Self::V0_5 => "0.5",
             Self::V0_6 => "0.6",
             Self::V0_7 => "0.7",
+            Self::V0_8 => "0.8",
         }
     }
 }
@@ -137,7 +142,7 @@ mod tests {
             assert_eq!(text.parse(), Ok(Release::V0_2), "{text:?}");
         }
         for text in ["", "0.1.0", "0.20", "0.2.", "0.2.x", "2", "true"] {
-            let expected = "a release from 0.2.0 to 0.7.0".to_owned();
+            let expected = "a release from 0.2.0 to 0.8.0".to_owned();
             assert_eq!(text.parse::<Release>(), Err(expected), "{text:?}");
         }
     }

@@ -101,7 +101,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: prometheus
-          image: localhost/felix-prometheus:0.7.0
+          image: localhost/felix-prometheus:0.8.0
           imagePullPolicy: IfNotPresent
           args:
             - --config.file=/etc/prometheus/prometheus.yml

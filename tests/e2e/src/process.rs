@@ -80,8 +80,8 @@ impl OperatorProcess {
             .env("FELIX_OPERATOR_WATCH_NAMESPACES", namespace)
             // This is set as with a node tuner, so that the operator writes that ConfigMap, too.
             .env("FELIX_OPERATOR_UDP_BUFFERS_NAMESPACE", namespace)
-            .env("FELIX_OPERATOR_BROKER_IMAGE", "localhost/felix-broker:0.7.0")
-            .env("FELIX_OPERATOR_BENCH_IMAGE", "localhost/felix-bench:0.7.0")
+            .env("FELIX_OPERATOR_BROKER_IMAGE", "localhost/felix-broker:0.8.0")
+            .env("FELIX_OPERATOR_BENCH_IMAGE", "localhost/felix-bench:0.8.0")
             .env("FELIX_OPERATOR_HTTP_BIND", "127.0.0.1:0")
             // Without leader election, the next process need not wait for the Lease of the killed one to expire.
             .env("FELIX_OPERATOR_LEADER_ELECTION", "false")

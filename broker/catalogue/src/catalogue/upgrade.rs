@@ -324,12 +324,13 @@ mod tests {
             (Release::V0_4, 7, 8),
             (Release::V0_5, 9, 10),
             (Release::V0_6, 11, 12),
+            (Release::V0_7, 13, 14),
         ] {
             assert_eq!(level_format(release, false), open);
             assert_eq!(level_format(release, true), closed);
         }
-        let closed: Vec<u32> = (1..=12).filter(|format| needs_authentication(*format)).collect();
-        assert_eq!(closed, [3, 6, 8, 10, 12]);
+        let closed: Vec<u32> = (1..=14).filter(|format| needs_authentication(*format)).collect();
+        assert_eq!(closed, [3, 6, 8, 10, 12, 14]);
     }
 
     #[test]

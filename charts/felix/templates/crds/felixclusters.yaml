@@ -649,8 +649,8 @@ spec:
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
-                - message: 'holdFormatsAt: name a release from 0.2.0 to 0.7.0, or remove the field'
-                  rule: self.matches('^v?0[.][234567]([.][0-9]+)?$')
+                - message: 'holdFormatsAt: name a release from 0.2.0 to 0.8.0, or remove the field'
+                  rule: self.matches('^v?0[.][2345678]([.][0-9]+)?$')
               image:
                 description: |-
                   The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded

@@ -9,9 +9,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 # The pod mounts its token explicitly.
 automountServiceAccountToken: false
@@ -26,9 +26,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   # Felix's own resources. They are patched only for metadata such as the finalizer; the spec belongs to the user.
@@ -97,9 +97,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 rules:
   - apiGroups: [coordination.k8s.io]
@@ -120,9 +120,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -143,9 +143,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 roleRef:
   apiGroup: rbac.authorization.k8s.io
@@ -167,9 +167,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   type: ClusterIP
@@ -193,9 +193,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
 spec:
   replicas: 1
@@ -216,9 +216,9 @@ spec:
         app.kubernetes.io/name: felix-operator
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
-        helm.sh/chart: felix-0.7.0
+        helm.sh/chart: felix-0.8.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: Helm
       annotations:
         kubectl.kubernetes.io/default-container: operator
@@ -236,7 +236,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: operator
-          image: "localhost/felix-operator:0.7.0"
+          image: "localhost/felix-operator:0.8.0"
           imagePullPolicy: IfNotPresent
           command: [/usr/local/bin/felix-operator, run]
           env:
@@ -264,9 +264,9 @@ spec:
             - name: FELIX_OPERATOR_WATCH_NAMESPACES
               value: "felix-system"
             - name: FELIX_OPERATOR_BROKER_IMAGE
-              value: "localhost/felix-broker:0.7.0"
+              value: "localhost/felix-broker:0.8.0"
             - name: FELIX_OPERATOR_BENCH_IMAGE
-              value: "localhost/felix-bench:0.7.0"
+              value: "localhost/felix-bench:0.8.0"
             - name: FELIX_OPERATOR_LOG_LEVEL
               value: "info"
             - name: FELIX_OPERATOR_LOG_FORMAT

@@ -8,9 +8,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: post-delete
@@ -25,9 +25,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: post-delete
@@ -46,9 +46,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: post-delete
@@ -71,9 +71,9 @@ metadata:
     app.kubernetes.io/name: felix-operator
     app.kubernetes.io/instance: "felix"
     app.kubernetes.io/component: operator
-    helm.sh/chart: felix-0.7.0
+    helm.sh/chart: felix-0.8.0
     app.kubernetes.io/part-of: felix
-    app.kubernetes.io/version: "0.7.0"
+    app.kubernetes.io/version: "0.8.0"
     app.kubernetes.io/managed-by: Helm
   annotations:
     helm.sh/hook: post-delete
@@ -91,9 +91,9 @@ spec:
         app.kubernetes.io/name: felix-operator
         app.kubernetes.io/instance: "felix"
         app.kubernetes.io/component: operator
-        helm.sh/chart: felix-0.7.0
+        helm.sh/chart: felix-0.8.0
         app.kubernetes.io/part-of: felix
-        app.kubernetes.io/version: "0.7.0"
+        app.kubernetes.io/version: "0.8.0"
         app.kubernetes.io/managed-by: Helm
     spec:
       restartPolicy: Never
@@ -109,7 +109,7 @@ spec:
           type: RuntimeDefault
       containers:
         - name: remove-finalizers
-          image: "localhost/felix-operator:0.7.0"
+          image: "localhost/felix-operator:0.8.0"
           imagePullPolicy: IfNotPresent
           command:
             - /usr/local/bin/felix-operator
