@@ -4,7 +4,7 @@ use std::{fs, process::Command};
 
 use clap::{CommandFactory, Parser};
 use felix_bench::cli::Cli;
-use felix_released::{copies, texts};
+use felix_released::{copies, text};
 use serde_json::Value;
 
 use crate::support::lines;
@@ -20,7 +20,7 @@ fn run(arguments: &[&str]) {
 
 #[test]
 fn every_command_line_and_variable_is_taken() {
-    let kept = texts("felix-bench.txt").concat();
+    let kept = text("felix-bench.txt");
     assert!(kept.lines().count() > 20);
     for line in kept.lines() {
         let arguments = ["felix-bench"].into_iter().chain(line.split(' '));

@@ -4,7 +4,7 @@
 use std::{fs, path::Path};
 
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream, check, check_update};
-use felix_released::copies;
+use felix_released::{changed_defaults, copies};
 use kube::CustomResourceExt;
 use serde::{Deserialize, Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
@@ -37,6 +37,31 @@ fn lost(released: &Value, today: &Value, place: &str, found: &mut Vec<String>) {
     }
 }
 
+/// The fields of this kind whose default was changed on purpose.
+fn changed_fields(kind: &Value) -> impl Iterator<Item = &'static str> {
+    let of_kind = changed_defaults::FIELDS.iter().filter(move |(of, _)| kind == of);
+    of_kind.map(|(_, pointer)| *pointer)
+}
+
+/// The manifest with the former defaults that the API server has stored, and keeps when the manifest is applied again.
+fn with_former_defaults(written: &Value, stored: &Value) -> Value {
+    let mut manifest = written.clone();
+    for pointer in changed_fields(&written["kind"]) {
+        let names = pointer.split('/').skip(1);
+        *names.fold(&mut manifest, |object, name| &mut object[name]) =
+            stored.pointer(pointer).unwrap().clone();
+    }
+    manifest
+}
+
+/// Removes the default of a field from a schema, and those of the objects around it, which repeat it.
+fn remove_defaults(mut schema: &mut Value, pointer: &str) {
+    for name in pointer.split('/').skip(1) {
+        schema = &mut schema["properties"][name];
+        schema["default"] = Value::Null;
+    }
+}
+
 /// Checks an object both as a user wrote it and as the API server stored it.
 fn stays_valid<K>(written: &Value, stored: &Value)
 where
@@ -46,7 +71,7 @@ where
     let read = |value: &Value| -> K {
         serde_json::from_value(value.clone()).unwrap_or_else(|error| panic!("{name}: {error}"))
     };
-    let from_manifest = read(written);
+    let from_manifest = read(&with_former_defaults(written, stored));
     let from_server = read(stored);
     let mut found = Vec::new();
     lost(
@@ -112,11 +137,9 @@ fn refuses(released: &Value, today: &Value, place: &str, found: &mut Vec<String>
         today[INT_OR_STRING] == true && (released["type"] == "integer" || released["type"] == "string");
     for word in FIXED {
         let about_type = ["type", "format", INT_OR_STRING].contains(&word);
-        // The operator applies the defaults within lists. The stored objects above show that they are the same.
-        let has_moved = word == "default" && place.contains("/items/") && today[word].is_null();
         // No user writes a status, and released operators take its default for an outdated one.
         let is_first_status = word == "default" && place.ends_with("/status") && released["type"] == "object";
-        if released[word] != today[word] && !(takes_both && about_type || has_moved || is_first_status) {
+        if released[word] != today[word] && !(takes_both && about_type || is_first_status) {
             differs(word);
         }
     }
@@ -174,10 +197,7 @@ fn definitions_take_every_object_that_they_took() {
     let today = felix_crds::definitions();
     let mut found = Vec::new();
     let mut compared = 0;
-    for file in copies("definitions")
-        .iter()
-        .flat_map(|folder| fs::read_dir(folder).unwrap())
-    {
+    for file in fs::read_dir(felix_released::path("definitions")).unwrap() {
         let released = documents(&file.unwrap().path()).remove(0);
         let name = released["metadata"]["name"].as_str().unwrap().to_owned();
         let today = today
@@ -191,6 +211,7 @@ fn definitions_take_every_object_that_they_took() {
             &mut found,
         );
         assert_eq!(released["spec"]["scope"], today["spec"]["scope"]);
+        let kind = &released["spec"]["names"]["kind"];
         for released in released["spec"]["versions"].as_array().unwrap() {
             let versions = today["spec"]["versions"].as_array().unwrap();
             let today = versions.iter().find(|today| today["name"] == released["name"]);
@@ -202,17 +223,16 @@ fn definitions_take_every_object_that_they_took() {
                 "/subresources",
                 &mut found,
             );
-            let schema = "openAPIV3Schema";
-            refuses(
-                &released["schema"][schema],
-                &today["schema"][schema],
-                &name,
-                &mut found,
-            );
+            let [released, today] = [released, today].map(|version| {
+                let mut schema = version["schema"]["openAPIV3Schema"].clone();
+                changed_fields(kind).for_each(|pointer| remove_defaults(&mut schema, pointer));
+                schema
+            });
+            refuses(&released, &today, &name, &mut found);
             compared += 1;
         }
     }
-    assert!(compared >= 6);
+    assert!(compared >= 3);
     assert!(found.is_empty(), "{found:#?}");
 }
 

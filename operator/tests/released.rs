@@ -1,10 +1,10 @@
-//! The flags, environment variables, metrics and installed objects of released versions still exist.
+//! The flags, environment variables, metrics and installed objects of the last release still exist.
 
 use std::{fs, path::PathBuf};
 
 use clap::{CommandFactory, Parser};
 use felix_operator::Cli;
-use felix_released::texts;
+use felix_released::text;
 use serde::Deserialize;
 use serde_json::Value;
 
@@ -17,7 +17,7 @@ fn every_command_line_is_taken_and_run_has_a_variable_for_each_flag() {
     let command = Cli::command();
     let run = command.find_subcommand("run").unwrap();
     let mut variables = 0;
-    for line in texts("felix-operator.txt").concat().lines() {
+    for line in text("felix-operator.txt").lines() {
         let arguments = ["felix-operator"].into_iter().chain(line.split(' '));
         Cli::try_parse_from(arguments).unwrap_or_else(|error| panic!("{line}: {error}"));
         if !line.starts_with("run ") {
@@ -47,7 +47,7 @@ fn every_metric_of_operator_and_benchmark_is_in_the_manual() {
         .filter(|path| path.extension().is_some_and(|extension| extension == "md"))
         .map(|path| fs::read_to_string(path).unwrap())
         .collect();
-    for line in texts("metrics-operator.txt").concat().lines() {
+    for line in text("metrics-operator.txt").lines() {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
         let kind = words.next().unwrap();
@@ -65,10 +65,10 @@ fn objects(text: &str) -> Vec<Value> {
 /// An upgrade changes objects in place, so they must keep their names and selectors.
 #[test]
 fn an_installation_can_be_upgraded() {
-    for file in ["operator.yaml", "operator-all-namespaces.yaml"] {
+    for file in ["operator.yaml", "operator-all-namespaces.yaml", "teams.yaml"] {
         let today = objects(&fs::read_to_string(root().join("charts/plain").join(file)).unwrap());
-        let released = Vec::from_iter(texts(file).iter().flat_map(|text| objects(text)));
-        assert!(released.len() >= 5);
+        let released = objects(&text(file));
+        assert!(released.len() >= 4);
         for old in &released {
             let kind = &old["kind"];
             let name = &old["metadata"]["name"];

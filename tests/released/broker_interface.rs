@@ -1,4 +1,5 @@
-//! Uses every public item that the crate has had in any release. Written by `tests/released/interface.py`; do not edit.
+//! Uses every public item that the crate had in the last release. Written by `tests/released/interface.py`. Edit it only to
+//! delete an item that was removed on purpose, with a line under "Before you upgrade" in the changelog.
 
 #![allow(dead_code, reason = "it is enough that it compiles")]
 #![allow(
@@ -75,15 +76,15 @@ mod authentication {
     fn reads_issuers(value: Authentication) -> Vec<Issuer> {
         value.issuers
     }
+    fn reads_users(value: Authentication) -> Vec<User> {
+        value.users
+    }
     fn is(value: Authentication) {
         fn all<T: Clone + Debug + Default + PartialEq + Serialize + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
     fn is0<'de>(value: Authentication) -> impl Deserialize<'de> {
         value
-    }
-    fn reads_users(value: Authentication) -> Vec<User> {
-        value.users
     }
 }
 
@@ -157,12 +158,12 @@ mod catalogue_error {
     fn reads_store(value: &CatalogueError) {
         if let CatalogueError::Store { .. } = value {}
     }
+    fn reads_logs(value: &CatalogueError) {
+        if let CatalogueError::Logs { .. } = value {}
+    }
     fn is(value: CatalogueError) {
         fn all<T: Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn reads_logs(value: &CatalogueError) {
-        if let CatalogueError::Logs { .. } = value {}
     }
 }
 
@@ -294,6 +295,9 @@ mod embedded_broker {
     fn calls_addresses(this: &EmbeddedBroker) -> Addresses {
         EmbeddedBroker::addresses(this)
     }
+    fn calls_kafka_addr(this: &EmbeddedBroker) -> Option<SocketAddr> {
+        EmbeddedBroker::kafka_addr(this)
+    }
     fn calls_admin_addr(this: &EmbeddedBroker) -> SocketAddr {
         EmbeddedBroker::admin_addr(this)
     }
@@ -313,11 +317,24 @@ mod embedded_broker {
     ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
         EmbeddedBroker::create_stream(this, name, spec)
     }
+    fn calls_put_stream(
+        this: &EmbeddedBroker,
+        name: &str,
+        spec: FullStreamSpec,
+    ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
+        EmbeddedBroker::put_stream(this, name, spec)
+    }
     fn calls_delete_stream(
         this: &EmbeddedBroker,
         name: &str,
     ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
         EmbeddedBroker::delete_stream(this, name)
+    }
+    fn calls_set_authentication(
+        this: &EmbeddedBroker,
+        spec: Authentication,
+    ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
+        EmbeddedBroker::set_authentication(this, spec)
     }
     fn calls_metrics_text(this: &EmbeddedBroker) -> String {
         EmbeddedBroker::metrics_text(this)
@@ -328,22 +345,6 @@ mod embedded_broker {
     fn is(value: EmbeddedBroker) {
         fn all<T: Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_put_stream(
-        this: &EmbeddedBroker,
-        name: &str,
-        spec: FullStreamSpec,
-    ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
-        EmbeddedBroker::put_stream(this, name, spec)
-    }
-    fn calls_set_authentication(
-        this: &EmbeddedBroker,
-        spec: Authentication,
-    ) -> impl Future<Output = Result<(), EmbeddedError>> + Send {
-        EmbeddedBroker::set_authentication(this, spec)
-    }
-    fn calls_kafka_addr(this: &EmbeddedBroker) -> Option<SocketAddr> {
-        EmbeddedBroker::kafka_addr(this)
     }
 }
 
@@ -398,6 +399,9 @@ mod full_stream_spec {
     fn reads_shards(value: FullStreamSpec) -> u16 {
         value.shards
     }
+    fn reads_partitioner(value: FullStreamSpec) -> Partitioner {
+        value.partitioner
+    }
     fn reads_ring_bytes(value: FullStreamSpec) -> u64 {
         value.ring_bytes
     }
@@ -410,21 +414,14 @@ mod full_stream_spec {
     fn reads_retention(value: FullStreamSpec) -> Option<RetentionSpec> {
         value.retention
     }
+    fn reads_compaction(value: FullStreamSpec) -> Option<Compaction> {
+        value.compaction
+    }
     fn reads_access(value: FullStreamSpec) -> Option<Vec<Rule>> {
         value.access
     }
-    fn is(value: FullStreamSpec) {
-        fn all<T>(_: T) {}
-        all(value)
-    }
     fn reads_publish_bytes_per_second(value: FullStreamSpec) -> Option<u64> {
         value.publish_bytes_per_second
-    }
-    fn reads_partitioner(value: FullStreamSpec) -> Partitioner {
-        value.partitioner
-    }
-    fn reads_compaction(value: FullStreamSpec) -> Option<Compaction> {
-        value.compaction
     }
     fn reads_deduplication_window(value: FullStreamSpec) -> Option<u32> {
         value.deduplication_window
@@ -437,6 +434,10 @@ mod full_stream_spec {
     }
     fn reads_team(value: FullStreamSpec) -> Option<String> {
         value.team
+    }
+    fn is(value: FullStreamSpec) {
+        fn all<T>(_: T) {}
+        all(value)
     }
 }
 
@@ -509,8 +510,11 @@ mod kubernetes {
 mod lane_threads {
     use super::*;
 
-    fn calls_start(asked: Option<u32>) -> std::io::Result<LaneThreads> {
-        LaneThreads::start(asked)
+    fn calls_start(lanes: Option<u32>) -> std::io::Result<LaneThreads> {
+        LaneThreads::start(lanes)
+    }
+    fn calls_start_for(settings: &Settings) -> std::io::Result<LaneThreads> {
+        LaneThreads::start_for(settings)
     }
     fn calls_handles<'s>(this: &'s LaneThreads) -> &'s [Handle] {
         LaneThreads::handles(this)
@@ -518,12 +522,6 @@ mod lane_threads {
     fn is(value: LaneThreads) {
         fn all<T: Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_start_0_2_0(lanes: Option<u32>) -> std::io::Result<LaneThreads> {
-        LaneThreads::start(lanes)
-    }
-    fn calls_start_for(settings: &Settings) -> std::io::Result<LaneThreads> {
-        LaneThreads::start_for(settings)
     }
 }
 
@@ -659,12 +657,27 @@ mod release {
     const fn calls_level(this: Release) -> u32 {
         Release::level(this)
     }
+    fn calls_with_level(level: u32) -> Release {
+        Release::with_level(level)
+    }
     const CURRENT: Release = Release::CURRENT;
     fn reads_v0_2(value: &Release) {
         if let Release::V0_2 { .. } = value {}
     }
     fn reads_v0_3(value: &Release) {
         if let Release::V0_3 { .. } = value {}
+    }
+    fn reads_v0_4(value: &Release) {
+        if let Release::V0_4 { .. } = value {}
+    }
+    fn reads_v0_5(value: &Release) {
+        if let Release::V0_5 { .. } = value {}
+    }
+    fn reads_v0_6(value: &Release) {
+        if let Release::V0_6 { .. } = value {}
+    }
+    fn reads_v0_7(value: &Release) {
+        if let Release::V0_7 { .. } = value {}
     }
     fn is(value: Release) {
         fn all<
@@ -685,18 +698,6 @@ mod release {
         ) {
         }
         all(value)
-    }
-    fn reads_v0_4(value: &Release) {
-        if let Release::V0_4 { .. } = value {}
-    }
-    fn calls_with_level(level: u32) -> Release {
-        Release::with_level(level)
-    }
-    fn reads_v0_5(value: &Release) {
-        if let Release::V0_5 { .. } = value {}
-    }
-    fn reads_v0_6(value: &Release) {
-        if let Release::V0_6 { .. } = value {}
     }
 }
 
@@ -730,6 +731,9 @@ mod right {
     fn reads_subscribe(value: &Right) {
         if let Right::Subscribe { .. } = value {}
     }
+    fn reads_manage(value: &Right) {
+        if let Right::Manage { .. } = value {}
+    }
     fn is(value: Right) {
         fn all<T: Clone + Debug + PartialEq + Serialize + Copy + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
@@ -737,14 +741,17 @@ mod right {
     fn is0<'de>(value: Right) -> impl Deserialize<'de> {
         value
     }
-    fn reads_manage(value: &Right) {
-        if let Right::Manage { .. } = value {}
-    }
 }
 
 mod rule {
     use super::*;
 
+    fn calls_covers(this: &Rule, stream: &str) -> bool {
+        Rule::covers(this, stream)
+    }
+    fn calls_has_prefix_or_manage(this: &Rule) -> bool {
+        Rule::has_prefix_or_manage(this)
+    }
     fn calls_bytes(this: &Rule) -> usize {
         Rule::bytes(this)
     }
@@ -760,21 +767,15 @@ mod rule {
     fn reads_may(value: Rule) -> Vec<Right> {
         value.may
     }
+    fn reads_prefix(value: Rule) -> Option<String> {
+        value.prefix
+    }
     fn is(value: Rule) {
         fn all<T: Clone + Debug + Default + PartialEq + Serialize + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
     fn is0<'de>(value: Rule) -> impl Deserialize<'de> {
         value
-    }
-    fn calls_covers(this: &Rule, stream: &str) -> bool {
-        Rule::covers(this, stream)
-    }
-    fn calls_has_prefix_or_manage(this: &Rule) -> bool {
-        Rule::has_prefix_or_manage(this)
-    }
-    fn reads_prefix(value: Rule) -> Option<String> {
-        value.prefix
     }
 }
 
@@ -800,6 +801,9 @@ mod server {
     fn calls_addresses(this: &Server) -> Addresses {
         Server::addresses(this)
     }
+    fn calls_kafka_address(this: &Server) -> Option<SocketAddr> {
+        Server::kafka_address(this)
+    }
     fn calls_ca_file<'s>(this: &'s Server) -> Option<&'s PathBuf> {
         Server::ca_file(this)
     }
@@ -809,18 +813,15 @@ mod server {
     fn calls_lane_lost(this: &Server) -> impl Future<Output = ()> + Send {
         Server::lane_lost(this)
     }
+    fn calls_needs_new_start(this: &Server) -> impl Future<Output = ()> + Send {
+        Server::needs_new_start(this)
+    }
     fn calls_shutdown(this: Server) -> impl Future<Output = ()> + Send {
         Server::shutdown(this)
     }
     fn is(value: Server) {
         fn all<T: Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_needs_new_start(this: &Server) -> impl Future<Output = ()> + Send {
-        Server::needs_new_start(this)
-    }
-    fn calls_kafka_address(this: &Server) -> Option<SocketAddr> {
-        Server::kafka_address(this)
     }
 }
 
@@ -833,14 +834,47 @@ mod settings {
     fn calls_to_yaml(this: &Settings) -> String {
         Settings::to_yaml(this)
     }
+    fn calls_formats(this: &Settings) -> Release {
+        Settings::formats(this)
+    }
     fn reads_data_dir(value: Settings) -> PathBuf {
         value.data_dir
     }
     fn reads_cluster_id(value: Settings) -> Option<String> {
         value.cluster_id
     }
+    fn reads_hold_formats_at(value: Settings) -> Option<Release> {
+        value.hold_formats_at
+    }
+    fn reads_restores(value: Settings) -> Option<u32> {
+        value.restores
+    }
     fn reads_quic_bind(value: Settings) -> SocketAddr {
         value.quic_bind
+    }
+    fn reads_listen_tcp(value: Settings) -> Option<bool> {
+        value.listen_tcp
+    }
+    fn reads_kafka_bind(value: Settings) -> Option<SocketAddr> {
+        value.kafka_bind
+    }
+    fn reads_kafka_plaintext(value: Settings) -> Option<bool> {
+        value.kafka_plaintext
+    }
+    fn reads_kafka_advertised_address(value: Settings) -> Option<String> {
+        value.kafka_advertised_address
+    }
+    fn reads_kafka_external_bind(value: Settings) -> Option<SocketAddr> {
+        value.kafka_external_bind
+    }
+    fn reads_kafka_external_address(value: Settings) -> Option<String> {
+        value.kafka_external_address
+    }
+    fn reads_kafka_manage_topics(value: Settings) -> Option<bool> {
+        value.kafka_manage_topics
+    }
+    fn reads_kafka_auto_create_topics(value: Settings) -> Option<bool> {
+        value.kafka_auto_create_topics
     }
     fn reads_metrics_bind(value: Settings) -> SocketAddr {
         value.metrics_bind
@@ -854,51 +888,14 @@ mod settings {
     fn reads_tls_key(value: Settings) -> Option<PathBuf> {
         value.tls_key
     }
+    fn reads_extra_tls_cert(value: Settings) -> Option<PathBuf> {
+        value.extra_tls_cert
+    }
+    fn reads_extra_tls_key(value: Settings) -> Option<PathBuf> {
+        value.extra_tls_key
+    }
     fn reads_admin_token_file(value: Settings) -> Option<PathBuf> {
         value.admin_token_file
-    }
-    fn reads_lanes(value: Settings) -> Option<u32> {
-        value.lanes
-    }
-    fn reads_udp_recv_buffer(value: Settings) -> Bytes {
-        value.udp_recv_buffer
-    }
-    fn reads_udp_send_buffer(value: Settings) -> Bytes {
-        value.udp_send_buffer
-    }
-    fn reads_initial_mtu(value: Settings) -> Option<u32> {
-        value.initial_mtu
-    }
-    fn reads_mtu_upper_bound(value: Settings) -> Option<u32> {
-        value.mtu_upper_bound
-    }
-    fn reads_ack_eliciting_threshold(value: Settings) -> u32 {
-        value.ack_eliciting_threshold
-    }
-    fn reads_memory_budget(value: Settings) -> Option<Bytes> {
-        value.memory_budget
-    }
-    fn reads_max_record_bytes(value: Settings) -> Bytes {
-        value.max_record_bytes
-    }
-    fn reads_max_connections(value: Settings) -> u32 {
-        value.max_connections
-    }
-    fn reads_block_timeout_ms(value: Settings) -> Millis {
-        value.block_timeout_ms
-    }
-    fn reads_shutdown_drain_timeout_ms(value: Settings) -> Millis {
-        value.shutdown_drain_timeout_ms
-    }
-    fn reads_log_format(value: Settings) -> LogFormat {
-        value.log_format
-    }
-    fn reads_log_level(value: Settings) -> LogLevel {
-        value.log_level
-    }
-    fn is(value: Settings) {
-        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
-        all(value)
     }
     fn reads_join(value: Settings) -> Option<String> {
         value.join
@@ -924,56 +921,60 @@ mod settings {
     fn reads_broker_name(value: Settings) -> Option<String> {
         value.broker_name
     }
+    fn reads_zone(value: Settings) -> Option<String> {
+        value.zone
+    }
     fn reads_catch_up_bytes_per_second(value: Settings) -> Bytes {
         value.catch_up_bytes_per_second
     }
-    fn calls_formats(this: &Settings) -> Release {
-        Settings::formats(this)
-    }
-    fn reads_hold_formats_at(value: Settings) -> Option<Release> {
-        value.hold_formats_at
-    }
-    fn reads_restores(value: Settings) -> Option<u32> {
-        value.restores
-    }
-    fn reads_listen_tcp(value: Settings) -> Option<bool> {
-        value.listen_tcp
-    }
-    fn reads_extra_tls_cert(value: Settings) -> Option<PathBuf> {
-        value.extra_tls_cert
-    }
-    fn reads_extra_tls_key(value: Settings) -> Option<PathBuf> {
-        value.extra_tls_key
-    }
-    fn reads_zone(value: Settings) -> Option<String> {
-        value.zone
+    fn reads_lanes(value: Settings) -> Option<u32> {
+        value.lanes
     }
     fn reads_busy_poll_us(value: Settings) -> Option<u32> {
         value.busy_poll_us
     }
-    fn reads_kafka_bind(value: Settings) -> Option<SocketAddr> {
-        value.kafka_bind
+    fn reads_udp_recv_buffer(value: Settings) -> Bytes {
+        value.udp_recv_buffer
     }
-    fn reads_kafka_plaintext(value: Settings) -> Option<bool> {
-        value.kafka_plaintext
+    fn reads_udp_send_buffer(value: Settings) -> Bytes {
+        value.udp_send_buffer
     }
-    fn reads_kafka_advertised_address(value: Settings) -> Option<String> {
-        value.kafka_advertised_address
+    fn reads_initial_mtu(value: Settings) -> Option<u32> {
+        value.initial_mtu
     }
-    fn reads_kafka_manage_topics(value: Settings) -> Option<bool> {
-        value.kafka_manage_topics
+    fn reads_mtu_upper_bound(value: Settings) -> Option<u32> {
+        value.mtu_upper_bound
     }
-    fn reads_kafka_external_bind(value: Settings) -> Option<SocketAddr> {
-        value.kafka_external_bind
+    fn reads_ack_eliciting_threshold(value: Settings) -> u32 {
+        value.ack_eliciting_threshold
     }
-    fn reads_kafka_external_address(value: Settings) -> Option<String> {
-        value.kafka_external_address
+    fn reads_memory_budget(value: Settings) -> Option<Bytes> {
+        value.memory_budget
     }
-    fn reads_kafka_auto_create_topics(value: Settings) -> Option<bool> {
-        value.kafka_auto_create_topics
+    fn reads_max_record_bytes(value: Settings) -> Bytes {
+        value.max_record_bytes
+    }
+    fn reads_max_connections(value: Settings) -> u32 {
+        value.max_connections
     }
     fn reads_many_connections(value: Settings) -> Option<bool> {
         value.many_connections
+    }
+    fn reads_block_timeout_ms(value: Settings) -> Millis {
+        value.block_timeout_ms
+    }
+    fn reads_shutdown_drain_timeout_ms(value: Settings) -> Millis {
+        value.shutdown_drain_timeout_ms
+    }
+    fn reads_log_format(value: Settings) -> LogFormat {
+        value.log_format
+    }
+    fn reads_log_level(value: Settings) -> LogLevel {
+        value.log_level
+    }
+    fn is(value: Settings) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -1125,6 +1126,9 @@ mod start_error {
     fn reads_bind(value: &StartError) {
         if let StartError::Bind { .. } = value {}
     }
+    fn reads_cluster(value: &StartError) {
+        if let StartError::Cluster { .. } = value {}
+    }
     fn reads_io(value: &StartError) {
         if let StartError::Io { .. } = value {}
     }
@@ -1150,16 +1154,22 @@ mod start_error {
     fn is6(value: StartError) -> impl From<TokenError> {
         value
     }
-    fn reads_cluster(value: &StartError) {
-        if let StartError::Cluster { .. } = value {}
-    }
 }
 
 mod stream_class {
     use super::*;
 
+    const fn calls_has_logs(this: StreamClass) -> bool {
+        StreamClass::has_logs(this)
+    }
     fn reads_memory(value: &StreamClass) {
         if let StreamClass::Memory { .. } = value {}
+    }
+    fn reads_durable(value: &StreamClass) {
+        if let StreamClass::Durable { .. } = value {}
+    }
+    fn reads_quorum(value: &StreamClass) {
+        if let StreamClass::Quorum { .. } = value {}
     }
     fn is(value: StreamClass) {
         fn all<T: Clone + Debug + Default + PartialEq + Serialize + Copy + Eq + Send + Sync + Unpin>(_: T) {}
@@ -1167,15 +1177,6 @@ mod stream_class {
     }
     fn is0<'de>(value: StreamClass) -> impl Deserialize<'de> {
         value
-    }
-    const fn calls_has_logs(this: StreamClass) -> bool {
-        StreamClass::has_logs(this)
-    }
-    fn reads_durable(value: &StreamClass) {
-        if let StreamClass::Durable { .. } = value {}
-    }
-    fn reads_quorum(value: &StreamClass) {
-        if let StreamClass::Quorum { .. } = value {}
     }
 }
 

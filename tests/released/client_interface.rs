@@ -1,4 +1,5 @@
-//! Uses every public item that the crate has had in any release. Written by `tests/released/interface.py`; do not edit.
+//! Uses every public item that the crate had in the last release. Written by `tests/released/interface.py`. Edit it only to
+//! delete an item that was removed on purpose, with a line under "Before you upgrade" in the changelog.
 
 #![allow(dead_code, reason = "it is enough that it compiles")]
 #![allow(
@@ -30,13 +31,14 @@ use bytes::Bytes;
 
 use felix_client::{
     Ack, Batch, BatchDelivery, BrokerIdentity, Builder, Change, Changes, Client, ClientState, ConnectError,
-    Delivery, ErrorCode, ErrorKind, FilterError, Gap, GapReason, GroupBuilder, GroupError, GroupEvent,
+    Delivery, Entry, ErrorCode, ErrorKind, FilterError, Gap, GapReason, GroupBuilder, GroupError, GroupEvent,
     Header, Headers, IdAck, IdReceipt, Incarnation, Job, Lost, Member, Metadata, MetadataError, NameError,
-    Nanos, ParsePositionError, ParseTransportError, Payload, Position, PublishError, Publisher,
-    PublisherBuilder, PushBatchError, PushError, Reached, Receipt, Received, ReceivedBatch, ReceivedHeaders,
-    ReceivedRef, Record, ReplyError, Requester, RequesterBuilder, SettleError, SlowPolicy, Start,
-    StateChanges, StreamClass, StreamName, SubscribeBuilder, SubscribeError, Subscription, Table,
-    TableBuilder, TableError, Transport, TransportStats, TrySendError,
+    Nanos, ParsePositionError, ParseTransportError, ParseVersionError, Payload, Position, PublishError,
+    Publisher, PublisherBuilder, PushBatchError, PushError, Reached, Receipt, Received, ReceivedBatch,
+    ReceivedHeaders, ReceivedRef, Record, ReplyError, Requester, RequesterBuilder, SettleError, ShardChange,
+    SlowPolicy, SlowTcp, Start, StateChanges, StreamClass, StreamName, SubscribeBuilder, SubscribeError,
+    Subscription, Table, TableBuilder, TableError, TransactionWait, TransactionWaits, Transport,
+    TransportStats, TrySendError, Version, VersionedAck, VersionedReceipt,
 };
 
 mod ack {
@@ -111,11 +113,30 @@ mod builder {
     fn calls_ca_pem(this: Builder, pem: impl AsRef<[u8]>) -> Builder {
         Builder::ca_pem(this, pem)
     }
+    fn calls_ca_file(this: Builder, path: impl Into<PathBuf>) -> Builder {
+        Builder::ca_file(this, path)
+    }
+    fn calls_system_cas(this: Builder) -> Builder {
+        Builder::system_cas(this)
+    }
     fn calls_server_name(this: Builder, name: &str) -> Builder {
         Builder::server_name(this, name)
     }
+    fn calls_token_file(this: Builder, path: impl Into<PathBuf>) -> Builder {
+        Builder::token_file(this, path)
+    }
+    fn calls_token_from<F, E>(this: Builder, fetch: impl Fn() -> F + Send + Sync + 'static) -> Builder
+    where
+        F: Future<Output = Result<String, E>> + Send + 'static,
+        E: Display,
+    {
+        Builder::token_from(this, fetch)
+    }
     fn calls_connect_timeout(this: Builder, timeout: Duration) -> Builder {
         Builder::connect_timeout(this, timeout)
+    }
+    fn calls_ready_timeout(this: Builder, timeout: Duration) -> Builder {
+        Builder::ready_timeout(this, timeout)
     }
     fn calls_delivery_timeout(this: Builder, timeout: Duration) -> Builder {
         Builder::delivery_timeout(this, timeout)
@@ -129,37 +150,18 @@ mod builder {
     fn calls_near_shard(this: Builder, stream: &str, shard: u32) -> Builder {
         Builder::near_shard(this, stream, shard)
     }
+    fn calls_transport(this: Builder, transport: Transport) -> Builder {
+        Builder::transport(this, transport)
+    }
+    fn calls_keep_alive(this: Builder, interval: Duration) -> Builder {
+        Builder::keep_alive(this, interval)
+    }
     fn calls_connect(this: Builder) -> impl Future<Output = Result<Client, ConnectError>> + Send {
         Builder::connect(this)
     }
     fn is(value: Builder) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_ca_file(this: Builder, path: impl Into<PathBuf>) -> Builder {
-        Builder::ca_file(this, path)
-    }
-    fn calls_token_file(this: Builder, path: impl Into<PathBuf>) -> Builder {
-        Builder::token_file(this, path)
-    }
-    fn calls_token_from<F, E>(this: Builder, fetch: impl Fn() -> F + Send + Sync + 'static) -> Builder
-    where
-        F: Future<Output = Result<String, E>> + Send + 'static,
-        E: Display,
-    {
-        Builder::token_from(this, fetch)
-    }
-    fn calls_ready_timeout(this: Builder, timeout: Duration) -> Builder {
-        Builder::ready_timeout(this, timeout)
-    }
-    fn calls_system_cas(this: Builder) -> Builder {
-        Builder::system_cas(this)
-    }
-    fn calls_transport(this: Builder, transport: Transport) -> Builder {
-        Builder::transport(this, transport)
-    }
-    fn calls_keep_alive(this: Builder, interval: Duration) -> Builder {
-        Builder::keep_alive(this, interval)
     }
 }
 
@@ -214,6 +216,15 @@ mod client {
     fn calls_subscribe(this: &Client, stream: &str) -> SubscribeBuilder {
         Client::subscribe(this, stream)
     }
+    fn calls_table(this: &Client, stream: &str) -> TableBuilder {
+        Client::table(this, stream)
+    }
+    fn calls_requester(this: &Client, stream: &str) -> RequesterBuilder {
+        Client::requester(this, stream)
+    }
+    fn calls_responder(this: &Client, stream: &str) -> GroupBuilder {
+        Client::responder(this, stream)
+    }
     fn calls_metadata(
         this: &Client,
         stream: &str,
@@ -226,22 +237,6 @@ mod client {
     fn calls_transport_stats(this: &Client) -> Option<TransportStats> {
         Client::transport_stats(this)
     }
-    fn calls_close(this: &Client) -> impl Future<Output = ()> + Send {
-        Client::close(this)
-    }
-    fn is(value: Client) {
-        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
-    fn calls_requester(this: &Client, stream: &str) -> RequesterBuilder {
-        Client::requester(this, stream)
-    }
-    fn calls_responder(this: &Client, stream: &str) -> GroupBuilder {
-        Client::responder(this, stream)
-    }
-    fn calls_table(this: &Client, stream: &str) -> TableBuilder {
-        Client::table(this, stream)
-    }
     fn calls_reconnects(this: &Client) -> u64 {
         Client::reconnects(this)
     }
@@ -250,6 +245,23 @@ mod client {
     }
     fn calls_state_changes(this: &Client) -> StateChanges {
         Client::state_changes(this)
+    }
+    fn calls_transaction_waits(this: &Client) -> TransactionWaits {
+        Client::transaction_waits(this)
+    }
+    fn calls_close(this: &Client) -> impl Future<Output = ()> + Send {
+        Client::close(this)
+    }
+    fn calls_get(
+        this: &Client,
+        stream: &str,
+        key: impl AsRef<[u8]> + Send,
+    ) -> impl Future<Output = Result<Entry, SubscribeError>> + Send {
+        Client::get(this, stream, key)
+    }
+    fn is(value: Client) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -274,6 +286,15 @@ mod client_state {
     fn reads_unacknowledged_bytes(value: ClientState) -> u64 {
         value.unacknowledged_bytes
     }
+    fn reads_waiting_for_transactions(value: ClientState) -> BTreeMap<String, Vec<u32>> {
+        value.waiting_for_transactions
+    }
+    fn reads_waiting_for_parents(value: ClientState) -> BTreeMap<String, BTreeMap<u32, u32>> {
+        value.waiting_for_parents
+    }
+    fn reads_slow_tcp(value: ClientState) -> BTreeMap<String, SlowTcp> {
+        value.slow_tcp
+    }
     fn is(value: ClientState) {
         fn all<T: Clone + Debug + Default + PartialEq + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
@@ -289,11 +310,20 @@ mod connect_error {
     fn makes_address(address: String) -> ConnectError {
         ConnectError::Address { address }
     }
+    fn makes_setting(name: &'static str, reason: String) -> ConnectError {
+        ConnectError::Setting { name, reason }
+    }
     fn makes_server_name(name: String) -> ConnectError {
         ConnectError::ServerName { name }
     }
     fn makes_ca(reason: String) -> ConnectError {
         ConnectError::Ca { reason }
+    }
+    fn makes_ca_file(path: String, reason: String) -> ConnectError {
+        ConnectError::CaFile { path, reason }
+    }
+    fn makes_token(from: String, reason: String) -> ConnectError {
+        ConnectError::Token { from, reason }
     }
     fn makes_resolve(address: String, reason: String) -> ConnectError {
         ConnectError::Resolve { address, reason }
@@ -306,6 +336,9 @@ mod connect_error {
     }
     fn makes_timed_out(address: String, waited: Duration) -> ConnectError {
         ConnectError::TimedOut { address, waited }
+    }
+    fn makes_all_addresses(errors: Vec<(String, ConnectError)>) -> ConnectError {
+        ConnectError::AllAddresses { errors }
     }
     fn makes_no_stream_left(address: String) -> ConnectError {
         ConnectError::NoStreamLeft { address }
@@ -325,18 +358,6 @@ mod connect_error {
     fn is(value: ConnectError) {
         fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn makes_ca_file(path: String, reason: String) -> ConnectError {
-        ConnectError::CaFile { path, reason }
-    }
-    fn makes_token(from: String, reason: String) -> ConnectError {
-        ConnectError::Token { from, reason }
-    }
-    fn makes_setting(name: &'static str, reason: String) -> ConnectError {
-        ConnectError::Setting { name, reason }
-    }
-    fn makes_all_addresses(errors: Vec<(String, ConnectError)>) -> ConnectError {
-        ConnectError::AllAddresses { errors }
     }
 }
 
@@ -368,6 +389,27 @@ mod delivery {
         }
     }
     fn is(value: Delivery) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
+mod entry {
+    use super::*;
+
+    fn reads_value(value: Entry) -> Option<Bytes> {
+        value.value
+    }
+    fn reads_version(value: Entry) -> Version {
+        value.version
+    }
+    fn reads_record(value: Entry) -> Option<Received> {
+        value.record
+    }
+    fn reads_after_gap(value: Entry) -> bool {
+        value.after_gap
+    }
+    fn is(value: Entry) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
@@ -422,6 +464,30 @@ mod error_code {
     fn makes_start_beyond_end() -> ErrorCode {
         ErrorCode::StartBeyondEnd
     }
+    fn makes_storage_full() -> ErrorCode {
+        ErrorCode::StorageFull
+    }
+    fn makes_token_not_yet_valid() -> ErrorCode {
+        ErrorCode::TokenNotYetValid
+    }
+    fn makes_no_responders() -> ErrorCode {
+        ErrorCode::NoResponders
+    }
+    fn makes_session_expired() -> ErrorCode {
+        ErrorCode::SessionExpired
+    }
+    fn makes_too_many_members() -> ErrorCode {
+        ErrorCode::TooManyMembers
+    }
+    fn makes_rate_limited() -> ErrorCode {
+        ErrorCode::RateLimited
+    }
+    fn makes_shards_grown() -> ErrorCode {
+        ErrorCode::ShardsGrown
+    }
+    fn makes_condition_undecided() -> ErrorCode {
+        ErrorCode::ConditionUndecided
+    }
     fn makes_protocol_violation() -> ErrorCode {
         ErrorCode::ProtocolViolation
     }
@@ -467,33 +533,26 @@ mod error_code {
     fn makes_fenced() -> ErrorCode {
         ErrorCode::Fenced
     }
+    fn makes_ids_not_allowed() -> ErrorCode {
+        ErrorCode::IdsNotAllowed
+    }
+    fn makes_too_many_ids() -> ErrorCode {
+        ErrorCode::TooManyIds
+    }
+    fn makes_key_required() -> ErrorCode {
+        ErrorCode::KeyRequired
+    }
+    fn makes_beyond_retention() -> ErrorCode {
+        ErrorCode::BeyondRetention
+    }
+    fn makes_conflict() -> ErrorCode {
+        ErrorCode::Conflict
+    }
+    fn makes_version_expired() -> ErrorCode {
+        ErrorCode::VersionExpired
+    }
     fn makes_policy_not_allowed() -> ErrorCode {
         ErrorCode::PolicyNotAllowed
-    }
-    fn makes_unknown_producer() -> ErrorCode {
-        ErrorCode::UnknownProducer
-    }
-    fn makes_log_failed() -> ErrorCode {
-        ErrorCode::LogFailed
-    }
-    fn makes_outcome_unknown() -> ErrorCode {
-        ErrorCode::OutcomeUnknown
-    }
-    fn makes_internal() -> ErrorCode {
-        ErrorCode::Internal
-    }
-    fn makes_unlisted(value: u16) -> ErrorCode {
-        ErrorCode::Unlisted(value)
-    }
-    fn is(value: ErrorCode) {
-        fn all<T: Clone + Debug + Display + Hash + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
-    fn makes_storage_full() -> ErrorCode {
-        ErrorCode::StorageFull
-    }
-    fn makes_token_not_yet_valid() -> ErrorCode {
-        ErrorCode::TokenNotYetValid
     }
     fn makes_superseded() -> ErrorCode {
         ErrorCode::Superseded
@@ -506,18 +565,6 @@ mod error_code {
     }
     fn makes_too_many_names() -> ErrorCode {
         ErrorCode::TooManyNames
-    }
-    fn makes_no_responders() -> ErrorCode {
-        ErrorCode::NoResponders
-    }
-    fn makes_session_expired() -> ErrorCode {
-        ErrorCode::SessionExpired
-    }
-    fn makes_too_many_members() -> ErrorCode {
-        ErrorCode::TooManyMembers
-    }
-    fn makes_rate_limited() -> ErrorCode {
-        ErrorCode::RateLimited
     }
     fn makes_unknown_group() -> ErrorCode {
         ErrorCode::UnknownGroup
@@ -540,23 +587,27 @@ mod error_code {
     fn makes_upgrade_in_progress() -> ErrorCode {
         ErrorCode::UpgradeInProgress
     }
-    fn makes_ids_not_allowed() -> ErrorCode {
-        ErrorCode::IdsNotAllowed
-    }
-    fn makes_too_many_ids() -> ErrorCode {
-        ErrorCode::TooManyIds
-    }
-    fn makes_key_required() -> ErrorCode {
-        ErrorCode::KeyRequired
-    }
-    fn makes_beyond_retention() -> ErrorCode {
-        ErrorCode::BeyondRetention
-    }
-    fn makes_shards_grown() -> ErrorCode {
-        ErrorCode::ShardsGrown
-    }
     fn makes_search_too_long() -> ErrorCode {
         ErrorCode::SearchTooLong
+    }
+    fn makes_unknown_producer() -> ErrorCode {
+        ErrorCode::UnknownProducer
+    }
+    fn makes_log_failed() -> ErrorCode {
+        ErrorCode::LogFailed
+    }
+    fn makes_outcome_unknown() -> ErrorCode {
+        ErrorCode::OutcomeUnknown
+    }
+    fn makes_internal() -> ErrorCode {
+        ErrorCode::Internal
+    }
+    fn makes_unlisted(value: u16) -> ErrorCode {
+        ErrorCode::Unlisted(value)
+    }
+    fn is(value: ErrorCode) {
+        fn all<T: Clone + Debug + Display + Hash + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -656,6 +707,12 @@ mod gap {
 mod gap_reason {
     use super::*;
 
+    const fn calls_to_wire(this: GapReason) -> u8 {
+        GapReason::to_wire(this)
+    }
+    const fn calls_from_wire(number: u8) -> GapReason {
+        GapReason::from_wire(number)
+    }
     fn makes_drop_new() -> GapReason {
         GapReason::DropNew
     }
@@ -678,12 +735,6 @@ mod gap_reason {
         fn all<T: Clone + Debug + Hash + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
-    const fn calls_to_wire(this: GapReason) -> u8 {
-        GapReason::to_wire(this)
-    }
-    const fn calls_from_wire(number: u8) -> GapReason {
-        GapReason::from_wire(number)
-    }
 }
 
 mod group_builder {
@@ -700,6 +751,15 @@ mod group_builder {
     }
     fn calls_ordered(this: GroupBuilder) -> GroupBuilder {
         GroupBuilder::ordered(this)
+    }
+    fn calls_keys_at_once(this: GroupBuilder, keys: usize) -> GroupBuilder {
+        GroupBuilder::keys_at_once(this, keys)
+    }
+    fn calls_wait_for_deliver_at(this: GroupBuilder) -> GroupBuilder {
+        GroupBuilder::wait_for_deliver_at(this)
+    }
+    fn calls_shard_changes(this: GroupBuilder) -> GroupBuilder {
+        GroupBuilder::shard_changes(this)
     }
     fn calls_max_in_flight(this: GroupBuilder, records: usize) -> GroupBuilder {
         GroupBuilder::max_in_flight(this, records)
@@ -719,9 +779,6 @@ mod group_builder {
     fn is(value: GroupBuilder) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_keys_at_once(this: GroupBuilder, keys: usize) -> GroupBuilder {
-        GroupBuilder::keys_at_once(this, keys)
     }
 }
 
@@ -746,6 +803,9 @@ mod group_error {
     fn makes_conflict(one: &'static str, other: &'static str) -> GroupError {
         GroupError::Conflict { one, other }
     }
+    fn makes_keys_without_order() -> GroupError {
+        GroupError::KeysWithoutOrder
+    }
     fn makes_dead_letter_loop(stream: String) -> GroupError {
         GroupError::DeadLetterLoop { stream }
     }
@@ -761,9 +821,6 @@ mod group_error {
     fn is(value: GroupError) {
         fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn makes_keys_without_order() -> GroupError {
-        GroupError::KeysWithoutOrder
     }
 }
 
@@ -882,6 +939,9 @@ mod id_receipt {
     fn is0(value: IdReceipt) -> impl From<Receipt> {
         value
     }
+    fn is1(value: IdReceipt) -> impl From<VersionedReceipt> {
+        value
+    }
 }
 
 mod incarnation {
@@ -932,8 +992,17 @@ mod job {
     fn calls_attempt(this: &Job) -> u32 {
         Job::attempt(this)
     }
+    fn calls_is_last_attempt(this: &Job) -> bool {
+        Job::is_last_attempt(this)
+    }
+    fn calls_deliver_at(this: &Job) -> Option<SystemTime> {
+        Job::deliver_at(this)
+    }
     fn calls_is_request(this: &Job) -> bool {
         Job::is_request(this)
+    }
+    fn calls_deadline(this: &Job) -> Option<Instant> {
+        Job::deadline(this)
     }
     fn calls_ack(this: Job) -> () {
         Job::ack(this)
@@ -941,11 +1010,23 @@ mod job {
     fn calls_nack(this: Job) -> () {
         Job::nack(this)
     }
+    fn calls_nack_with_reason(this: Job, reason: &str) -> () {
+        Job::nack_with_reason(this, reason)
+    }
     fn calls_nack_after(this: Job, delay: Duration) -> () {
         Job::nack_after(this, delay)
     }
+    fn calls_nack_after_with_reason(this: Job, delay: Duration, reason: &str) -> () {
+        Job::nack_after_with_reason(this, delay, reason)
+    }
     fn calls_release(this: Job) -> () {
         Job::release(this)
+    }
+    fn calls_postpone(this: Job, until: SystemTime) -> Result<(), SettleError> {
+        Job::postpone(this, until)
+    }
+    fn calls_reject(this: Job, reason: &str) -> Result<(), SettleError> {
+        Job::reject(this, reason)
     }
     fn calls_extend(this: &Job, time: Duration) -> () {
         Job::extend(this, time)
@@ -956,27 +1037,6 @@ mod job {
     fn is(value: Job) {
         fn all<T: Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_deadline(this: &Job) -> Option<Instant> {
-        Job::deadline(this)
-    }
-    fn calls_postpone(this: Job, until: SystemTime) -> Result<(), SettleError> {
-        Job::postpone(this, until)
-    }
-    fn calls_reject(this: Job, reason: &str) -> Result<(), SettleError> {
-        Job::reject(this, reason)
-    }
-    fn calls_deliver_at(this: &Job) -> Option<SystemTime> {
-        Job::deliver_at(this)
-    }
-    fn calls_nack_with_reason(this: Job, reason: &str) -> () {
-        Job::nack_with_reason(this, reason)
-    }
-    fn calls_is_last_attempt(this: &Job) -> bool {
-        Job::is_last_attempt(this)
-    }
-    fn calls_nack_after_with_reason(this: Job, delay: Duration, reason: &str) -> () {
-        Job::nack_after_with_reason(this, delay, reason)
     }
 }
 
@@ -1011,8 +1071,16 @@ mod member {
     fn calls_next(this: &Member) -> impl Future<Output = Result<Option<GroupEvent>, SubscribeError>> + Send {
         Member::next(this)
     }
+    fn calls_try_next(
+        this: &Member,
+    ) -> impl Future<Output = Result<Option<GroupEvent>, SubscribeError>> + Send {
+        Member::try_next(this)
+    }
     fn calls_next_buffered(this: &Member) -> Option<GroupEvent> {
         Member::next_buffered(this)
+    }
+    fn calls_next_shard_change(this: &Member) -> impl Future<Output = Option<ShardChange>> + Send {
+        Member::next_shard_change(this)
     }
     fn calls_close(this: &Member) -> impl Future<Output = Result<(), SubscribeError>> + Send {
         Member::close(this)
@@ -1020,20 +1088,15 @@ mod member {
     fn calls_begin_close(this: &Member) -> () {
         Member::begin_close(this)
     }
-    fn is(value: Member) {
-        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
-    fn calls_try_next(
-        this: &Member,
-    ) -> impl Future<Output = Result<Option<GroupEvent>, SubscribeError>> + Send {
-        Member::try_next(this)
-    }
     fn calls_leave(this: &Member) -> () {
         Member::leave(this)
     }
     fn calls_dead_letter_warning<'s>(this: &'s Member) -> Option<&'s str> {
         Member::dead_letter_warning(this)
+    }
+    fn is(value: Member) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -1172,6 +1235,15 @@ mod parse_transport_error {
     }
 }
 
+mod parse_version_error {
+    use super::*;
+
+    fn is(value: ParseVersionError) {
+        fn all<T: Clone + Debug + Display + Error + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
 mod payload {
     use super::*;
 
@@ -1224,10 +1296,6 @@ mod payload {
 mod position {
     use super::*;
 
-    fn is(value: Position) {
-        fn all<T: Clone + Debug + Display + FromStr + PartialEq + Eq + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
     fn calls_load(path: impl AsRef<Path>) -> std::io::Result<Option<Position>> {
         Position::load(path)
     }
@@ -1237,11 +1305,21 @@ mod position {
     fn calls_offsets(this: &Position) -> impl Iterator<Item = u64> {
         Position::offsets(this)
     }
+    fn is(value: Position) {
+        fn all<T: Clone + Debug + Display + FromStr + PartialEq + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
 }
 
 mod publish_error {
     use super::*;
 
+    fn calls_is_conflict(this: &PublishError) -> bool {
+        PublishError::is_conflict(this)
+    }
+    fn calls_needs_new_version(this: &PublishError) -> bool {
+        PublishError::needs_new_version(this)
+    }
     fn calls_kind(this: &PublishError) -> ErrorKind {
         PublishError::kind(this)
     }
@@ -1275,11 +1353,35 @@ mod publish_error {
     fn makes_other_publisher() -> PublishError {
         PublishError::OtherPublisher
     }
+    fn makes_not_acknowledged(records: u64, error: Box<PublishError>) -> PublishError {
+        PublishError::NotAcknowledged { records, error }
+    }
     fn makes_not_sent(reason: String) -> PublishError {
         PublishError::NotSent { reason }
     }
     fn makes_closed() -> PublishError {
         PublishError::Closed
+    }
+    fn makes_no_reply(waited: Duration) -> PublishError {
+        PublishError::NoReply { waited }
+    }
+    fn makes_reply_lost() -> PublishError {
+        PublishError::ReplyLost
+    }
+    fn makes_responders_overloaded() -> PublishError {
+        PublishError::RespondersOverloaded
+    }
+    fn makes_zero_timeout() -> PublishError {
+        PublishError::ZeroTimeout
+    }
+    fn makes_requests_unsupported() -> PublishError {
+        PublishError::RequestsUnsupported
+    }
+    fn makes_ids_unsupported() -> PublishError {
+        PublishError::IdsUnsupported
+    }
+    fn makes_conditions_unsupported() -> PublishError {
+        PublishError::ConditionsUnsupported
     }
     fn is(value: PublishError) {
         fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
@@ -1297,32 +1399,48 @@ mod publish_error {
     fn is4(value: PublishError) -> impl From<PushBatchError> {
         value
     }
-    fn makes_not_acknowledged(records: u64, error: Box<PublishError>) -> PublishError {
-        PublishError::NotAcknowledged { records, error }
-    }
-    fn makes_no_reply(waited: Duration) -> PublishError {
-        PublishError::NoReply { waited }
-    }
-    fn makes_reply_lost() -> PublishError {
-        PublishError::ReplyLost
-    }
-    fn makes_zero_timeout() -> PublishError {
-        PublishError::ZeroTimeout
-    }
-    fn makes_requests_unsupported() -> PublishError {
-        PublishError::RequestsUnsupported
-    }
-    fn makes_responders_overloaded() -> PublishError {
-        PublishError::RespondersOverloaded
-    }
-    fn makes_ids_unsupported() -> PublishError {
-        PublishError::IdsUnsupported
-    }
 }
 
 mod publisher {
     use super::*;
 
+    fn calls_send_if_unchanged(
+        this: &Publisher,
+        version: Version,
+        record: Record<'_>,
+    ) -> impl Future<Output = Result<VersionedAck, PublishError>> + Send {
+        Publisher::send_if_unchanged(this, version, record)
+    }
+    fn calls_send_batch_if_unchanged(
+        this: &Publisher,
+        version: Version,
+        batch: Batch,
+    ) -> impl Future<Output = Result<VersionedAck, PublishError>> + Send {
+        Publisher::send_batch_if_unchanged(this, version, batch)
+    }
+    fn calls_send_with_id(
+        this: &Publisher,
+        id: impl AsRef<[u8]> + Send,
+        record: Record<'_>,
+    ) -> impl Future<Output = Result<IdAck, PublishError>> + Send {
+        Publisher::send_with_id(this, id, record)
+    }
+    fn calls_try_send_with_id(
+        this: &Publisher,
+        id: impl AsRef<[u8]>,
+        record: &Record<'_>,
+    ) -> Result<IdAck, TrySendError> {
+        Publisher::try_send_with_id(this, id, record)
+    }
+    fn calls_deduplication_window(this: &Publisher) -> Option<u32> {
+        Publisher::deduplication_window(this)
+    }
+    fn calls_unreachable_shards(this: &Publisher) -> Vec<u32> {
+        Publisher::unreachable_shards(this)
+    }
+    fn calls_unacknowledged_bytes(this: &Publisher) -> u64 {
+        Publisher::unacknowledged_bytes(this)
+    }
     fn calls_send(
         this: &Publisher,
         record: Record<'_>,
@@ -1351,41 +1469,18 @@ mod publisher {
     fn calls_flush(this: &Publisher) -> impl Future<Output = Result<(), PublishError>> + Send {
         Publisher::flush(this)
     }
-    fn calls_close(this: Publisher) -> impl Future<Output = Result<(), PublishError>> + Send {
-        Publisher::close(this)
-    }
-    fn is(value: Publisher) {
-        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
     fn calls_throttled(this: &Publisher) -> Option<u64> {
         Publisher::throttled(this)
+    }
+    fn calls_close(this: Publisher) -> impl Future<Output = Result<(), PublishError>> + Send {
+        Publisher::close(this)
     }
     fn calls_begin_close(this: &Publisher) -> () {
         Publisher::begin_close(this)
     }
-    fn calls_send_with_id(
-        this: &Publisher,
-        id: impl AsRef<[u8]> + Send,
-        record: Record<'_>,
-    ) -> impl Future<Output = Result<IdAck, PublishError>> + Send {
-        Publisher::send_with_id(this, id, record)
-    }
-    fn calls_try_send_with_id(
-        this: &Publisher,
-        id: impl AsRef<[u8]>,
-        record: &Record<'_>,
-    ) -> Result<IdAck, TrySendError> {
-        Publisher::try_send_with_id(this, id, record)
-    }
-    fn calls_deduplication_window(this: &Publisher) -> Option<u32> {
-        Publisher::deduplication_window(this)
-    }
-    fn calls_unreachable_shards(this: &Publisher) -> Vec<u32> {
-        Publisher::unreachable_shards(this)
-    }
-    fn calls_unacknowledged_bytes(this: &Publisher) -> u64 {
-        Publisher::unacknowledged_bytes(this)
+    fn is(value: Publisher) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -1401,15 +1496,15 @@ mod publisher_builder {
     fn calls_buffer_bytes(this: PublisherBuilder, bytes: usize) -> PublisherBuilder {
         PublisherBuilder::buffer_bytes(this, bytes)
     }
+    fn calls_linger(this: PublisherBuilder, linger: Duration) -> PublisherBuilder {
+        PublisherBuilder::linger(this, linger)
+    }
     fn calls_open(this: PublisherBuilder) -> impl Future<Output = Result<Publisher, PublishError>> + Send {
         PublisherBuilder::open(this)
     }
     fn is(value: PublisherBuilder) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_linger(this: PublisherBuilder, linger: Duration) -> PublisherBuilder {
-        PublisherBuilder::linger(this, linger)
     }
 }
 
@@ -1431,12 +1526,12 @@ mod push_batch_error {
             batch_shard,
         }
     }
+    fn makes_beyond_retention(seconds: u64) -> PushBatchError {
+        PushBatchError::BeyondRetention { seconds }
+    }
     fn is(value: PushBatchError) {
         fn all<T: Clone + Debug + Display + Error + Copy + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn makes_beyond_retention(seconds: u64) -> PushBatchError {
-        PushBatchError::BeyondRetention { seconds }
     }
 }
 
@@ -1529,6 +1624,9 @@ mod receipt {
 mod received {
     use super::*;
 
+    fn calls_deliver_at(this: &Received) -> Option<SystemTime> {
+        Received::deliver_at(this)
+    }
     fn reads_shard(value: Received) -> u32 {
         value.shard
     }
@@ -1573,9 +1671,6 @@ mod received {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
-    fn calls_deliver_at(this: &Received) -> Option<SystemTime> {
-        Received::deliver_at(this)
-    }
 }
 
 mod received_batch {
@@ -1584,17 +1679,14 @@ mod received_batch {
     fn calls_shard(this: &ReceivedBatch) -> u32 {
         ReceivedBatch::shard(this)
     }
-    fn calls_records(this: &ReceivedBatch) -> impl Iterator<Item = Result<ReceivedRef<'_>, SubscribeError>> {
+    fn calls_records<'s>(
+        this: &'s ReceivedBatch,
+    ) -> impl Iterator<Item = Result<ReceivedRef<'s>, SubscribeError>> {
         ReceivedBatch::records(this)
     }
     fn is(value: ReceivedBatch) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_records_0_2_0<'s>(
-        this: &'s ReceivedBatch,
-    ) -> impl Iterator<Item = Result<ReceivedRef<'s>, SubscribeError>> {
-        ReceivedBatch::records(this)
     }
 }
 
@@ -1673,12 +1765,12 @@ mod record {
     fn calls_timestamp<'a>(this: Record<'a>, timestamp: Nanos) -> Record<'a> {
         Record::timestamp(this, timestamp)
     }
+    fn calls_deliver_at<'a>(this: Record<'a>, time: SystemTime) -> Record<'a> {
+        Record::deliver_at(this, time)
+    }
     fn is<'a>(value: Record<'a>) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_deliver_at<'a>(this: Record<'a>, time: SystemTime) -> Record<'a> {
-        Record::deliver_at(this, time)
     }
 }
 
@@ -1748,6 +1840,21 @@ mod settle_error {
     }
 }
 
+mod shard_change {
+    use super::*;
+
+    fn calls_shard(this: &ShardChange) -> u32 {
+        ShardChange::shard(this)
+    }
+    fn calls_is_gained(this: &ShardChange) -> bool {
+        ShardChange::is_gained(this)
+    }
+    fn is(value: ShardChange) {
+        fn all<T: Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
 mod slow_policy {
     use super::*;
 
@@ -1779,6 +1886,21 @@ mod slow_policy {
     }
 }
 
+mod slow_tcp {
+    use super::*;
+
+    fn reads_udp_bytes_per_second(value: SlowTcp) -> u64 {
+        value.udp_bytes_per_second
+    }
+    fn reads_tcp_bytes_per_second(value: SlowTcp) -> u64 {
+        value.tcp_bytes_per_second
+    }
+    fn is(value: SlowTcp) {
+        fn all<T: Clone + Debug + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
 mod start {
     use super::*;
 
@@ -1794,12 +1916,12 @@ mod start {
     fn makes_time(value: Nanos) -> Start {
         Start::Time(value)
     }
+    fn makes_last(value: u64) -> Start {
+        Start::Last(value)
+    }
     fn is(value: Start) {
         fn all<T: Clone + Debug + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn makes_last(value: u64) -> Start {
-        Start::Last(value)
     }
 }
 
@@ -1842,6 +1964,15 @@ mod stream_name {
     fn calls_new(name: &str) -> Result<StreamName, NameError> {
         StreamName::new(name)
     }
+    fn calls_in_catalogue(name: &str) -> Result<StreamName, NameError> {
+        StreamName::in_catalogue(name)
+    }
+    fn calls_is_internal(this: &StreamName) -> bool {
+        StreamName::is_internal(this)
+    }
+    fn calls_is_plain(this: &StreamName) -> bool {
+        StreamName::is_plain(this)
+    }
     fn calls_as_str<'s>(this: &'s StreamName) -> &'s str {
         StreamName::as_str(this)
     }
@@ -1871,22 +2002,28 @@ mod stream_name {
     fn is1(value: StreamName) -> impl Borrow<str> {
         value
     }
-    fn calls_in_catalogue(name: &str) -> Result<StreamName, NameError> {
-        StreamName::in_catalogue(name)
-    }
-    fn calls_is_internal(this: &StreamName) -> bool {
-        StreamName::is_internal(this)
-    }
-    fn calls_is_plain(this: &StreamName) -> bool {
-        StreamName::is_plain(this)
-    }
 }
 
 mod subscribe_builder {
     use super::*;
 
+    fn calls_group(this: SubscribeBuilder, name: &str) -> GroupBuilder {
+        SubscribeBuilder::group(this, name)
+    }
+    fn calls_key(this: SubscribeBuilder, key: impl AsRef<[u8]>) -> SubscribeBuilder {
+        SubscribeBuilder::key(this, key)
+    }
+    fn calls_prefix(this: SubscribeBuilder, prefix: impl AsRef<[u8]>) -> SubscribeBuilder {
+        SubscribeBuilder::prefix(this, prefix)
+    }
     fn calls_start(this: SubscribeBuilder, start: Start) -> SubscribeBuilder {
         SubscribeBuilder::start(this, start)
+    }
+    fn calls_name(this: SubscribeBuilder, name: &str) -> SubscribeBuilder {
+        SubscribeBuilder::name(this, name)
+    }
+    fn calls_shard(this: SubscribeBuilder, shard: u32) -> SubscribeBuilder {
+        SubscribeBuilder::shard(this, shard)
     }
     fn calls_resume(this: SubscribeBuilder, position: Position) -> SubscribeBuilder {
         SubscribeBuilder::resume(this, position)
@@ -1897,6 +2034,9 @@ mod subscribe_builder {
     fn calls_window_bytes(this: SubscribeBuilder, bytes: u64) -> SubscribeBuilder {
         SubscribeBuilder::window_bytes(this, bytes)
     }
+    fn calls_until_end(this: SubscribeBuilder) -> SubscribeBuilder {
+        SubscribeBuilder::until_end(this)
+    }
     fn calls_open(
         this: SubscribeBuilder,
     ) -> impl Future<Output = Result<Subscription, SubscribeError>> + Send {
@@ -1905,24 +2045,6 @@ mod subscribe_builder {
     fn is(value: SubscribeBuilder) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_name(this: SubscribeBuilder, name: &str) -> SubscribeBuilder {
-        SubscribeBuilder::name(this, name)
-    }
-    fn calls_group(this: SubscribeBuilder, name: &str) -> GroupBuilder {
-        SubscribeBuilder::group(this, name)
-    }
-    fn calls_key(this: SubscribeBuilder, key: impl AsRef<[u8]>) -> SubscribeBuilder {
-        SubscribeBuilder::key(this, key)
-    }
-    fn calls_prefix(this: SubscribeBuilder, prefix: impl AsRef<[u8]>) -> SubscribeBuilder {
-        SubscribeBuilder::prefix(this, prefix)
-    }
-    fn calls_shard(this: SubscribeBuilder, shard: u32) -> SubscribeBuilder {
-        SubscribeBuilder::shard(this, shard)
-    }
-    fn calls_until_end(this: SubscribeBuilder) -> SubscribeBuilder {
-        SubscribeBuilder::until_end(this)
     }
 }
 
@@ -1946,19 +2068,6 @@ mod subscribe_error {
     }
     fn makes_damaged(reason: String) -> SubscribeError {
         SubscribeError::Damaged { reason }
-    }
-    fn is(value: SubscribeError) {
-        fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
-    fn is0(value: SubscribeError) -> impl From<ConnectError> {
-        value
-    }
-    fn is1(value: SubscribeError) -> impl From<MetadataError> {
-        value
-    }
-    fn is2(value: SubscribeError) -> impl From<NameError> {
-        value
     }
     fn makes_subscription_name(name: String) -> SubscribeError {
         SubscribeError::SubscriptionName { name }
@@ -1984,14 +2093,8 @@ mod subscribe_error {
     fn makes_filters_unsupported() -> SubscribeError {
         SubscribeError::FiltersUnsupported
     }
-    fn makes_group(value: GroupError) -> SubscribeError {
-        SubscribeError::Group(value)
-    }
-    fn is1_0_3_0(value: SubscribeError) -> impl From<FilterError> {
-        value
-    }
-    fn is2_0_3_0(value: SubscribeError) -> impl From<GroupError> {
-        value
+    fn makes_last_records_unsupported() -> SubscribeError {
+        SubscribeError::LastRecordsUnsupported
     }
     fn makes_caught_up_unsupported() -> SubscribeError {
         SubscribeError::CaughtUpUnsupported
@@ -1999,18 +2102,60 @@ mod subscribe_error {
     fn makes_cannot_catch_up(shard: u32) -> SubscribeError {
         SubscribeError::CannotCatchUp { shard }
     }
-    fn makes_last_records_unsupported() -> SubscribeError {
-        SubscribeError::LastRecordsUnsupported
+    fn makes_group(value: GroupError) -> SubscribeError {
+        SubscribeError::Group(value)
+    }
+    fn makes_get_unsupported() -> SubscribeError {
+        SubscribeError::GetUnsupported
+    }
+    fn makes_key_too_long(bytes: usize) -> SubscribeError {
+        SubscribeError::KeyTooLong { bytes }
+    }
+    fn makes_key_without_order() -> SubscribeError {
+        SubscribeError::KeyWithoutOrder
+    }
+    fn is(value: SubscribeError) {
+        fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+    fn is0(value: SubscribeError) -> impl From<ConnectError> {
+        value
+    }
+    fn is1(value: SubscribeError) -> impl From<FilterError> {
+        value
+    }
+    fn is2(value: SubscribeError) -> impl From<GroupError> {
+        value
+    }
+    fn is3(value: SubscribeError) -> impl From<MetadataError> {
+        value
+    }
+    fn is4(value: SubscribeError) -> impl From<NameError> {
+        value
     }
 }
 
 mod subscription {
     use super::*;
 
+    fn calls_unreachable_shards(this: &Subscription) -> Vec<u32> {
+        Subscription::unreachable_shards(this)
+    }
+    fn calls_version(this: &Subscription, key: impl AsRef<[u8]>) -> Option<Version> {
+        Subscription::version(this, key)
+    }
     fn calls_next(
         this: &mut Subscription,
     ) -> impl Future<Output = Result<Option<Delivery>, SubscribeError>> + Send {
         Subscription::next(this)
+    }
+    fn calls_next_until_caught_up(
+        this: &mut Subscription,
+    ) -> impl Future<Output = Result<Option<Delivery>, SubscribeError>> + Send {
+        Subscription::next_until_caught_up(this)
+    }
+    fn calls_is_caught_up(this: &Subscription) -> Result<bool, SubscribeError> {
+        Subscription::is_caught_up(this)
     }
     fn calls_next_buffered(this: &mut Subscription) -> Option<Delivery> {
         Subscription::next_buffered(this)
@@ -2029,23 +2174,12 @@ mod subscription {
     fn calls_position(this: &Subscription) -> Position {
         Subscription::position(this)
     }
-    fn is(value: Subscription) {
-        fn all<T: Debug + Send + Sync + Unpin>(_: T) {}
-        all(value)
-    }
     fn calls_commit(this: &mut Subscription) -> impl Future<Output = Result<(), SubscribeError>> + Send {
         Subscription::commit(this)
     }
-    fn calls_next_until_caught_up(
-        this: &mut Subscription,
-    ) -> impl Future<Output = Result<Option<Delivery>, SubscribeError>> + Send {
-        Subscription::next_until_caught_up(this)
-    }
-    fn calls_is_caught_up(this: &Subscription) -> Result<bool, SubscribeError> {
-        Subscription::is_caught_up(this)
-    }
-    fn calls_unreachable_shards(this: &Subscription) -> Vec<u32> {
-        Subscription::unreachable_shards(this)
+    fn is(value: Subscription) {
+        fn all<T: Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -2054,6 +2188,18 @@ mod table {
 
     fn calls_get(this: &Table, key: impl AsRef<[u8]>) -> Result<Option<Bytes>, TableError> {
         Table::get(this, key)
+    }
+    fn calls_entry(this: &Table, key: impl AsRef<[u8]>) -> Result<Entry, TableError> {
+        Table::entry(this, key)
+    }
+    fn calls_wait_until_current(this: &Table) -> impl Future<Output = Result<(), TableError>> + Send {
+        Table::wait_until_current(this)
+    }
+    fn calls_wait_for(
+        this: &Table,
+        receipt: impl Into<IdReceipt> + Send,
+    ) -> impl Future<Output = Result<(), TableError>> + Send {
+        Table::wait_for(this, receipt)
     }
     fn calls_len(this: &Table) -> Result<usize, TableError> {
         Table::len(this)
@@ -2079,21 +2225,15 @@ mod table {
     fn calls_gaps(this: &Table) -> Vec<Gap> {
         Table::gaps(this)
     }
+    fn calls_partitioner_warning(this: &Table) -> Option<String> {
+        Table::partitioner_warning(this)
+    }
     fn calls_close(this: &Table) -> () {
         Table::close(this)
     }
     fn is(value: Table) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
-    }
-    fn calls_wait_for(
-        this: &Table,
-        receipt: impl Into<IdReceipt> + Send,
-    ) -> impl Future<Output = Result<(), TableError>> + Send {
-        Table::wait_for(this, receipt)
-    }
-    fn calls_partitioner_warning(this: &Table) -> Option<String> {
-        Table::partitioner_warning(this)
     }
 }
 
@@ -2111,6 +2251,9 @@ mod table_builder {
     }
     fn calls_max_queued_bytes(this: TableBuilder, bytes: u64) -> TableBuilder {
         TableBuilder::max_queued_bytes(this, bytes)
+    }
+    fn calls_open_timeout(this: TableBuilder, timeout: Duration) -> TableBuilder {
+        TableBuilder::open_timeout(this, timeout)
     }
     fn calls_open(this: TableBuilder) -> impl Future<Output = Result<Table, TableError>> + Send {
         TableBuilder::open(this)
@@ -2142,8 +2285,20 @@ mod table_error {
     fn makes_repeated_gaps(last: Gap) -> TableError {
         TableError::RepeatedGaps { last }
     }
+    fn makes_foreign_receipt(shard: u32) -> TableError {
+        TableError::ForeignReceipt { shard }
+    }
+    fn makes_receipt_of_other_stream() -> TableError {
+        TableError::ReceiptOfOtherStream
+    }
     fn makes_closed() -> TableError {
         TableError::Closed
+    }
+    fn makes_timed_out(timeout: Duration, wait: Option<TransactionWait>) -> TableError {
+        TableError::TimedOut { timeout, wait }
+    }
+    fn makes_no_version() -> TableError {
+        TableError::NoVersion
     }
     fn is(value: TableError) {
         fn all<T: Clone + Debug + Display + Error + Send + Sync + Unpin>(_: T) {}
@@ -2152,8 +2307,38 @@ mod table_error {
     fn is0(value: TableError) -> impl From<SubscribeError> {
         value
     }
-    fn makes_foreign_receipt(shard: u32) -> TableError {
-        TableError::ForeignReceipt { shard }
+}
+
+mod transaction_wait {
+    use super::*;
+
+    fn reads_stream(value: TransactionWait) -> String {
+        value.stream
+    }
+    fn reads_shard(value: TransactionWait) -> u32 {
+        value.shard
+    }
+    fn reads_open_for(value: TransactionWait) -> Duration {
+        value.open_for
+    }
+    fn is(value: TransactionWait) {
+        fn all<T: Clone + Debug + Display + PartialEq + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
+mod transaction_waits {
+    use super::*;
+
+    fn calls_all(this: &TransactionWaits) -> Vec<TransactionWait> {
+        TransactionWaits::all(this)
+    }
+    fn calls_in_stream(this: &TransactionWaits, stream: &str) -> Option<TransactionWait> {
+        TransactionWaits::in_stream(this, stream)
+    }
+    fn is(value: TransactionWaits) {
+        fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }
 
@@ -2183,6 +2368,9 @@ mod transport {
 mod transport_stats {
     use super::*;
 
+    fn reads_transport(value: TransportStats) -> Transport {
+        value.transport
+    }
     fn reads_mtu_bytes(value: TransportStats) -> u16 {
         value.mtu_bytes
     }
@@ -2205,9 +2393,6 @@ mod transport_stats {
         fn all<T: Clone + Debug + Default + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
         all(value)
     }
-    fn reads_transport(value: TransportStats) -> Transport {
-        value.transport
-    }
 }
 
 mod try_send_error {
@@ -2225,5 +2410,59 @@ mod try_send_error {
     }
     fn is0(value: TrySendError) -> impl From<PublishError> {
         value
+    }
+}
+
+mod version {
+    use super::*;
+
+    fn reads_incarnation(value: Version) -> Incarnation {
+        value.incarnation
+    }
+    fn is(value: Version) {
+        fn all<T: Clone + Debug + Display + FromStr + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+}
+
+mod versioned_ack {
+    use super::*;
+
+    fn calls_try_take(this: &VersionedAck) -> Option<Result<VersionedReceipt, PublishError>> {
+        VersionedAck::try_take(this)
+    }
+    fn is(value: VersionedAck) {
+        fn all<T: Debug + Future + Send + Sync + Unpin>(_: T) {}
+        all(value)
+    }
+    fn is0(value: VersionedAck) -> impl From<Ack> {
+        value
+    }
+    fn is1(value: VersionedAck) -> impl From<IdAck> {
+        value
+    }
+}
+
+mod versioned_receipt {
+    use super::*;
+
+    fn reads_shard(value: VersionedReceipt) -> u32 {
+        value.shard
+    }
+    fn reads_offset(value: VersionedReceipt) -> u64 {
+        value.offset
+    }
+    fn reads_reached(value: VersionedReceipt) -> Reached {
+        value.reached
+    }
+    fn reads_duplicate(value: VersionedReceipt) -> bool {
+        value.duplicate
+    }
+    fn reads_version(value: VersionedReceipt) -> Version {
+        value.version
+    }
+    fn is(value: VersionedReceipt) {
+        fn all<T: Clone + Debug + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
+        all(value)
     }
 }

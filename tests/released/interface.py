@@ -1,11 +1,10 @@
 #!/usr/bin/env python3
-"""Adds a release to the two programs that use every public item of client and broker, from the pages that `cargo doc` wrote.
+"""Writes the two programs that use every public item of client and broker, from the pages that `cargo doc` wrote for a release.
 
     cargo doc --locked --no-deps -p felix-wire -p felix-client -p felix-broker
-    tests/released/interface.py VERSION target/doc/felix_client target/doc/felix_broker
+    tests/released/interface.py target/doc/felix_client target/doc/felix_broker
 
-It only adds to `client_interface.rs` and `broker_interface.rs`. If a release has widened a signature, the former call stays, and
-the new one gets the version at the end of its name.
+It replaces `client_interface.rs` and `broker_interface.rs`.
 
 The programs are never run: it is enough that later versions compile them. Whatever the types allowed is used. A struct whose
 fields are all public is made from them, an enum that was not `non_exhaustive` is matched without `_`, and futures are `Send`.
@@ -22,7 +21,8 @@ from pathlib import Path
 HERE = Path(__file__).resolve().parent
 
 HEADER = """\
-//! Uses every public item that the crate has had in any release. Written by `tests/released/interface.py`; do not edit.
+//! Uses every public item that the crate had in the last release. Written by `tests/released/interface.py`. Edit it only to
+//! delete an item that was removed on purpose, with a line under "Before you upgrade" in the changelog.
 
 #![allow(dead_code, reason = "it is enough that it compiles")]
 #![allow(unused_imports, irrefutable_let_patterns, reason = "the list is written by a script")]
@@ -55,14 +55,17 @@ use tracing::Level;
 # private fields, and no program that embeds a client asks.
 LEFT_OUT = {"Freeze", "UnsafeUnpin", "StructuralPartialEq", "UnwindSafe", "RefUnwindSafe", "Drop"}
 
+# The client does not export these types, so no program can use a field that has one.
+UNNAMED = {"ShardId", "Offset"}
+
 # How a program writes what the pages call otherwise: errors of a crate below, and short forms of `Result`.
 RETURNED = {
     "SpecError": "impl Error",
     "Invalid>": "impl Error>",
-    "Result<LaneThreads>": "std::io::Result<LaneThreads>",
+    "Result<LaneThreads, Error>": "std::io::Result<LaneThreads>",
     "Result<Option<Position>>": "std::io::Result<Option<Position>>",
     "Result<()>": "std::io::Result<()>",
-    "Result<bool>": "Result<bool, impl Display + Debug>",
+    "Result<bool, Error>": "Result<bool, impl Display + Debug>",
 }
 
 
@@ -141,6 +144,9 @@ def read_type(kind: str, name: str, page: str, grows: bool) -> Type:
     found = re.findall(r'<span id="(variant\.\w+\.field|structfield)\.[^"]+"[^>]*>.*?<code>(.*?)</code>', page, re.S)
     for place, code in found:
         field_name, field_type = text(code).split(": ", 1)
+        if field_type in UNNAMED:
+            read.private = True
+            continue
         read.fields.append((place.split(".")[1] if "." in place else "", field_name, field_type.replace("Self", read.full)))
     return read
 
@@ -268,57 +274,15 @@ def source_of(crate: str, program: Program) -> str:
     return subprocess.run(command, input="\n".join(parts), cwd=HERE, stdout=subprocess.PIPE, text=True, check=True).stdout
 
 
-def parse(crate: str, source: str) -> Program:
-    """The reverse of `source_of`. It finds modules and items by their indentation."""
-    program = Program(set(re.findall(r"[\w:]+", first(rf"\nuse {crate}::\{{(.*?)\}};", source))))
-    for name, body in re.findall(r"^mod (\w+) \{\n    use super::\*;\n(.*?)^\}$", source, re.S | re.M):
-        program.modules[name] = [item.strip() for item in re.split(r"^    (?=fn |const )", body, flags=re.M) if item.strip()]
-    if len(program.modules) != source.count("\nmod "):
-        raise ValueError(f"the program for {crate} has a module that this script did not write")
-    return program
-
-
-def name_of(item: str) -> str:
-    """The name of a function or constant."""
-    return first(r"^(?:const fn|fn|const) (\w+)", item)
-
-
-def meaning(item: str) -> str:
-    """An item without its name, and without the line breaks and last commas that depend on the length of that name."""
-    nameless = re.sub(rf"\b{name_of(item)}\b", "_", item, count=1)
-    return " ".join(re.findall(r"\w+|\S", re.sub(r",\n(?=\s*[)>}\]])", "", nameless)))
-
-
-def merge(program: Program, release: Program, version: str) -> int:
-    """Adds the items of a release that `program` lacks, and returns their number. Both must come from `parse`."""
-    program.imports |= release.imports
-    added = 0
-    for module, items in release.modules.items():
-        kept = program.modules.setdefault(module, [])
-        for item in items:
-            if meaning(item) in map(meaning, kept):
-                continue
-            name = free_name = name_of(item)
-            if name in map(name_of, kept):
-                free_name = f"{name}_{version.replace('.', '_')}"
-            kept.append(re.sub(rf"\b{name}\b", free_name, item, count=1))
-            added += 1
-    return added
-
-
-def main(arguments: list[str]) -> None:
-    if len(arguments) < 2 or not re.fullmatch(r"\d+\.\d+\.\d+", arguments[0]):
+def main(folders: list[str]) -> None:
+    if not folders:
         sys.exit(__doc__)
-    version, *folders = arguments
     for root in map(Path, folders):
         crate = root.name
         if crate not in IMPORTS or not (root / "all.html").exists():
             sys.exit(f"{root} does not have the pages of {' or '.join(IMPORTS)}")
         file = HERE / f"{crate.removeprefix('felix_')}_interface.rs"
-        program = parse(crate, file.read_text())
-        added = merge(program, parse(crate, source_of(crate, program_of(root))), version)
-        file.write_text(source_of(crate, program))
-        print(f"{file.name}: {added} items are new in {version}")
+        file.write_text(source_of(crate, program_of(root)))
 
 
 if __name__ == "__main__":

@@ -155,10 +155,10 @@ mod tests {
     }
 
     #[test]
-    fn messages_have_the_bytes_of_0_2_0() {
+    fn messages_have_the_bytes_of_the_last_release() {
         // Types that are added later must follow these.
         for kind in KINDS.iter().take(13) {
-            let path = format!("../../tests/released/0.2.0/peers/catalogue-raft/{kind:?}.bin");
+            let path = format!("../../tests/released/0.7.0/peers/catalogue-raft/{kind:?}.bin");
             let released = std::fs::read(path).unwrap();
             assert_eq!(decode(&released), Some(sample(*kind)));
             assert_eq!(encode(&sample(*kind)), Some(released));

@@ -304,8 +304,8 @@ mod tests {
     }
 
     #[test]
-    fn the_summary_of_a_snapshot_has_the_bytes_of_0_2_0() {
-        let released = include_bytes!("../../../tests/released/0.2.0/peers/replica-snapshot-summary.bin");
+    fn the_summary_of_a_snapshot_has_the_bytes_of_the_last_release() {
+        let released = include_bytes!("../../../tests/released/0.7.0/peers/replica-snapshot-summary.bin");
         let log_state = LogState::decode(released, Limits::default()).unwrap();
         assert_eq!(log_state.members.voters.len(), 3);
         assert_eq!(log_state.raft_snapshot(log_state.applied), released);

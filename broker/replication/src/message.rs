@@ -370,7 +370,7 @@ mod tests {
     }
 
     #[test]
-    fn messages_have_the_bytes_of_0_2_0() {
+    fn messages_have_the_bytes_of_the_last_release() {
         let healths = [
             Health::Healthy,
             Health::Retired,
@@ -385,7 +385,7 @@ mod tests {
             for batch in message.encode(&mut sent) {
                 sent.extend(batch.bytes());
             }
-            let path = format!("../../tests/released/0.2.0/peers/replica/{kind:?}.bin");
+            let path = format!("../../tests/released/0.7.0/peers/replica/{kind:?}.bin");
             let released = std::fs::read(path).unwrap();
             assert_eq!(sent, released, "{kind:?}");
             let read = Message::decode(&mut released.into()).unwrap();

@@ -53,7 +53,7 @@ def test_the_files_of_the_workspace_affect_every_crate(path: str) -> None:
         ("tests/README.md", "felix-e2e"),
         ("docs/src/resources.md", "felix-crds"),
         ("docs/internals/wire.md", "felix-wire"),
-        ("tests/released/0.2.0/peers/repair/new.bin", "felix-log"),
+        ("tests/released/0.7.0/peers/repair/new.bin", "felix-log"),
     ],
 )
 def test_a_file_affects_the_crates_that_read_it(path: str, crate: str) -> None:

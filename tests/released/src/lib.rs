@@ -1,4 +1,6 @@
 //! Finds what was made for released versions, below `tests/released/VERSION`, and compares it with what Felix does today.
+//!
+//! The last release has a complete folder. Those of earlier releases have only what users have stored with them.
 #![allow(
     clippy::unwrap_used,
     reason = "only tests use this, and they fail by panicking"
@@ -12,13 +14,18 @@ use std::{
 
 use serde_json::Value;
 
-const VERSIONS: [&str; 6] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0"];
+pub mod changed_defaults;
+
+/// The version of the last release.
+pub const LAST_RELEASE: &str = "0.7.0";
+const VERSIONS: [&str; 7] = ["0.1.0", "0.2.0", "0.3.0", "0.4.0", "0.5.0", "0.6.0", LAST_RELEASE];
 
 /// Fields of JSON answers whose values differ from run to run, or are written for people.
 pub const VARYING_FIELDS: &[&str] = &[
     "brokerId",
     "clusterId",
     "createdAt",
+    "finalizedRelease",
     "grantedBytes",
     "incarnation",
     "message",
@@ -27,20 +34,33 @@ pub const VARYING_FIELDS: &[&str] = &[
     "version",
 ];
 
-/// The file or folder of this name in each version that has one, oldest first. A version holds only what is new in it.
+fn folder_of(version: &str) -> PathBuf {
+    Path::new(env!("CARGO_MANIFEST_DIR")).join(version)
+}
+
+/// The file or folder of this name in each release that has stored one, oldest first.
 pub fn copies(name: &str) -> Vec<PathBuf> {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
-    let mut paths = VERSIONS.map(|version| root.join(version).join(name)).to_vec();
+    let mut paths = VERSIONS.map(|version| folder_of(version).join(name)).to_vec();
     paths.retain(|path| path.exists());
     assert!(!paths.is_empty(), "no released version has {name}");
     paths
 }
 
-/// The texts of these files.
-pub fn texts(name: &str) -> Vec<String> {
-    copies(name)
-        .iter()
-        .map(|path| fs::read_to_string(path).unwrap())
+/// The file or folder of this name in the last release.
+pub fn path(name: &str) -> PathBuf {
+    folder_of(LAST_RELEASE).join(name)
+}
+
+/// The text of that file.
+pub fn text(name: &str) -> String {
+    fs::read_to_string(path(name)).unwrap()
+}
+
+/// The texts of the files in that folder.
+pub fn texts(folder: &str) -> Vec<String> {
+    let files = fs::read_dir(path(folder)).unwrap();
+    files
+        .map(|file| fs::read_to_string(file.unwrap().path()).unwrap())
         .collect()
 }
 

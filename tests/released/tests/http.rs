@@ -5,40 +5,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use crate::support::{admin, get, within};
 use felix_broker::{EmbeddedConfig, FullStreamSpec, StreamClass, StreamSpec, embedded, reference};
 use felix_client::{Client, Record};
-use felix_released::{VARYING_FIELDS, lost, texts};
+use felix_released::{VARYING_FIELDS, lost, text, texts};
 use serde_json::Value;
-
-/// The broker shows these metrics only once it has an identity provider, a client of Kafka, a peer, a team or a record with an id.
-const SHOWN_WHEN_USED: &[&str] = &[
-    "felix_issuer_keys_age_seconds",
-    "felix_kafka_closed_connections_total",
-    "felix_kafka_decompressed_batches_total",
-    "felix_kafka_errors_total",
-    "felix_kafka_gaps_total",
-    "felix_kafka_groups_used_ratio",
-    "felix_kafka_requests_total",
-    "felix_kafka_transaction_age_seconds",
-    "felix_kafka_transactions_total",
-    "felix_peer_tcp_fallbacks_total",
-    "felix_peer_transport",
-    "felix_stream_oldest_id_age_seconds",
-    "felix_stream_open_transaction_age_seconds",
-    "felix_team_budget_bytes",
-    "felix_team_budget_shards",
-    "felix_team_charged_bytes",
-    "felix_team_charged_shards",
-    "felix_team_log_bytes",
-];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_api_answers_as_it_did() {
-    for exchanges in texts("admin-api.json") {
+    for exchanges in texts("admin-api") {
         let broker = embedded(EmbeddedConfig::default()).await.unwrap();
         let exchanges = exchanges.replace("$FELIX_ADMIN_API", &broker.admin_addr().to_string());
-        // This name and this number of shards are now allowed, so their refusals need other values.
-        let exchanges = exchanges
-            .replace("/-no-name", "/no+name")
-            .replace(r#""shards": 65"#, r#""shards": 257"#);
         let exchanges: Vec<Value> = serde_json::from_str(&exchanges).unwrap();
         assert!(exchanges.len() > 10);
         for exchange in exchanges {
@@ -92,52 +66,53 @@ async fn probes_and_metrics_are_where_they_were() {
         assert!(head.starts_with("http/1.1 200 "), "{path}: {head}");
         assert_eq!(body, "ok\n", "{path}");
     }
-    let (head, text) = get(port, "/metrics").await;
+    let (head, served) = get(port, "/metrics").await;
     assert!(
         head.contains("application/openmetrics-text; version=1.0.0"),
         "{head}"
     );
-    assert!(text.ends_with("# EOF\n"));
-    check_metrics(&text);
+    assert!(served.ends_with("# EOF\n"));
+    check_metrics(&served);
     drop((publisher, subscription, named, member));
     within(broker.shutdown()).await;
 }
 
-/// Every released metric is in `text`, with its type and its labels.
-fn check_metrics(text: &str) {
-    let types: BTreeMap<_, _> = text
+/// Every released metric is in the reference with its type and labels, and has the same in `served`. The broker shows many metrics
+/// only once it has peers, teams or clients of Kafka.
+fn check_metrics(served: &str) {
+    let page = reference::metrics_page();
+    let types: BTreeMap<_, _> = served
         .lines()
         .filter_map(|line| line.strip_prefix("# TYPE ")?.split_once(' '))
         .collect();
     let mut seen = 0;
-    for line in texts("metrics-broker.txt").concat().lines() {
+    for line in text("metrics-broker.txt").lines() {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
         let kind = words.next().unwrap();
-        let labels: BTreeSet<_> = words
-            .next()
-            .into_iter()
-            .flat_map(|labels| labels.split(','))
-            .collect();
-        if SHOWN_WHEN_USED.contains(&name) {
-            assert!(reference::metrics_page().contains(&format!("| `{name}` | {kind} |")));
+        let labels = Vec::from_iter(words.flat_map(|labels| labels.split(',')));
+        let listed = Vec::from_iter(labels.iter().map(|label| format!("`{label}`"))).join(", ");
+        assert!(
+            page.contains(&format!("| `{name}` | {kind} | {listed} |")),
+            "{line}"
+        );
+        let Some(served_kind) = types.get(name.strip_suffix("_total").unwrap_or(name)) else {
             continue;
-        }
-        let family = name.strip_suffix("_total").unwrap_or(name);
-        assert_eq!(types.get(family), Some(&kind), "{name}");
-        // A series that counts what did not happen here may not exist.
-        for series in text.lines().filter(|line| line.starts_with(name)) {
-            let Some((found, rest)) = series.split_once('{') else {
-                continue;
-            };
-            if found == name {
+        };
+        assert_eq!(*served_kind, kind, "{name}");
+        seen += 1;
+        for series in served.lines() {
+            if let Some(rest) = series.strip_prefix(&format!("{name}{{")) {
                 let today = rest
                     .split("\",")
                     .filter_map(|label| Some(label.split_once('=')?.0));
-                assert_eq!(today.collect::<BTreeSet<_>>(), labels, "{series}");
-                seen += 1;
+                assert_eq!(
+                    BTreeSet::from_iter(today),
+                    labels.iter().copied().collect(),
+                    "{series}"
+                );
             }
         }
     }
-    assert!(seen > 10, "{text}");
+    assert!(seen > 100, "{seen} metrics are served");
 }

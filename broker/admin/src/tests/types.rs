@@ -1,6 +1,6 @@
 //! The types read what older and newer brokers write, and write what older brokers accept.
 
-use felix_released::{lost, texts};
+use felix_released::{lost, text, texts};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, from_value, json};
 
@@ -12,7 +12,7 @@ fn round_trip<T: Serialize + DeserializeOwned>(json: &Value) -> Value {
 
 #[test]
 fn responses_of_released_brokers_are_read_and_written_without_loss() {
-    let files = [texts("admin-api.json"), texts("cluster-api.json")].concat();
+    let files = [texts("admin-api"), vec![text("samples/level-7/volumes-api.json")]].concat();
     let exchanges = files
         .iter()
         .flat_map(|text| serde_json::from_str::<Vec<Value>>(text).unwrap());

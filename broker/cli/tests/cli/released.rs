@@ -1,6 +1,6 @@
-//! Command lines of released versions end with the same exit code, and print what they did.
+//! Command lines of the last release end with the same exit code, and print what they did.
 //!
-//! A line in `felix.json` may begin with variables, as in a shell. The lines of a file run in their order against one broker.
+//! A line in the files of `felix` may begin with variables, as in a shell. The lines of a file run in their order against one broker.
 
 use std::net::{TcpListener, UdpSocket};
 
@@ -21,10 +21,10 @@ const ALSO_VARYING: &[&str] = &[
 ];
 
 #[tokio::test]
-async fn command_lines_of_released_versions_do_what_they_did() {
+async fn command_lines_of_the_last_release_do_what_they_did() {
     let silent_udp = UdpSocket::bind("127.0.0.1:0").unwrap();
     let silent_tcp = TcpListener::bind("127.0.0.1:0").unwrap();
-    for mut steps in texts("felix.json") {
+    for mut steps in texts("felix") {
         let broker = Broker::start().await;
         for (variable, value) in [
             ("$FELIX_ADDRESS", broker.0.addr().to_string()),

@@ -87,7 +87,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn responses_have_the_bytes_of_0_2_0() {
+    fn responses_have_the_bytes_of_the_last_release() {
         let batch = IncomingBatch::control(Nanos(1), b"key", b"value")
             .unwrap()
             .stamp(&Stamp::default());
@@ -99,7 +99,7 @@ mod tests {
                 RepairResponse::Batches(vec![(3, batch.clone()), (4, batch)]),
             ),
         ] {
-            let path = format!("../../tests/released/0.2.0/peers/repair/{name}.bin");
+            let path = format!("../../tests/released/0.7.0/peers/repair/{name}.bin");
             let released = std::fs::read(path).unwrap();
             assert_eq!(response.encode(), released);
             assert_eq!(RepairResponse::decode(released.into()), Some(response));

@@ -74,7 +74,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pieces_have_the_bytes_of_0_2_0() {
+    fn pieces_have_the_bytes_of_the_last_release() {
         for (name, content) in [
             ("part", Content::Part),
             ("last-part", Content::LastPart(Duration::from_nanos(4))),
@@ -85,7 +85,7 @@ mod tests {
                 location: Location::start_of(Offset(2)).plus(3),
                 content,
             };
-            let path = format!("../../tests/released/0.2.0/peers/move/{name}.bin");
+            let path = format!("../../tests/released/0.7.0/peers/move/{name}.bin");
             let released = std::fs::read(path).unwrap();
             assert_eq!(header.before(b"bytes of a file"), released);
             let mut rest = &released[..];

@@ -1,28 +1,38 @@
-//! The volumes that three brokers of a released version left after `kill -9` open without loss, and the admin API responds as it did
-//! then.
+//! The volumes that brokers of released versions have left open without loss, and take further records.
 //!
-//! `volumes.json` lists the acknowledged records. The named subscription `billing` has committed the first half, and the second half is only in the
-//! journals. From 0.3.0 on, the group `workers` has acked the first half too, except for one record that it has nacked. From 0.5.0 on, the
-//! batches are compressed: those of `orders` with zstd, and those of `payments` with LZ4. From 0.6.0 on, `payments` has grown, and the
-//! catalogue has `maxBytes`.
+//! Each sample has `volumes`, with a folder for each broker. `volumes-api.json` has what the admin API of its release has responded for them,
+//! and `volumes.json` lists the acknowledged records:
+//!
+//! | field | meaning |
+//! |---|---|
+//! | `committed` | the named subscription `billing` has committed it. After a kill, the later records are only in the journals |
+//! | `acked` | the group `workers` has acked it. 0.2.0 had no groups. At level 2 the group does not exist yet |
+//! | `attempt` | the attempt with which the group gets it next. By default 2 for a committed record, which was nacked, and otherwise 1 |
+//! | `waits` | it is scheduled for the year 2120. Another scheduled job was still waiting when the brokers ended, and is due by now |
+//!
+//! From 0.5.0 on, the batches are compressed: those of `orders` with zstd, and those of `payments` with LZ4. From 0.6.0 on, `payments` has
+//! grown, and the catalogue has `maxBytes`. At level 7, `tables` has an ordered group with a stuck key.
 
-use std::{fs, path::Path};
+use std::{collections::BTreeSet, fs, path::Path};
 
-use felix_client::{Client, Delivery, Subscription};
-use felix_released::{VARYING_FIELDS, copies, lost};
+use felix_client::{Client, Delivery, Member, Start, Subscription};
+use felix_released::{LAST_RELEASE, VARYING_FIELDS, copies, lost, path};
+use hyper::Method;
 use serde_json::Value;
 
 use super::{
-    records::{from_the_start, named},
+    records::{from_the_start, named, publisher, receive_all, send},
     test_cluster::{TestCluster, copy_volume, until},
 };
 use crate::{
-    groups::workers::{next_job, open},
-    support::next,
+    groups::workers::{next_job, number_and_attempt, open},
+    support::{
+        next,
+        process::{self, Process},
+        within,
+    },
 };
 
-/// The catalogue in the volumes has addresses in 127.77.2.0/24.
-const NETWORK: [u8; 2] = [77, 2];
 const JOURNAL_BYTES: usize = 16 << 20;
 const TRAILER_BYTES: usize = 24;
 /// Each election of a quorum shard adds a control batch, and the memory shard leaves a broker that starts late. A group finalizes the
@@ -57,43 +67,113 @@ pub(crate) fn copy_stored_volume(from: &Path, to: &Path) {
 }
 
 #[tokio::test]
-async fn volumes_that_were_left_by_a_kill_open_whole() {
+async fn clusters_before_0_7_open_after_a_kill() {
     for volumes in copies("volumes") {
-        let mut cluster = TestCluster::in_network(NETWORK)
-            .expect("no other test has this network")
-            .with_sample_clock();
-        for broker in 0..3 {
-            copy_stored_volume(&volumes.join(broker.to_string()), &cluster.volume(broker));
-            cluster.start(broker).await;
-        }
-        cluster.until_healthy().await;
-        let client = cluster[1].client().await;
-        for stream in ["orders", "payments"] {
-            let mut records = list(&volumes.with_extension("json"));
-            records.retain(|record| record["stream"] == stream);
-            expect(from_the_start(&client, stream).await, records.clone()).await;
-            records.retain(|record| record["committed"] == false);
-            expect(named(&client, stream, "billing").await, records).await;
-        }
-        for exchange in list(&volumes.with_file_name("cluster-api.json")) {
-            replay(&cluster, &exchange).await;
-        }
-        for stream in ["orders", "payments"] {
-            let mut records = list(&volumes.with_extension("json"));
-            records.retain(|record| record["stream"] == stream && record["acked"] == false);
-            expect_jobs(&client, stream, records).await;
-        }
-        for broker in 0..3 {
-            cluster.kill(broker).await;
+        open_cluster(volumes.parent().unwrap(), cluster_in(2).with_sample_clock()).await;
+    }
+}
+
+#[tokio::test]
+async fn a_cluster_that_has_never_finalized_opens_after_a_kill() {
+    open_cluster(&path("samples/level-2"), cluster_in(3)).await;
+}
+
+#[tokio::test]
+async fn a_single_broker_that_has_never_finalized_opens() {
+    open_single_broker(&path("samples/level-2-single")).await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_held_at_0_3_opens_after_a_kill() {
+    open_cluster(&path("samples/held-at-0.3"), cluster_in(5)).await;
+}
+
+#[tokio::test]
+async fn a_cluster_that_was_held_at_0_6_opens_with_a_hold_at_the_last_release() {
+    let mut cluster = cluster_in(6);
+    cluster.flags.insert("hold-formats-at", LAST_RELEASE.to_owned());
+    open_cluster(&path("samples/held-at-0.6"), cluster).await;
+}
+
+#[tokio::test]
+async fn a_cluster_at_level_7_opens_after_a_kill() {
+    open_cluster(&path("samples/level-7"), cluster_in(7)).await;
+}
+
+#[tokio::test]
+async fn a_single_broker_at_level_7_opens_after_a_kill() {
+    open_single_broker(&path("samples/level-7-single")).await;
+}
+
+/// The catalogue of each sample has addresses in a network 127.77.N.0/24.
+fn cluster_in(network: u8) -> TestCluster {
+    TestCluster::in_network([77, network]).expect("no other test has this network")
+}
+
+async fn open_cluster(sample: &Path, mut cluster: TestCluster) {
+    for broker in 0..3 {
+        copy_stored_volume(&sample.join(format!("volumes/{broker}")), &cluster.volume(broker));
+        cluster.start(broker).await;
+    }
+    cluster.until_healthy().await;
+    read_and_write(sample, &cluster[0]).await;
+    for broker in 0..3 {
+        cluster.kill(broker).await;
+    }
+}
+
+async fn open_single_broker(sample: &Path) {
+    let folder = tempfile::tempdir().unwrap();
+    let volume = folder.path().join("volume");
+    copy_stored_volume(&sample.join("volumes/0"), &volume);
+    read_and_write(sample, &process::start(&volume, None).await).await;
+}
+
+async fn read_and_write(sample: &Path, broker: &Process) {
+    let client = broker.client().await;
+    let records = list(&sample.join("volumes.json"));
+    let streams = BTreeSet::from_iter(records.iter().map(|record| record["stream"].as_str().unwrap()));
+    let records_of = |stream| Vec::from_iter(records.iter().filter(|record| record["stream"] == stream));
+    let mut readers = Vec::new();
+    for &stream in &streams {
+        let mut records = records_of(stream);
+        let mut reader = from_the_start(&client, stream).await;
+        expect(&mut reader, records.clone()).await;
+        readers.push((stream, reader));
+        records.retain(|record| record["committed"] == false);
+        expect(&mut named(&client, stream, "billing").await, records).await;
+    }
+    for exchange in list(&sample.join("volumes-api.json")) {
+        replay(broker, &exchange).await;
+    }
+    for (stream, mut reader) in readers {
+        let mut jobs = records_of(stream);
+        jobs.retain(|record| record["acked"] == false);
+        let member = if jobs.is_empty() {
+            None
+        } else {
+            Some(do_jobs(&client, stream, jobs).await)
+        };
+        let written = send(&publisher(&client, stream).await, 0..1, 8).await;
+        receive_all(&mut reader, written).await;
+        if let Some(member) = member {
+            let job = next_job(&member).await;
+            assert_eq!(number_and_attempt(&job), (0, 1));
+            job.ack();
+            within(member.close()).await.unwrap();
+            let waiting = records_of(stream)
+                .into_iter()
+                .filter(|record| record["waits"] == true);
+            until_lag(broker, stream, waiting.count()).await;
         }
     }
 }
 
 /// Expects exactly these records, in the order of each shard.
-async fn expect(mut subscription: Subscription, mut records: Vec<Value>) {
+async fn expect(subscription: &mut Subscription, mut records: Vec<&Value>) {
     assert!(!records.is_empty());
     while !records.is_empty() {
-        let Delivery::Record(record) = next(&mut subscription).await else {
+        let Delivery::Record(record) = next(subscription).await else {
             panic!("a gap comes before {records:?}");
         };
         let expected = records.iter().position(|stored| stored["shard"] == record.shard);
@@ -103,33 +183,44 @@ async fn expect(mut subscription: Subscription, mut records: Vec<Value>) {
     }
 }
 
-/// Expects exactly these records from the group `workers`. The one of the first half has failed once.
-async fn expect_jobs(client: &Client, stream: &str, mut records: Vec<Value>) {
-    if records.is_empty() {
-        return;
+/// Joins the group `workers`, and expects exactly those of these records that are due.
+async fn do_jobs(client: &Client, stream: &str, mut records: Vec<&Value>) -> Member {
+    records.retain(|record| record["waits"] != true);
+    let mut group = client.subscribe(stream).start(Start::Earliest).group("workers");
+    if stream == "tables" {
+        group = group.ordered().keys_at_once(4);
     }
-    let member = open(client.subscribe(stream).group("workers")).await;
+    let member = open(group).await;
     while !records.is_empty() {
         let job = next_job(&member).await;
-        let is_same = |stored: &Value| stored["value"].as_str().unwrap().as_bytes() == job.record().value;
+        let is_same = |stored: &&Value| stored["value"].as_str().unwrap().as_bytes() == job.record().value;
         let expected = records.remove(records.iter().position(is_same).unwrap());
-        assert_eq!(job.attempt(), if expected["committed"] == true { 2 } else { 1 });
+        let usual_attempt = if expected["committed"] == true { 2 } else { 1 };
+        let attempt = expected["attempt"].as_u64().unwrap_or(usual_attempt);
+        assert_eq!(u64::from(job.attempt()), attempt, "{expected}");
         job.ack();
     }
+    member
+}
+
+/// Waits until the group `workers` has this many unfinished jobs.
+async fn until_lag(broker: &Process, stream: &str, jobs: usize) {
+    let path = format!("/api/v1/streams/{stream}/groups");
+    until(
+        async || broker.api().call(Method::GET, &path, None).await.1["groups"][0].take(),
+        |group| group["lag"] == jobs,
+    )
+    .await;
 }
 
 /// Repeats a request until it is answered as it was, since leaders may still change.
-async fn replay(cluster: &TestCluster, exchange: &Value) {
+async fn replay(broker: &Process, exchange: &Value) {
     let method = exchange["method"].as_str().unwrap();
     let path = exchange["path"].as_str().unwrap();
     let body = Some(exchange["body"].clone()).filter(|body| !body.is_null());
-    let mut varying = [VARYING_FIELDS, ALSO_VARYING].concat();
-    // For this quorum stream, releases up to 0.5.0 wrongly gave the time of the first control batch.
-    if path == "/api/v1/streams/orders/shards" {
-        varying.push("oldestRecord");
-    }
+    let varying = [VARYING_FIELDS, ALSO_VARYING].concat();
     let differences = async || {
-        let (status, response) = cluster[0]
+        let (status, response) = broker
             .api()
             .call(method.parse().unwrap(), path, body.clone())
             .await;

@@ -59,7 +59,7 @@ fn frames(input: &[u8]) {
     let mut member = RaftNode::<CatalogueState>::open(1, Log::empty(), 0);
     member.receive(
         2,
-        include_bytes!("../../../../tests/released/0.2.0/peers/catalogue-raft/MsgHeartbeat.bin"),
+        include_bytes!("../../../../tests/released/0.7.0/peers/catalogue-raft/MsgHeartbeat.bin"),
     );
     member.receive(2, input);
     assert!(member.take_output().is_err());

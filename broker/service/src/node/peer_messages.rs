@@ -1,4 +1,4 @@
-//! Lists the type of every JSON message between brokers. Tests compare each with what released versions send, and the fuzzer parses each.
+//! Lists the type of every JSON message between brokers. Tests compare each with what the last release sends, and the fuzzer parses each.
 
 use std::collections::BTreeMap;
 
@@ -39,18 +39,6 @@ fn rewrite<T: Serialize + DeserializeOwned>(message: &[u8]) -> serde_json::Resul
     serde_json::to_value(serde_json::from_slice::<T>(message)?)
 }
 
-/// The messages of one type that a released version sends.
-#[cfg(test)]
-pub(crate) fn released(version: &str, name: &str) -> Vec<Value> {
-    let root = env!("CARGO_MANIFEST_DIR");
-    let file = std::fs::read(format!(
-        "{root}/../../tests/released/{version}/peers/{name}.jsonl"
-    ));
-    let file = file.unwrap_or_default();
-    let messages = serde_json::Deserializer::from_slice(&file).into_iter();
-    messages.map(Result::unwrap).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use felix_catalogue_raft::UntrustedDisk;
@@ -59,6 +47,15 @@ mod tests {
 
     /// Released brokers refuse unknown fields in these, and ignore them elsewhere.
     const CLOSED: [&str; 3] = ["Catalogue", "Change", "contact"];
+
+    /// The messages of one type that the last release sends.
+    fn released(name: &str) -> Vec<Value> {
+        let root = env!("CARGO_MANIFEST_DIR");
+        let file = std::fs::read(format!("{root}/../../tests/released/0.7.0/peers/{name}.jsonl"));
+        let file = file.unwrap_or_default();
+        let messages = serde_json::Deserializer::from_slice(&file).into_iter();
+        messages.map(Result::unwrap).collect()
+    }
 
     fn assert_readable(released: &Value, today: &Value, name: &str) {
         match (released, today) {
@@ -85,28 +82,29 @@ mod tests {
             UntrustedDisk::RolledBack { found: 3, known: 9 }.into(),
             UntrustedDisk::Duplicate.into(),
         ];
-        let sent = released("0.2.0", "LinkAnswer");
+        let sent = released("LinkAnswer");
         let rejections = Vec::from_iter(sent.iter().filter_map(|response| response.get("Err")));
         assert_eq!(rejections.len(), today.len());
         for (older, today) in rejections.into_iter().zip(today) {
-            assert_eq!(older.get("code"), None);
-            let older: PeerRejection = serde_json::from_value(older.clone()).unwrap();
+            let mut older = older.clone();
+            older.as_object_mut().unwrap().remove("code").unwrap();
+            let older: PeerRejection = serde_json::from_value(older).unwrap();
             assert_eq!(older.code(), today.code());
             assert_eq!((older.reason, older.is_final), (today.reason, today.is_final));
         }
     }
 
     #[test]
-    fn json_messages_of_0_2_0_are_read_and_sent_as_they_were() {
+    fn json_messages_of_the_last_release_are_read_and_sent_as_they_were() {
         let mut count = 0;
         for (name, rewrite) in MESSAGES {
-            for message in released("0.2.0", name) {
+            for message in released(name) {
                 let today = rewrite(message.to_string().as_bytes());
                 let today = today.unwrap_or_else(|error| panic!("{name} {message}: {error}"));
                 assert_readable(&message, &today, name);
                 count += 1;
             }
         }
-        assert_eq!(count, 37, "a file has no type in the list");
+        assert_eq!(count, 71, "a file has no type in the list");
     }
 }

@@ -231,8 +231,8 @@ mod tests {
     use super::*;
 
     #[test]
-    fn the_catalogue_message_of_0_2_0_is_read_and_sent_as_it_was() {
-        let released = include_bytes!("../../../../tests/released/0.2.0/peers/pulse.bin");
+    fn the_catalogue_message_of_the_last_release_is_read_and_sent_as_it_was() {
+        let released = include_bytes!("../../../../tests/released/0.7.0/peers/pulse.bin");
         let framed = CatalogueMessage::decode(released.to_vec()).unwrap();
         assert_eq!(
             (framed.bootstrap_id, framed.syncs, &framed.message[..]),

@@ -145,13 +145,13 @@ mod tests {
             assert!(!smallest.contains(line), "{line} was not asked for");
         }
         // Brokers keep their image when the operator is upgraded.
-        let released = include_str!("../../../../tests/released/0.1.0/settings.yaml");
+        let released = felix_released::text("settings.yaml");
         for line in smallest.lines() {
             let (name, _) = line.split_once(": ").unwrap();
             let known = released
                 .lines()
                 .any(|line| line.starts_with(&format!("{name}: ")));
-            assert!(known, "a broker of version 0.1.0 does not know {name}");
+            assert!(known, "a broker of the last release does not know {name}");
         }
         let page = include_str!("../../../../docs/src/settings.md");
         for line in full.lines() {

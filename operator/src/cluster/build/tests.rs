@@ -103,7 +103,7 @@ fn the_smallest_cluster() {
 /// Compares names, keys, ports and immutable fields.
 #[test]
 fn objects_of_a_released_operator_are_taken_over() {
-    let released = felix_released::texts("cluster-objects.yaml").concat();
+    let released = felix_released::text("cluster-objects.yaml");
     let released: Vec<Value> = serde_yaml::from_str(&released).unwrap();
     let today = objects(&validated());
     for old in &released {
@@ -139,8 +139,8 @@ fn objects_of_a_released_operator_are_taken_over() {
 
 #[test]
 fn each_service_has_a_selector_of_its_own_which_selects_released_pods() {
-    let released = include_str!("../../../../tests/released/0.1.0/cluster-objects.yaml");
-    let released: Vec<Value> = serde_yaml::from_str(released).unwrap();
+    let released = felix_released::text("cluster-objects.yaml");
+    let released: Vec<Value> = serde_yaml::from_str(&released).unwrap();
     let released = released
         .iter()
         .find(|object| object["kind"] == "StatefulSet")

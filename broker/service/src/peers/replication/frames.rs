@@ -143,7 +143,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn frames_have_the_bytes_of_0_2_0_and_come_back_however_the_stream_is_cut() {
+    fn frames_have_the_bytes_of_the_last_release_and_come_back_however_the_stream_is_cut() {
         let shard = ShardKey {
             incarnation: Incarnation(u128::MAX - 1),
             shard: ShardId(3),
@@ -161,7 +161,7 @@ mod tests {
         ];
         let mut bytes = Vec::new();
         frames.iter().for_each(|frame| frame.encode(&mut bytes));
-        let released = std::fs::read("../../tests/released/0.2.0/peers/traffic-frames.bin");
+        let released = std::fs::read("../../tests/released/0.7.0/peers/traffic-frames.bin");
         assert_eq!(bytes, released.unwrap());
         for size in 1..=bytes.len() {
             let mut splitter = Splitter::default();

@@ -95,13 +95,8 @@ async fn an_upgrade_of_kubernetes_restarts_nothing_whoever_made_the_pods() {
 /// A cluster that a released version has made goes on when operator and Kubernetes are upgraded.
 #[tokio::test]
 async fn an_upgrade_from_a_released_version_restarts_nothing() {
-    for released in felix_released::texts("cluster-objects.yaml") {
-        upgrade_from(&released).await;
-    }
-}
-
-async fn upgrade_from(released: &str) {
-    let released: Vec<Value> = serde_yaml::from_str(released).unwrap();
+    let released = felix_released::text("cluster-objects.yaml");
+    let released: Vec<Value> = serde_yaml::from_str(&released).unwrap();
     let released = released
         .iter()
         .find(|object| object["kind"] == "StatefulSet")

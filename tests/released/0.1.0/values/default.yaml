@@ -1,2 +1,0 @@
-# What a plain install makes, the dashboards apart.
-dashboards: {enabled: false}

@@ -1,2 +1,0 @@
-# The settings that take a new value in version 0.6.0, as a user writes them.
-hold_formats_at: 0.6.0

@@ -1,0 +1,3 @@
+rbac:
+  caNamespaces:
+    shop: [demo, events]

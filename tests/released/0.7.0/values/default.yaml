@@ -1,0 +1,2 @@
+# A default install, without the dashboards.
+dashboards: {enabled: false}

@@ -1,0 +1,2 @@
+# The Job that removes finalizers, without teams.
+removeFinalizers: true

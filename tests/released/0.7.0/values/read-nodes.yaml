@@ -1,0 +1,3 @@
+# helm: --show-only templates/rbac-nodes.yaml
+rbac:
+  readNodes: true

@@ -1,0 +1,2 @@
+teams:
+  clusters: [demo, events]
