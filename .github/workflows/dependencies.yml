@@ -19,7 +19,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the brokers of the releases are cached too
+          fetch-depth: 0 # the broker of the last release is cached too
           persist-credentials: false
       - uses: ./.github/actions/runner
       - uses: ./.github/actions/dependencies

@@ -32,7 +32,7 @@ jobs:
     steps:
       - uses: actions/checkout@v6
         with:
-          fetch-depth: 0 # the tests build the brokers of the releases
+          fetch-depth: 0 # the tests build the broker of the last release
           persist-credentials: false
       - uses: ./.github/actions/runner
       - run: FULL=1 make test

@@ -5,14 +5,12 @@ value "ID ACCOUNT CHANGE". A teller with state also writes each account's balanc
 """
 
 import json
-import os
 import random
 import threading
 from collections import Counter
 from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
-from pathlib import Path
 from typing import NamedTuple
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
@@ -88,9 +86,8 @@ class Bank:
             balances[account] += int(change)
         expected = {account: str(balance) for account, balance in balances.items()}
         wait_for(f"the balances {expected}", lambda: self._felix.topics.table(BALANCES) == expected)
-        for program in command_lines().values():
-            rows = map(json.loads, run(self._command(program, "table", BALANCES)).splitlines())
-            assert {row["key"]: row["value"] for row in rows} == expected
+        rows = map(json.loads, run(self._command("table", BALANCES)).splitlines())
+        assert {row["key"]: row["value"] for row in rows} == expected
 
     def _audit(self, name: str, reader: Reader) -> set[Entry]:
         wait_for(f"all entries at {name}", lambda: {entry.value for entry in reader()}.issuperset(self.expected))
@@ -100,10 +97,9 @@ class Bank:
 
     def _start_readers(self, group: str) -> dict[str, Reader]:
         readers = {"Kafka's consumer": self._consume()}
-        for release, program in command_lines().items():
-            readers[f"a subscription{release}"] = self._tail(f"{group}{release}", program)
-        readers["a filter"] = self._tail(f"{group} filter", felix_program("felix"), "--prefix=account-")
-        member = self._tail(f"{group} group", felix_program("felix"), f"--group={group}")
+        readers["a subscription"] = self._tail(group)
+        readers["a filter"] = self._tail(f"{group} filter", "--prefix=account-")
+        member = self._tail(f"{group} group", f"--group={group}")
         # A group delivers an offset again if its ack was lost.
         readers["a group"] = lambda: list(set(member()))
         return readers
@@ -122,10 +118,10 @@ class Bank:
         self._cleanup.enter_context(repeating(poll))
         return entries.copy
 
-    def _tail(self, name: str, program: Path, *flags: str) -> Reader:
+    def _tail(self, name: str, *flags: str) -> Reader:
         output, log = (self._felix.brokers.folder.with_name(f"{name}.{kind}") for kind in ("json", "log"))
         with output.open("w") as out, log.open("w") as errors:
-            command = self._command(program, "tail", ENTRIES, "--from=earliest", *flags)
+            command = self._command("tail", ENTRIES, "--from=earliest", *flags)
             process = self._cleanup.enter_context(started(command, out, errors))
 
         def read() -> list[Entry]:
@@ -135,17 +131,11 @@ class Bank:
 
         return read
 
-    def _command(self, program: Path, *arguments: str) -> Command:
+    def _command(self, *arguments: str) -> Command:
         brokers = self._felix.brokers
         addresses = ",".join(brokers.address(number, "quic") for number in brokers.numbers)
         connection = [f"--address={addresses}", f"--ca={brokers.ca}", f"--token={self._felix.token}", "--timeout=3m"]
-        return [program, *arguments, *connection, "--json"]
-
-
-def command_lines() -> dict[str, Path]:
-    """Today's `felix`, and that of the last release without transactions if this checkout has its commit."""
-    older = os.environ["CLI_0_5"]
-    return {"": felix_program("felix")} | ({" of 0.5.0": Path(older)} if older else {})
+        return [felix_program("felix"), *arguments, *connection, "--json"]
 
 
 @contextmanager

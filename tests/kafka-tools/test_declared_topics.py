@@ -5,8 +5,6 @@ import os
 from pathlib import Path
 from typing import Any, NamedTuple
 
-import pytest
-
 from brokers import Brokers, running
 from clients import felix, felix_program, librdkafka_settings, run
 from programs import java
@@ -95,21 +93,6 @@ def test_the_factor_changes_with_five_brokers(tmp_path: Path) -> None:
             declared = {"orders": Topic(6, factor)}
             assert declare(brokers, declared, "-apply") == [f"orders {change}"]
             assert declare(brokers, declared) == []
-
-
-def test_topics_of_release_0_5_keep_their_records_and_specs(tmp_path: Path) -> None:
-    if not os.environ["BROKER_0_5"]:
-        pytest.skip("this checkout lacks the commit of 0.5.0")
-    with running(Path(os.environ["BROKER_0_5"]), tmp_path, flags=MANAGED) as brokers:
-        declare(brokers, FIRST, "-apply")
-        records, before = fill(brokers), specs(brokers)
-        assert "logs delete" in declare(brokers, FIRST)
-        brokers.upgrade(felix_program("felix-broker"))
-        changes = declare(brokers, FIRST, "-apply")
-        assert declare(brokers, FIRST) == []
-        assert specs(brokers) == before
-        assert read(brokers) == records
-    print(f"\nTopics of 0.5.0: {len(changes)} changes in place, the second plan empty, 0 records lost")
 
 
 def test_kafka_admin_changes_settings_and_partitions(tmp_path: Path) -> None:

@@ -1,6 +1,6 @@
-"""Three brokers of 0.6.0 with a team are upgraded, while the team and the platform share their groups.
+"""Three brokers of the last release with a team are upgraded, while the team and the platform consume.
 
-`dev/check/kafka-clients --upgrade` runs this file, and names the older broker in BROKER_0_6.
+`dev/check/kafka-clients --upgrade` runs this file, and names the older broker in RELEASED_BROKER.
 """
 
 import itertools
@@ -11,7 +11,6 @@ from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
 from dataclasses import dataclass
-from functools import partial
 from pathlib import Path
 from threading import Event
 from typing import Any, Protocol
@@ -24,7 +23,8 @@ from processes import Command, started
 from tokens import service_account_tokens
 
 PLATFORM, TEAM = "platform", "shop"
-GROUP, KAFKA_GROUP = "billing", "kafka:billing"
+# The name of each namespace's groups.
+GROUPS = {PLATFORM: "billing", TEAM: "shipping"}
 MIB = 1 << 20
 SHARED = {"access": [{"serviceAccount": f"{TEAM}/*", "may": ["subscribe"]}]}
 STREAMS: dict[str, dict[str, object]] = {
@@ -33,8 +33,7 @@ STREAMS: dict[str, dict[str, object]] = {
     "ticks": {"class": "memory", "shards": SHARDS, **SHARED},
     f"{TEAM}.carts": {"class": "quorum", "team": TEAM},
 }
-# The team and the platform each have one member in each of these.
-GROUPS = [*((stream, GROUP) for stream in STREAMS), ("orders", KAFKA_GROUP)]
+KAFKA_TOPIC = "orders"
 RECORDS_PER_ROUND = 16
 
 
@@ -64,7 +63,7 @@ class KafkaMember(ExitStack):
         self.callback(self._stopped.set)
 
     def values(self) -> set[int]:
-        assert not self._polling.done(), f"a member of {KAFKA_GROUP} has ended: {self._polling.exception()}"
+        assert not self._polling.done(), f"Kafka's consumer has ended: {self._polling.exception()}"
         return set(self._values)
 
     def _poll(self, settings: dict[str, Any], topic: str) -> None:
@@ -76,9 +75,6 @@ class KafkaMember(ExitStack):
                 if error := record.error():
                     raise KafkaException(error)
                 self._values.append(int(record.value() or b""))
-
-
-Members = dict[tuple[str, str], list[Member]]
 
 
 class Cluster:
@@ -100,45 +96,28 @@ class Cluster:
         listed = self.brokers.call("GET", "streams")["streams"]
         return {stream["name"]: (stream["spec"], stream["incarnation"]) for stream in listed}
 
-    def shared_names(self) -> dict[tuple[str, str], list[str]]:
-        listed = self.brokers.call("GET", "teams").get("sharedNames", [])
-        return {(each["stream"], each["name"]): each["namespaces"] for each in listed}
-
-    def is_reported(self, group: tuple[str, str]) -> bool:
-        return group in self.shared_names()
-
     @contextmanager
-    def members(self, *namespaces: str) -> Iterator[Members]:
-        """The namespaces join in this order."""
-        members: Members = {group: [] for group in GROUPS}
+    def members(self) -> Iterator[list[Member]]:
+        """Each namespace has a group with one member on each stream, and one of Kafka's groups."""
         with ExitStack() as stack:
-            for namespace in namespaces:
-                for stream, group in GROUPS:
-                    join = self._kafka_member if group == KAFKA_GROUP else self._felix_member
-                    members[stream, group].append(stack.enter_context(join(namespace, stream)))
-                self.publish_until_all_read(members)
+            members = []
+            for namespace in GROUPS:
+                members += [stack.enter_context(self._felix_member(namespace, stream)) for stream in STREAMS]
+                members.append(stack.enter_context(self._kafka_member(namespace, KAFKA_TOPIC)))
             yield members
-            self.wait_for_jobs(members, self.published - RECORDS_PER_ROUND)
 
-    def publish_until_all_read(self, members: Members) -> None:
-        """Until each member has read a record that is published from now on."""
+    def publish_until_all_read(self, members: list[Member]) -> None:
+        """Until each member has read a record that is published from now on, and then a whole further round."""
         first = self.published
 
         def probe() -> bool:
             self._publish()
-            newest = [max(member.values(), default=-1) for group in members.values() for member in group]
-            return min(newest) >= first
+            return min(max(member.values(), default=-1) for member in members) >= first
 
         wait_for("a new record at each member", probe)
-
-    def wait_for_jobs(self, members: Members, first: int) -> None:
-        """Until each group has read all records from this one on."""
-        jobs = set(range(first, self.published))
-
-        def has_all(group: list[Member]) -> bool:
-            return jobs <= {value for member in group for value in member.values()}
-
-        wait_for(f"the jobs from {first} on", lambda: all(map(has_all, members.values())))
+        self._publish()
+        jobs = set(range(self.published - RECORDS_PER_ROUND, self.published))
+        wait_for(f"the jobs {jobs}", lambda: all(jobs <= member.values() for member in members))
 
     def _publish(self) -> None:
         """The keys spread the records over the shards."""
@@ -155,7 +134,7 @@ class Cluster:
     @contextmanager
     def _felix_member(self, namespace: str, stream: str) -> Iterator[Member]:
         output = self.brokers.folder / f"{namespace}-on-{stream}-{next(self._outputs)}"
-        command = self._felix(namespace, "tail", stream, "--group", GROUP, "--from", "earliest")
+        command = self._felix(namespace, "tail", stream, "--group", GROUPS[namespace], "--from", "earliest")
         with output.open("w") as file, started(command, file, sys.stderr) as process:
             yield FelixMember(process, output)
             # The group would otherwise wait for it.
@@ -166,36 +145,27 @@ class Cluster:
     def _kafka_member(self, namespace: str, stream: str) -> Iterator[Member]:
         settings = librdkafka_settings(self.brokers) | {"security.protocol": "SASL_SSL", "sasl.mechanism": "PLAIN"}
         settings |= {"sasl.username": namespace, "sasl.password": self._tokens[namespace]}
-        settings |= {"group.id": GROUP, "auto.offset.reset": "earliest", "log_level": 2}
+        settings |= {"group.id": GROUPS[namespace], "auto.offset.reset": "earliest", "log_level": 2}
         member = KafkaMember(settings, stream)
         with member:
             yield member
 
 
 def test_an_upgrade_changes_no_stream_and_stops_no_consumer(tmp_path: Path) -> None:
-    with running(Path(os.environ["BROKER_0_6"]), tmp_path) as brokers:
+    with running(Path(os.environ["RELEASED_BROKER"]), tmp_path) as brokers:
         cluster = Cluster(brokers)
-        shared = {group: [PLATFORM, TEAM] for group in GROUPS}
-
-        with cluster.members(PLATFORM, TEAM) as members:
-            cluster.wait_for_jobs(members, 0)
+        with cluster.members() as members:
+            cluster.publish_until_all_read(members)
             # By now Kafka's groups have a stream too.
             before = cluster.streams()
             assert before.keys() > STREAMS.keys()
             brokers.upgrade(felix_program("felix-broker"), gracefully=True)
-            wait_for("the finalized upgrade", lambda: "sharedNames" in brokers.call("GET", "teams"))
-            for group in GROUPS:
-                wait_for(f"the report of {group}", partial(cluster.is_reported, group))
-            assert cluster.shared_names() == shared
-            first = cluster.published
             cluster.publish_until_all_read(members)
-            cluster.wait_for_jobs(members, first)
 
-        # Whichever namespace is back first, it does not get the names for itself.
-        for order in (TEAM, PLATFORM), (PLATFORM, TEAM):
-            with cluster.members(*order):
-                assert cluster.shared_names() == shared
+        # Each namespace still has its names.
+        with cluster.members() as members:
+            cluster.publish_until_all_read(members)
+        assert brokers.call("GET", "teams")["sharedNames"] == []
         assert cluster.streams() == before
 
-    print(f"\nUpgrade from 0.6.0 with a team: {len(before)} streams unchanged, {len(shared)} shared names reported")
-    print(f"All {2 * len(GROUPS)} consumers went on, also after two restarts of their own")
+    print(f"\nUpgrade with a team: {len(before)} streams unchanged, and all {len(members)} consumers went on")

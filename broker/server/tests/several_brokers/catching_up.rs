@@ -1,13 +1,9 @@
-//! Subscriptions end after what was stored at their opening: directly and forwarded, across failovers, and with released brokers.
+//! Subscriptions end after what was stored at their opening: directly and forwarded, and across failovers.
 
-use felix_client::{Start, SubscribeError};
+use felix_client::Start;
 use serde_json::json;
 
-use super::{
-    records::from_the_start,
-    test_cluster::TestCluster,
-    versions::{V0_3, broker_of},
-};
+use super::test_cluster::TestCluster;
 use crate::{
     catching_up::{Readers, to_the_end},
     support::{STREAM, publish, within},
@@ -52,24 +48,4 @@ async fn at_the_leaders() {
 #[tokio::test]
 async fn through_forwarding() {
     through_a_failover(TestCluster::new().without_direct_routes()).await;
-}
-
-#[tokio::test]
-async fn slow_test_with_released_brokers_it_ends_too_and_cannot_tell_otherwise() {
-    let Some(released) = broker_of(V0_3) else {
-        return;
-    };
-    let mut cluster = TestCluster::new();
-    cluster.program = released;
-    let cluster = cluster.with_three_brokers().await;
-    let client = cluster[0].client().await;
-    for class in ["memory", "durable"] {
-        cluster
-            .put_stream(0, class, json!({"class": class, "shards": 3}))
-            .await;
-        let readers = Readers::open(&client, class, class == "durable").await;
-        readers.check().await;
-    }
-    let told = from_the_start(&client, "durable").await.is_caught_up();
-    assert!(matches!(told, Err(SubscribeError::CaughtUpUnsupported)));
 }

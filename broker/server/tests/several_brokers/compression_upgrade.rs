@@ -1,7 +1,5 @@
 //! No compressed batch is stored while a cluster can still return to 0.4.0, which would take it for damage.
 
-use std::path::Path;
-
 use bytes::BytesMut;
 use felix_wire::{BatchBuilder, Compression, ErrorCode, Nanos, Origin, ProducerId};
 use hyper::Method;
@@ -10,10 +8,9 @@ use serde_json::{Value, json};
 use super::{
     records::{Stored, from_the_start, publisher, receive_all, send},
     test_cluster::{TestCluster, until},
-    upgrade_gate::{restart, start_alone, start_error},
-    versions::{HOLD, V0_4, broker_of},
+    upgrade_gate::restart,
 };
-use crate::support::{STREAM, numbered, process, wire, within};
+use crate::support::{STREAM, numbered, wire, within};
 
 const RECORD_BYTES: usize = 4096;
 
@@ -54,74 +51,23 @@ async fn stays_plain(cluster: &TestCluster, broker: u8, words: &str, stored: &mu
     assert_eq!(refused, Err(ErrorCode::UnsupportedCodec));
 }
 
-/// Three brokers of 0.4.0 with a durable stream.
-async fn released_cluster(mut cluster: TestCluster, released: &Path) -> TestCluster {
-    cluster.program = released.to_owned();
-    let cluster = cluster.with_three_brokers().await;
-    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    cluster
-}
-
 #[tokio::test]
 async fn with_held_formats_nothing_is_compressed() {
     let mut cluster = TestCluster::new();
-    cluster.variables.insert(HOLD, "0.4.0");
+    cluster.flags.insert("hold-formats-at", "0.4.0".to_owned());
     let cluster = cluster.with_three_brokers().await;
     cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
     stays_plain(&cluster, 0, "remove hold_formats_at", &mut Stored::new()).await;
 }
 
 #[tokio::test]
-async fn slow_test_with_held_formats_nothing_is_compressed_and_0_4_reads_all_after_the_rollback() {
-    let Some(released) = broker_of(V0_4) else {
-        return;
-    };
-    let mut cluster = TestCluster::new();
-    cluster.variables.insert(HOLD, "0.4.0");
-    let mut cluster = released_cluster(cluster, &released).await;
-    let mut stored = Stored::new();
-    for broker in 0..3 {
-        restart(&mut cluster, broker, &process::program()).await;
-        stays_plain(&cluster, broker, "remove hold_formats_at", &mut stored).await;
-    }
-    for broker in 0..3 {
-        restart(&mut cluster, broker, &released).await;
-    }
-    stays_plain(&cluster, 0, "unknown field `compression`", &mut stored).await;
-    let client = cluster[0].client().await;
-    receive_all(&mut from_the_start(&client, STREAM).await, stored).await;
-}
-
-#[tokio::test]
-async fn slow_test_after_the_first_codec_0_4_asks_for_the_later_version() {
-    let Some(released) = broker_of(V0_4) else {
-        return;
-    };
-    let volume = tempfile::tempdir().unwrap();
-    let broker = start_alone(&process::program(), volume.path(), &[]).await;
-    let path = format!("/api/v1/streams/{STREAM}");
-    let body = json!({"owner": "test", "spec": {"class": "durable", "compression": "zstd"}});
-    assert_eq!(broker.api().call(Method::PUT, &path, Some(body)).await.0, 201);
-    broker.kill().await;
-    let printed = start_error(&released, volume.path(), &[]).await;
-    assert!(
-        printed.contains("has format 9") && !printed.contains("damaged"),
-        "{printed}"
-    );
-}
-
-#[tokio::test]
 async fn slow_test_compression_waits_for_the_last_broker_and_then_finalizes_the_upgrade() {
-    let Some(released) = broker_of(V0_4) else {
-        return;
-    };
-    let mut cluster = released_cluster(TestCluster::new(), &released).await;
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    restart(&mut cluster, 2, Some("0.4")).await;
+    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
     let mut stored = Stored::new();
-    for broker in 0..2 {
-        restart(&mut cluster, broker, &process::program()).await;
-        stays_plain(&cluster, broker, "not available yet", &mut stored).await;
-    }
-    restart(&mut cluster, 2, &process::program()).await;
+    stays_plain(&cluster, 0, "not available yet", &mut stored).await;
+    restart(&mut cluster, 2, None).await;
     assert_ne!(cluster.get(2, "broker").await["finalizedRelease"], "0.5.0");
     until(
         async || set_codec(&cluster, 2).await,

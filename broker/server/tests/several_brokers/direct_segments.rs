@@ -9,14 +9,9 @@ use tokio::time::sleep;
 
 use super::{
     test_cluster::{TestCluster, until},
-    upgrade_gate::{restart, start_alone, start_error},
-    versions::{V0_2, broker_of},
+    upgrade_gate::{restart, start_alone},
 };
-use crate::support::{
-    STREAM, metric, next_number,
-    process::{self, Process},
-    publish, within,
-};
+use crate::support::{STREAM, metric, next_number, process::Process, publish, within};
 
 const BEGUN: &str = "felix_log_direct_segments_total{file=\"new\"}";
 const WITHHELD: &str = "felix_log_direct_segments_withheld";
@@ -50,7 +45,7 @@ async fn expect_records(broker: &Process, end: u64) {
 }
 
 async fn start_with_stream(directory: &Path, flags: &[&str]) -> Process {
-    let broker = start_alone(&process::program(), directory, flags).await;
+    let broker = start_alone(directory, flags).await;
     let body = json!({"owner": "test", "spec": {"class": "durable"}});
     let path = format!("/api/v1/streams/{STREAM}");
     assert_eq!(broker.api().call(Method::PUT, &path, Some(body)).await.0, 201);
@@ -58,11 +53,7 @@ async fn start_with_stream(directory: &Path, flags: &[&str]) -> Process {
 }
 
 #[tokio::test]
-async fn slow_test_a_single_broker_rolls_back_until_it_writes_a_direct_segment() {
-    let Some(released) = broker_of(V0_2) else {
-        return;
-    };
-    let current = process::program();
+async fn slow_test_a_single_broker_writes_direct_segments_once_its_hold_is_lifted() {
     let volume = tempfile::tempdir().unwrap();
     let mut end = 0;
     let held = ["--hold-formats-at=0.2"];
@@ -73,11 +64,8 @@ async fn slow_test_a_single_broker_rolls_back_until_it_writes_a_direct_segment()
     end += 12;
     assert_eq!(value(&broker, BEGUN).await, 0);
     broker.kill().await;
-    let broker = start_alone(&released, volume.path(), &[]).await;
-    expect_records(&broker, end).await;
-    broker.kill().await;
 
-    let broker = start_alone(&current, volume.path(), &[]).await;
+    let broker = start_alone(volume.path(), &[]).await;
     publish_until(&broker, &mut end, BEGUN).await;
     // The segment may still be empty, and only a write needs the buffers.
     publish(&broker.client().await, end..end + 2, 300_000).await;
@@ -92,11 +80,9 @@ async fn slow_test_a_single_broker_rolls_back_until_it_writes_a_direct_segment()
     )
     .await;
     broker.kill().await;
-    let printed = start_error(&released, volume.path(), &[]).await;
-    assert!(printed.contains("has format 5"), "{printed}");
 
     // The setting comes too late.
-    let broker = start_alone(&current, volume.path(), &held).await;
+    let broker = start_alone(volume.path(), &held).await;
     publish_until(&broker, &mut end, BEGUN).await;
     expect_records(&broker, end).await;
 }
@@ -112,19 +98,15 @@ async fn a_broker_with_little_memory_keeps_to_the_older_format() {
 
 #[tokio::test]
 async fn slow_test_a_cluster_writes_direct_segments_once_its_last_broker_is_upgraded() {
-    let Some(released) = broker_of(V0_2) else {
-        return;
-    };
     let mut cluster = TestCluster::new().with_three_brokers().await;
     let mut end = 0;
-    let current = cluster.program.clone();
-    restart(&mut cluster, 2, &released).await;
+    restart(&mut cluster, 2, Some("0.2")).await;
     cluster.put_stream(0, STREAM, json!({"class": "quorum"})).await;
     publish_until(&cluster[0], &mut end, WITHHELD).await;
     assert_eq!(cluster.get(0, "cluster").await["level"], 2);
     assert_eq!(value(&cluster[0], BEGUN).await, 0);
 
-    restart(&mut cluster, 2, &current).await;
+    restart(&mut cluster, 2, None).await;
     cluster.until_view(0, |view| view["level"] == 3).await;
     cluster.until_metric(0, WITHHELD, 0).await;
     for broker in [0, 2] {

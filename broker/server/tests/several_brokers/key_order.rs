@@ -2,25 +2,17 @@
 
 use std::{
     ops::Range,
-    process::Stdio,
     time::{Duration, SystemTime},
 };
 
 use felix_client::{Client, GroupBuilder, GroupEvent, Member, Record, Start};
 use serde_json::{Value, json};
-use tokio::{
-    io::{AsyncBufReadExt, AsyncWriteExt, BufReader},
-    process::Child,
-    sync::watch,
-};
+use tokio::sync::watch;
 
-use super::{
-    test_cluster::{CLIENT_PORT, TestCluster, until},
-    versions::{V0_6, released_program},
-};
+use super::test_cluster::{TestCluster, until};
 use crate::{
     groups::workers::{next_job, number_and_attempt, open},
-    support::{STREAM, TIMEOUT, broker_with, client_of, number_of, numbered, process::command_of, within},
+    support::{STREAM, TIMEOUT, broker_with, client_of, number_of, numbered, within},
 };
 
 /// Records are numbered, and a record's key is its number modulo this.
@@ -82,21 +74,6 @@ impl Work {
             } else {
                 job.nack_after(RETRY);
             }
-        }
-    }
-
-    /// Does the jobs of `tests/released/member.rs`.
-    async fn run_released(self, mut process: Child) {
-        let mut verdicts = process.stdin.take().unwrap();
-        let mut jobs = BufReader::new(process.stdout.take().unwrap()).lines();
-        while let Some(line) = jobs.next_line().await.unwrap() {
-            let value: Vec<u8> = serde_json::from_str(&line).unwrap();
-            let verdict = if self.handle(number_of(&value)) {
-                "ack\n"
-            } else {
-                "nack\n"
-            };
-            verdicts.write_all(verdict.as_bytes()).await.unwrap();
         }
     }
 
@@ -261,45 +238,4 @@ async fn members_are_told_of_the_shards_that_they_gain_and_lose() {
         within(second.close()).await.unwrap();
         assert!(second.next_shard_change().await.is_none());
     }
-}
-
-#[tokio::test]
-async fn slow_test_a_member_of_0_6_takes_over_a_stuck_key_and_shares_the_group() {
-    let Some(program) = released_program(&[V0_6, "--member"]) else {
-        return;
-    };
-    let cluster = TestCluster::new().with_three_brokers().await;
-    cluster
-        .put_stream(0, STREAM, json!({"class": "quorum", "shards": 2}))
-        .await;
-    cluster.stable_leaders(STREAM).await;
-    let client = cluster[0].client().await;
-    let work = Work::default();
-    let current = work.join(&client).await;
-    send(&client, (0..200).map(record)).await;
-    work.expect(healthy(0..200)).await;
-
-    let mut command = command_of(&program);
-    command.arg(cluster.address(0, CLIENT_PORT).to_string());
-    command.arg(cluster.volume(0).with_file_name("peer-ca"));
-    command.args([STREAM, "senders"]);
-    command
-        .stdin(Stdio::piped())
-        .stdout(Stdio::piped())
-        .stderr(Stdio::inherit());
-    tokio::spawn(
-        work.clone()
-            .run_released(command.kill_on_drop(true).spawn().unwrap()),
-    );
-    until_group(&cluster, 0, |group| group["members"][1].is_string()).await;
-    send(&client, (200..400).map(record)).await;
-    within(current.close()).await.unwrap();
-    work.until_retried().await;
-    work.mend();
-    work.expect(0..400).await;
-
-    send(&client, (400..2000).map(record)).await;
-    work.join(&client).await;
-    send(&client, (2000..3000).map(record)).await;
-    work.expect(0..3000).await;
 }

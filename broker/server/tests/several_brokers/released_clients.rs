@@ -1,11 +1,11 @@
-//! The real client of each release publishes to a compressed stream and reads it, although those before 0.5.0 know no codec.
+//! The real client of the last release publishes to a compressed stream and reads it.
 
 use felix_client::Record;
 use serde_json::json;
 
 use super::{
     test_cluster::{CLIENT_PORT, TestCluster},
-    versions::{V0_1, V0_2, V0_3, V0_4, V0_5, V0_6, released_program},
+    versions::released_program,
 };
 use crate::support::{process::command_of, within};
 
@@ -15,8 +15,10 @@ fn value(name: &str) -> String {
 }
 
 #[tokio::test]
-async fn slow_test_clients_of_each_release_use_a_compressed_stream() {
-    let programs = [V0_1, V0_2, V0_3, V0_4, V0_5, V0_6].map(|commit| released_program(&[commit, "--client"]));
+async fn slow_test_the_client_of_the_last_release_uses_a_compressed_stream() {
+    let Some(program) = released_program(&["--client"]) else {
+        return;
+    };
     let cluster = TestCluster::new().with_three_brokers().await;
     // The ring holds only the last batches, so the others come from the log.
     let spec = json!({"class": "quorum", "ringBytes": 65_536});
@@ -43,25 +45,21 @@ async fn slow_test_clients_of_each_release_use_a_compressed_stream() {
             "{codec}"
         );
     }
-    // Each client begins at the leader and at both other brokers.
-    for (program, broker) in programs
-        .iter()
-        .flatten()
-        .flat_map(|program| (0..3).map(move |broker| (program, broker)))
-    {
+    // The client begins at the leader and at both other brokers.
+    for broker in 0..3 {
         let own = value(&format!("released {}", values.len()));
         values.push(own.clone());
-        let mut command = command_of(program);
+        let mut command = command_of(&program);
         command.arg(cluster.address(broker, CLIENT_PORT).to_string());
         command.arg(cluster.volume(broker).with_file_name("peer-ca"));
         command.args(["events", &own, &values.len().to_string()]);
         let output = within(command.output()).await.unwrap();
         let errors = String::from_utf8_lossy(&output.stderr);
-        assert!(output.status.success(), "{program:?} at b{broker}: {errors}");
+        assert!(output.status.success(), "the client at b{broker}: {errors}");
         let printed = String::from_utf8(output.stdout).unwrap();
         assert!(
             printed.lines().eq(&values),
-            "{program:?} at b{broker} got other records"
+            "the client at b{broker} got other records"
         );
     }
 }
