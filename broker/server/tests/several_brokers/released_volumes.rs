@@ -36,7 +36,7 @@ use crate::{
 const JOURNAL_BYTES: usize = 16 << 20;
 const TRAILER_BYTES: usize = 24;
 /// Each election of a quorum shard adds a control batch, and the memory shard leaves a broker that starts late. A group finalizes the
-/// upgrade, which raises the level.
+/// upgrade, which raises the level. A position passes control batches; the records that come next show that it is right.
 const ALSO_VARYING: &[&str] = &[
     "bytes",
     "catalogueVersion",
@@ -44,6 +44,7 @@ const ALSO_VARYING: &[&str] = &[
     "leader",
     "level",
     "nextOffset",
+    "position",
     "shards",
 ];
 
@@ -164,7 +165,7 @@ async fn read_and_write(sample: &Path, broker: &Process) {
             let waiting = records_of(stream)
                 .into_iter()
                 .filter(|record| record["waits"] == true);
-            until_lag(broker, stream, waiting.count()).await;
+            until_unfinished(broker, stream, waiting.count()).await;
         }
     }
 }
@@ -203,12 +204,17 @@ async fn do_jobs(client: &Client, stream: &str, mut records: Vec<&Value>) -> Mem
     member
 }
 
-/// Waits until the group `workers` has this many unfinished jobs.
-async fn until_lag(broker: &Process, stream: &str, jobs: usize) {
+/// Waits until the group `workers` has this many unfinished jobs. A scheduled one counts as lag until it is postponed.
+async fn until_unfinished(broker: &Process, stream: &str, jobs: usize) {
     let path = format!("/api/v1/streams/{stream}/groups");
     until(
         async || broker.api().call(Method::GET, &path, None).await.1["groups"][0].take(),
-        |group| group["lag"] == jobs,
+        |group| {
+            let count = |field: &str| group[field].as_u64();
+            count("lag")
+                .zip(count("postponed"))
+                .is_some_and(|(lag, postponed)| lag + postponed == jobs as u64)
+        },
     )
     .await;
 }

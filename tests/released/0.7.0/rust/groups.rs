@@ -142,14 +142,21 @@ async fn an_ordered_member_gains_its_shard_and_waits_for_a_scheduled_job() {
     let member = within(member.ordered().shard_changes().wait_for_deliver_at().open())
         .await
         .unwrap();
-    let change = within(member.next_shard_change()).await.unwrap();
-    assert!(change.shard() == 0 && change.is_gained());
-    drop(change);
-
     let publisher = within(client.publisher("orders").open()).await.unwrap();
     let due = SystemTime::now() + Duration::from_millis(200);
     publish(&publisher, Record::new("beer").deliver_at(due)).await;
-    next_job(&member).await.ack();
+
+    let mut changes = Vec::new();
+    let follow_changes = async {
+        while let Some(change) = member.next_shard_change().await {
+            changes.push((change.shard(), change.is_gained()));
+        }
+    };
+    tokio::select! {
+        job = next_job(&member) => job.ack(),
+        () = follow_changes => panic!("the member has ended"),
+    }
+    assert_eq!(changes, [(0, true)]);
     assert!(SystemTime::now() >= due);
     within(member.close()).await.unwrap();
     within(client.close()).await;

@@ -81,5 +81,6 @@ pub(crate) async fn admin(broker: &EmbeddedBroker, method: &str, path: &str, bod
     );
     let (head, body) = ask(within(connecting).await.unwrap(), &request).await;
     let status = head.split(' ').nth(1).unwrap().parse().unwrap();
-    (status, serde_json::from_str(&body).unwrap())
+    let json = if body.is_empty() { "null" } else { &body };
+    (status, serde_json::from_str(json).unwrap())
 }
