@@ -291,27 +291,27 @@ mod tests {
     #[test]
     fn checksums_are_corrected_as_the_broker_computes_them() {
         let check = |path: &str, checksum_at: usize, correct: &dyn Fn(&mut [u8])| {
-            let good = fs::read(format!("../../tests/released/0.2.0/{path}")).unwrap();
+            let good = fs::read(format!("../../tests/released/{path}")).unwrap();
             let mut wrong = good.clone();
             wrong[checksum_at] ^= 1;
             assert!(corrected(&wrong, correct) == good, "{path}");
         };
         check(
-            &format!("volumes/0/logs/{KEY}/{SEGMENT}"),
+            &format!("0.2.0/volumes/0/logs/{KEY}/{SEGMENT}"),
             16,
             &checksums::of_segment,
         );
         for checksum_at in [16, 4096 + 16, 8192 + 16] {
             check(
-                "../log-2/logs/307df8d09ab1b17120aa3d7ce9ae35d3-0/00000000000000000002.log",
+                "log-2/logs/307df8d09ab1b17120aa3d7ce9ae35d3-0/00000000000000000002.log",
                 checksum_at,
                 &|bytes| checksums::of_direct_segment(2, bytes).unwrap(),
             );
         }
-        check("volumes/0/logs/journal-0", 1064, &checksums::of_journal);
-        check("../quorum-1/0/logs/journal-1", 1024, &checksums::of_journal);
-        check("volumes/0/logs/notes", 79, &checksums::of_file);
-        check("peers/replica/MsgAppend.bin", 107, &|bytes| {
+        check("0.2.0/volumes/0/logs/journal-0", 1064, &checksums::of_journal);
+        check("quorum-1/0/logs/journal-1", 1024, &checksums::of_journal);
+        check("0.2.0/volumes/0/logs/notes", 79, &checksums::of_file);
+        check("0.7.0/peers/replica/MsgAppend.bin", 107, &|bytes| {
             checksums::of_message(bytes).unwrap()
         });
     }
