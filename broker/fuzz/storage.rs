@@ -173,6 +173,7 @@ fn recover_and_read(volume: &Volume, is_replicated: bool) {
         let retention = Retention {
             age: Duration::MAX,
             bytes: None,
+            keeps_unfinished: false,
         };
         Recovering::new(volume.log(KEY, retention, this.clone()), is_replicated)
     });

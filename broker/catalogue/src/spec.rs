@@ -287,6 +287,12 @@ impl StreamSpec {
         retention.age()
     }
 
+    /// Whether the age spares the records that a group or a named subscription has yet to finish. It does if nobody has set it.
+    /// A compacted stream needs no such rule, because its age removes only replaced values.
+    pub fn keeps_unfinished(&self) -> bool {
+        self.compaction.is_none() && self.retention.unwrap_or_default().age_seconds.is_none()
+    }
+
     /// After how many seconds a compacted stream drops a deletion. `None` if it stays for ever, which the longest retention also means.
     pub fn deletion_expiry(&self) -> Option<u64> {
         let seconds = self.compaction?.deletion_retention;

@@ -154,6 +154,12 @@ impl ControlStates {
         }
     }
 
+    /// See [`Shard::first_unfinished`](crate::Shard::first_unfinished).
+    pub(crate) fn first_unfinished(&self) -> Option<Offset> {
+        let of_names = self.named_subscriptions.lowest_committed();
+        of_names.into_iter().chain(self.groups.lowest_position()).min()
+    }
+
     /// The bytes of the control batches at `from` and after it.
     pub(crate) fn bytes_in_log_from(&self, from: Offset) -> u64 {
         let of_share_groups = self.share_group_sizes.bytes_from(from);

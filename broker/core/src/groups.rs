@@ -247,6 +247,11 @@ pub struct Groups {
 }
 
 impl Groups {
+    /// The lowest offset that any group has not acknowledged.
+    pub(crate) fn lowest_position(&self) -> Option<Offset> {
+        self.groups.values().map(Group::position).min()
+    }
+
     /// Whether the shard has no group.
     pub fn is_empty(&self) -> bool {
         self.groups.is_empty()

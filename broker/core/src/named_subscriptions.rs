@@ -268,6 +268,11 @@ impl NamedSubscriptions {
         })
     }
 
+    /// The lowest committed offset of any name.
+    pub(crate) fn lowest_committed(&self) -> Option<Offset> {
+        self.entries.values().map(|entry| entry.state.committed).min()
+    }
+
     pub(crate) fn records_end(&self, tail: Offset) -> Offset {
         if self.controls.end >= tail {
             self.controls.start.min(tail)

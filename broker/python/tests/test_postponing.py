@@ -79,7 +79,7 @@ def test_a_new_time_replaces_the_old_one_and_is_shown(client: felix.Client) -> N
 
 
 def test_a_time_beyond_the_retention_is_refused(broker: Broker, client: felix.Client) -> None:
-    broker.put_stream("jobs", {"class": "durable"})
+    broker.put_stream("jobs", {"class": "durable", "retention": {"ageSeconds": 604_800}})
     with pytest.raises(felix.FinalError, match=r"deliver_at .* retention\.age") as raised:
         client.publisher("jobs").publish("renew", deliver_at=7 * DAY)
     assert raised.value.code == "BeyondRetention"

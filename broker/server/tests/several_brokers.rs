@@ -10,6 +10,7 @@ mod compaction;
 mod compression_upgrade;
 mod conditions;
 mod crowds;
+mod default_age;
 mod deleted_records;
 mod direct_routes;
 mod direct_segments;

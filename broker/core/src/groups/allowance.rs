@@ -138,6 +138,6 @@ impl Groups {
     /// Whether control batches must not displace the log below `offset`, even beyond the allowance, because a group has not
     /// acknowledged all of it. In format 1 each ack may cost the whole state, so that could fill the volume.
     pub(crate) fn protects_below(&self, offset: Offset) -> bool {
-        self.format == Format::Two && self.groups.values().any(|group| group.position() < offset)
+        self.format == Format::Two && self.lowest_position().is_some_and(|lowest| lowest < offset)
     }
 }

@@ -69,6 +69,11 @@ impl Shard {
         self.control.bytes_beside_records(from, allowance)
     }
 
+    /// The lowest offset that a group has not acknowledged, or a named subscription has not committed. `None` if the shard has neither.
+    pub fn first_unfinished(&self) -> Option<Offset> {
+        self.control.first_unfinished()
+    }
+
     /// An upper limit of the bytes that groups with share consumers take in the log, from `from` on.
     pub fn share_group_bytes(&self, from: Offset) -> u64 {
         self.control.share_group_sizes.bytes_from(from)

@@ -171,6 +171,11 @@ impl ReplicatedState {
         self.control.bytes_beside_records(from, allowance)
     }
 
+    /// See [`Shard::first_unfinished`].
+    pub fn first_unfinished(&self) -> Option<Offset> {
+        self.control.first_unfinished()
+    }
+
     /// See [`Shard::share_group_bytes`].
     pub fn share_group_bytes(&self, from: Offset) -> u64 {
         self.control.share_group_sizes.bytes_from(from)

@@ -26,6 +26,11 @@ pub trait LogListener: Send + Sync {
     fn removal_limit(&self) -> Offset {
         Offset(u64::MAX)
     }
+    /// The lowest offset that a consumer has yet to finish; see [`Retention::keeps_unfinished`].
+    fn first_unfinished(&self) -> Option<Offset> {
+        None
+    }
+
     /// The offset below which users have deleted all records. The log asks at each tick, and removes the segments that have no other
     /// record, whatever their age.
     fn deleted_below(&self) -> Offset {

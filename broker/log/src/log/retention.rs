@@ -17,6 +17,8 @@ pub struct Retention {
     /// A segment is removed when the later segments hold at least this many bytes, apart from
     /// [those beside the records](crate::LogListener::bytes_beside_records).
     pub bytes: Option<u64>,
+    /// Whether `age` spares the records from the [first unfinished one](crate::LogListener::first_unfinished) on. `bytes` never does.
+    pub keeps_unfinished: bool,
 }
 
 /// The wall clock and the monotonic clock, read at the same moment.
@@ -114,6 +116,7 @@ mod tests {
         let retention = Retention {
             age: HOUR,
             bytes: Some(100),
+            keeps_unfinished: false,
         };
         assert!(!retention.removes(HOUR - Duration::from_secs(1), 99));
         assert!(retention.removes(HOUR, 0) && retention.removes(Duration::ZERO, 100));
@@ -137,7 +140,15 @@ mod tests {
     #[test]
     fn segments_grow_with_their_log_and_stay_a_part_of_its_limit() {
         let sizes = Sizes::new(1 << 40, 1 << 30);
-        let size = |bytes, log| Retention { age: HOUR, bytes }.segment_bytes(log, &sizes) >> 20;
+        let size = |bytes, log| {
+            Retention {
+                age: HOUR,
+                bytes,
+                keeps_unfinished: false,
+            }
+            .segment_bytes(log, &sizes)
+                >> 20
+        };
         assert_eq!(
             [size(None, 0), size(None, 40 << 20), size(None, 1 << 40)],
             [1, 10, 64]

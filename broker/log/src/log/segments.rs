@@ -258,6 +258,12 @@ impl Segments {
         (is_deleted || retention.removes(age, self.bytes - oldest.bytes)).then_some(oldest.base..next.base)
     }
 
+    /// Whether the oldest segment may have a record at `offset` or after it.
+    pub(crate) fn oldest_reaches(&self, offset: Offset) -> bool {
+        let end = self.list.get(1).map_or(self.end.offset, |next| next.base);
+        offset < self.control_runs.start_before(end)
+    }
+
     /// Whether the last segment has to be closed, so that it can be removed in time. One with deleted records is closed at once. It then
     /// gets no further records, and so a later deletion covers all of it.
     pub(crate) fn is_close_due(&self, retention: &Retention, now: Duration) -> bool {

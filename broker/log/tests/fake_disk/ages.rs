@@ -80,6 +80,7 @@ fn a_lowered_age_counts_at_once() {
     broker.shards[0].set_retention(Retention {
         age: HOUR / 2,
         bytes: None,
+        keeps_unfinished: false,
     });
     assert!(!is_kept_after(&broker, 0));
 }

@@ -55,6 +55,7 @@ fn bytes_beside_the_records_put_off_retention_by_size_but_not_by_age() {
     let retention = Retention {
         age: 8 * HOUR,
         bytes: Some(total / 10),
+        keeps_unfinished: false,
     };
     let log = broker
         .volume()

@@ -221,6 +221,7 @@ fn a_crash_while_a_zeroed_copy_of_the_header_is_written_again_causes_no_gap() {
             Retention {
                 age: HOUR,
                 bytes: None,
+                keeps_unfinished: false,
             },
         );
         broker.settle();

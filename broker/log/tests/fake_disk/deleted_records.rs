@@ -21,6 +21,7 @@ fn log_with_segments_of(bytes: u64) -> PlainLog {
     let retention = Retention {
         age: 1000 * HOUR,
         bytes: None,
+        keeps_unfinished: false,
     };
     PlainLog::new(sizes, retention)
 }

@@ -101,6 +101,7 @@ fn recycling() -> Broker {
         Retention {
             age: HOUR,
             bytes: Some(20_000),
+            keeps_unfinished: false,
         },
     );
     broker.settle();
@@ -300,6 +301,7 @@ fn a_log_that_fails_during_retention_keeps_no_spare_file() {
         shard.set_retention(Retention {
             age: HOUR,
             bytes: Some(1),
+            keeps_unfinished: false,
         });
         broker.tick_after(Duration::ZERO);
         assert!(volume.step(Worker::Volume));

@@ -26,7 +26,14 @@ fn two_streams() -> (Broker, Vec<Batch>) {
     );
     let age = 1000 * HOUR;
     let bytes = None;
-    broker.create(1, Retention { age, bytes });
+    broker.create(
+        1,
+        Retention {
+            age,
+            bytes,
+            keeps_unfinished: false,
+        },
+    );
     broker.settle();
     assert!((0..7).all(|_| publish(&broker, 0..2, 500)) && publish(&broker, 0..2, SMALL));
     let clients = broker.shards[0].clients();

@@ -235,6 +235,7 @@ fn retention_removes_the_markers_of_several_segments_with_one_listing() {
     broker.shards[0].set_retention(Retention {
         age: 8 * HOUR,
         bytes: Some(1),
+        keeps_unfinished: false,
     });
     assert!(!is_kept_after(&broker, 0));
     assert_eq!([".log", "/format"].map(|part| files(&broker, part).len()), [1, 1]);

@@ -12,6 +12,7 @@ fn with_one_batch() -> PlainLog {
     let retention = Retention {
         age: Duration::MAX,
         bytes: None,
+        keeps_unfinished: false,
     };
     let mut plain = PlainLog::new(Sizes::new(1 << 20, 1 << 20), retention);
     plain.append(records(2, 10));

@@ -79,6 +79,7 @@ impl Disk {
             let retention = Retention {
                 age: HOUR,
                 bytes: None,
+                keeps_unfinished: false,
             };
             let key = ShardKey { incarnation, shard };
             let log = broker.volume().log(key, retention, Arc::downgrade(&listener));

@@ -30,3 +30,4 @@ mod seeds;
 mod shard;
 mod threads;
 mod two_commits;
+mod unfinished_records;

@@ -88,6 +88,7 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
             Retention {
                 age: HOUR,
                 bytes: dice.pick(&[None, Some(9000)]),
+                keeps_unfinished: false,
             },
         );
         source.settle();

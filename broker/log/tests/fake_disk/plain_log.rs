@@ -25,6 +25,7 @@ const KEY: ShardKey = ShardKey {
 #[derive(Default)]
 struct Listener {
     deleted_below: AtomicU64,
+    first_unfinished: AtomicU64,
 }
 
 impl LogListener for Listener {
@@ -41,6 +42,10 @@ impl LogListener for Listener {
 
     fn may_remove_below(&self, _: Offset) -> bool {
         true
+    }
+
+    fn first_unfinished(&self) -> Option<Offset> {
+        Some(Offset(self.first_unfinished.load(Relaxed)))
     }
 
     fn deleted_below(&self) -> Offset {
@@ -100,6 +105,11 @@ impl PlainLog {
     /// The log learns of it at its next tick. A restart or a move forgets it.
     pub(crate) fn set_deleted_below(&self, offset: Offset) {
         self.listener.deleted_below.store(offset.0, Relaxed);
+    }
+
+    /// It is 0 after a restart.
+    pub(crate) fn set_first_unfinished(&self, offset: Offset) {
+        self.listener.first_unfinished.store(offset.0, Relaxed);
     }
 
     pub(crate) fn restart(mut self, ending: ProcessExit) -> Self {

@@ -94,6 +94,7 @@ fn open(root: &Path) -> (Volume, Arc<ShardLog>, Arc<Listener>) {
     let retention = Retention {
         age: Duration::MAX,
         bytes: Some(4 << 20),
+        keeps_unfinished: false,
     };
     let weak: Weak<Listener> = Arc::downgrade(&listener);
     let log = volume.log(KEY, retention, weak);

@@ -23,6 +23,7 @@ fn the_last_removed_record_is_known_after_restarts_and_moves() {
         let retention = Retention {
             age: 8 * HOUR,
             bytes: dice.pick(&[None, Some(2000)]),
+            keeps_unfinished: false,
         };
         let mut plain = PlainLog::new(sizes, retention);
         // The ends of the batches that a reader must not pass without being told.

@@ -27,6 +27,7 @@ fn written(lengths: &[usize], is_direct: bool) -> PlainLog {
     let retention = Retention {
         age: Duration::MAX,
         bytes: None,
+        keeps_unfinished: false,
     };
     let mut plain = PlainLog::new(sizes, retention);
     let mut dice = Dice::new(1);

@@ -40,6 +40,7 @@ pub(crate) fn broker(shards: u32, sizes: Sizes) -> Broker {
         Retention {
             age: 8 * HOUR,
             bytes: None,
+            keeps_unfinished: false,
         },
     );
     broker.settle();
@@ -102,6 +103,7 @@ fn retention_may_remove_a_segment_at_any_point_of_a_checkpoint() {
             Retention {
                 age: HOUR,
                 bytes: None,
+                keeps_unfinished: false,
             },
         );
         broker.settle();

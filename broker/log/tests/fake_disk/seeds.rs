@@ -511,6 +511,7 @@ impl Run {
         Retention {
             age: Duration::from_secs(self.dice.pick(&[60, 400, 1 << 30])),
             bytes: self.dice.pick(&limits),
+            keeps_unfinished: false,
         }
     }
 

@@ -123,6 +123,11 @@ impl Replica {
         self.log_state().state.bytes_beside_records(from, allowance)
     }
 
+    /// See [`Shard::first_unfinished`](felix_core::Shard::first_unfinished). Followers know it too.
+    pub fn first_unfinished(&self) -> Option<Offset> {
+        self.log_state().state.first_unfinished()
+    }
+
     /// See [`Shard::share_group_bytes`](felix_core::Shard::share_group_bytes). Followers know them too.
     pub fn share_group_bytes(&self, from: Offset) -> u64 {
         self.log_state().state.share_group_bytes(from)

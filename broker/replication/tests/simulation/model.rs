@@ -89,6 +89,7 @@ impl Shard {
             retention: Retention {
                 age: Duration::MAX,
                 bytes: None,
+                keeps_unfinished: false,
             },
             may_have_gaps: false,
             may_diverge: false,

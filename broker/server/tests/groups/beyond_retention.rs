@@ -132,6 +132,7 @@ async fn memory_streams_compacted_streams_and_dead_letters_have_no_such_limit() 
 #[tokio::test]
 async fn a_postponement_counts_the_age_of_its_record_and_follows_the_retention() {
     let (broker, client) = start(StreamClass::Durable, 1).await;
+    put(&broker, STREAM, keeping(7)).await;
     let member = open(member_of(&client, "billing")).await;
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     let before = SystemTime::now();
@@ -156,4 +157,16 @@ async fn a_postponement_counts_the_age_of_its_record_and_follows_the_retention()
         }
     })
     .await;
+}
+
+#[tokio::test]
+async fn an_age_that_nobody_has_set_limits_no_postponement() {
+    let (_broker, client) = start(StreamClass::Durable, 1).await;
+    let member = open(member_of(&client, "billing")).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    within(publisher.send(Record::new("job")).await.unwrap())
+        .await
+        .unwrap();
+    let job = next_job(&member).await;
+    job.postpone(SystemTime::now() + 30 * DAY).unwrap();
 }

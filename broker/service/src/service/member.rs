@@ -88,9 +88,9 @@ impl<'a> GroupMember<'a> {
         self.membership.shard.disk_log().is_some()
     }
 
-    /// See [`Stream::job_retention`].
+    /// The age at which retention removes a job that the group has yet to finish.
     pub fn job_retention(&self) -> Option<Duration> {
-        self.stream.upgrade()?.job_retention()
+        self.stream.upgrade()?.unfinished_job_retention()
     }
 
     /// Whether the upgrade is far enough for the member to postpone jobs.

@@ -158,6 +158,14 @@ impl Backend {
         }
     }
 
+    /// See [`Shard::first_unfinished`].
+    pub(super) fn first_unfinished(&self) -> Option<Offset> {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self.core().first_unfinished(),
+            Self::Quorum(quorum) => quorum.driver.replica().first_unfinished(),
+        }
+    }
+
     /// The horizon of the last snapshot that this broker has completely.
     pub(super) fn horizon(&self) -> Offset {
         match self {

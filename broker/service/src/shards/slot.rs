@@ -263,6 +263,7 @@ pub(super) fn retention(spec: &StreamSpec) -> Retention {
     Retention {
         age: spec.retention_age(),
         bytes: retention_bytes(spec),
+        keeps_unfinished: spec.keeps_unfinished(),
     }
 }
 

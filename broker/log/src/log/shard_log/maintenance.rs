@@ -1,6 +1,6 @@
 //! The background work on a log, which no commit should wait for: opening and closing it, writing its state file, and retention.
 
-use std::{io, mem, ops::Range, sync::Arc};
+use std::{io, mem, ops::Range, sync::Arc, time::Duration};
 
 use felix_wire::Offset;
 
@@ -197,6 +197,12 @@ impl ShardLog {
     fn find_expired(&self, listener: &dyn LogListener) -> io::Result<Option<Range<Offset>>> {
         let now = self.disk.machine.monotonic_time();
         let mut retention = self.retention();
+        if retention.keeps_unfinished
+            && let Some(unfinished) = listener.first_unfinished()
+            && self.segments(|segments| segments.oldest_reaches(unfinished))
+        {
+            retention.age = Duration::MAX;
+        }
         if let Some(bytes) = retention.bytes
             && let Some(oldest) = self.segments(|segments| segments.expired(&retention, now))
         {

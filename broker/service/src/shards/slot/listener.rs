@@ -59,6 +59,10 @@ impl LogListener for ShardSlot {
         }
     }
 
+    fn first_unfinished(&self) -> Option<Offset> {
+        self.lock().backend().first_unfinished()
+    }
+
     fn deleted_below(&self) -> Offset {
         self.lock().backend().deleted_below()
     }

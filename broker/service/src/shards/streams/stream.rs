@@ -10,7 +10,7 @@ use std::{
 
 use arc_swap::ArcSwap;
 use felix_catalogue::{
-    OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
+    MAX_AGE_SECONDS, OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
 };
 use felix_core::{Dropped, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
@@ -166,11 +166,23 @@ impl Stream {
         self.spec.load().compaction.is_some()
     }
 
-    /// The age at which retention removes a record, even if a job still waits for it. A memory stream has no such age, and a compacted
+    /// The age at which retention may remove a scheduled record, if no group exists yet. A memory stream has no such age, and a compacted
     /// one keeps the latest record of each key at any age.
     pub fn job_retention(&self) -> Option<Duration> {
         let spec = self.spec.load();
         (spec.class.has_logs() && spec.compaction.is_none()).then(|| spec.retention_age())
+    }
+
+    /// The age at which retention removes a record although a group has yet to finish it.
+    pub(crate) fn unfinished_job_retention(&self) -> Option<Duration> {
+        let age = self.job_retention()?;
+        // A member that was told of a shorter age can only be told another one.
+        let forever = Duration::from_secs(MAX_AGE_SECONDS);
+        Some(if self.spec.load().keeps_unfinished() {
+            forever
+        } else {
+            age
+        })
     }
 
     /// How the stream's publishers are to compress.

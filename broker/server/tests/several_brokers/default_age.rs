@@ -1,0 +1,85 @@
+//! An age that nobody has set removes no record that a group or a named subscription has yet to finish.
+
+use std::time::Duration;
+
+use serde_json::json;
+
+use super::{
+    records::{from_the_start, named, publisher, receive_all, send},
+    test_cluster::TestCluster,
+};
+use crate::support::{syncs::build_preloaded, within};
+
+async fn until_removed(cluster: &TestCluster, stream: &str) {
+    let path = format!("streams/{stream}/shards");
+    within(async {
+        while cluster.get(0, &path).await["shards"][0]["firstOffset"] == 0 {
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    })
+    .await;
+}
+
+#[tokio::test]
+async fn after_eight_days_only_the_streams_with_a_consumer_and_no_age_have_their_records() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    let client = cluster[0].client().await;
+    let week = json!({ "ageSeconds": 7 * 86_400 });
+    let mut kept = Vec::new();
+    for (stream, spec) in [
+        ("durable-group", json!({ "class": "durable" })),
+        ("durable-name", json!({ "class": "durable" })),
+        ("quorum-group", json!({ "class": "quorum" })),
+        ("quorum-name", json!({ "class": "quorum" })),
+        ("unread", json!({ "class": "quorum" })),
+        ("set-name", json!({ "class": "quorum", "retention": week })),
+    ] {
+        cluster.put_stream(0, stream, spec).await;
+        cluster.until_fully_replicated().await;
+        if stream.ends_with("group") {
+            let member = client.subscribe(stream).group("mailers");
+            within(within(member.open()).await.unwrap().close())
+                .await
+                .unwrap();
+        } else if stream.ends_with("name") {
+            drop(named(&client, stream, "archive").await);
+        }
+        // They fill a segment, so the batch of the next election cannot make the first one young again.
+        let records = send(&publisher(&client, stream).await, 0..5, 512 << 10).await;
+        kept.push((stream, records));
+    }
+    let expiring = kept.split_off(4);
+    cluster.until_fully_replicated().await;
+
+    let library = cluster.directory.path().join("clock.so");
+    build_preloaded(&library, include_str!("../support/clock.c"));
+    let library = library.display().to_string().leak();
+    cluster
+        .variables
+        .extend([("LD_PRELOAD", &*library), ("DAYS_AHEAD", "8")]);
+    for number in 0..3 {
+        cluster.kill(number).await;
+    }
+    for number in 0..3 {
+        cluster.start(number).await;
+    }
+    cluster.until_fully_replicated().await;
+    for (stream, _) in expiring {
+        until_removed(&cluster, stream).await;
+    }
+
+    // The followers have to keep the records too.
+    let client = cluster[0].client().await;
+    for (stream, records) in kept.clone() {
+        receive_all(&mut from_the_start(&client, stream).await, records).await;
+    }
+    for stopped in 0..3 {
+        cluster.stop(stopped).await;
+        let client = cluster[(stopped + 1) % 3].client().await;
+        for (stream, records) in kept[2..].iter().cloned() {
+            receive_all(&mut from_the_start(&client, stream).await, records).await;
+        }
+        cluster.start(stopped).await;
+        cluster.until_fully_replicated().await;
+    }
+}
