@@ -67,7 +67,7 @@ async def subscribe(last_event_id: str | None) -> tuple[felix.aio.Subscription, 
         feed = await client.subscribe(STREAM, resume=last_event_id or None)
         return feed, ServerSentEvent(id=feed.position())
     except felix.FelixError as error:
-        if error.code != "StartBeyondEnd":
+        if error.code not in ("StartBeyondEnd", "LogDiverged"):
             raise
     except ValueError:
         pass

@@ -209,6 +209,7 @@ async fn subscriber(mut send: SendStream, subscribe: Subscribe, hub: Hub) -> any
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
         has_passed_cuts: false,
+        append_bound: None,
     });
     send.write_chunk(encode(&subscribed)).await?;
     let mut taken: Vec<Forwarded> = Vec::with_capacity(QUEUE);

@@ -1,6 +1,6 @@
 //! [`Cursor`]: the position of a subscription in one shard, and where it resumes after a reconnect. It is pure.
 
-use felix_wire::{Deliver, Gap, Incarnation, Offset, Snapshot, Start, Subscribe, Subscribed};
+use felix_wire::{AppendBound, Deliver, Gap, Incarnation, Offset, Snapshot, Start, Subscribe, Subscribed};
 
 use crate::position::ShardPosition;
 
@@ -34,6 +34,8 @@ pub(crate) struct Cursor {
     /// The end of the shard in the first response, from which last records count. It is 0 in a later incarnation, and after a saved
     /// position.
     first_end: Offset,
+    /// See [`Subscribe::append_bound`].
+    append_bound: Option<AppendBound>,
 }
 
 impl Cursor {
@@ -48,6 +50,7 @@ impl Cursor {
             is_at_very_end: false,
             cutoff: Offset::ZERO,
             first_end: Offset::ZERO,
+            append_bound: None,
         }
     }
 
@@ -78,6 +81,7 @@ impl Cursor {
             is_at_very_end: false,
             cutoff: position.cutoff,
             first_end: Offset::ZERO,
+            append_bound: position.append_bound,
         }
     }
 
@@ -135,6 +139,7 @@ impl Cursor {
             } else {
                 Offset::ZERO
             },
+            append_bound: self.append_bound,
         })
     }
 
@@ -178,6 +183,7 @@ impl Cursor {
         self.wants_snapshot = false;
         if self.incarnation.is_none() {
             self.cutoff = subscribed.cutoff;
+            self.append_bound = subscribed.append_bound;
             if self.first == Start::Latest {
                 self.first_end = subscribed.end.unwrap_or_default();
             }
@@ -201,6 +207,11 @@ impl Cursor {
         self.advance(deliver.from, Some(deliver.to))
     }
 
+    /// Records when a batch was appended that the cursor has passed.
+    pub(crate) const fn set_append_bound(&mut self, bound: AppendBound) {
+        self.append_bound = Some(bound);
+    }
+
     /// Advances over a gap.
     pub(crate) fn skipped(&mut self, gap: &Gap) -> Result<(), OffsetMismatch> {
         self.advance(gap.from, gap.to)
@@ -219,6 +230,7 @@ impl Cursor {
                     self.snapshot = Snapshot::default();
                     self.cutoff = Offset::ZERO;
                     self.first_end = Offset::ZERO;
+                    self.append_bound = None;
                 }
                 Ok(())
             }
@@ -246,6 +258,7 @@ mod tests {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
             has_passed_cuts: false,
+            append_bound: None,
         }
     }
 

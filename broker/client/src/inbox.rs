@@ -2,7 +2,9 @@
 //! It is pure.
 
 use bytes::Bytes;
-use felix_wire::{Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId, Unpack, Waiting};
+use felix_wire::{
+    AppendBound, Batch, Deliver, ErrorCode, Frame, FrameKind, Offset, ShardId, Unpack, Waiting,
+};
 
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
@@ -123,6 +125,13 @@ impl Inbox {
             return Ok(());
         }
         let batch = Batch::check(std::mem::take(&mut deliver.batch)).map_err(SubscribeError::damaged)?;
+        // The range may begin before its batch and end after it, or be cut off.
+        if let Some(last) = batch.next_offset().min(deliver.to).0.checked_sub(1) {
+            cursor.set_append_bound(AppendBound {
+                offset: Offset(last),
+                time: batch.append_time(),
+            });
+        }
         if !batch.is_control() {
             self.reading = Some(ReceivedBatch::new(self.shard, batch, &deliver, self.unpack)?);
         }
@@ -143,6 +152,10 @@ impl Inbox {
         };
         if let Some(position) = &mut self.position {
             position.next = Offset(record.offset + 1);
+            position.append_bound = Some(AppendBound {
+                offset: Offset(record.offset),
+                time: reading.stored().append_time(),
+            });
         }
         Ok(Some(Delivery::Record(record)))
     }

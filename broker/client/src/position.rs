@@ -5,7 +5,7 @@ mod file;
 use std::fmt;
 use std::str::FromStr;
 
-use felix_wire::{Incarnation, MAX_SHARDS, Offset};
+use felix_wire::{AppendBound, Incarnation, MAX_SHARDS, Nanos, Offset};
 use thiserror::Error;
 
 use crate::error::debug_is_display;
@@ -16,10 +16,11 @@ use crate::error::debug_is_display;
 /// program's results.
 ///
 /// It includes the incarnation of the stream that its offsets belong to. So a stream that has lost its records or was created
-/// again in the meantime is reported with a gap, and is never mistaken for the old one.
+/// again in the meantime is reported with a gap, and is never mistaken for the old one. If a volume was restored from an older copy
+/// and has used the offsets again, the position is refused with [`LogDiverged`](felix_wire::ErrorCode::LogDiverged).
 ///
-/// Its text form has no white space, and is shorter than 64 KiB (54 bytes with one shard), or 100 KiB for a compacted stream.
-/// A start within an open transaction adds up to 21 bytes for each shard. Later versions can read it.
+/// Its text form has no white space. It has about 60 bytes with one shard, and at most 160 bytes for each shard. Later versions can
+/// read it.
 #[derive(Clone, Debug, Eq, PartialEq)]
 pub struct Position(Vec<ShardPosition>);
 
@@ -34,6 +35,8 @@ pub(crate) struct ShardPosition {
     pub(crate) horizon: Offset,
     /// See [`Subscribe::cutoff`](felix_wire::Subscribe::cutoff). It is 0 once `next` has reached it.
     pub(crate) cutoff: Offset,
+    /// See [`Subscribe::append_bound`](felix_wire::Subscribe::append_bound).
+    pub(crate) append_bound: Option<AppendBound>,
 }
 
 impl ShardPosition {
@@ -44,6 +47,7 @@ impl ShardPosition {
             first_horizon: Offset::ZERO,
             horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
+            append_bound: None,
         }
     }
 }
@@ -89,7 +93,8 @@ impl Position {
 
 /// The format is `INCARNATION:OFFSET,OFFSET,...` with the offsets of the shards. `/INCARNATION:` replaces the comma where the
 /// next shard has another incarnation. `~HORIZON` follows the offset of a late joiner that is still in its first snapshot,
-/// and then `+HORIZON` that of a reader in a later snapshot. `@CUTOFF` comes last, while a reader is below its cutoff.
+/// and then `+HORIZON` that of a reader in a later snapshot. `@CUTOFF` follows while a reader is below its cutoff.
+/// `=TIME` comes last, and is the append bound of the offset before. `=OFFSET.TIME` is that of another offset.
 impl fmt::Display for Position {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut incarnation = None;
@@ -107,6 +112,13 @@ impl fmt::Display for Position {
             }
             if position.cutoff > position.next {
                 write!(f, "@{}", position.cutoff)?;
+            }
+            match position.append_bound {
+                Some(bound) if bound.offset.distance_to(position.next) == 1 => {
+                    write!(f, "={}", bound.time.0)?
+                }
+                Some(bound) => write!(f, "={}.{}", bound.offset, bound.time.0)?,
+                None => {}
             }
         }
         Ok(())
@@ -141,18 +153,38 @@ fn positions(text: &str) -> impl Iterator<Item = Option<ShardPosition>> {
                 .ok()
                 .filter(|incarnation| *incarnation != Incarnation::default());
             offsets.split(',').map(move |offset| {
+                let (offset, bound) = offset
+                    .split_once('=')
+                    .map_or((offset, None), |(offset, bound)| (offset, Some(bound)));
                 let (offset, cutoff) = offset.split_once('@').unwrap_or((offset, "0"));
                 let (offset, horizon) = offset.split_once('+').unwrap_or((offset, "0"));
                 let (offset, first_horizon) = offset.split_once('~').unwrap_or((offset, "0"));
+                let next = Offset(offset.parse().ok()?);
+                let append_bound = match bound {
+                    Some(text) => Some(append_bound(text, next)?),
+                    None => None,
+                };
                 Some(ShardPosition {
                     incarnation: incarnation?,
-                    next: Offset(offset.parse().ok()?),
+                    next,
                     first_horizon: Offset(first_horizon.parse().ok()?),
                     horizon: Offset(horizon.parse().ok()?),
                     cutoff: Offset(cutoff.parse().ok()?),
+                    append_bound,
                 })
             })
         })
+}
+
+fn append_bound(text: &str, next: Offset) -> Option<AppendBound> {
+    let (offset, time) = match text.split_once('.') {
+        Some((offset, time)) => (offset.parse().ok()?, time),
+        None => (next.0.checked_sub(1)?, text),
+    };
+    Some(AppendBound {
+        offset: Offset(offset),
+        time: Nanos(time.parse().ok()?),
+    })
 }
 
 #[cfg(test)]
@@ -173,9 +205,12 @@ mod tests {
         assert_eq!(one.to_string(), "000000000000000000000000000000ab:17");
         let three = position(&[(1, 0), (1, 5), (2, u64::MAX)]);
         let full = position(&vec![(u128::MAX, u64::MAX); MAX_SHARDS as usize]);
-        let in_snapshot = format!("{one}~40,3+9,4~5+6@7,8@9").parse::<Position>().unwrap();
+        let in_snapshot = format!("{one}~40,3+9,4~5+6@7,8@9=1700,6=2.5")
+            .parse::<Position>()
+            .unwrap();
         assert_eq!(in_snapshot.of(0).unwrap().first_horizon, Offset(40));
         assert_eq!(in_snapshot.of(1).unwrap().horizon, Offset(9));
+        assert_eq!(in_snapshot.of(3).unwrap().append_bound.unwrap().time, Nanos(1700));
         for position in [one, three, full, in_snapshot] {
             let text = position.to_string();
             assert!(text.len() < 64 << 10, "{}", text.len());
@@ -184,15 +219,15 @@ mod tests {
     }
 
     #[test]
-    fn the_longest_text_of_a_compacted_stream_has_its_bound() {
+    fn the_longest_text_has_its_bound() {
         let shards = (1..=MAX_SHARDS).map(|shard| {
             let incarnation = Incarnation(shard.into());
             let end = u64::MAX;
-            format!("{incarnation}:{}~{}+{end}", end - 2, end - 1)
+            format!("{incarnation}:{}~{}+{end}@{end}={end}.{end}", end - 2, end - 1)
         });
         let text = shards.collect::<Vec<_>>().join("/");
         assert_eq!(text.parse::<Position>().unwrap().to_string(), text);
-        assert!(text.len() < 100 << 10, "{}", text.len());
+        assert!(text.len() <= 160 * MAX_SHARDS as usize, "{}", text.len());
     }
 
     #[test]
@@ -210,6 +245,7 @@ mod tests {
             &format!("{incarnation}:1,x"),
             &format!("{incarnation}:-1"),
             &format!("{incarnation}:1~"),
+            &format!("{incarnation}:0=5"),
             &format!("{incarnation}:1/"),
             &format!("{incarnation}: 1"),
             &format!("{}:1", Incarnation(0)),

@@ -90,8 +90,6 @@ pub struct SubscribeBuilder {
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
     pub(crate) until_end: bool,
-    /// See [`SubscribeParams::reports_rollback`].
-    pub(crate) reports_rollback: bool,
 }
 
 impl SubscribeBuilder {
@@ -107,7 +105,6 @@ impl SubscribeBuilder {
             policy: None,
             window: 0,
             until_end: false,
-            reports_rollback: false,
         }
     }
 
@@ -243,7 +240,6 @@ impl SubscribeBuilder {
             window: self.window,
             last_records: self.start.last_records(),
             until_end: self.until_end,
-            reports_rollback: self.reports_rollback,
             delivery_timeout,
             links: links.clone(),
         });

@@ -44,10 +44,7 @@ pub struct TableBuilder {
 impl TableBuilder {
     pub(crate) fn new(client: &Client, stream: &str) -> Self {
         Self {
-            subscribe: SubscribeBuilder {
-                reports_rollback: true,
-                ..client.subscribe(stream).start(Start::Earliest)
-            },
+            subscribe: client.subscribe(stream).start(Start::Earliest),
             max_bytes: DEFAULT_MAX_BYTES,
             max_queued_bytes: DEFAULT_MAX_QUEUED_BYTES,
             open_timeout: Duration::MAX,

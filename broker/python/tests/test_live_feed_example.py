@@ -40,7 +40,7 @@ def test_a_reader_gets_what_it_has_missed_or_a_gap(broker: Broker, client: felix
             assert json.loads(event["data"]) == {"value": value}
             position = event["id"]
 
-        for unknown in ["nonsense", position + "000"]:
+        for unknown in ["nonsense", position.replace(":", ":9000")]:
             event = next(events(port, unknown))
             assert (event["event"], event["id"]) == ("gap", position)
 

@@ -4,6 +4,7 @@ pub(crate) mod commit;
 pub mod committed_offsets;
 pub(crate) mod cursor;
 pub(crate) mod disasters;
+mod divergence;
 pub(crate) mod filter;
 pub mod group_admin;
 pub(crate) mod groups;

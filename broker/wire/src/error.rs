@@ -188,6 +188,8 @@ errors! {
     UpgradeInProgress = 0x023b;
     /// The last records lie too far back in the shard; ask for fewer, or start at a time or an offset. In place of get, use a table.
     SearchTooLong = 0x023c;
+    /// The shard no longer has the records that the reader has read, as after its volume was restored from an older copy; subscribe again at the earliest record or at a time.
+    LogDiverged = 0x023d;
 
     /// The shard does not remember the producer, which has sent before: an earlier try may have been stored.
     UnknownProducer = 0x0301;

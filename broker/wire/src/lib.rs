@@ -122,8 +122,8 @@ pub use shard_set::ShardSet;
 pub use snapshot::Snapshot;
 pub use sparse::SparseBuilder;
 pub use subscribe::{
-    Credit, Deliver, FEATURE_LAST_RECORDS, FEATURE_READ_REPORTS, Gap, GapReason, Lost, READ_REPORT_BYTES,
-    Selection, SlowPolicy, Start, Subscribe, Subscribed,
+    AppendBound, Credit, Deliver, FEATURE_LAST_RECORDS, FEATURE_READ_REPORTS, Gap, GapReason, Lost,
+    READ_REPORT_BYTES, Selection, SlowPolicy, Start, Subscribe, Subscribed,
 };
 pub use token::{FEATURE_RENEWAL, RenewToken};
 pub use waiting::Waiting;

@@ -72,6 +72,30 @@ impl SlowPolicy {
     }
 }
 
+/// Says that the batch at an offset was appended no later than a time. If a log has a later batch there, it has used the offset again, as
+/// it does on a volume that was restored from an older copy.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct AppendBound {
+    /// An offset that the reader has passed.
+    pub offset: Offset,
+    /// By the leader's clock.
+    pub time: Nanos,
+}
+
+impl AppendBound {
+    fn decode(fields: &mut Fields, field: &'static str) -> Result<Option<Self>, DecodeError> {
+        Ok(Some(Self {
+            offset: Offset(fields.u64(field)?),
+            time: Nanos(fields.u64(field)?),
+        }))
+    }
+
+    fn encode(self, out: &mut BytesMut) {
+        out.put_u64_le(self.offset.0);
+        out.put_u64_le(self.time.0);
+    }
+}
+
 /// Opens a subscription of one shard.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Subscribe {
@@ -110,6 +134,9 @@ pub struct Subscribe {
     pub cutoff: Offset,
     /// Unless this is 0, the reader instead gets only this many last records below the cutoff, once their transactions have ended.
     pub last_below_cutoff: u64,
+    /// What a reader that resumes knows of the log. The broker refuses it with [`LogDiverged`](crate::ErrorCode::LogDiverged) if the log
+    /// contradicts that.
+    pub append_bound: Option<AppendBound>,
 }
 
 impl Subscribe {
@@ -138,6 +165,7 @@ impl Subscribe {
             shards: 0,
             cutoff: Offset::ZERO,
             last_below_cutoff: 0,
+            append_bound: None,
         }
     }
 
@@ -177,6 +205,7 @@ impl Subscribe {
             shards: fields.trailing(Fields::u32, "shards")?,
             cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
             last_below_cutoff: fields.trailing(Fields::u64, "last below cutoff")?,
+            append_bound: fields.trailing(AppendBound::decode, "append bound")?,
         };
         if subscribe.last_records > 0 && start != Start::Latest {
             return Err(DecodeError::Value {
@@ -233,7 +262,8 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        let has_cutoff = self.cutoff > Offset::ZERO || self.last_below_cutoff > 0;
+        let has_last = self.last_below_cutoff > 0 || self.append_bound.is_some();
+        let has_cutoff = self.cutoff > Offset::ZERO || has_last;
         let has_shards = self.shards > 0 || has_cutoff;
         // The frame ends with the last of these numbers that is not 0, unless `shards` follows.
         let numbers = [
@@ -260,8 +290,11 @@ impl Subscribe {
         if has_cutoff {
             out.put_u64_le(self.cutoff.0);
         }
-        if self.last_below_cutoff > 0 {
+        if has_last {
             out.put_u64_le(self.last_below_cutoff);
+        }
+        if let Some(bound) = self.append_bound {
+            bound.encode(out);
         }
     }
 }
@@ -288,6 +321,8 @@ pub struct Subscribed {
     pub cutoff: Offset,
     /// The subscription's name has committed in this added shard, so it has passed the cuts of the shard's ancestors.
     pub has_passed_cuts: bool,
+    /// The bound of the offset before `from`, for a reader that resumes before it has got a batch.
+    pub append_bound: Option<AppendBound>,
 }
 
 impl Subscribed {
@@ -303,6 +338,7 @@ impl Subscribed {
             first_horizon: Offset(fields.trailing(Fields::u64, "first horizon")?),
             cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
             has_passed_cuts: fields.trailing(Fields::flag, "passed cuts")?,
+            append_bound: fields.trailing(AppendBound::decode, "append bound")?,
         })
     }
 
@@ -311,7 +347,8 @@ impl Subscribed {
         out.put_u64_le(self.from.0);
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
-        let has_cutoff = self.cutoff > Offset::ZERO || self.has_passed_cuts;
+        let has_cuts = self.has_passed_cuts || self.append_bound.is_some();
+        let has_cutoff = self.cutoff > Offset::ZERO || has_cuts;
         let has_horizon = self.first_horizon > Offset::ZERO || has_cutoff;
         let has_end = self.end.is_some() || has_horizon;
         if let Some(owner) = &self.owner {
@@ -328,8 +365,11 @@ impl Subscribed {
         if has_cutoff {
             out.put_u64_le(self.cutoff.0);
         }
-        if self.has_passed_cuts {
-            out.put_u8(1);
+        if has_cuts {
+            out.put_u8(self.has_passed_cuts.into());
+        }
+        if let Some(bound) = self.append_bound {
+            bound.encode(out);
         }
     }
 }

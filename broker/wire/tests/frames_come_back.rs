@@ -2,13 +2,14 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AuthMethod, AwaitedParent, Brokers, Commit, Compression, Credit, DecodeError, Deliver,
-    ErrorCode, ErrorFrame, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation, GoAway,
-    Hello, Incarnation, KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES, MAX_BATCH_RECORDS,
-    MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish, Owner, ProducerEpoch,
-    ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve, Retention, Routes,
-    Selection, ShardId, Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe, SubscribeNamed,
-    Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome, take_frame,
+    Ack, Acks, AppendBound, AuthMethod, AwaitedParent, Brokers, Commit, Compression, Credit, DecodeError,
+    Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation,
+    GoAway, Hello, Incarnation, KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES,
+    MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish,
+    Owner, ProducerEpoch, ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve,
+    Retention, Routes, Selection, ShardId, Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe,
+    SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome,
+    take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -296,38 +297,44 @@ fn subscribing() -> impl Strategy<Value = Frame> {
             any::<u128>(),
             option::of(policy()),
             any::<[u64; 2]>(),
-            any::<[Option<u64>; 7]>()
+            any::<([Option<u64>; 7], Option<(u64, u64)>)>()
         )
-            .prop_map(|(stream, shard, start, life, policy, [window, credit], later)| {
-                let [
-                    first_horizon,
-                    horizon,
-                    takeover_limit,
-                    last,
-                    shards,
-                    cutoff,
-                    below,
-                ] = later.map(Option::unwrap_or_default);
-                let shard = ShardId(shard);
-                let incarnation = Incarnation(life);
-                Frame::Subscribe(Subscribe {
-                    stream,
-                    shard,
-                    start,
-                    incarnation,
-                    policy,
-                    window,
-                    credit,
-                    filter: None,
-                    first_horizon: Offset(first_horizon),
-                    horizon: Offset(horizon),
-                    takeover_limit: Generation(takeover_limit),
-                    last_records: if start == Start::Latest { last } else { 0 },
-                    shards: shards as u32,
-                    cutoff: Offset(cutoff),
-                    last_below_cutoff: below,
-                })
-            }),
+            .prop_map(
+                |(stream, shard, start, life, policy, [window, credit], (later, bound))| {
+                    let [
+                        first_horizon,
+                        horizon,
+                        takeover_limit,
+                        last,
+                        shards,
+                        cutoff,
+                        below,
+                    ] = later.map(Option::unwrap_or_default);
+                    let shard = ShardId(shard);
+                    let incarnation = Incarnation(life);
+                    Frame::Subscribe(Subscribe {
+                        stream,
+                        shard,
+                        start,
+                        incarnation,
+                        policy,
+                        window,
+                        credit,
+                        filter: None,
+                        first_horizon: Offset(first_horizon),
+                        horizon: Offset(horizon),
+                        takeover_limit: Generation(takeover_limit),
+                        last_records: if start == Start::Latest { last } else { 0 },
+                        shards: shards as u32,
+                        cutoff: Offset(cutoff),
+                        last_below_cutoff: below,
+                        append_bound: bound.map(|(offset, time)| AppendBound {
+                            offset: Offset(offset),
+                            time: Nanos(time),
+                        }),
+                    })
+                }
+            ),
         (any::<(u128, u64, u64, Option<u64>)>(), option::of(policy())).prop_map(
             |((life, from, window, end), policy)| {
                 Frame::Subscribed(Subscribed {
@@ -345,6 +352,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                     first_horizon: Offset::ZERO,
                     cutoff: Offset::ZERO,
                     has_passed_cuts: false,
+                    append_bound: None,
                 })
             }
         ),
@@ -586,6 +594,7 @@ fn numbers_that_newer_versions_add_are_read_as_what_is_known() {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
             has_passed_cuts: false,
+            append_bound: None,
         })
     };
     let known = subscribed(Some(SlowPolicy::Block));

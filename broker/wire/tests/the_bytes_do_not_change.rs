@@ -133,6 +133,8 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribe-cutoff", 0x2c8f651d),
     ("subscribed-cutoff", 0x914094ce),
     ("waiting", 0xa3f1744e),
+    ("subscribe-bound", 0x2793c846),
+    ("subscribed-bound", 0xd5208586),
     ("member-options", 0x7b2934ae),
     ("key-order", 0x96152ee7),
     ("job-terms", 0xc9f10cd6),

@@ -117,6 +117,7 @@ mod tests {
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
                 has_passed_cuts: false,
+                append_bound: None,
             });
         }
         end

@@ -37,9 +37,6 @@ pub(super) struct SubscribeParams {
     /// With how many of its last records each shard begins; 0 with any other start.
     pub(super) last_records: u64,
     pub(super) until_end: bool,
-    /// Whether it is an error that a shard ends before the position at which it is reopened, as it does on an older copy of its
-    /// volume. Otherwise the subscription waits until the shard has reached that position.
-    pub(super) reports_rollback: bool,
     /// How long the stream or the right to it may be missing before the subscription ends.
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
@@ -110,6 +107,7 @@ impl SubscribeParams {
             shards: self.layout.shards(),
             cutoff,
             last_below_cutoff,
+            append_bound: cursor.position().and_then(|position| position.append_bound),
         };
         let Some(named) = &self.named else {
             return Ok(Frame::Subscribe(subscribe));
@@ -193,10 +191,11 @@ pub(super) async fn open_again(
                 code: code @ ErrorCode::LogFailed,
                 message,
             }) => return Err(SubscribeError::Refused { code, message }),
+            // The shard is on an older copy of its volume. Waiting until it has reached the position would skip its new records.
             Err(OpenFailure::Broker {
                 code: code @ ErrorCode::StartBeyondEnd,
                 message,
-            }) if params.reports_rollback => return Err(SubscribeError::Refused { code, message }),
+            }) => return Err(SubscribeError::Refused { code, message }),
             // A restart of the leader or a short lack of room causes no error. If either lasts, the user has to learn of that.
             Err(OpenFailure::Broker {
                 code: code @ (ErrorCode::NotLeader | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions),
@@ -345,7 +344,10 @@ async fn take_response(
             }
             let message = if matches!(
                 error.code,
-                ErrorCode::StartBeyondEnd | ErrorCode::Overloaded | ErrorCode::TooManySubscriptions
+                ErrorCode::StartBeyondEnd
+                    | ErrorCode::LogDiverged
+                    | ErrorCode::Overloaded
+                    | ErrorCode::TooManySubscriptions
             ) {
                 format!("shard {} of {}: {}", shard.0, params.stream, error.message)
             } else {

@@ -47,7 +47,7 @@ pub(super) fn after_error(phase: Phase, error: &SubscribeError, attempt: u32) ->
         error,
         SubscribeError::ShardsChanged { .. }
             | SubscribeError::Refused {
-                code: ErrorCode::StartBeyondEnd,
+                code: ErrorCode::StartBeyondEnd | ErrorCode::LogDiverged,
                 ..
             }
     );
@@ -120,6 +120,7 @@ mod tests {
             (SubscribeError::CannotCatchUp { shard: 0 }, [Fail, ReadOn, ReadOn]),
             (SubscribeError::ShardsChanged { shards: 2 }, [StartOver; 3]),
             (refused(ErrorCode::StartBeyondEnd), [StartOver; 3]),
+            (refused(ErrorCode::LogDiverged), [StartOver; 3]),
             (refused(ErrorCode::UnknownStream), [Fail; 3]),
             (refused(ErrorCode::Forbidden), [Fail; 3]),
         ] {

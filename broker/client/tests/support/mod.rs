@@ -739,6 +739,7 @@ async fn subscriber(
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
         has_passed_cuts: false,
+        append_bound: None,
     })
     .encode(&mut out);
     if world.lock().unwrap().withholds_deliveries {

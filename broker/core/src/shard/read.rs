@@ -55,6 +55,11 @@ impl Shard {
         }
     }
 
+    /// No batch of the shard was appended after this time.
+    pub const fn last_append_time(&self) -> Nanos {
+        self.last_append_time
+    }
+
     /// A reader has [fallen back](crate::SnapshotCursor::fell_back_at) to the full history at `offset`. The groups and named
     /// subscriptions that are in their first snapshot meet the same damage, and may get values there whose deletions expire.
     pub fn lower_first_horizons(&mut self, offset: Offset) {

@@ -1,8 +1,9 @@
-//! Volumes that come from a volume snapshot use no offset twice, and every subscriber gets a gap.
+//! Volumes that come from a volume snapshot use no offset twice, and every subscriber gets a gap. If nobody has marked
+//! them, they refuse the readers that would skip records.
 
 use std::{collections::BTreeSet, ffi::OsStr, path::Path};
 
-use felix_client::Client;
+use felix_client::{Client, ErrorCode, Start, SubscribeError};
 use serde_json::json;
 
 use super::{
@@ -108,6 +109,73 @@ async fn the_same_backup_is_restored_twice_and_no_offset_is_used_again() {
             .await
             .unwrap();
         let new = send(&publisher(&client, class).await, 900..930, 8).await;
+        receive_all(&mut reader, new).await;
+    }
+}
+
+fn refusal<T>(outcome: Result<T, SubscribeError>) -> ErrorCode {
+    let Err(SubscribeError::Refused { code, .. }) = outcome else {
+        panic!("the reader is not refused");
+    };
+    code
+}
+
+#[tokio::test]
+async fn an_unmarked_snapshot_refuses_each_reader_that_would_skip_records() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    let client = cluster[0].client().await;
+    let mut early = Vec::new();
+    for class in CLASSES {
+        cluster.put_stream(0, class, json!({"class": class})).await;
+        cluster.until_fully_replicated().await;
+        let kept = send(&publisher(&client, class).await, 0..5, 8).await;
+        let mut reader = from_the_start(&client, class).await;
+        receive_all(&mut reader, kept).await;
+        early.push(reader.position());
+    }
+    stop_all(&mut cluster).await;
+    (0..3).for_each(|number| copy_volume(&cluster.volume(number), &cluster.volume(10 + number)));
+
+    let client = start_all(&mut cluster).await;
+    let mut late = Vec::new();
+    for (class, early) in CLASSES.into_iter().zip(&early) {
+        let lost = send(&publisher(&client, class).await, 5..10, 8).await;
+        let mut reader = within(client.subscribe(class).resume(early.clone()).open())
+            .await
+            .unwrap();
+        receive_all(&mut reader, lost).await;
+        let idle = within(client.subscribe(class).open()).await.unwrap();
+        let filtered = client
+            .subscribe(class)
+            .key("none")
+            .start(Start::Earliest)
+            .until_end();
+        let mut filtered = within(filtered.open()).await.unwrap();
+        assert!(within(filtered.next()).await.unwrap().is_none());
+        // The text is what programs save.
+        let saved = [&reader, &idle, &filtered].map(|reader| reader.position().to_string());
+        late.push((reader, saved));
+    }
+    stop_all(&mut cluster).await;
+    (0..3).for_each(|number| copy_volume(&cluster.volume(10 + number), &cluster.volume(number)));
+
+    let client = start_all(&mut cluster).await;
+    for ((class, early), (mut running, saved)) in CLASSES.into_iter().zip(early).zip(late) {
+        let mut code = refusal(within(running.next()).await);
+        assert_eq!(code, ErrorCode::StartBeyondEnd, "{class}");
+        let new = send(&publisher(&client, class).await, 10..30, 8).await;
+        // An attempt from before the new records may still fail.
+        while code == ErrorCode::StartBeyondEnd {
+            code = refusal(within(running.next()).await);
+        }
+        assert_eq!(code, ErrorCode::LogDiverged, "{class}");
+        for position in saved {
+            let resumed = within(client.subscribe(class).resume(position.parse().unwrap()).open()).await;
+            assert_eq!(refusal(resumed), ErrorCode::LogDiverged, "{class}: {position}");
+        }
+        let mut reader = within(client.subscribe(class).resume(early).open())
+            .await
+            .unwrap();
         receive_all(&mut reader, new).await;
     }
 }

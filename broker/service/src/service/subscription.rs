@@ -6,7 +6,7 @@ mod opening;
 use std::{pin::Pin, sync::Arc};
 
 use felix_core::{AwaitedTransaction, Delivery, Source};
-use felix_wire::{Nanos, Offset, Snapshot};
+use felix_wire::{AppendBound, Nanos, Offset, Snapshot};
 use tokio::sync::futures::Notified;
 
 use crate::{
@@ -102,6 +102,18 @@ impl<'a> ShardSubscription<'a> {
         let polled = filter.poll(&mut self.cursor, credit, &mut Vec::new()).await?;
         self.progress.advance(filter.lags_from());
         Ok(Some(polled))
+    }
+
+    /// A bound for the offset before `next`, which the subscription has reached. A memory shard needs none, because it never uses an
+    /// offset again in one incarnation.
+    pub fn append_bound_below(&self, next: Offset) -> Option<AppendBound> {
+        self.shard.disk_log()?;
+        // A shard whose term has just ended reports 0, which every batch would exceed.
+        let time = Some(self.shard.last_append_time()).filter(|time| *time > Nanos(0))?;
+        Some(AppendBound {
+            offset: Offset(next.0.checked_sub(1)?),
+            time,
+        })
     }
 
     /// Whether its filter has caught up, and waits for a matching key.

@@ -44,6 +44,7 @@ pub(crate) async fn confirmed<T>(
     };
     let may_know_more = [
         ErrorCode::StartBeyondEnd,
+        ErrorCode::LogDiverged,
         ErrorCode::UnknownName,
         ErrorCode::UnknownGroup,
         ErrorCode::GroupKindMismatch,

@@ -18,7 +18,7 @@ use crate::{
         disk_reads::{ReadAhead, ReadState},
         shard::ShardHandle,
     },
-    subscriptions::{cursor::ReadCredit, disasters, restore_gaps::RestoreGaps},
+    subscriptions::{cursor::ReadCredit, disasters, divergence, restore_gaps::RestoreGaps},
 };
 
 /// A plan, and the snapshot that it refers to.
@@ -57,6 +57,8 @@ impl<'a> LogCursor<'a> {
             let message = "a slow subscriber of a durable stream reads from the disk and loses nothing; subscribe without a policy";
             return Err(RequestError::new(ErrorCode::PolicyNotAllowed, message));
         }
+        // Boxed, so that the tasks of subscriptions stay small.
+        Box::pin(divergence::check(context, shard, log, request)).await?;
         let mut state = ReadState::new(log, SnapshotCursor::resume(request.first_horizon));
         let (next, opening_gap) = match shard.start_in_log(request.start, request.incarnation)?? {
             LogStart::At(offset) => (offset, None),
@@ -486,7 +488,7 @@ impl<'a> LogCursor<'a> {
     }
 }
 
-fn unreadable(error: io::Error) -> RequestError {
+pub(super) fn unreadable(error: io::Error) -> RequestError {
     tracing::error!(%error, "a log cannot be read for a subscription");
     let code = if is_resource_exhausted(&error) {
         ErrorCode::Overloaded

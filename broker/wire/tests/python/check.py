@@ -70,7 +70,7 @@ def each_cut_is_refused() -> str:
         # A body may end before its owner, or another field that came later.
         later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
         later += ("deduplication window", "retention in seconds", "takeover limit", "last records", "codec", "compacted")
-        later += ("knows conditions", "known shards", "cutoff", "last below cutoff", "passed cuts")
+        later += ("knows conditions", "known shards", "cutoff", "last below cutoff", "passed cuts", "append bound")
         older = [without(values, later[kept:]) for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):

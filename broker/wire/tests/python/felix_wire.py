@@ -210,7 +210,12 @@ def _subscribe(body: Fields) -> Values:
         | _known_shards(body)
         | _offset_or_nothing(body, "cutoff")
         | _offset_or_nothing(body, "last below cutoff")
+        | _append_bound_or_nothing(body)
     )
+
+
+def _append_bound_or_nothing(body: Fields) -> Values:
+    return {} if body.is_at_end() else {"append bound": [body.u64(), body.u64()]}
 
 
 def _offset_or_nothing(body: Fields, name: str) -> Values:
@@ -255,7 +260,7 @@ def _subscribed(body: Fields) -> Values:
     values |= _offset_or_nothing(body, "first horizon") | _offset_or_nothing(body, "cutoff")
     if not body.is_at_end() and bounded(body.u8(), 0, 1, "passed cuts"):
         values["passed cuts"] = 1
-    return values
+    return values | _append_bound_or_nothing(body)
 
 
 def _deliver(body: Fields) -> Values:

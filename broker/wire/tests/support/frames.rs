@@ -291,6 +291,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
                 has_passed_cuts: false,
+                append_bound: None,
             }),
         ),
         (
@@ -305,6 +306,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
                 has_passed_cuts: false,
+                append_bound: None,
             }),
         ),
         (
@@ -319,6 +321,7 @@ fn subscribing() -> Vec<(&'static str, Frame)> {
                 first_horizon: Offset(1200),
                 cutoff: Offset::ZERO,
                 has_passed_cuts: false,
+                append_bound: None,
             }),
         ),
         ("credit", Frame::Credit(Credit { limit: 1 << 23 })),
@@ -359,6 +362,7 @@ fn named() -> Vec<(&'static str, Frame)> {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
             has_passed_cuts: false,
+            append_bound: None,
         },
     };
     let commit = Commit {
@@ -424,6 +428,7 @@ fn routes() -> Vec<(&'static str, Frame)> {
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
         has_passed_cuts: false,
+        append_bound: None,
     };
     let leaders = Leaders {
         stream: StreamName::new("orders").unwrap(),

@@ -45,6 +45,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         first_horizon: Offset::ZERO,
         cutoff: Offset::ZERO,
         has_passed_cuts: true,
+        append_bound: None,
     };
     let awaited = AwaitedParent {
         shard: Some(ShardId(2)),

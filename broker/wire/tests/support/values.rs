@@ -3,8 +3,8 @@
 
 use felix_compression::Limits;
 use felix_wire::{
-    AckEntry, AuthMethod, Batch, Deliver, Frame, GapReason, GrownMetadata, Hello, Lost, Owner, Partitioner,
-    Received, Record, SlowPolicy, Stamp, Start, StreamClass, Subscribe,
+    AckEntry, AppendBound, AuthMethod, Batch, Deliver, Frame, GapReason, GrownMetadata, Hello, Lost, Owner,
+    Partitioner, Received, Record, SlowPolicy, Stamp, Start, StreamClass, Subscribe,
 };
 use serde_json::{Value, json};
 
@@ -67,6 +67,7 @@ pub(crate) fn of(frame: &Frame) -> Value {
                 values["first horizon"] = subscribed.first_horizon.0.into();
             }
             let values = with_nonzero("passed cuts", subscribed.has_passed_cuts.into(), values);
+            let values = with_bound(subscribed.append_bound, values);
             with_nonzero("cutoff", subscribed.cutoff.0, values)
         }
         Frame::AwaitedParent(awaited) => {
@@ -346,7 +347,15 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     }
     let values = with_nonzero("cutoff", subscribe.cutoff.0, values);
     let values = with_nonzero("last below cutoff", subscribe.last_below_cutoff, values);
+    let values = with_bound(subscribe.append_bound, values);
     with_nonzero("known shards", subscribe.shards.into(), values)
+}
+
+fn with_bound(bound: Option<AppendBound>, mut values: Value) -> Value {
+    if let Some(bound) = bound {
+        values["append bound"] = json!([bound.offset.0, bound.time.0]);
+    }
+    values
 }
 
 fn policy(policy: Option<SlowPolicy>) -> u8 {

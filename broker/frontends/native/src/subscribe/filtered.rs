@@ -30,7 +30,9 @@ impl Subscription<'_> {
             return Ok(false);
         }
         let is_parked = self.inner.is_parked();
-        let mut write = Write::of_selected(polled.items, polled.source, self.features);
+        let mut write = Write::of_selected(polled.items, polled.source, self.features, |next| {
+            self.inner.append_bound_below(next)
+        });
         // For publishers that wait, a record that is filtered out is as much progress as one that is sent.
         self.taken
             .fetch_add(polled.read_bytes.saturating_sub(write.bytes), Relaxed);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use bytes::{Bytes, BytesMut};
 use felix_broker_service::memory::Batches;
 use felix_core::{Delivery, MAX_BATCHES_PER_POLL, Matches, Selected, Source};
-use felix_wire::{Batch, Deliver, Frame, Nanos, Offset, Selection};
+use felix_wire::{AppendBound, Batch, Deliver, Frame, IncomingBatch, Nanos, Offset, Selection, Stamp};
 
 /// Approximate bytes before each batch: frame head, range of offsets, length of the selection.
 const HEAD_BYTES: usize = 32;
@@ -55,7 +55,7 @@ impl Write {
                 // A control batch is sent as an empty range: subscribers would skip it, and it may hold the committed offsets of a
                 // thousand other subscriptions.
                 Delivery::Batch { from, to, batch } if batch.is_control() => {
-                    write.add_empty(from..to, &mut joined)
+                    write.add_empty(from..to, &[], &mut joined)
                 }
                 Delivery::Batch { from, to, batch } => {
                     let all = Matches {
@@ -72,8 +72,14 @@ impl Write {
         write.finish(joined)
     }
 
-    /// The same for what a key filter has let through. It has no chunks if there are no items.
-    pub(super) fn of_selected(items: Vec<Selected>, source: Source, features: u64) -> Self {
+    /// The same for what a key filter has let through. It has no chunks if there are no items. A range without a match gets the
+    /// append bound of its end, because the last batch that has matched may lie far back.
+    pub(super) fn of_selected(
+        items: Vec<Selected>,
+        source: Source,
+        features: u64,
+        bound_below: impl Fn(Offset) -> Option<AppendBound>,
+    ) -> Self {
         let mut write = Self {
             features,
             ..Self::default()
@@ -81,7 +87,14 @@ impl Write {
         let mut joined = BytesMut::with_capacity(items.iter().map(joined_bytes_of_selected).sum());
         for item in items {
             match item {
-                Selected::Range(range, None) => write.add_empty(range, &mut joined),
+                Selected::Range(range, None) => {
+                    let batch = bound_below(range.end).and_then(batch_with_bound);
+                    write.add_empty(
+                        range,
+                        batch.as_ref().map_or(&[], |batch| batch.bytes()),
+                        &mut joined,
+                    );
+                }
                 Selected::Range(range, Some(matches)) => {
                     write.add_records(range, matches, source, &mut joined)
                 }
@@ -97,9 +110,17 @@ impl Write {
         self.to_unpack.iter_mut().for_each(|(before, _)| *before += 1);
     }
 
-    fn add_empty(&mut self, range: Range<Offset>, joined: &mut BytesMut) {
+    /// Adds a range without records. `control_batch` may be empty.
+    fn add_empty(&mut self, range: Range<Offset>, control_batch: &[u8], joined: &mut BytesMut) {
         let before = joined.len();
-        Deliver::encode_head(range.start, range.end, &Selection::All, 0, joined);
+        Deliver::encode_head(
+            range.start,
+            range.end,
+            &Selection::All,
+            control_batch.len(),
+            joined,
+        );
+        joined.extend_from_slice(control_batch);
         self.deliver_bytes += (joined.len() - before) as u64;
     }
 
@@ -162,4 +183,14 @@ fn joined_bytes_of_selected(item: &Selected) -> usize {
         }
         Selected::Range(..) | Selected::Gap(_) => HEAD_BYTES,
     }
+}
+
+/// A control batch without content, from whose header a client takes the bound.
+fn batch_with_bound(bound: AppendBound) -> Option<Batch> {
+    let stamp = Stamp {
+        base_offset: bound.offset,
+        append_time: bound.time,
+        ..Stamp::default()
+    };
+    Some(IncomingBatch::control(bound.time, b"", b"")?.stamp(&stamp))
 }

@@ -76,7 +76,7 @@ impl<'a> ShardSubscription<'a> {
         // A named subscription has committed its start, so it leaves out nothing.
         let deferred_search = DeferredSearch::of(request, shard, searched_end.unwrap_or(started.from)..end)
             .filter(|_| named.is_none());
-        let subscribed = Subscribed {
+        let mut subscribed = Subscribed {
             incarnation: shard.incarnation,
             from: started.from,
             policy: started.policy,
@@ -88,6 +88,7 @@ impl<'a> ShardSubscription<'a> {
             has_passed_cuts: named.as_ref().is_some_and(|named| {
                 shard.with_named_subscriptions(|names, _| names.has_passed_cuts(&named.name))
             }),
+            append_bound: None,
         };
         let subscription = Self {
             context,
@@ -99,6 +100,7 @@ impl<'a> ShardSubscription<'a> {
             aborts: named.map(|named| Box::new(TrailingAborts::new(named.name.clone()))),
             deferred_search: deferred_search.map(Box::new),
         };
+        subscribed.append_bound = subscription.append_bound_below(started.from);
         Ok((subscription, subscribed))
     }
 }
