@@ -84,10 +84,12 @@ pub struct AppendBound {
 
 impl AppendBound {
     fn decode(fields: &mut Fields, field: &'static str) -> Result<Option<Self>, DecodeError> {
-        Ok(Some(Self {
+        let bound = Self {
             offset: Offset(fields.u64(field)?),
             time: Nanos(fields.u64(field)?),
-        }))
+        };
+        // That is how a frame says "none" before a field that a later version adds.
+        Ok((bound != Self::default()).then_some(bound))
     }
 
     fn encode(self, out: &mut BytesMut) {

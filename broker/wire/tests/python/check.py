@@ -92,7 +92,7 @@ def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
             # Where the owner, the end or the filter is missing, an empty one stands before later fields.
-            added = bytes(53) + b"new"
+            added = bytes(69) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"
     assert read(bytes.fromhex("3f00 00000000")) is None, "an unknown kind that must be understood"

@@ -215,7 +215,8 @@ def _subscribe(body: Fields) -> Values:
 
 
 def _append_bound_or_nothing(body: Fields) -> Values:
-    return {} if body.is_at_end() else {"append bound": [body.u64(), body.u64()]}
+    bound = [] if body.is_at_end() else [body.u64(), body.u64()]
+    return {"append bound": bound} if any(bound) else {}
 
 
 def _offset_or_nothing(body: Fields, name: str) -> Values:
