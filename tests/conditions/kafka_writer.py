@@ -13,7 +13,7 @@ from confluent_kafka import KafkaError, KafkaException, Producer
 from brokers import Brokers
 from clients import librdkafka_settings
 from counter_history import Outcome, Place, Write
-from counter_stream import COUNTER, SHARDS, STREAM
+from counter_stream import COUNTER, STREAM
 
 TIMEOUT_SECONDS = 30
 PAUSE_SECONDS = 1
@@ -28,29 +28,33 @@ ENDINGS: list[Ending] = ["commit", "commit", "abort"]
 class KafkaWriter:
     def __init__(self, brokers: Brokers, number: int) -> None:
         self.writes: list[Write] = []
+        self.is_retired = False
         self._number = number
         own = {"transactional.id": STREAM, "reconnect.backoff.max.ms": 500, "log_level": 0}
         self._settings = librdkafka_settings(brokers) | own
         self._producer: Any = None
-        self._partition = SHARDS[0] - 1
         self._counts = itertools.count(STEP, STEP)
         self._lock = threading.Lock()
 
     def run(self, stopped: threading.Event, chance: Random) -> None:
         while not stopped.wait(PAUSE_SECONDS):
             with self._lock:
+                if self.is_retired:
+                    return
                 self._transact(chance.choice(ENDINGS), chance.uniform(0, MAX_OPEN_SECONDS))
 
-    def span_growth(self, shards: int, grow: Callable[[], None]) -> bool:
+    def span_growth(self, grow: Callable[[], None]) -> bool:
         """Calls `grow` while a transaction with the counter is open. Returns False if the transaction has failed before that.
 
-        The growth waits until the producer is gone, since that would go on writing the counter to its former shard.
+        The growth waits until the producer is gone, since the stream refuses its keys afterwards.
         """
         with self._lock:
             if not self._transact("abandon", 0):
                 return False
             grow()
-            self._partition = shards - 1
+            self.is_retired = True
+            # This aborts the transaction.
+            Producer(self._settings).init_transactions(TIMEOUT_SECONDS)
             return True
 
     def _transact(self, ending: Ending, open_seconds: float) -> bool:
@@ -86,7 +90,7 @@ class KafkaWriter:
             if error is None:
                 places.append(Place(message.partition(), message.offset()))
 
-        self._producer.produce(STREAM, value, COUNTER, partition=self._partition, on_delivery=note)
+        self._producer.produce(STREAM, value, COUNTER, on_delivery=note)
         # confluent-kafka garbles a fatal error that comes between delivery reports.
         with suppress(SystemError):
             self._producer.flush(TIMEOUT_SECONDS)

@@ -19,6 +19,7 @@ from clients import felix_program
 from counter_history import Log, Write, check_against_log, check_linearizable
 from counter_load import WRITERS, Load, running_load
 from counter_stream import COUNTER, SHARDS, STREAM, spec
+from counter_writer import place_of
 from processes import RunError
 
 FAULTS = [("kill", "leader"), ("pause", "leader"), ("kill", "leader without followers"), ("kill", "coordinator")]
@@ -32,14 +33,15 @@ def tell(text: str) -> None:
 
 
 def wait_for_progress(load: Load) -> None:
-    """Until each writer has had an answer for the counter, it has risen, and a transaction has set it."""
+    """Until each writer has had an answer for the counter, it has risen, and a transaction has set it if those go on."""
     since = time.monotonic_ns()
 
     def is_made() -> bool:
         answered = [write for write in load.writes() if write.call > since and write.key == COUNTER]
         answered = [write for write in answered if write.outcome in ("stored", "conflict")]
         stored = sum(write.outcome == "stored" for write in answered)
-        return len({write.writer for write in answered}) == WRITERS + 1 and stored >= RAISES_BETWEEN_FAULTS
+        writers = WRITERS if load.kafka.is_retired else WRITERS + 1
+        return len({write.writer for write in answered}) == writers and stored >= RAISES_BETWEEN_FAULTS
 
     load.wait_until("each writer to go on", is_made)
 
@@ -67,9 +69,13 @@ def grow(brokers: Brokers, load: Load, shards: int) -> None:
             return False
         return True
 
-    tell(f"grow to {shards} shards, during an open transaction")
     update = partial(load.wait_until, "the growth", is_accepted)
-    load.wait_until("an open transaction", lambda: load.kafka.span_growth(shards, update))
+    if load.kafka.is_retired:
+        tell(f"grow to {shards} shards")
+        update()
+    else:
+        tell(f"grow to {shards} shards, during an open transaction")
+        load.wait_until("an open transaction", lambda: load.kafka.span_growth(update))
 
 
 def run_faults(brokers: Brokers, load: Load, count: int, chance: random.Random) -> None:
@@ -108,16 +114,18 @@ def test_the_history_of_a_counter_is_linearizable(tmp_path: Path, capfd: pytest.
             run_faults(brokers, load, faults, random.Random(seed))
             kept = load.finish()
             writes, log = load.writes(), load.recorder.log
-            latest = {key: load.client.get(STREAM, key).value for key in log}
+            entries = {key: load.client.get(STREAM, key) for key in log}
 
     check_against_log(writes, log)
     judged = check_linearizable(writes, log, tmp_path / "history.html")
+    latest = {key: entry.value for key, entry in entries.items()}
     assert latest == {key: records[max(records)].encode() for key, records in log.items()}
     assert {place.shard for place in log[COUNTER]} == {shards - 1 for shards in SHARDS}, "each growth must move the counter"
     for write in writes:
         if write.outcome == "expired":
             assert write.version is not None
-            assert write.version.shard < max(log[write.key]).shard, f"a version has expired, and its key has not moved: {write}"
+            last_shard = place_of(entries[write.key].version).shard
+            assert write.version.shard < last_shard, f"a version has expired, and its key has not moved: {write}"
     recorded = sum(map(len, log.values()))
     assert kept < recorded, "compaction has removed nothing"
 

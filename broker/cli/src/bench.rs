@@ -62,7 +62,7 @@ async fn measure(
     // A missing broker, right or stream would fail every row. It is reported once, with its own exit code.
     let client = stop.guard(connection.client(options)).await?;
     let found = stop.guard(async { Ok(client.metadata(stream).await?) }).await;
-    client.close().await;
+    client.abort().await;
     found?;
 
     let target = Target {

@@ -31,7 +31,7 @@ pub(crate) async fn run(
 
 fn format(flags: &GetKey, entry: &Entry, options: Options) -> Result<Vec<u8>, Failure> {
     if entry.after_gap {
-        output::note("later records of the key's shard are lost, so the value may be outdated or missing");
+        output::note("records of the key's shard are lost, so the value may be outdated or missing");
     }
     let version = entry.version;
     let line = match entry.value.as_deref() {

@@ -139,7 +139,7 @@ impl Printer<'_> {
         if warning != self.noted_warning
             && let Some(warning) = &warning
         {
-            output::note(&warning.replace("raise max_bytes", "raise --max-bytes"));
+            output::note(warning);
         }
         self.noted_warning = warning;
     }

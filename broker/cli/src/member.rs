@@ -41,7 +41,7 @@ impl Printer<'_> {
             closed = member.close() => closed.map_err(|error| Failure::from(error).context("the last records may be delivered again")),
             () = stop.requested_twice() => Err(Failure::interrupted()),
         };
-        client.close().await;
+        client.abort().await;
         match ended {
             Err(failure) if failure.exit != Exit::Interrupted => Err(failure),
             ended => closed.and(ended),

@@ -69,7 +69,7 @@ pub(crate) async fn run(
             }
             Err(failure) => Err(failure),
         };
-        client.close().await;
+        client.abort().await;
         summary.name_stream(&flags.stream);
         ended.map_err(|failure| failure.in_stream(&flags.stream))
     }

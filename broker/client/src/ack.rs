@@ -111,7 +111,6 @@ impl IdAck {
         let outcome = batch.outcome.get();
         IdReceipt {
             duplicate: matches!(outcome, Some(Outcome::Stored(ack, _)) if ack.duplicate),
-            stream: batch.stream,
             ..receipt.into()
         }
     }
@@ -192,6 +191,8 @@ struct Failures {
     reads: u64,
     /// The latest error of each [`severity`], with the value of `records` after that error.
     latest: [Option<(u64, PublishError)>; 3],
+    /// The highest value of `records` that any flush has reported.
+    flushed: u64,
 }
 
 impl UnreportedFailures {
@@ -205,10 +206,17 @@ impl UnreportedFailures {
     /// The number of records that have failed after the first `reported`, and the most severe of their errors.
     pub(crate) fn after(&self, reported: u64) -> Option<(u64, PublishError)> {
         let new = self.records().checked_sub(reported).filter(|new| *new > 0)?;
-        let failures = lock(&self.0);
+        let mut failures = lock(&self.0);
+        failures.flushed = failures.flushed.max(reported + new);
         let mut latest = failures.latest.iter().rev().flatten();
         let (_, error) = latest.find(|(records, _)| *records > reported)?;
         Some((new, error.clone()))
+    }
+
+    /// Like [`Self::after`], for the failures that no flush has reported.
+    pub(crate) fn take_unflushed(&self) -> Option<(u64, PublishError)> {
+        let flushed = lock(&self.0).flushed;
+        self.after(flushed)
     }
 
     /// Records a failure, and returns the current value of `reads`.
@@ -245,8 +253,17 @@ fn severity(error: &PublishError) -> usize {
     }
 }
 
+/// The outcome of a flush that has found these numbers of failed records, each with their most severe error.
+pub(crate) fn outcome_of(failures: impl Iterator<Item = (u64, PublishError)>) -> Result<(), PublishError> {
+    let all = failures.reduce(|(records, error), (more, other)| (records + more, more_severe(error, other)));
+    all.map_or(Ok(()), |(records, error)| {
+        let error = Box::new(error);
+        Err(PublishError::NotAcknowledged { records, error })
+    })
+}
+
 /// The more severe of two errors.
-pub(crate) fn more_severe(one: PublishError, other: PublishError) -> PublishError {
+fn more_severe(one: PublishError, other: PublishError) -> PublishError {
     if severity(&one) >= severity(&other) {
         one
     } else {
@@ -363,6 +380,7 @@ impl BatchAck {
                 shard: ack.ancestor.map_or(self.shard, u32::from),
                 offset: ack.base_offset.plus(index.into()).0,
                 reached: ack.reached,
+                stream: self.stream,
             })),
             Outcome::Failed { error, .. } => Some(Err(error.clone())),
             Outcome::Forwarded(_) => None,

@@ -209,11 +209,6 @@ impl Client {
         TransactionWaits::new(&self.links)
     }
 
-    /// Closes all connections. Unacknowledged records fail; close the publishers first to wait for them.
-    pub async fn close(&self) {
-        self.links.close().await;
-    }
-
     /// The same client, with a ready timeout that is at least its delivery timeout.
     pub(crate) fn waiting_until_delivery_timeout(mut self) -> Self {
         self.timeouts.ready = self.timeouts.ready.max(self.timeouts.delivery);

@@ -588,13 +588,18 @@ pub enum SubscribeError {
         /// Its length.
         bytes: usize,
     },
-    /// Several shards have had the key, and [`get`](crate::Client::get) cannot tell which is the latest.
+    /// Several shards have the key, and [`get`](crate::Client::get) cannot tell which record is the latest.
     #[error(
-        "the key's latest record is unknown: added shards have moved the key away from its shard and back, and compaction or retention \
-         has removed records since; publish its value again without a condition. Repeat that whenever you add shards, and only multiply \
-         their number, so that no other key returns"
+        "the key's latest record is unknown, because several shards have one, {}",
+        table::UNORDERED
     )]
     KeyWithoutOrder,
+    /// One shard has a value of the key, and another may have removed a later record of it.
+    #[error(
+        "the key's latest record is unknown: one shard has a value, but another may have had a later one among the records that \
+         retention or a deletion has removed there; publish the key again without a condition, or use a compacted stream"
+    )]
+    KeyMayBeReplaced,
 }
 
 impl SubscribeError {
@@ -636,6 +641,7 @@ impl SubscribeError {
             | Self::GetUnsupported
             | Self::KeyTooLong { .. }
             | Self::KeyWithoutOrder
+            | Self::KeyMayBeReplaced
             | Self::NamesUnsupported => ErrorKind::DoNotRetry,
         }
     }

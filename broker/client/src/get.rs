@@ -1,4 +1,6 @@
-//! [`Client::get`]: reads the latest record of one key, with one QUIC stream to the leader of its shard.
+//! [`Client::get`]: reads the latest record of one key, with one QUIC stream to the leader of each shard that may have it.
+
+mod answers;
 
 use std::collections::HashMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -8,8 +10,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use felix_wire::{
     Batch, ErrorCode, ErrorKind, FEATURE_GET, Frame, Get, GetResponse, MAX_FRAME_BYTES, MAX_GET_KEY_BYTES,
-    Nanos, Owner, ShardId, StreamName, Version,
+    Nanos, Offset, Owner, ShardId, StreamName, Version,
 };
+use futures::future::try_join_all;
 use tokio::time::timeout;
 
 use crate::backoff::Backoff;
@@ -17,6 +20,7 @@ use crate::client::Client;
 use crate::connect::encoded;
 use crate::error::SubscribeError;
 use crate::frames::FrameReader;
+use crate::key_order::Place;
 use crate::layout::Layout;
 use crate::link::Link;
 use crate::lock::lock;
@@ -24,6 +28,7 @@ use crate::received::ReceivedBatch;
 use crate::record::Received;
 use crate::reopen::OpenFailure;
 use crate::route::Route;
+use answers::{Answer, Found};
 
 /// A client remembers the shards and leaders of this many streams.
 const MAX_KNOWN_STREAMS: usize = 256;
@@ -41,8 +46,8 @@ pub struct Entry {
     pub version: Version,
     /// The key's latest record, which may be a deletion. A [`Table`](crate::Table) does not keep it.
     pub record: Option<Received>,
-    /// Whether damage or the loss of a volume has destroyed later records of the shard, so that the value may be outdated or missing.
-    /// The key's next record ends that. A table sets it for all keys that were ever in a shard with [gaps](crate::Table::gaps).
+    /// Whether the value may be outdated or missing, because records are lost: by damage, with a volume, in a restore, or from the ring
+    /// of a memory stream. The key's next record ends that, unless the stream has Kafka's partitioner and several shards.
     pub after_gap: bool,
 }
 
@@ -56,25 +61,11 @@ struct KnownStream {
     has_warned: AtomicBool,
 }
 
-/// One shard's response.
-struct ShardResponse {
-    response: GetResponse,
-    latest: Option<Found>,
-}
-
-/// One shard's latest record of the key.
-struct Found {
-    record: Received,
-    stored: Nanos,
-    /// The record may have been stored earlier than `stored` says.
-    is_compacted: bool,
-}
-
 impl Client {
     /// Reads the latest value of a key, in about one round trip. It retries through failovers until the delivery timeout.
     ///
-    /// It sees all that was acknowledged before, unless its broker has just been replaced as the leader. The version of an outdated
-    /// value only leads to a conflict. For many reads, a [table](Self::table) is faster.
+    /// It sees all that was acknowledged before. It fails if several shards have had the key, and the order of their records is
+    /// unknown. For many reads, a [table](Self::table) is faster.
     pub async fn get(&self, stream: &str, key: impl AsRef<[u8]>) -> Result<Entry, SubscribeError> {
         let key = Bytes::copy_from_slice(key.as_ref());
         if key.len() > MAX_GET_KEY_BYTES {
@@ -160,32 +151,23 @@ impl KnownStream {
         &self.routes[self.shard_of(key).0 as usize]
     }
 
-    /// The version comes first. Asking a former shard closes that for the key, so every later record is beyond the version.
     async fn get(&self, client: &Client, key: &Bytes) -> Result<Entry, OpenFailure> {
-        let shard = self.shard_of(key);
-        let ShardResponse { mut response, latest } = self.ask(client, shard, key).await?;
-        let version = response.version;
-        let mut after_gap = response.is_after_gap;
-        let mut found = Vec::from_iter(latest);
-        let (former_shards, has_returned) = former_shards(&self.layout, key);
-        for former in former_shards {
-            // A record that retention has removed must not uncover an older one.
-            if response.is_latest || (!found.is_empty() && !has_returned) || response.lacks_oldest {
-                break;
-            }
-            let earlier = Box::pin(self.ask(client, former, key)).await?;
-            response = earlier.response;
-            after_gap |= response.is_after_gap;
-            found.extend(earlier.latest);
-        }
-        // A shard that has lost its oldest records may have had a returned key after the one that still has a record.
-        let may_lack_latest = has_returned && response.lacks_oldest;
-        let record = latest_of(found, may_lack_latest).map_err(OpenFailure::Final)?;
+        let shards = self.layout.shards_of_key(key);
+        let answers = if self.layout.has_keys_anywhere() {
+            // The boxes keep the future of a get small.
+            let asking = shards.iter().map(|shard| Box::pin(self.ask(client, *shard, key)));
+            try_join_all(asking).await?
+        } else {
+            self.ask_until_found(client, &shards, key).await?
+        };
+        let version = answers[0].response.version;
+        let after_gap = answers::is_after_gap(&answers, &self.layout);
+        let record = answers::latest(&answers, &self.layout.growths).map_err(OpenFailure::Final)?;
         if after_gap && !self.has_warned.swap(true, Ordering::Relaxed) {
             let stream = self.layout.metadata.stream.as_str();
             tracing::warn!(
                 stream,
-                shard = shard.0,
+                shard = version.shard.0,
                 "a get has passed lost records, so its value may be outdated or missing"
             );
         }
@@ -198,15 +180,36 @@ impl KnownStream {
         })
     }
 
-    async fn ask(&self, client: &Client, shard: ShardId, key: &Bytes) -> Result<ShardResponse, OpenFailure> {
+    /// The version comes first. Asking a former shard closes that for the key, so every later record is beyond the version.
+    async fn ask_until_found(
+        &self,
+        client: &Client,
+        shards: &[ShardId],
+        key: &Bytes,
+    ) -> Result<Vec<Answer>, OpenFailure> {
+        let mut answers = Vec::new();
+        for shard in shards {
+            let answer = self.ask(client, *shard, key).await?;
+            let is_found = answer.found.is_some();
+            answers.push(answer);
+            if is_found {
+                break;
+            }
+        }
+        Ok(answers)
+    }
+
+    async fn ask(&self, client: &Client, shard: ShardId, key: &Bytes) -> Result<Answer, OpenFailure> {
+        let asks_all_shards = self.layout.has_keys_anywhere();
         let route = &self.routes[shard.0 as usize];
         let request = Get {
             stream: self.layout.metadata.stream.clone(),
             shard,
             incarnation: self.layout.metadata.incarnation,
             shards: self.layout.shards(),
-            has_moved: shard != self.shard_of(key),
+            has_moved: !asks_all_shards && shard != self.shard_of(key),
             key: key.clone(),
+            asks_all_shards,
         };
         let attempt = |link| begin_response(link, route, &request);
         let opened = timeout(RESPONSE_TIMEOUT, route.open(attempt)).await;
@@ -217,42 +220,19 @@ impl KnownStream {
             client.links().begin_to_reach(&leader, false);
         }
         let (response, mut reader) = begun?;
-        let mut latest = None;
+        let mut found = None;
         if response.has_record {
             let (record, stored) = record_of(reader.next().await?, shard).map_err(OpenFailure::Final)?;
-            latest = Some(Found {
-                record,
+            let place = Place {
+                shard,
+                offset: Offset(record.offset),
                 stored,
                 is_compacted: response.is_compacted,
-            });
+            };
+            found = Some(Found { record, place });
         }
-        Ok(ShardResponse { response, latest })
+        Ok(Answer { response, found })
     }
-}
-
-/// Several shards answer only for a key that has returned to one of them.
-fn latest_of(found: Vec<Found>, may_lack_latest: bool) -> Result<Option<Received>, SubscribeError> {
-    let has_rivals = found.len() > 1;
-    match found.into_iter().max_by_key(|one| one.stored) {
-        Some(latest) if may_lack_latest || (has_rivals && latest.is_compacted) => {
-            Err(SubscribeError::KeyWithoutOrder)
-        }
-        latest => Ok(latest.map(|latest| latest.record)),
-    }
-}
-
-/// The other shards that have had the key, the latest first, and whether it has ever returned to one. Only a growth that does not keep
-/// the order of keys can do that.
-fn former_shards(layout: &Layout, key: &[u8]) -> (Vec<ShardId>, bool) {
-    // A memory stream loses its records when it grows.
-    if !layout.has_grown() || !layout.has_log() {
-        return (Vec::new(), false);
-    }
-    let path = layout.growths.path_of(key, layout.partitioner);
-    let is_first_visit = |index: &usize| !path[..*index].contains(&path[*index]);
-    let former = Vec::from_iter((1..path.len()).filter(is_first_visit).map(|index| path[index]));
-    let has_returned = former.len() + 1 < path.len();
-    (former, has_returned)
 }
 
 type Begun = Result<(GetResponse, FrameReader), OpenFailure>;
@@ -306,39 +286,4 @@ fn record_of(frame: Frame, shard: ShardId) -> Result<(Received, Nanos), Subscrib
 
 fn unexpected(frame: &Frame) -> SubscribeError {
     SubscribeError::damaged(format!("{:?} in response to a get", frame.kind()))
-}
-
-#[cfg(test)]
-mod tests {
-    use felix_wire::{Growth, Incarnation, Metadata, Partitioner, StreamClass, shard_of_key};
-
-    use super::*;
-
-    #[test]
-    fn each_former_shard_of_a_key_is_asked_once() {
-        let metadata = Metadata {
-            stream: StreamName::new("seats").unwrap(),
-            incarnation: Incarnation(1),
-            class: StreamClass::Durable,
-            shards: 5,
-        };
-        let mut layout = Layout::new(metadata, Partitioner::Felix);
-        for (from, to) in [(2, 3), (3, 5)] {
-            let cuts = Vec::new();
-            layout.growths.0.push(Growth { from, to, cuts });
-        }
-        let former = |path: [u32; 3]| {
-            let mut keys = (0_u32..).map(u32::to_le_bytes);
-            let key = keys.find(|key| [2, 3, 5].map(|count| shard_of_key(key, count).0) == path);
-            let (shards, has_returned) = former_shards(&layout, &key.unwrap());
-            (
-                Vec::from_iter(shards.into_iter().map(|shard| shard.0)),
-                has_returned,
-            )
-        };
-        assert_eq!(former([1, 1, 1]), (vec![], false));
-        assert_eq!(former([0, 0, 4]), (vec![0], false));
-        assert_eq!(former([0, 2, 4]), (vec![2, 0], false));
-        assert_eq!(former([1, 2, 1]), (vec![2], true));
-    }
 }

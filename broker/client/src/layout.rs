@@ -1,6 +1,6 @@
 //! [`Layout`]: how a stream is divided into shards, and what it means that a broker describes it differently now. It is pure.
 
-use felix_wire::{Growths, Metadata, Partitioner, StreamClass};
+use felix_wire::{Growths, Metadata, Partitioner, ShardId, StreamClass};
 
 /// A stream's shards at one time.
 #[derive(Clone, Debug, Eq, PartialEq)]
@@ -39,14 +39,28 @@ impl Layout {
         self.metadata.class != StreamClass::Memory
     }
 
-    pub(crate) fn has_grown(&self) -> bool {
-        !self.growths.0.is_empty()
+    /// Whether Kafka's producers choose among several shards, so that a key may be in any of them.
+    pub(crate) fn has_keys_anywhere(&self) -> bool {
+        self.partitioner == Partitioner::Kafka && self.shards() > 1
     }
 
-    /// All numbers of shards that the stream has had, in ascending order.
-    pub(crate) fn counts(&self) -> Vec<u32> {
-        let former = self.growths.0.iter().map(|growth| growth.from);
-        former.chain([self.shards()]).collect()
+    /// The shards that may have records of a key. The one that Felix's publishers choose now comes first, and former ones follow from
+    /// the latest on.
+    pub(crate) fn shards_of_key(&self, key: &[u8]) -> Vec<ShardId> {
+        let present = self.partitioner.shard_of_key(key, self.shards());
+        if self.has_keys_anywhere() {
+            let others = (0..self.shards()).map(ShardId).filter(|shard| *shard != present);
+            [present].into_iter().chain(others).collect()
+        } else if self.has_grown() && self.has_log() {
+            self.growths.path_of(key, self.partitioner)
+        } else {
+            // A memory stream loses its records when it grows.
+            vec![present]
+        }
+    }
+
+    pub(crate) fn has_grown(&self) -> bool {
+        !self.growths.0.is_empty()
     }
 
     pub(crate) fn change_to(&self, described: &Self) -> CountChange {

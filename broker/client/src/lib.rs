@@ -32,6 +32,7 @@
 mod ack;
 mod backoff;
 mod client;
+mod closing;
 mod config;
 mod connect;
 mod credit;
@@ -41,6 +42,7 @@ mod frames;
 mod get;
 mod group;
 mod inbox;
+mod key_order;
 mod layout;
 mod link;
 mod liveness;
@@ -64,6 +66,7 @@ mod transport;
 
 pub use ack::{Ack, IdAck, VersionedAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
+pub use closing::Closed;
 pub use config::Builder;
 pub use error::{
     ConnectError, GroupError, MetadataError, PublishError, SubscribeError, TableError, TransactionWait,

@@ -14,6 +14,7 @@ use felix_wire::StreamName;
 use tokio::time::{MissedTickBehavior, interval};
 
 use crate::lock::lock;
+use crate::shard_publisher::ShardPublisher;
 
 /// The interval between two checks of the counters.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -25,22 +26,13 @@ const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// the second sends a probe, and these checks follow. QUIC may also need a round trip or two before it sends the probe.
 const MAX_UNANSWERED_CHECKS: u32 = 5;
 
-/// A publisher that may be waiting for acknowledgements.
-pub(crate) trait Waiting: Send + Sync {
-    /// The stream for which it is waiting, if it is waiting.
-    fn waits_for(&self) -> Option<StreamName>;
-
-    /// The bytes that it holds until they are acknowledged.
-    fn unacknowledged_bytes(&self) -> u64;
-}
-
 /// All publishers of a client that may be waiting for acknowledgements.
 #[derive(Clone, Default)]
-pub(crate) struct WaitingPublishers(Arc<Mutex<Vec<Weak<dyn Waiting>>>>);
+pub(crate) struct WaitingPublishers(Arc<Mutex<Vec<Weak<ShardPublisher>>>>);
 
 impl WaitingPublishers {
     /// Registers a publisher until it is dropped.
-    pub(crate) fn add(&self, one: Weak<dyn Waiting>) {
+    pub(crate) fn add(&self, one: Weak<ShardPublisher>) {
         let mut all = lock(&self.0);
         all.retain(|one| one.strong_count() > 0);
         all.push(one);
@@ -55,7 +47,14 @@ impl WaitingPublishers {
         self.all().iter().map(|one| one.unacknowledged_bytes()).sum()
     }
 
-    fn all(&self) -> Vec<Arc<dyn Waiting>> {
+    /// All but those of requesters, in the order of their creation.
+    pub(crate) fn of_records(&self) -> Vec<Arc<ShardPublisher>> {
+        let mut all = self.all();
+        all.retain(|one| !one.sends_requests());
+        all
+    }
+
+    fn all(&self) -> Vec<Arc<ShardPublisher>> {
         lock(&self.0).iter().filter_map(Weak::upgrade).collect()
     }
 }

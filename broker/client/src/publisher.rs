@@ -21,7 +21,7 @@ use felix_wire::{
 };
 
 use crate::{
-    ack::{Ack, more_severe},
+    ack::{Ack, outcome_of},
     client::Client,
     error::{PublishError, debug_is_display},
     outbox::{Limits, NotAccepted},
@@ -359,12 +359,7 @@ impl Publisher {
                     now.fetch_max(before + records, Ordering::Relaxed);
                     Some((records, error))
                 });
-        let all =
-            unreported.reduce(|(records, error), (more, other)| (records + more, more_severe(error, other)));
-        all.map_or(Ok(()), |(records, error)| {
-            let error = Box::new(error);
-            Err(PublishError::NotAcknowledged { records, error })
-        })
+        outcome_of(unreported)
     }
 
     /// The stream's rate limit, in bytes a second for each shard, if it has delayed this publisher within the last three seconds.

@@ -294,6 +294,7 @@ pub(crate) fn now() -> Nanos {
 
 /// Where a record was stored, and how durably.
 #[derive(Clone, Copy, Debug, Eq, PartialEq)]
+#[non_exhaustive]
 pub struct Receipt {
     /// The shard that has stored it.
     pub shard: u32,
@@ -301,6 +302,20 @@ pub struct Receipt {
     pub offset: u64,
     /// What the acknowledgement guarantees.
     pub reached: Reached,
+    pub(crate) stream: Option<StreamHash>,
+}
+
+impl Receipt {
+    /// A receipt whose stream the caller checks itself, as the Python package does.
+    #[doc(hidden)]
+    pub const fn of_any_stream(shard: u32, offset: u64, reached: Reached) -> Self {
+        Self {
+            shard,
+            offset,
+            reached,
+            stream: None,
+        }
+    }
 }
 
 /// Where the first record with an id was stored, and whether that was another one.
@@ -315,7 +330,6 @@ pub struct IdReceipt {
     pub reached: Reached,
     /// The shard had the id already, and has not stored this record. The client's own retries do not count.
     pub duplicate: bool,
-    /// `None` if it was made from a [`Receipt`], which programs construct and which can therefore get no further field.
     pub(crate) stream: Option<StreamHash>,
 }
 
@@ -344,7 +358,7 @@ impl From<Receipt> for IdReceipt {
             offset: receipt.offset,
             reached: receipt.reached,
             duplicate: false,
-            stream: None,
+            stream: receipt.stream,
         }
     }
 }

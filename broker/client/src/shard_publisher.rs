@@ -27,7 +27,6 @@ use crate::error::PublishError;
 use crate::frames::code_of;
 use crate::layout::Layout;
 use crate::link::Links;
-use crate::liveness::Waiting;
 use crate::lock::lock;
 use crate::outbox::{Limits, NotAccepted, Outbox};
 use crate::record::Record;
@@ -407,15 +406,19 @@ impl ShardPublisher {
         state.refused = Some(error);
         self.unlock_and_wake(state);
     }
-}
 
-impl Waiting for ShardPublisher {
-    fn waits_for(&self) -> Option<StreamName> {
+    pub(crate) const fn sends_requests(&self) -> bool {
+        self.destination.request_timeout.is_some()
+    }
+
+    /// The stream for which it awaits acknowledgements, if it does.
+    pub(crate) fn waits_for(&self) -> Option<StreamName> {
         let is_waiting = !self.lock().outbox.nothing_in_flight();
         is_waiting.then(|| self.destination.stream.clone())
     }
 
-    fn unacknowledged_bytes(&self) -> u64 {
+    /// The bytes that it holds until they are acknowledged.
+    pub(crate) fn unacknowledged_bytes(&self) -> u64 {
         self.lock().outbox.held_bytes() as u64
     }
 }

@@ -90,6 +90,8 @@ pub struct SubscribeBuilder {
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
     pub(crate) until_end: bool,
+    /// See [`SubscribeParams::is_table`].
+    pub(crate) is_table: bool,
 }
 
 impl SubscribeBuilder {
@@ -105,6 +107,7 @@ impl SubscribeBuilder {
             policy: None,
             window: 0,
             until_end: false,
+            is_table: false,
         }
     }
 
@@ -240,6 +243,7 @@ impl SubscribeBuilder {
             window: self.window,
             last_records: self.start.last_records(),
             until_end: self.until_end,
+            is_table: self.is_table,
             delivery_timeout,
             links: links.clone(),
         });

@@ -12,7 +12,6 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
 use bytes::Bytes;
-use felix_wire::ShardId;
 use tokio::sync::Notify;
 use tokio_util::task::AbortOnDropHandle;
 
@@ -44,7 +43,10 @@ pub struct TableBuilder {
 impl TableBuilder {
     pub(crate) fn new(client: &Client, stream: &str) -> Self {
         Self {
-            subscribe: client.subscribe(stream).start(Start::Earliest),
+            subscribe: SubscribeBuilder {
+                is_table: true,
+                ..client.subscribe(stream).start(Start::Earliest)
+            },
             max_bytes: DEFAULT_MAX_BYTES,
             max_queued_bytes: DEFAULT_MAX_QUEUED_BYTES,
             open_timeout: Duration::MAX,
@@ -106,14 +108,14 @@ impl TableBuilder {
             })??
         };
         let mut state = State::new(built.entries, built.gaps, self.max_queued_bytes);
-        state.set_warning(built.reading.keys.warning());
-        state.set_versions(&built.reading.subscription);
+        state.keys = built.keys;
+        state.set_versions(&built.subscription);
         let shared = Arc::new(Shared {
             state: Mutex::new(state),
             changed: Notify::new(),
         });
         let at_end = Arc::new(source.subscribe.clone().start(Start::Latest));
-        let task = Arc::new(task::spawn(source, built.reading, shared.clone()));
+        let task = Arc::new(task::spawn(source, built.subscription, shared.clone()));
         Ok(Table { shared, task, at_end })
     }
 }
@@ -179,12 +181,11 @@ impl Table {
         let state = self.shared.lock();
         let versions = state.versions()?;
         let version = versions.of(key.as_ref()).ok_or(TableError::NoVersion)?;
-        let has_had_key = |gap: &Gap| versions.has_had_key(ShardId(gap.shard), key.as_ref());
         Ok(Entry {
             value: state.entries()?.get(key.as_ref()),
             version,
             record: None,
-            after_gap: state.gaps().iter().any(has_had_key),
+            after_gap: state.keys.is_after_gap(versions.layout(), key.as_ref()),
         })
     }
 
@@ -193,7 +194,12 @@ impl Table {
     pub async fn wait_until_current(&self) -> Result<(), TableError> {
         let mut pauses = Backoff::default();
         loop {
-            let ends = self.ends().await?;
+            let ends = self.ends().await.inspect_err(|error| {
+                // The task would learn of it a moment later, and later reads must not return the removed keys.
+                if matches!(error, TableError::NotCompacted { .. }) {
+                    self.end(error.clone());
+                }
+            })?;
             loop {
                 let changed = self.shared.changed.notified();
                 let have_reached = self.shared.lock().versions()?.have_reached(&ends);
@@ -230,7 +236,7 @@ impl Table {
     /// Waits until the table has applied the record of a [`Receipt`](crate::Receipt) or an [`IdReceipt`] from its stream. Reads then
     /// return that record's value, or a later one. This waits through outages and rebuilds; drop the future to give up.
     ///
-    /// An `IdReceipt` of another stream is refused. A `Receipt` does not know its stream, so prefer `IdAck::from(ack).await`.
+    /// A receipt of another stream is refused.
     pub async fn wait_for(&self, receipt: impl Into<IdReceipt>) -> Result<(), TableError> {
         let IdReceipt {
             shard,
@@ -302,21 +308,25 @@ impl Table {
         self.shared.lock().is_rebuilding()
     }
 
-    /// The first 100 ranges of records that damage has destroyed, and that reading again cannot bring back. Keys whose latest
+    /// The first 100 ranges of records that damage or a restore has destroyed, and that reading again cannot bring back. Keys whose latest
     /// record was among them are missing, or have an older value. Usually there is none.
     pub fn gaps(&self) -> Vec<Gap> {
         self.shared.lock().gaps().to_vec()
     }
 
-    /// The warning that was logged if producers with different partitioners have written one key to two shards. The table takes
-    /// such a key from the shard that the stream's partitioner chooses, although the other may have a later value.
+    /// The warning that was logged if producers have written one key to two shards. The table takes the later record, and fails with
+    /// [`TableError::KeyWithoutOrder`] if it cannot tell which that is.
     pub fn partitioner_warning(&self) -> Option<String> {
-        self.shared.lock().warning().map(str::to_owned)
+        self.shared.lock().keys.warning().map(str::to_owned)
     }
 
     /// Stops following the stream and frees the values, for all clones. Its [`Changes`] end after those that are queued.
     pub fn close(&self) {
-        self.shared.update(|state| state.end(TableError::Closed));
+        self.end(TableError::Closed);
+    }
+
+    fn end(&self, reason: TableError) {
+        self.shared.update(|state| state.end(reason));
         self.task.abort();
     }
 }

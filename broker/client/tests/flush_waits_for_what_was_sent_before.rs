@@ -97,12 +97,12 @@ async fn every_clone_learns_of_what_failed_since_it_was_made() {
 }
 
 #[tokio::test]
-async fn what_was_under_way_when_the_client_was_closed_may_be_stored() {
+async fn what_was_under_way_when_the_client_was_aborted_may_be_stored() {
     let broker = Broker::start(1).await;
     let client = broker.builder().connect().await.unwrap();
     let publisher = client.publisher(STREAM).open().await.unwrap();
     drop(publisher.send(Record::new("under way")).await.unwrap());
-    client.close().await;
+    client.abort().await;
     match publisher.close().await {
         Err(PublishError::NotAcknowledged { records: 1, error }) => {
             assert_eq!(error.kind(), ErrorKind::Unknown);
@@ -117,4 +117,40 @@ async fn what_an_ack_has_reported_is_not_reported_again() {
     let ack = publisher.send(Record::new("lost")).await.unwrap();
     ack.await.unwrap_err();
     publisher.close().await.unwrap();
+}
+
+#[tokio::test]
+async fn closing_the_client_waits_for_the_records_of_all_publishers() {
+    let broker = Broker::start(2).await;
+    let client = broker.client().await;
+    let kept = client.publisher(STREAM).open().await.unwrap();
+    let dropped = client.publisher(STREAM).linger(TIMEOUT).open().await.unwrap();
+    broker.answer(0);
+    let first = kept.send(Record::new("first")).await.unwrap();
+    let second = dropped.send(Record::new("second")).await.unwrap();
+    drop(dropped);
+    let answering = async {
+        broker.received(2).await;
+        broker.answer(usize::MAX);
+    };
+    let (closed, ()) = tokio::join!(client.close(), answering);
+    closed.result().unwrap();
+    for ack in [first, second] {
+        ack.try_take().unwrap().unwrap();
+    }
+}
+
+#[tokio::test]
+async fn closing_the_client_reports_the_failures_that_nobody_has_seen() {
+    let broker = Broker::start(2).await;
+    let builder = broker.builder().delivery_timeout(SHORT_TIMEOUT);
+    let client = builder.connect().await.unwrap();
+    let publisher = client.publisher(STREAM).open().await.unwrap();
+    broker.stop().await;
+    drop(publisher.send(Record::new("seen")).await.unwrap());
+    assert_eq!(not_acknowledged(publisher.flush().await), 1);
+    for _ in 0..3 {
+        drop(publisher.send(Record::new("unseen")).await.unwrap());
+    }
+    assert_eq!(not_acknowledged(client.close().await.result()), 3);
 }

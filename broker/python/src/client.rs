@@ -113,7 +113,7 @@ impl Client {
         let (client, engine) = self.0.get()?;
         let client = client.clone();
         Ok(Operation::new(engine, async move {
-            client.close().await;
+            client.abort().await;
             Ok(())
         }))
     }

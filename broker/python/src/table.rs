@@ -79,11 +79,7 @@ impl Table {
         let reached = Reached::Synced;
         Ok(Operation::reading(engine, &self.1, async move {
             let waited = table
-                .wait_for(Receipt {
-                    shard,
-                    offset,
-                    reached,
-                })
+                .wait_for(Receipt::of_any_stream(shard, offset, reached))
                 .await;
             waited.map_err(|error| errors.of_table(error))
         }))

@@ -109,30 +109,43 @@ def test_a_get_finds_a_key_in_its_former_shard(broker: Broker, client: felix.Cli
             assert client.get("counts", key).value == str(count).encode()
 
 
-def test_a_removed_record_uncovers_no_older_one_in_a_former_shard(broker: Broker, client: felix.Client) -> None:
-    broker.put_stream("counts", {"class": "durable"})
-    publisher, keys = client.publisher("counts"), [str(key) for key in range(12)]
-    for key in keys:
-        publisher.publish("old", key=key)
-    broker.admin(timeout=120).update_stream("counts", shards=2)
-    moved = [key for key in keys if publisher.publish("new", key=key).shard == 1]
-    broker.request("POST", "streams/counts/delete-records", {"all": True, "shard": 1})
-    assert {client.get("counts", key).value for key in moved} == {None}
-
-
-def test_no_version_outlasts_a_change_in_a_shard_that_its_key_has_left_again(broker: Broker, client: felix.Client) -> None:
-    broker.put_stream("seats", {"class": "durable", "shards": 2, "partitioner": "kafka"})
+def test_a_removed_record_neither_uncovers_nor_hides_one_in_a_former_shard(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("seats", {"class": "durable"})
     publisher = client.publisher("seats")
-    free = {str(key): client.get("seats", str(key)).version for key in range(40)}
-    broker.admin(timeout=120).update_stream("seats", shards=3)
-    for key in free:
-        publisher.publish("1", key=key)
-    broker.admin(timeout=120).update_stream("seats", shards=5)
-    for key, version in free.items():
-        with pytest.raises(felix.ConditionError):
-            publisher.publish("1", key=key, if_unchanged=version)
+    publisher.publish("ann", key=MOVING_KEY)
+    broker.admin(timeout=120).update_stream("seats", shards=2)
+    others = [key for key in map(str, range(12)) if publisher.publish("bob", key=key).shard == 1]
+    broker.request("POST", "streams/seats/delete-records", {"all": True, "shard": 1})
+    assert {client.get("seats", key).value for key in others} == {None}
+    with pytest.raises(felix.FinalError, match="publish the key again without a condition"):
+        client.get("seats", MOVING_KEY)
+    publisher.publish("ann", key=MOVING_KEY)
+    assert client.get("seats", MOVING_KEY).value == b"ann"
+
+
+def test_an_entry_tells_that_the_ring_may_have_evicted_its_key(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("seats", {"class": "memory", "ringBytes": 1 << 20, "slowSubscriber": {"windowBytes": 1 << 19}})
+    publisher = client.publisher("seats")
+    assert not client.get("seats", "12A").after_gap
+    publisher.publish("ann", key="12A")
+    for _ in range(30):
+        publisher.publish(bytes(50_000), key="busy")
+    entries = [client.get("seats", key) for key in ("12A", "busy")]
+    assert [(entry.value is None, entry.after_gap) for entry in entries] == [(True, True), (False, False)]
+
+
+def test_no_condition_outlasts_the_growth_of_a_stream_with_kafkas_partitioner(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("seats", COMPACTED | {"partitioner": "kafka"})
+    publisher, keys = client.publisher("seats"), [str(key) for key in range(8)]
+    for key in keys:
         count_up(client, publisher, key)
-        assert client.get("seats", key).value == b"2"
+    versions = {key: client.get("seats", key).version for key in keys}
+    broker.admin(timeout=120).update_stream("seats", shards=2)
+    for key, version in versions.items():
+        with pytest.raises(felix.FinalError, match="one shard or with `partitioner: felix`"):
+            publisher.publish("2", key=key, if_unchanged=version)
+    publisher.publish("2", key=keys[0])
+    assert [client.get("seats", key).value for key in keys] == [b"2"] + [b"1"] * 7
 
 
 def keys_that_return(broker: Broker, client: felix.Client, spec: dict[str, object]) -> list[str]:
@@ -158,22 +171,20 @@ def fill_shard_2(publisher: felix.Publisher) -> None:
 def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(
     broker: Broker, client: felix.Client, spec: dict[str, object]
 ) -> None:
-    written, untouched = keys_that_return(broker, client, spec)[:2]
+    key = keys_that_return(broker, client, spec)[0]
     publisher = client.publisher("seats")
-    # No get or condition has reached the shard since the growth.
-    publisher.publish("3", key=written)
+    assert client.get("seats", key).value == client.table("seats")[key] == b"2"
 
     def fill_and_read() -> None:
         fill_shard_2(publisher)
-        assert client.get("seats", written).value == b"3"
-        assert client.get("seats", untouched).value == b"2"
+        assert client.get("seats", key).value == b"2"
 
-    with pytest.raises(felix.FinalError, match="publish its value again without a condition"):
+    with pytest.raises(felix.FinalError, match="publish the key again"):
         until(fill_and_read)
-    count_up(client, publisher, written)
-    assert client.get("seats", written).value == b"4"
-    publisher.publish("4", key=untouched)
-    assert client.get("seats", untouched).value == b"4"
+    with pytest.raises(felix.FinalError, match="publish the key again" if spec == COMPACTED else "needs a compacted stream"):
+        client.table("seats")
+    publisher.publish("3", key=key)
+    assert client.get("seats", key).value == b"3"
 
 
 def damage(broker: Broker, value: bytes) -> None:
@@ -215,6 +226,8 @@ def test_an_entry_tells_that_later_records_are_lost(
         publisher.publish("balance=050", key="ann", if_unchanged=first.version)
     publisher.publish("balance=000", key="ann", if_unchanged=ann.version)
     assert not client.get("accounts", "ann").after_gap
+    table = client.table("accounts")
+    assert [table.entry(key).after_gap for key in ("ann", "bob", "missing")] == [False, False, True]
 
 
 async def test_asyncio_does_the_same(broker: Broker) -> None:

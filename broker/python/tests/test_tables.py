@@ -95,6 +95,23 @@ def test_a_stream_that_cannot_give_a_table_is_refused(broker: Broker, client: fe
             client.table(stream)
 
 
+@pytest.mark.parametrize("asks", [True, False], ids=["wait_until_current", "by itself"])
+def test_it_ends_when_records_of_a_stream_without_compaction_are_removed(
+    broker: Broker, client: felix.Client, asks: bool
+) -> None:
+    broker.put_stream("sessions", {"class": "durable"})
+    publisher = client.publisher("sessions")
+    publisher.publish_batch(["logged in", "active"], key="ann")
+    sessions = client.table("sessions")
+    changes = sessions.changes()
+    assert sessions["ann"] == b"active"
+    broker.request("POST", "streams/sessions/delete-records", {"all": True})
+    assert client.get("sessions", "ann").value is None
+    for read in (sessions.wait_until_current if asks else changes.receive, sessions.snapshot):
+        with pytest.raises(felix.FinalError, match="needs a compacted stream"):
+            read()
+
+
 async def test_asyncio_has_the_same_table(broker: Broker) -> None:
     create_menu(broker, beer="4")
     async with broker.aio_client() as client, client.table("menu") as menu:

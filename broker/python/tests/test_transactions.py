@@ -90,14 +90,17 @@ def test_a_transaction_changes_its_keys_only_if_it_commits(
         publisher.publish("2", key="tea", if_unchanged=empty)
 
 
-def test_a_stream_with_conditions_does_not_grow_while_a_producer_sends_keys(
-    transaction: tuple[Broker, Producer], client: felix.Client
-) -> None:
+def test_no_claim_wins_over_a_key_that_librdkafka_has_placed(transaction: tuple[Broker, Producer], client: felix.Client) -> None:
     broker, producer = transaction
-    broker.put_stream("seats", {"class": "durable", "partitioner": "kafka"})
-    producer.produce("seats", "bob", key="12B")
+    broker.put_stream("seats", {"class": "durable", "partitioner": "kafka", "shards": 3, "compaction": {}})
+    publisher, keys = client.publisher("seats"), [f"seat-{number}" for number in range(12)]
+    for key in keys:
+        publisher.publish("free", key=key)
+        producer.produce("seats", "ann", key=key)
     producer.commit_transaction()
-    broker.admin(timeout=120).update_stream("seats", shards=2)
-    client.publisher("seats").publish("ann", key="12A", if_unchanged=client.get("seats", "12A").version)
-    with pytest.raises(AssertionError, match="or with conditional writes; upgrade or stop"):
-        broker.put_stream("seats", {"class": "durable", "partitioner": "kafka", "shards": 4})
+    seats = client.table("seats")
+    for key in keys:
+        entry = client.get("seats", key)
+        assert entry.value == seats[key] == b"ann"
+        with pytest.raises(felix.FinalError, match="ConditionsNotAllowed"):
+            publisher.publish("bob", key=key, if_unchanged=entry.version)

@@ -12,6 +12,7 @@ mod crowds;
 mod deleted_records;
 mod groups;
 mod keys;
+mod latest_values;
 pub(crate) mod member;
 mod newer_requests;
 mod offsets;

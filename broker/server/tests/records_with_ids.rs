@@ -243,4 +243,11 @@ async fn a_table_refuses_the_receipt_of_another_stream() {
     let other = publish_id(&open(&broker).await, "a").await.unwrap();
     let error = within(menu.wait_for(other)).await.unwrap_err();
     assert!(error.to_string().contains("another stream"), "{error}");
+    let ack = within(open(&broker).await.send(Record::new("plain")))
+        .await
+        .unwrap();
+    let error = within(menu.wait_for(within(ack).await.unwrap()))
+        .await
+        .unwrap_err();
+    assert!(error.to_string().contains("another stream"), "{error}");
 }

@@ -277,7 +277,10 @@ impl CompactedShard {
     }
 
     fn take_request(&mut self, now: Nanos) -> RoundRequest {
-        let deletion_retention = self.stream.spec().deletion_expiry().map(Duration::from_secs);
+        // A key that has moved keeps its last value in its former shard, which only its deletion hides.
+        let has_grown = self.stream.growths().last_count().is_some();
+        let expiry = self.stream.spec().deletion_expiry().filter(|_| !has_grown);
+        let deletion_retention = expiry.map(Duration::from_secs);
         let kept_from = deletion_retention.and_then(|retention| self.keeps_deletions_from(retention, now));
         RoundRequest {
             deletion_retention,

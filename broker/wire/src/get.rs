@@ -5,7 +5,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::codec::{Fields, put_bytes, put_text};
 use crate::condition::Version;
 use crate::frame::DecodeError;
-use crate::ids::{Incarnation, ShardId};
+use crate::ids::{Incarnation, Nanos, ShardId};
 use crate::name::StreamName;
 use crate::route::Owner;
 
@@ -30,6 +30,8 @@ pub struct Get {
     pub has_moved: bool,
     /// The key, of at most [`MAX_GET_KEY_BYTES`].
     pub key: Bytes,
+    /// Whether the client asks every shard, as it has to where Kafka's producers choose the shards of their keys.
+    pub asks_all_shards: bool,
 }
 
 impl Get {
@@ -42,6 +44,7 @@ impl Get {
             shards: fields.positive_u32("shards")?,
             has_moved: fields.flag("has moved")?,
             key: fields.bytes("key", MAX_GET_KEY_BYTES)?,
+            asks_all_shards: fields.trailing(Fields::flag, "asks all shards")?,
         })
     }
 
@@ -52,6 +55,9 @@ impl Get {
         out.put_u32_le(self.shards);
         out.put_u8(self.has_moved.into());
         put_bytes(out, &self.key, MAX_GET_KEY_BYTES);
+        if self.asks_all_shards {
+            out.put_u8(1);
+        }
     }
 }
 
@@ -64,14 +70,16 @@ pub struct GetResponse {
     pub has_record: bool,
     /// Whether the search has passed lost records, among which the key may have had a later one.
     pub is_after_gap: bool,
-    /// Whether retention or a deletion has removed the shard's oldest records. What a former shard has of the key is older still.
+    /// Whether the shard has no record of the key, and retention or a deletion has removed its oldest records.
     pub lacks_oldest: bool,
-    /// Whether the record is known to be later than all that former shards have of the key.
+    /// Only brokers of 0.7.0 set it, for a key that has returned to its shard. Clients ignore it.
     pub is_latest: bool,
     /// Whether the record is so old that compaction may have given its batch the append time of a later record.
     pub is_compacted: bool,
     /// The broker that leads the shard; `None` from a broker without peers.
     pub owner: Option<Owner>,
+    /// None of the records that it [lacks](Self::lacks_oldest) was appended after this time. 0 if the broker does not say.
+    pub removed_until: Nanos,
 }
 
 impl GetResponse {
@@ -85,6 +93,7 @@ impl GetResponse {
             is_latest: fields.flag("is latest")?,
             is_compacted: fields.flag("is compacted")?,
             owner: Owner::decode_optional(&mut fields)?,
+            removed_until: Nanos(fields.trailing(Fields::u64, "removed until")?),
         })
     }
 
@@ -98,6 +107,9 @@ impl GetResponse {
         match &self.owner {
             Some(owner) => owner.encode(out),
             None => Owner::encode_none(out),
+        }
+        if self.removed_until > Nanos(0) {
+            out.put_u64_le(self.removed_until.0);
         }
     }
 }

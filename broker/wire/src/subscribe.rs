@@ -136,6 +136,8 @@ pub struct Subscribe {
     pub cutoff: Offset,
     /// Unless this is 0, the reader instead gets only this many last records below the cutoff, once their transactions have ended.
     pub last_below_cutoff: u64,
+    /// Whether the reader is a table, which needs all records of the shard. Brokers of 0.7.0 and older ignore it.
+    pub is_table: bool,
     /// What a reader that resumes knows of the log. The broker refuses it with [`LogDiverged`](crate::ErrorCode::LogDiverged) if the log
     /// contradicts that.
     pub append_bound: Option<AppendBound>,
@@ -167,6 +169,7 @@ impl Subscribe {
             shards: 0,
             cutoff: Offset::ZERO,
             last_below_cutoff: 0,
+            is_table: false,
             append_bound: None,
         }
     }
@@ -207,6 +210,7 @@ impl Subscribe {
             shards: fields.trailing(Fields::u32, "shards")?,
             cutoff: Offset(fields.trailing(Fields::u64, "cutoff")?),
             last_below_cutoff: fields.trailing(Fields::u64, "last below cutoff")?,
+            is_table: fields.trailing(Fields::flag, "is table")?,
             append_bound: fields.trailing(AppendBound::decode, "append bound")?,
         };
         if subscribe.last_records > 0 && start != Start::Latest {
@@ -264,8 +268,9 @@ impl Subscribe {
         out.put_u8(self.policy.map_or(0, SlowPolicy::to_wire));
         out.put_u64_le(self.window);
         out.put_u64_le(self.credit);
-        let has_last = self.last_below_cutoff > 0 || self.append_bound.is_some();
-        let has_cutoff = self.cutoff > Offset::ZERO || has_last;
+        let has_table = self.is_table || self.append_bound.is_some();
+        let has_last_below_cutoff = self.last_below_cutoff > 0 || has_table;
+        let has_cutoff = self.cutoff > Offset::ZERO || has_last_below_cutoff;
         let has_shards = self.shards > 0 || has_cutoff;
         // The frame ends with the last of these numbers that is not 0, unless `shards` follows.
         let numbers = [
@@ -292,8 +297,11 @@ impl Subscribe {
         if has_cutoff {
             out.put_u64_le(self.cutoff.0);
         }
-        if has_last {
+        if has_last_below_cutoff {
             out.put_u64_le(self.last_below_cutoff);
+        }
+        if has_table {
+            out.put_u8(self.is_table.into());
         }
         if let Some(bound) = self.append_bound {
             bound.encode(out);

@@ -99,7 +99,7 @@ fn the_decoder_checks_a_filter_too() {
         Err(DecodeError::Value { field: "filter kind" })
     );
     assert_eq!(
-        decode(&[&[0; 53][..], b"a later field"].concat()),
+        decode(&[&[0; 70][..], b"a later field"].concat()),
         Ok(plain.clone())
     );
 }

@@ -51,8 +51,8 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
             offset: Offset(offset),
         })
     };
-    let get =
-        (version(), 1..=u32::MAX, any::<(bool, Vec<u8>)>()).prop_map(|(at, shards, (has_moved, key))| {
+    let get = (version(), 1..=u32::MAX, any::<(bool, bool, Vec<u8>)>()).prop_map(
+        |(at, shards, (has_moved, asks_all_shards, key))| {
             Frame::Get(felix_wire::Get {
                 stream: StreamName::new("seats").unwrap(),
                 shard: at.shard,
@@ -60,10 +60,12 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
                 shards,
                 has_moved,
                 key: key.into(),
+                asks_all_shards,
             })
-        });
-    let response =
-        (version(), any::<[bool; 5]>(), option::of(owner())).prop_map(|(version, flags, owner)| {
+        },
+    );
+    let response = (version(), any::<([bool; 5], Option<u64>)>(), option::of(owner())).prop_map(
+        |(version, (flags, until), owner)| {
             let [has_record, is_after_gap, lacks_oldest, is_latest, is_compacted] = flags;
             Frame::GetResponse(felix_wire::GetResponse {
                 version,
@@ -73,8 +75,10 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
                 is_latest,
                 is_compacted,
                 owner,
+                removed_until: Nanos(until.unwrap_or_default()),
             })
-        });
+        },
+    );
     prop_oneof![version().prop_map(Frame::Condition), get, response]
 }
 
@@ -328,6 +332,7 @@ fn subscribing() -> impl Strategy<Value = Frame> {
                         shards: shards as u32,
                         cutoff: Offset(cutoff),
                         last_below_cutoff: below,
+                        is_table: window % 2 == 1,
                         append_bound: bound.map(|(offset, time)| AppendBound {
                             offset: Offset(offset),
                             time: Nanos(time),
@@ -410,13 +415,14 @@ fn filtered() -> impl Strategy<Value = Frame> {
 }
 
 fn frame() -> impl Strategy<Value = Frame> {
+    // Without the boxes, the tree of all alternatives overflows the stack of a debug build.
     prop_oneof![
-        session(),
-        publishing(),
-        subscribing(),
-        named(),
-        filtered(),
-        group_frames_come_back::frame()
+        session().boxed(),
+        publishing().boxed(),
+        subscribing().boxed(),
+        named().boxed(),
+        filtered().boxed(),
+        group_frames_come_back::frame().boxed()
     ]
 }
 
@@ -472,6 +478,8 @@ proptest! {
     #[test]
     fn what_a_newer_version_adds_is_ignored(frame in session()) {
         let mut longer = body(&frame).to_vec();
+        // Empty optional fields stand before later ones.
+        longer.extend_from_slice(&[0; 8]);
         longer.extend_from_slice(b"more");
         let decoded = Frame::decode(frame.kind(), longer.into());
         let optional = matches!(frame, Frame::Optional { .. });

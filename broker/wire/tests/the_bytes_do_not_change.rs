@@ -133,7 +133,7 @@ const FROZEN: &[(&str, u32)] = &[
     ("subscribe-cutoff", 0x2c8f651d),
     ("subscribed-cutoff", 0x914094ce),
     ("waiting", 0xa3f1744e),
-    ("subscribe-bound", 0x2793c846),
+    ("subscribe-bound", 0x3adefa2f),
     ("subscribed-bound", 0xd5208586),
     ("member-options", 0x7b2934ae),
     ("key-order", 0x96152ee7),
@@ -147,6 +147,9 @@ const FROZEN: &[(&str, u32)] = &[
     ("condition", 0x387795c2),
     ("get", 0xf5730f7d),
     ("get-response", 0x350dc86c),
+    ("get-all-shards", 0xef0e250b),
+    ("get-response-removed", 0x7bd2b02d),
+    ("subscribe-table", 0x50950099),
 ];
 
 fn folder() -> PathBuf {

@@ -108,22 +108,12 @@ pub enum GrowthRefusal {
     },
     /// These clients could not go on.
     #[error(
-        "spec.shards cannot rise while clients before 0.6.0 use the stream, or while Kafka's producers send keys to a stream without `partitioner: kafka` or with conditional writes; upgrade or stop {0}"
+        "spec.shards cannot rise while clients before 0.6.0 use the stream, or while Kafka's producers send keys to a stream without `partitioner: kafka`; upgrade or stop {0}"
     )]
     OlderClients(String),
     /// The broker of this name may have such clients.
     #[error("broker {0} has not said which clients use the stream; try again")]
     Unanswered(String),
-    /// The stream has had conditions, and a silent broker may have Kafka's producers of keys.
-    #[error(
-        "spec.shards cannot rise while broker {name} (id {id}) is unreachable, because the stream has conditional writes and that broker may have Kafka's producers; stop those that send keys, and try again when the broker is back or removed"
-    )]
-    Unreachable {
-        /// The broker's name.
-        name: String,
-        /// Tells it from a replacement of the same name.
-        id: String,
-    },
 }
 
 impl GrowthRefusal {
@@ -141,7 +131,6 @@ impl GrowthRefusal {
                 }
                 | Self::OlderClients(_)
                 | Self::Unanswered(_)
-                | Self::Unreachable { .. }
         )
     }
 }

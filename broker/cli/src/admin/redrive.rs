@@ -36,7 +36,7 @@ pub(crate) async fn run(
         ended.map_err(|error| failure(error, &redrive))
     };
     let ended = waits::noting(Some(redrive.client.transaction_waits()), stop.guard(running)).await;
-    redrive.client.close().await;
+    redrive.client.abort().await;
 
     if ended.is_ok() || counts != Counts::default() {
         print_counts(&redrive, counts, options).await?;

@@ -78,6 +78,8 @@ fn growth(stream: &Stream, shards: u32) -> String {
     let is_kafka = spec.partitioner == Partitioner::Kafka;
     let also = if !is_kafka && spec.shards == 1 {
         " and records with keys from Kafka's producers"
+    } else if is_kafka && spec.shards == 1 {
+        " and conditional writes"
     } else if is_kafka && spec.compaction.is_some() {
         " and keeps the old values of keys that move"
     } else if is_kafka && !shards.is_multiple_of(spec.shards) {

@@ -2,7 +2,7 @@
 
 use std::os::unix::ffi::OsStrExt;
 
-use felix_client::{Batch, PublishError, Publisher, PushBatchError, Receipt, Record, Version};
+use felix_client::{Batch, PublishError, Publisher, PushBatchError, Record, Version};
 
 use super::{
     given_up,
@@ -39,10 +39,9 @@ pub(super) async fn run(
         }),
     };
     for index in 0..records {
-        let receipt = outcome.clone().map(|first| Receipt {
-            shard: first.shard,
-            offset: first.offset + index,
-            reached: first.reached,
+        let receipt = outcome.clone().map(|mut receipt| {
+            receipt.offset += index;
+            receipt
         });
         summary.count(index + 1, &receipt.map(Into::into));
     }

@@ -186,12 +186,7 @@ mod tests {
     });
 
     fn stored(reached: Reached) -> Result<IdReceipt, PublishError> {
-        Ok(Receipt {
-            shard: 1,
-            offset: 7,
-            reached,
-        }
-        .into())
+        Ok(Receipt::of_any_stream(1, 7, reached).into())
     }
 
     #[test]

@@ -72,6 +72,30 @@ async fn only_readers_from_before_the_restore_get_its_gap() {
 }
 
 #[tokio::test]
+async fn a_table_and_a_get_report_the_restore_until_a_key_is_written_again() {
+    let broker = Broker::start().await;
+    let backups = Backups::new();
+    run(&broker, "streams create menu --class durable --compacted").await;
+    run(&broker, "publish menu -K = beer=4 wine=7").await;
+    backups.run(&broker, "backup URL", 0).await;
+    backups.run(&broker, "restore URL menu --as copy", 0).await;
+    run(&broker, "publish copy -K = wine=8").await;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let table = in_time(client.table("copy").open()).await.unwrap();
+    assert_eq!(table.gaps().len(), 1);
+    for (key, after_gap) in [("beer", true), ("wine", false), ("tea", true)] {
+        let entry = in_time(client.get("copy", key)).await.unwrap();
+        let of_table = table.entry(key).unwrap();
+        assert_eq!(
+            (entry.after_gap, of_table.after_gap),
+            (after_gap, after_gap),
+            "{key}"
+        );
+        assert_eq!(entry.value, of_table.value);
+    }
+}
+
+#[tokio::test]
 async fn a_consumer_that_the_backup_may_lack_begins_at_the_restore_and_is_told() {
     let broker = restored().await;
     for consumer in ["--name", "--group"] {

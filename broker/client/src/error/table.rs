@@ -2,11 +2,15 @@
 
 use std::time::Duration;
 
-use felix_wire::ErrorKind;
+use felix_wire::{ErrorCode, ErrorKind};
 use thiserror::Error;
 
 use super::{ConnectError, SubscribeError, TransactionWait};
 use crate::record::Gap;
+
+/// Why the records of a key in several shards have no known order, and the remedy.
+pub(super) const UNORDERED: &str = "and their append times are equal or were dropped by compaction; publish the key again, which helps \
+    until it is compacted. For good, copy the values to a new stream whose producers all use one partitioner";
 
 /// Why a [`Table`](crate::Table) could not be opened or has ended, or why its [`Changes`](crate::Changes) have ended.
 #[derive(Clone, Error)]
@@ -73,9 +77,15 @@ pub enum TableError {
     },
     /// [`entry`](crate::Table::entry) cannot give a version of the key. The table itself goes on.
     #[error(
-        "the table has no version of this key, because its keys and prefixes leave the key out, or a growth has moved it without keeping its order; use the client's get"
+        "the table has no version of this key, because its keys and prefixes leave the key out; use the client's get"
     )]
     NoVersion,
+    /// Several shards have a key, and the table cannot tell which record is the latest.
+    #[error("the latest record of the key {key:?} is unknown, because several shards have one, {UNORDERED}")]
+    KeyWithoutOrder {
+        /// The beginning of one such key.
+        key: String,
+    },
 }
 
 fn timeout_reason(wait: Option<&TransactionWait>) -> String {
@@ -86,6 +96,10 @@ fn timeout_reason(wait: Option<&TransactionWait>) -> String {
 }
 
 impl TableError {
+    pub(crate) const LACKS_OLDEST: Self = Self::NotCompacted {
+        reason: "retention or a deletion has removed the oldest records of this one",
+    };
+
     /// Whether to retry the opening. A table that has ended stays so.
     pub fn kind(&self) -> ErrorKind {
         match self {
@@ -97,6 +111,7 @@ impl TableError {
             | Self::ForeignReceipt { .. }
             | Self::ReceiptOfOtherStream
             | Self::NoVersion
+            | Self::KeyWithoutOrder { .. }
             | Self::Closed => ErrorKind::DoNotRetry,
         }
     }
@@ -106,6 +121,14 @@ impl From<SubscribeError> for TableError {
     fn from(error: SubscribeError) -> Self {
         if matches!(error, SubscribeError::Connect(ConnectError::Closed)) {
             Self::Closed
+        } else if matches!(
+            error,
+            SubscribeError::Refused {
+                code: ErrorCode::NotCompacted,
+                ..
+            }
+        ) {
+            Self::LACKS_OLDEST
         } else {
             Self::Subscribe(error)
         }

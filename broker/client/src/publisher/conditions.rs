@@ -1,6 +1,6 @@
 //! Publishes records only if their key is unchanged. A condition applies to a whole batch, so each such record is a batch of its own.
 
-use felix_wire::Version;
+use felix_wire::{ErrorCode, Partitioner, Version};
 
 use super::{Batch, Publisher};
 use crate::ack::VersionedAck;
@@ -13,6 +13,8 @@ impl Publisher {
     ///
     /// Otherwise the acknowledgement fails, and [`PublishError::needs_new_version`] is true. Later records are not affected. The
     /// client needs the rights to publish and to subscribe. This waits while 64 batches of the shard are unacknowledged.
+    ///
+    /// A stream with Kafka's partitioner and several shards refuses conditions, because a key may be in any of its shards.
     ///
     /// ```no_run
     /// # use felix_client::{Client, Record};
@@ -48,6 +50,11 @@ impl Publisher {
         version: Version,
         mut batch: Batch,
     ) -> Result<VersionedAck, PublishError> {
+        // A broker of 0.7.0 would check only one shard.
+        if batch.partitioner == Partitioner::Kafka && batch.shards > 1 {
+            let code = ErrorCode::ConditionsNotAllowed;
+            return Err(PublishError::Refused { code, detail: 0 });
+        }
         let builder = batch.builder.as_mut();
         if !builder.is_some_and(|builder| builder.set_condition(version)) {
             let reason = "a condition needs at least one record, and the same key in all of them".into();

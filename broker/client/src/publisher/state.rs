@@ -1,7 +1,6 @@
 //! What a [`Publisher`] tells about its own part of the client's state.
 
 use super::Publisher;
-use crate::liveness::Waiting;
 use crate::state::Reachability;
 
 impl Publisher {

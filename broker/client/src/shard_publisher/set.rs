@@ -17,7 +17,6 @@ use crate::backoff::Backoff;
 use crate::error::PublishError;
 use crate::layout::Layout;
 use crate::link::Links;
-use crate::liveness::Waiting;
 use crate::lock::lock;
 use crate::outbox::{Limits, Unsent};
 use crate::route::Route;
@@ -69,8 +68,7 @@ impl PublisherSet {
                 // A request that is not sent within its timeout is never sent.
                 params.request_timeout.unwrap_or(params.delivery_timeout),
             ));
-            let waiting: Arc<dyn Waiting> = shard.clone();
-            links.waiting().add(Arc::downgrade(&waiting));
+            links.waiting().add(Arc::downgrade(&shard));
             window.add(&shard);
             shards.push(shard);
         }

@@ -37,6 +37,8 @@ pub(super) struct SubscribeParams {
     /// With how many of its last records each shard begins; 0 with any other start.
     pub(super) last_records: u64,
     pub(super) until_end: bool,
+    /// See [`Subscribe::is_table`].
+    pub(super) is_table: bool,
     /// How long the stream or the right to it may be missing before the subscription ends.
     pub(super) delivery_timeout: Duration,
     pub(super) links: Arc<Links>,
@@ -107,6 +109,7 @@ impl SubscribeParams {
             shards: self.layout.shards(),
             cutoff,
             last_below_cutoff,
+            is_table: self.is_table,
             append_bound: cursor.position().and_then(|position| position.append_bound),
         };
         let Some(named) = &self.named else {

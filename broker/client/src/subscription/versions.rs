@@ -2,12 +2,13 @@
 
 use std::sync::Arc;
 
-use felix_wire::{Growth, Offset, ShardId, Version};
+use felix_wire::{Offset, ShardId, Version};
 
 use super::Subscription;
 use super::opening::SubscribeParams;
 use super::order::awaited_ancestors;
 use super::reader::ShardReader;
+use crate::layout::Layout;
 use crate::position::{Position, ShardPosition};
 use crate::record::Received;
 
@@ -24,7 +25,7 @@ impl Subscription {
     /// The version with which a key is [published](crate::Publisher::send_if_unchanged) only if it has no record beyond those that were
     /// yielded. Gaps count as yielded, and so does all that lies before the start.
     ///
-    /// `None` if this subscription does not read the key, or if a growth has moved the key without keeping its order.
+    /// `None` if this subscription does not read the key.
     pub fn version(&self, key: impl AsRef<[u8]>) -> Option<Version> {
         version_of(&self.params, key.as_ref(), |shard| {
             self.reader(shard).map(ShardReader::position)
@@ -60,11 +61,8 @@ impl Versions {
         version_of(&self.params, key, |shard| self.in_shard(shard))
     }
 
-    /// Whether this is the key's shard, or was before a growth.
-    pub(crate) fn has_had_key(&self, shard: ShardId, key: &[u8]) -> bool {
-        let layout = &self.params.layout;
-        let mut counts = layout.counts().into_iter();
-        counts.any(|count| layout.partitioner.shard_of_key(key, count) == shard)
+    pub(crate) fn layout(&self) -> &Layout {
+        &self.params.layout
     }
 
     /// See [`Subscription::position`].
@@ -122,17 +120,14 @@ fn version_of(
     position: impl Fn(ShardId) -> Option<ReadPosition>,
 ) -> Option<Version> {
     let layout = &params.layout;
-    let shard_with = |count| layout.partitioner.shard_of_key(key, count);
-    let is_unordered =
-        |growth: &Growth| growth.cuts.is_empty() && shard_with(growth.from) != shard_with(growth.to);
     let is_left_out = params
         .filter
         .as_ref()
         .is_some_and(|filter| !filter.matches(Some(key)));
-    if is_left_out || (layout.has_log() && layout.growths.0.iter().any(is_unordered)) {
+    if is_left_out {
         return None;
     }
-    let mut shard = shard_with(layout.shards());
+    let mut shard = layout.partitioner.shard_of_key(key, layout.shards());
     if params.only_shard.is_none() {
         // An ancestor may still have unread records of the key. Its version is refused as expired.
         let has_passed_cuts = |shard| {

@@ -1,196 +1,250 @@
-//! [`KeyShards`]: decides which shard counts for a key that producers have written to several. It is pure.
-//!
-//! Records of different shards have no order. So the shards have a fixed precedence, and all tables get the same values in whatever
-//! order the shards arrive.
+//! [`KeyShards`]: where the latest record of each key is. That decides whether a record replaces one in another shard, and whether
+//! records were lost after it. It is pure.
 
-use std::cmp::Reverse;
 use std::collections::BTreeMap;
-use std::hash::{DefaultHasher, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 
-use felix_wire::Partitioner;
+use felix_wire::{Offset, ShardId};
 
+use crate::error::TableError;
+use crate::key_order::Place;
 use crate::layout::Layout;
 
-/// How much of a key a warning shows.
+use super::entries::OVERHEAD_BYTES;
+
+/// How much of a key a message shows.
 const MAX_SHOWN_BYTES: usize = 100;
 
-const REMEDY: &str = "The stream's partitioner is kafka (murmur2, as in Java), while librdkafka's default is \
-    consistent_random (CRC32). Give all producers the same one, such as partitioner=murmur2_random in librdkafka, and publish \
-    the affected keys again";
+/// A record that no other is known to have replaced.
+struct Candidate {
+    place: Place,
+    /// The hash of its value.
+    value: u64,
+}
 
+/// It keeps nothing for a stream whose keys stay in their shards, unless that has gaps.
+#[derive(Default)]
 pub(super) struct KeyShards {
-    partitioner: Partitioner,
-    /// See [`Layout::counts`].
-    counts: Vec<u32>,
-    /// The shard that counts, by the hash of the key. Deleted keys stay, or a value in another shard would bring them back.
-    chosen: BTreeMap<u64, u32>,
-    max_keys: u64,
+    /// By the hash of the key. Deleted keys stay, or a value in another shard would bring them back.
+    candidates: BTreeMap<u64, Vec<Candidate>>,
+    /// The keys whose candidates have different values, by their hash.
+    undecided: BTreeMap<u64, String>,
+    /// The end of the last gap of each shard that has one.
+    gap_ends: BTreeMap<ShardId, Offset>,
+    max_bytes: u64,
+    /// Some keys have found no room in `candidates`.
+    is_incomplete: bool,
+    /// Some keys are not where Felix's publishers put them now, so a key may be in two shards.
     has_misplaced_keys: bool,
     warning: Option<String>,
 }
 
+fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
+
+fn shown(key: &[u8]) -> String {
+    String::from_utf8_lossy(&key[..key.len().min(MAX_SHOWN_BYTES)]).into_owned()
+}
+
 impl KeyShards {
-    pub(super) fn new(partitioner: Partitioner, counts: Vec<u32>, max_keys: u64) -> Self {
+    /// `max_bytes` is the limit of the table.
+    pub(super) fn new(max_bytes: u64) -> Self {
         Self {
-            partitioner,
-            counts,
-            chosen: BTreeMap::new(),
-            max_keys,
-            has_misplaced_keys: false,
-            warning: None,
+            max_bytes,
+            ..Self::default()
         }
     }
 
-    fn shards(&self) -> u32 {
-        self.counts.last().copied().unwrap_or(1)
-    }
-
-    /// Takes the stream's layout if it has grown.
-    pub(super) fn follow(&mut self, layout: &Layout) {
-        if layout.shards() != self.shards() {
-            self.partitioner = layout.partitioner;
-            self.counts = layout.counts();
-        }
-    }
-
-    /// The lowest and the highest count with which the partitioner has chosen `shard` for the key.
-    fn counts_for(&self, key: &[u8], shard: u32) -> Option<(u32, u32)> {
-        let is_chosen = |count: &u32| self.partitioner.shard_of_key(key, *count).0 == shard;
-        let mut counts = self.counts.iter().copied().filter(is_chosen);
-        let lowest = counts.next()?;
-        Some((lowest, counts.next_back().unwrap_or(lowest)))
-    }
-
-    /// The shard of a later count comes first. Within one count that is the partitioner's shard, and then the lowest.
-    fn precedence(&self, key: &[u8], shard: u32) -> (Option<u32>, bool, Reverse<u32>) {
-        let chosen_with = self.counts_for(key, shard).map(|(_, highest)| highest);
-        let added_with = self.counts.iter().copied().find(|count| shard < *count);
-        (chosen_with.or(added_with), chosen_with.is_some(), Reverse(shard))
-    }
-
-    /// The first reason to doubt the table's values.
+    /// Names the first key that was found in two shards, unless a growth has moved it in order.
     pub(super) fn warning(&self) -> Option<&str> {
         self.warning.as_deref()
     }
 
-    /// Notes a record, and returns whether the table is to apply it.
-    pub(super) fn admit(&mut self, key: &[u8], shard: u32) -> bool {
-        // Only Kafka's producers choose a key's shard themselves, and other streams refuse their keys.
-        if self.partitioner != Partitioner::Kafka || self.shards() == 1 {
-            return true;
-        }
-        self.has_misplaced_keys |= self.counts_for(key, shard).is_none();
-        let mut hasher = DefaultHasher::new();
-        hasher.write(key);
-        let hash = hasher.finish();
-
-        let Some(&former) = self.chosen.get(&hash) else {
-            self.add(hash, shard);
-            return true;
-        };
-        if former == shard {
-            return true;
-        }
-        let chosen = std::cmp::max_by_key(former, shard, |shard| self.precedence(key, *shard));
-        self.chosen.insert(hash, chosen);
-        if self.warning.is_none() {
-            self.warning = self.doubt(key, [former, shard], chosen);
-        }
-        chosen == shard
+    pub(super) fn add_gap(&mut self, shard: ShardId, end: Offset) {
+        self.gap_ends.insert(shard, end);
     }
 
-    /// The warning for a key that is in two shards, unless a growth has moved it from one to the other.
-    fn doubt(&self, key: &[u8], [one, other]: [u32; 2], chosen: u32) -> Option<String> {
-        let (cause, remedy) = match self.counts_for(key, one).zip(self.counts_for(key, other)) {
-            Some(((from, until), (other_from, other_until))) if until < other_from || other_until < from => {
-                return None;
-            }
-            Some(_) => (
-                "the stream's growths have moved it back and forth",
-                "Publish the affected keys again",
-            ),
-            None => ("its producers use different partitioners", REMEDY),
-        };
-        let key = String::from_utf8_lossy(&key[..key.len().min(MAX_SHOWN_BYTES)]);
-        Some(format!(
-            "the key {key:?} is in shards {one} and {other}, because {cause}. The table takes it from shard {chosen}, so this \
-             value and others may be outdated. {remedy}"
-        ))
-    }
-
-    fn add(&mut self, hash: u64, shard: u32) {
-        if (self.chosen.len() as u64) < self.max_keys {
-            self.chosen.insert(hash, shard);
-        } else if self.has_misplaced_keys {
-            self.warning.get_or_insert_with(|| {
-                format!(
-                    "some keys are not in the shard that the stream's partitioner chooses, and the table has seen too many keys \
-                     to check whether one is in two shards; raise max_bytes. {REMEDY}"
-                )
+    /// Notes a record, and returns whether the table is to apply it. A deletion has no value.
+    pub(super) fn admit(
+        &mut self,
+        layout: &Layout,
+        key: &[u8],
+        value: Option<&[u8]>,
+        place: Place,
+    ) -> Result<bool, TableError> {
+        if !layout.has_keys_anywhere() && self.gap_ends.is_empty() {
+            return Ok(true);
+        }
+        let key_hash = hash(key);
+        let is_full = self.candidates.len() as u64 >= self.max_bytes / OVERHEAD_BYTES;
+        let has_room = !is_full || self.candidates.contains_key(&key_hash);
+        self.is_incomplete |= !has_room;
+        self.has_misplaced_keys |= layout.has_keys_anywhere()
+            && layout.partitioner.shard_of_key(key, layout.shards()) != place.shard;
+        if self.is_incomplete && self.has_misplaced_keys {
+            return Err(TableError::TooLarge {
+                max_bytes: self.max_bytes,
+                keys: self.candidates.len(),
             });
         }
+        if !has_room {
+            return Ok(true);
+        }
+        let value = hash(value);
+        let record = Candidate { place, value };
+        if layout.has_keys_anywhere() {
+            return Ok(self.compete(layout, key, record));
+        }
+        // The subscription yields the records of a key in their order.
+        self.candidates.insert(key_hash, vec![record]);
+        Ok(true)
     }
+
+    /// Returns false if a record in another shard has replaced this one.
+    fn compete(&mut self, layout: &Layout, key: &[u8], record: Candidate) -> bool {
+        let (key_hash, growths) = (hash(key), &layout.growths);
+        let Candidate { place, value } = record;
+        let candidates = self
+            .candidates
+            .entry(key_hash)
+            .or_insert_with(|| Vec::with_capacity(1));
+        for rival in candidates.iter().filter(|rival| rival.place.shard != place.shard) {
+            let rival = rival.place;
+            if !rival.is_below_cut_of(place.shard, growths) && !place.is_below_cut_of(rival.shard, growths) {
+                self.warning
+                    .get_or_insert_with(|| warning(key, rival.shard, place.shard));
+            }
+            if place.is_before(&rival, growths) {
+                return false;
+            }
+        }
+        candidates
+            .retain(|rival| rival.place.shard != place.shard && !rival.place.is_before(&place, growths));
+        if candidates.iter().all(|rival| rival.value == value) {
+            self.undecided.remove(&key_hash);
+        } else {
+            self.undecided.insert(key_hash, shown(key));
+        }
+        candidates.push(record);
+        true
+    }
+
+    /// Fails if the value of a key depends on an order that is unknown. A later record of the key may end that.
+    pub(super) fn check_decided(&self) -> Result<(), TableError> {
+        let first = self.undecided.values().next();
+        first.map_or(Ok(()), |key| {
+            Err(TableError::KeyWithoutOrder { key: key.clone() })
+        })
+    }
+
+    /// See [`Entry::after_gap`](crate::Entry::after_gap). It passes the key's shards as a get does.
+    pub(super) fn is_after_gap(&self, layout: &Layout, key: &[u8]) -> bool {
+        if self.gap_ends.is_empty() {
+            return false;
+        }
+        let candidates = self.candidates.get(&hash(key)).map_or(&[][..], Vec::as_slice);
+        for shard in layout.shards_of_key(key) {
+            let own = candidates.iter().find(|candidate| candidate.place.shard == shard);
+            let is_later = |end: &Offset| own.is_none_or(|own| own.place.offset < *end);
+            if self.gap_ends.get(&shard).is_some_and(is_later) {
+                return true;
+            }
+            if own.is_some() && !layout.has_keys_anywhere() {
+                break;
+            }
+        }
+        false
+    }
+}
+
+fn warning(key: &[u8], one: ShardId, other: ShardId) -> String {
+    let key = shown(key);
+    format!(
+        "the key {key:?} is in shards {one} and {other}. The table takes the later record, but cannot be opened once compaction has \
+         dropped their append times. Give all producers the same partitioner, such as partitioner=murmur2_random in librdkafka, and \
+         stop them while you add shards"
+    )
 }
 
 #[cfg(test)]
 mod tests {
+    use felix_wire::{Growth, Incarnation, Metadata, Partitioner, StreamClass, StreamName};
+
     use super::*;
+    use crate::key_order::tests::{compacted, exact};
 
-    const SHARDS: u32 = 4;
-
-    /// The shard that lies this far after the partitioner's.
-    fn shard(key: &[u8], distance: u32) -> u32 {
-        (Partitioner::Kafka.shard_of_key(key, SHARDS).0 + distance) % SHARDS
+    fn layout(partitioner: Partitioner, shards: u32) -> Layout {
+        let metadata = Metadata {
+            stream: StreamName::new("menu").unwrap(),
+            incarnation: Incarnation(1),
+            class: StreamClass::Durable,
+            shards,
+        };
+        Layout::new(metadata, partitioner)
     }
 
-    /// The shard of the last record that is applied, and whether there is a warning.
-    fn outcome(arrivals: &[u32]) -> (Option<u32>, bool) {
-        let mut keys = KeyShards::new(Partitioner::Kafka, vec![SHARDS], 10);
-        let mut applied = arrivals.to_vec();
-        applied.retain(|shard| keys.admit(b"tea", *shard));
-        (applied.pop(), keys.warning().is_some())
-    }
-
-    #[test]
-    fn a_key_that_growths_have_moved_counts_in_its_later_shard() {
-        for key in 0..=u8::MAX {
-            let [early, late] = [2, 3].map(|count| Partitioner::Kafka.shard_of_key(&[key], count).0);
-            let mut keys = KeyShards::new(Partitioner::Kafka, vec![2, 3, 6], 10);
-            let applied = [early, late, early].map(|shard| keys.admit(&[key], shard));
-            assert_eq!(applied, [true, true, early == late]);
-            assert_eq!(keys.warning(), None);
+    /// The shard whose record the table has in the end. Each shard has a value of its own.
+    fn outcome(arrivals: &[Place]) -> Result<Option<u32>, TableError> {
+        let (mut keys, layout) = (KeyShards::new(u64::MAX), layout(Partitioner::Kafka, 4));
+        let mut applied = None;
+        for place in arrivals {
+            if keys.admit(&layout, b"tea", Some(&place.shard.0.to_le_bytes()), *place)? {
+                applied = Some(place.shard.0);
+            }
         }
+        keys.check_decided().map(|()| applied)
     }
 
     #[test]
     fn the_order_in_which_shards_arrive_does_not_matter() {
-        let [expected, one, other] = [0, 1, 2].map(|distance| shard(b"tea", distance));
-        for arrivals in [
-            [expected, one, other],
-            [one, expected, other],
-            [other, one, expected],
-        ] {
-            assert_eq!(outcome(&arrivals), (Some(expected), true));
-        }
-        for arrivals in [[one, other], [other, one]] {
-            assert_eq!(outcome(&arrivals), (Some(one.min(other)), true));
+        let mut arrivals = [exact(0, 1), compacted(1, 2), exact(2, 3)];
+        for _ in 0..2 {
+            for _ in 0..3 {
+                assert_eq!(outcome(&arrivals).unwrap(), Some(2));
+                arrivals.rotate_left(1);
+            }
+            arrivals.reverse();
         }
     }
 
     #[test]
-    fn producers_may_agree_on_another_partitioner() {
-        let other = shard(b"tea", 1);
-        assert_eq!(outcome(&[other, other]), (Some(other), false));
+    fn records_without_an_order_fail_the_table() {
+        for arrivals in [[exact(0, 1), compacted(1, 2)], [exact(0, 2), exact(1, 2)]] {
+            assert!(matches!(
+                outcome(&arrivals),
+                Err(TableError::KeyWithoutOrder { .. })
+            ));
+        }
     }
 
     #[test]
-    fn beyond_its_limit_it_warns_of_any_misplaced_key() {
-        let mut keys = KeyShards::new(Partitioner::Kafka, vec![SHARDS], 2);
+    fn beyond_its_limit_it_fails_at_any_misplaced_key() {
+        let (mut keys, layout) = (KeyShards::new(2 * OVERHEAD_BYTES), layout(Partitioner::Kafka, 4));
+        let mut admit = |key: &[u8], distance| {
+            let shard = (layout.shards_of_key(key)[0].0 + distance) % 4;
+            keys.admit(&layout, key, None, exact(shard, 1))
+        };
         for key in [b"a", b"b", b"c"] {
-            assert!(keys.admit(key, shard(key, 0)));
+            assert!(admit(key, 0).unwrap());
         }
-        assert_eq!((keys.chosen.len(), keys.warning()), (2, None));
-        keys.admit(b"c", shard(b"c", 1));
-        assert!(keys.warning().unwrap().contains("raise max_bytes"));
+        assert!(matches!(admit(b"c", 1), Err(TableError::TooLarge { .. })));
+    }
+
+    #[test]
+    fn a_gap_concerns_a_key_until_it_is_written_again() {
+        let mut layout = layout(Partitioner::Felix, 2);
+        let cuts = vec![Some(Offset(20))];
+        layout.growths.0.push(Growth { from: 1, to: 2, cuts });
+        for key in (0..8).map(|key| [key]) {
+            let mut keys = KeyShards::new(u64::MAX);
+            keys.admit(&layout, &key, Some(b"1"), exact(0, 1)).unwrap();
+            assert!(!keys.is_after_gap(&layout, &key));
+            keys.add_gap(ShardId(0), Offset(10));
+            assert!(keys.is_after_gap(&layout, &key));
+            let present = layout.shards_of_key(&key)[0];
+            keys.admit(&layout, &key, None, exact(present.0, 10)).unwrap();
+            assert!(!keys.is_after_gap(&layout, &key));
+        }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::task::Poll;
 
 use super::entries::{Change, Entries};
+use super::key_shards::KeyShards;
 use crate::error::TableError;
 use crate::record::Gap;
 use crate::subscription::{Subscription, Versions};
@@ -23,7 +24,7 @@ pub(super) struct State {
     offsets: Vec<Option<u64>>,
     /// How far the entries have each shard's records. Unlike `offsets`, they stay during outages and rebuilds, as the entries do.
     versions: Option<Versions>,
-    warning: Option<String>,
+    pub(super) keys: KeyShards,
     queues: BTreeMap<QueueId, Queue>,
     next_queue: u64,
     max_queued_bytes: u64,
@@ -91,7 +92,7 @@ impl State {
             are_all_shards_open: true,
             offsets: Vec::new(),
             versions: None,
-            warning: None,
+            keys: KeyShards::default(),
             queues: BTreeMap::new(),
             next_queue: 0,
             max_queued_bytes,
@@ -116,16 +117,6 @@ impl State {
 
     pub(super) fn set_all_shards_open(&mut self, are_open: bool) {
         self.are_all_shards_open = are_open;
-    }
-
-    pub(super) fn warning(&self) -> Option<&str> {
-        self.warning.as_deref()
-    }
-
-    pub(super) fn set_warning(&mut self, warning: Option<&str>) {
-        if self.warning() != warning {
-            self.warning = warning.map(str::to_owned);
-        }
     }
 
     pub(super) fn set_offsets(&mut self, offsets: Vec<Option<u64>>) {
@@ -193,6 +184,7 @@ impl State {
         if self.entries.is_ok() {
             self.entries = Err(reason);
             self.versions = None;
+            self.keys = KeyShards::default();
         }
     }
 

@@ -182,6 +182,12 @@ impl Offer<'_> {
             );
             self.client.context.warn("null_headers", message);
         }
+        let held = Some(converted.batch.len() as u64);
+        let shards = if converted.has_keys {
+            self.wait_for(keep_key_order(&publisher), held).await?
+        } else {
+            0
+        };
         let mut stored = batch_to_store(self.client, &publisher.inner, converted);
         if batch.is_transactional() {
             stored = stored.in_transaction(self.client.peer.connection);
@@ -190,7 +196,9 @@ impl Offer<'_> {
             }
         }
         let bytes = stored.len() as u64;
-        Ok(self.wait_for(publisher.publish(stored), Some(bytes)).await?)
+        Ok(self
+            .wait_for(publisher.publish(stored, shards), Some(bytes))
+            .await?)
     }
 
     /// Converts a batch, and checks the rules of its stream.
@@ -350,9 +358,6 @@ fn invalid_record(unfit: Unfit) -> Refusal {
 fn check_partitioner(client: &Client, publisher: &Publisher) -> Result<(), Refusal> {
     let stream = publisher.partition.reader.stream();
     if stream.spec().partitioner == Partitioner::Kafka {
-        publisher
-            .first_key
-            .call_once(|| client.session.record_placing_keys(stream));
         return Ok(());
     }
     if stream.shard_count() == 1 {
@@ -362,6 +367,18 @@ fn check_partitioner(client: &Client, publisher: &Publisher) -> Result<(), Refus
     }
     let message = "a stream of several shards takes records with keys from Kafka's clients only if it was created with `partitioner: kafka`; that cannot change, so create another stream with it, or send no keys";
     Err(Refusal::new(ErrorCode::InvalidRecord, message))
+}
+
+/// Makes the cuts of a growth hold for a batch with keys, because gets and tables order a key's records by them. Returns the number
+/// of shards for [`Publisher::publish`].
+async fn keep_key_order(publisher: &Publisher) -> Result<u32, Refusal> {
+    let reader = &publisher.partition.reader;
+    if reader.stream().spec().partitioner == Partitioner::Felix {
+        // The stream had one shard when the batch was checked, but may grow before it is stored.
+        return Ok(1);
+    }
+    reader.stream().growths().until_writable(reader.id()).await;
+    Ok(0)
 }
 
 impl PendingProduce {

@@ -161,6 +161,7 @@ async fn open_and_serve(
         };
         Box::pin(authorize_consumer(context, &grant, &stream, &shard, consumer)).await?;
     }
+    let unfit = request.is_table.then(|| Box::pin(shard.until_unfit_for_table()));
     let (mut subscription, response) = Box::pin(open(
         context,
         caller,
@@ -184,6 +185,7 @@ async fn open_and_serve(
         refused = grant.revoked() => Err(refused),
         served = subscription.serve(response, send, reader) => served,
         refused = shard.until_superseded(named.as_deref()) => Err(refused),
+        Some(refused) = OptionFuture::from(unfit) => Err(refused),
         Some(()) = OptionFuture::from(stall_timeout) => Err(blocking::too_slow()),
     };
     Ok(Ending {

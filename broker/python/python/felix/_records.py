@@ -105,7 +105,7 @@ class Entry:
     record: Record | None = None
     """The key's latest record, which may be a deletion. A table does not keep it."""
     after_gap: bool = False
-    """Whether damage or the loss of a volume has destroyed later records of the shard, so that the value may be outdated."""
+    """Whether the value may be outdated or missing, because records are lost: by damage, in a restore, or from a ring."""
 
 
 def entry_of(fields: tuple[bytes | None, str, tuple[Any, ...] | None, bool]) -> Entry:

@@ -64,12 +64,12 @@ class BaseTable(Mapping[Any, bytes]):
 
     @property
     def gaps(self) -> list[Gap]:
-        """The first 100 ranges of records that damage has destroyed. Their keys may be missing, or have an older value."""
+        """The first 100 ranges of records that damage or a restore has destroyed. Their keys may be missing or outdated."""
         return [Gap(*fields) for fields in self._native.gaps()]
 
     @property
     def partitioner_warning(self) -> str | None:
-        """The warning that was logged if producers have written one key to two shards. Values may then be outdated."""
+        """The warning that was logged if producers have written one key to two shards. The table takes the later record."""
         return self._native.partitioner_warning()
 
     def _applied(self, receipt: Receipt) -> _native.Operation[None]:

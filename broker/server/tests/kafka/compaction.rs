@@ -5,7 +5,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_client::{Receipt, Record};
+use felix_client::{Receipt, Record, SubscribeError, TableError};
 use serde_json::{Value, json};
 
 use super::client::{Kafka, batch, broker_with, plaintext};
@@ -116,6 +116,27 @@ async fn a_consumer_passes_over_an_expired_deletion() {
     assert_eq!(metric(&broker.metrics_text(), series), Some(0));
 }
 
+#[tokio::test]
+async fn a_deletion_does_not_expire_while_a_former_shard_may_have_its_key() {
+    let mut spec = spec(&json!({"deletionRetentionSeconds": 1}));
+    spec["partitioner"] = "kafka".into();
+    let (broker, mut kafka) = broker_with(spec.clone()).await;
+    produce(&mut kafka, "tea", Some(0), 8).await;
+    spec["shards"] = 2.into();
+    put_stream(&broker, spec).await;
+    kafka.partition = 1;
+    produce(&mut kafka, "tea", None, 8).await;
+    // Its retention passes.
+    tokio::time::sleep(Duration::from_secs(2)).await;
+    // The second round would remove a deletion that the first has kept.
+    for _ in 0..2 {
+        let busy = produce(&mut kafka, "busy", Some(0), 8).await;
+        until_removed(&mut kafka, busy).await;
+    }
+    let entry = within(client_of(&broker).await.get(STREAM, "tea")).await.unwrap();
+    assert!(entry.record.unwrap().deletes);
+}
+
 /// The deletion is older than its retention when the first round removes its value.
 #[tokio::test]
 async fn slow_test_a_deletion_outlasts_its_value_in_a_quiet_shard() {
@@ -145,7 +166,48 @@ async fn slow_test_a_deletion_outlasts_its_value_in_a_quiet_shard() {
 }
 
 #[tokio::test]
-async fn a_table_warns_of_a_key_in_two_shards_and_keeps_it_deleted() {
+async fn a_table_and_a_get_refuse_a_key_whose_order_compaction_has_dropped() {
+    let mut spec = spec(&json!({}));
+    spec["shards"] = 2.into();
+    spec["partitioner"] = "kafka".into();
+    let (broker, mut kafka) = broker_with(spec).await;
+    let client = client_of(&broker).await;
+    kafka.partition = 1;
+    let busy = produce(&mut kafka, "busy", Some(0), 8).await;
+    produce(&mut kafka, "tea", Some(1), 8).await;
+    kafka.partition = 0;
+    produce(&mut kafka, "tea", Some(2), 8).await;
+    // Compaction gives the older record the time of a later one.
+    kafka.partition = 1;
+    produce(&mut kafka, "wine", Some(3), 8).await;
+    until_removed(&mut kafka, busy).await;
+    let refused = within(client.get(STREAM, "tea")).await;
+    assert!(
+        matches!(refused, Err(SubscribeError::KeyWithoutOrder)),
+        "{refused:?}"
+    );
+    let refused = within(client.table(STREAM).open()).await;
+    assert!(
+        matches!(refused, Err(TableError::KeyWithoutOrder { .. })),
+        "{refused:?}"
+    );
+
+    kafka.partition = 0;
+    produce(&mut kafka, "tea", Some(4), 8).await;
+    let value = within(client.get(STREAM, "tea")).await.unwrap().value.unwrap();
+    assert_eq!(number_of(&value), 4);
+    assert_eq!(
+        within(client.table(STREAM).open())
+            .await
+            .unwrap()
+            .get("tea")
+            .unwrap(),
+        Some(value)
+    );
+}
+
+#[tokio::test]
+async fn a_table_warns_of_a_key_in_two_shards_and_takes_the_later_record() {
     let spec = json!({"class": "durable", "compaction": {}, "shards": 4, "partitioner": "kafka"});
     let (broker, mut kafka) = broker_with(spec).await;
     let client = client_of(&broker).await;
@@ -159,15 +221,13 @@ async fn a_table_warns_of_a_key_in_two_shards_and_keeps_it_deleted() {
     let shard = (deletion.shard + 1) % 4;
     kafka.partition = shard.try_into().unwrap();
     let offset = produce(&mut kafka, "tea", Some(3), 8).await.try_into().unwrap();
-    within(running.wait_for(Receipt {
-        shard,
-        offset,
-        ..deletion
-    }))
-    .await
-    .unwrap();
+    within(running.wait_for(Receipt::of_any_stream(shard, offset, deletion.reached)))
+        .await
+        .unwrap();
+    let value = within(client.get(STREAM, "tea")).await.unwrap().value;
+    assert!(value.is_some());
     for table in [running, within(client.table(STREAM).open()).await.unwrap()] {
-        assert_eq!(table.get("tea").unwrap(), None);
+        assert_eq!(table.get("tea").unwrap(), value);
         assert!(table.partitioner_warning().unwrap().contains("murmur2_random"));
     }
 }

@@ -56,8 +56,6 @@ struct State {
     next_id: u64,
     /// See [`Session::delay_growth`].
     fixed_streams: VecDeque<Weak<Stream>>,
-    /// See [`Session::record_placing_keys`].
-    keyed_streams: VecDeque<Weak<Stream>>,
     reopening: growth::Reopening,
 }
 
@@ -157,7 +155,6 @@ impl Session {
                 open: HashMap::new(),
                 next_id: 0,
                 fixed_streams: VecDeque::new(),
-                keyed_streams: VecDeque::new(),
                 reopening: growth::Reopening::default(),
             }),
         });

@@ -146,22 +146,11 @@ pub(crate) enum AdminRequest {
     OlderClients(ListOlderClients),
     /// Counts the readers of a stream that is to grow, at this version of the catalogue or later. Brokers before 0.7.0 do not know it.
     Readers(CountReaders),
-    /// Names some of Kafka's producers that send keys to a stream. Brokers before 0.7.0 do not know it.
-    KeyedProducers(ListKeyedProducers),
-}
-
-/// One broker's response to [`ListKeyedProducers`].
-#[derive(Default, Serialize, Deserialize)]
-pub(crate) struct KeyedProducers {
-    pub(crate) clients: BTreeSet<String>,
-    /// Whether the broker has got a condition for the stream since its start.
-    pub(crate) has_had_conditions: bool,
 }
 
 request!(pub(crate) ListClients -> ClientList, AdminRequest::Clients);
 request!(pub(crate) ListOlderClients(String) -> BTreeSet<String>, AdminRequest::OlderClients);
 request!(pub(crate) CountReaders { stream: String, growth: PlannedGrowth, version: u64 } -> ReaderLoad, AdminRequest::Readers);
-request!(pub(crate) ListKeyedProducers(String) -> KeyedProducers, AdminRequest::KeyedProducers);
 request!(pub(crate) CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
 request!(pub(crate) ListShards(String) -> ShardList, AdminRequest::Shards);
 request!(pub ListNames(String) -> Vec<Subscription>, AdminRequest::Names);

@@ -1,16 +1,17 @@
 //! Serves a get: the latest record of one key, and the version up to which that is known.
 
-use std::time::Duration;
+use std::{sync::Arc, time::Duration};
 
 use felix_core::FoundRecord;
-use felix_wire::{ErrorCode, Get, Offset, Version};
+use felix_log::Reader;
+use felix_wire::{ErrorCode, Get, Nanos, Offset, Version};
 use tokio::time;
 
 use crate::{
     base::{pool::Permit, request_error::RequestError},
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    service::local_shard::LocalShard,
+    service::local_shard::{LocalShard, check_lease},
     shards::{memory_account::HeldByWrite, shard::ShardHandle, streams::Stream},
     subscriptions::latest_record::{KeyReader, undecided},
 };
@@ -30,8 +31,8 @@ pub struct KeyLookup<'a> {
     pub is_after_gap: bool,
     /// See [`GetResponse::lacks_oldest`](felix_wire::GetResponse::lacks_oldest).
     pub lacks_oldest: bool,
-    /// See [`GetResponse::is_latest`](felix_wire::GetResponse::is_latest).
-    pub is_latest: bool,
+    /// See [`GetResponse::removed_until`](felix_wire::GetResponse::removed_until).
+    pub removed_until: Nanos,
     /// See [`GetResponse::is_compacted`](felix_wire::GetResponse::is_compacted).
     pub is_compacted: bool,
     context: &'a BrokerContext,
@@ -48,10 +49,15 @@ impl<'a> KeyLookup<'a> {
     ) -> Result<Self, RequestError> {
         context.upgrade_gate.check(Feature::Conditions)?;
         check_layout(stream, shard, request)?;
+        check_lease(context, shard)?;
         let mut reader = KeyReader::new(context, shard, &request.key, &context.key_searches.turn_of_gets);
         let searching = async {
-            let latest_from = latest_from(context, stream, shard, request).await?;
-            Self::search(context, shard, request, latest_from, &mut reader).await
+            close_if_left(context, stream, shard, request).await?;
+            let mut lookup = Self::search(context, shard, request, &mut reader).await?;
+            if lookup.lacks_oldest && request.asks_all_shards {
+                lookup.removed_until = Box::pin(removed_until(context, shard)).await;
+            }
+            Ok::<_, RequestError>(lookup)
         };
         let lookup = time::timeout(TIMEOUT, searching).await;
         let lookup = lookup.map_err(|_| timed_out(reader.awaited))??;
@@ -63,7 +69,6 @@ impl<'a> KeyLookup<'a> {
         context: &'a BrokerContext,
         shard: &ShardHandle,
         request: &Get,
-        latest_from: Option<Offset>,
         reader: &mut KeyReader<'_>,
     ) -> Result<Self, RequestError> {
         let unsent = &context.key_searches.unsent;
@@ -83,7 +88,6 @@ impl<'a> KeyLookup<'a> {
                     continue;
                 }
             }
-            let found_at = latest.record.as_ref().map(|record| record.offset);
             return Ok(Self {
                 version: Version {
                     incarnation: shard.incarnation,
@@ -93,7 +97,7 @@ impl<'a> KeyLookup<'a> {
                 record: latest.record,
                 is_after_gap: latest.is_after_gap,
                 lacks_oldest: latest.lacks_oldest,
-                is_latest: found_at.zip(latest_from).is_some_and(|(at, from)| at >= from),
+                removed_until: Nanos(0),
                 is_compacted: latest.is_compacted,
                 context,
                 held: permit.map(|permit| (permit, context.memory.hold(bytes as u64))),
@@ -110,20 +114,43 @@ impl<'a> KeyLookup<'a> {
     }
 }
 
-/// The offset from which this shard's records of the key are later than those of all other shards. `None` if the key has left it.
-async fn latest_from(
+/// In a former shard, the fence keeps publishers from adding the key once the client has a version of its new shard.
+async fn close_if_left(
     context: &BrokerContext,
     stream: &Stream,
     shard: &ShardHandle,
     request: &Get,
-) -> Result<Option<Offset>, RequestError> {
+) -> Result<(), RequestError> {
     let has_grown = shard.disk_log().is_some() && stream.growths().last_count() == Some(request.shards);
-    if !has_grown || !(request.has_moved || stream.has_returned(&request.key)) {
-        return Ok(Some(Offset::ZERO));
+    if has_grown && request.has_moved {
+        shard.fence(request.shards, context.clock.now()).await?;
     }
-    // In a former shard, the fence keeps publishers from adding the key once the client has a version of its new shard.
-    let cut = shard.fence(request.shards, context.clock.now()).await?;
-    Ok((!request.has_moved).then_some(cut))
+    Ok(())
+}
+
+/// A time after which none of the shard's removed records was appended.
+async fn removed_until(context: &BrokerContext, shard: &ShardHandle) -> Nanos {
+    let Some(log) = shard.disk_log() else {
+        return shard
+            .oldest_time_in_ring()
+            .unwrap_or_else(|| shard.last_append_time());
+    };
+    let deleted = shard.deleted();
+    let first = log.first_offset().max(deleted.below);
+    // A deletion that has ended in a gap does not know its time.
+    if first == deleted.below && deleted.last_time < Nanos(u64::MAX) {
+        return deleted.last_time;
+    }
+    let mut reader = Reader::new(Arc::clone(log));
+    let oldest = context
+        .disk_reads
+        .run_blocking(move || reader.first_time_from(first));
+    // An empty log has no oldest batch.
+    oldest
+        .await
+        .ok()
+        .flatten()
+        .unwrap_or_else(|| shard.last_append_time())
 }
 
 /// Fails if the client may have chosen the wrong shard for its key.
@@ -143,6 +170,12 @@ fn check_layout(stream: &Stream, shard: &ShardHandle, request: &Get) -> Result<(
         let mut refused = RequestError::new(ErrorCode::ShardsGrown, message);
         refused.refusal.detail = stream.shard_count().into();
         return Err(refused);
+    }
+    if stream.has_kafka_partitioner() && !request.asks_all_shards {
+        let message = format!(
+            "stream {name} has `partitioner: kafka`, so a key may be in any shard, and this client asks only one; upgrade it to 0.8.0"
+        );
+        return Err(RequestError::new(ErrorCode::UnsupportedVersion, message));
     }
     Ok(())
 }

@@ -83,11 +83,7 @@ impl HostedMember {
 
     /// Whether another broker may lead the shard by now, and may have confirmed jobs that are unfinished here.
     pub fn may_be_replaced(&self) -> bool {
-        let cluster = self.context.cluster.as_deref();
-        cluster.is_some_and(|cluster| {
-            self.shard
-                .has_placement(|placement| !cluster.has_lease(placement))
-        })
+        super::local_shard::may_be_replaced(&self.context, &self.shard)
     }
 
     /// Whether the volume is full, or the log is larger than its team is charged. Neither refuses the state of groups.

@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
-use felix_wire::{Incarnation, ShardId};
+use felix_wire::{ErrorCode, Incarnation, ShardId};
 
 use crate::{
     base::request_error::RequestError,
+    context::BrokerContext,
     shards::{
         lookup::{confirmed, find_shard},
         shard::ShardHandle,
@@ -49,4 +50,19 @@ impl LocalShard {
     pub fn until_superseded(&self, named: Option<&Named>) -> impl Future<Output = RequestError> {
         named::lost(named, &self.0)
     }
+}
+
+/// Whether another broker may lead the shard by now, although this one has not stepped down yet.
+pub(super) fn may_be_replaced(context: &BrokerContext, shard: &ShardHandle) -> bool {
+    let cluster = context.cluster.as_deref();
+    cluster.is_some_and(|cluster| shard.has_placement(|placement| !cluster.has_lease(placement)))
+}
+
+/// Fails if the shard may lack records that another leader has acknowledged.
+pub(super) fn check_lease(context: &BrokerContext, shard: &ShardHandle) -> Result<(), RequestError> {
+    if may_be_replaced(context, shard) {
+        let message = "the broker is not sure that it still leads the shard; try again";
+        return Err(RequestError::new(ErrorCode::NotLeader, message));
+    }
+    Ok(())
 }

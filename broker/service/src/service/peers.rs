@@ -75,7 +75,6 @@ pub(crate) async fn respond(context: &BrokerContext, request: AdminRequest) -> R
             request.encode(shard_report::local(context, &*find(context, &request.0)?).await)
         }
         AdminRequest::OlderClients(request) => request.encode(request.serve(context).await?),
-        AdminRequest::KeyedProducers(request) => request.encode(request.serve(context).await?),
         AdminRequest::Readers(request) => request.encode(request.serve(context).await?),
         AdminRequest::Names(request) => request.encode(request.serve(context).await?),
         AdminRequest::DeleteName(request) => request.encode(request.serve(context).await?),

@@ -174,13 +174,10 @@ impl ShardPublisher {
     /// A batch with a condition may come back. The caller then sends the acks of earlier batches while it waits for the search.
     pub async fn offer(
         &self,
-        mut batch: IncomingBatch,
+        batch: IncomingBatch,
         shards: u32,
         out: &mut Vec<AckEntry>,
     ) -> Result<Added, Box<Undecided>> {
-        if batch.condition().is_some() {
-            Box::pin(self.expire_if_returned(&mut batch)).await;
-        }
         if shards > 0 && shards < self.stream.shard_count() {
             Box::pin(self.ensure_fence()).await;
         }

@@ -2,6 +2,7 @@
 
 mod aborted;
 mod opening;
+mod table;
 
 use std::{pin::Pin, sync::Arc};
 

@@ -249,17 +249,7 @@ impl ShardHandle {
     }
 
     /// Offers a batch. The acks that are due for this publisher are added to `out`, in the order of its batches.
-    pub(crate) fn publish(
-        &self,
-        own: &Mailbox,
-        batch: IncomingBatch,
-        now: Nanos,
-        out: &mut Vec<AckEntry>,
-    ) -> Publish {
-        self.publish_unless_fenced(own, 0, batch, now, out)
-    }
-
-    /// Like [`Self::publish`], for a batch that was placed among this number of `shards`; see [`Shard::is_fenced`].
+    /// Its keys were placed among this number of `shards`; see [`Shard::is_fenced`].
     pub(crate) fn publish_unless_fenced(
         &self,
         own: &Mailbox,

@@ -172,8 +172,7 @@ impl<'a> KeyReader<'a> {
             record: None,
             is_compacted: false,
             is_after_gap: search.has_passed_gap_after(from.max(shard_offsets.first)),
-            lacks_oldest: from < shard_offsets.first
-                && from < self.shard.start_of_control_before(shard_offsets.first),
+            lacks_oldest: self.shard.lacks_records(from, shard_offsets.first),
             lacks_tombstones: expired_below.is_some_and(|below| from < below),
         }
     }

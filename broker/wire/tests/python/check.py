@@ -70,7 +70,8 @@ def each_cut_is_refused() -> str:
         # A body may end before its owner, or another field that came later.
         later: tuple[str, ...] = ("owner", "end", "filter", "first horizon", "horizon", "more", "answered", "knows ids")
         later += ("deduplication window", "retention in seconds", "takeover limit", "last records", "codec", "compacted")
-        later += ("knows conditions", "known shards", "cutoff", "last below cutoff", "passed cuts", "append bound")
+        later += ("knows conditions", "known shards", "cutoff", "last below cutoff", "passed cuts")
+        later += ("is table", "append bound", "asks all shards", "removed until")
         older = [without(values, later[kept:]) for kept in range(len(later))]
         allowed = [None, *(fields for fields in older if fields != values)]
         for length in range(len(data)):
@@ -92,7 +93,7 @@ def what_later_versions_add_is_passed_over() -> None:
     for name, data, values in goldens():
         if values["frame"] not in ("publish", "acks", "deliver", "jobs", "reply", "skipped"):
             # Where the owner, the end or the filter is missing, an empty one stands before later fields.
-            added = bytes(69) + b"new"
+            added = bytes(70) + b"new"
             longer = data[:2] + (len(data) - 6 + len(added)).to_bytes(4, "little") + data[6:] + added
             assert read(longer) == values, f"{name}: a field at its end is not passed over"
     assert read(bytes.fromhex("3f00 00000000")) is None, "an unknown kind that must be understood"

@@ -148,12 +148,12 @@ def _get(body: Fields) -> Values:
         "known shards": _positive(body, "the number of shards"),
         "has moved": bounded(body.u8(), 0, 1, "has moved"),
         "key": body.raw(bounded(body.u16(), 0, 2048, "the length of the key")).hex(),
-    }
+    } | _flag_or_nothing(body, "asks all shards")
 
 
 def _get_response(body: Fields) -> Values:
     flags = ("has record", "after gap", "lacks oldest", "is latest", "is compacted")
-    return _version(body) | _flags(body, *flags) | _owner_or_nothing(body)
+    return _version(body) | _flags(body, *flags) | _owner_or_nothing(body) | _offset_or_nothing(body, "removed until")
 
 
 def _publish(body: Fields) -> Values:
@@ -210,6 +210,7 @@ def _subscribe(body: Fields) -> Values:
         | _known_shards(body)
         | _offset_or_nothing(body, "cutoff")
         | _offset_or_nothing(body, "last below cutoff")
+        | _flag_or_nothing(body, "is table")
         | _append_bound_or_nothing(body)
     )
 
@@ -217,6 +218,11 @@ def _subscribe(body: Fields) -> Values:
 def _append_bound_or_nothing(body: Fields) -> Values:
     bound = [] if body.is_at_end() else [body.u64(), body.u64()]
     return {"append bound": bound} if any(bound) else {}
+
+
+def _flag_or_nothing(body: Fields, name: str) -> Values:
+    is_set = not body.is_at_end() and bounded(body.u8(), 0, 1, name)
+    return {name: 1} if is_set else {}
 
 
 def _offset_or_nothing(body: Fields, name: str) -> Values:

@@ -1,7 +1,10 @@
 //! The frames of conditions and gets, whose bytes and values are stored under `tests/golden`.
 
 use bytes::Bytes;
-use felix_wire::{Compression, Frame, Get, GetResponse, Offset, Owner, PublishOpened, ShardId, Version};
+use felix_wire::{
+    Compression, Frame, Get, GetResponse, Nanos, Offset, Owner, PublishOpened, ShardId, Start, Subscribe,
+    Version,
+};
 
 use super::made::{LIFE, stream};
 
@@ -30,6 +33,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         shards: 8,
         has_moved: true,
         key: Bytes::from_static(b"12A"),
+        asks_all_shards: false,
     };
     let response = GetResponse {
         version,
@@ -43,8 +47,27 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
             address: "demo-broker-1:5000".into(),
             server_name: "demo".into(),
         }),
+        removed_until: Nanos(0),
+    };
+    let get_of_all = Get {
+        has_moved: false,
+        asks_all_shards: true,
+        ..get.clone()
+    };
+    let response_with_time = GetResponse {
+        has_record: false,
+        is_compacted: false,
+        removed_until: Nanos(1_700_000_000_000_000_000),
+        ..response.clone()
+    };
+    let of_table = Subscribe {
+        is_table: true,
+        ..Subscribe::new(stream(), ShardId(2), Start::Earliest)
     };
     vec![
+        ("get-all-shards", Frame::Get(get_of_all)),
+        ("get-response-removed", Frame::GetResponse(response_with_time)),
+        ("subscribe-table", Frame::Subscribe(of_table)),
         ("publish-opened-conditions", Frame::PublishOpened(opened)),
         ("condition", Frame::Condition(version)),
         ("get", Frame::Get(get)),

@@ -347,6 +347,7 @@ pub(crate) fn subscribe(subscribe: &Subscribe) -> Value {
     }
     let values = with_nonzero("cutoff", subscribe.cutoff.0, values);
     let values = with_nonzero("last below cutoff", subscribe.last_below_cutoff, values);
+    let values = with_nonzero("is table", subscribe.is_table.into(), values);
     let values = with_bound(subscribe.append_bound, values);
     with_nonzero("known shards", subscribe.shards.into(), values)
 }
@@ -446,15 +447,18 @@ fn of_keys(frame: &Frame) -> Value {
     };
     match frame {
         Frame::Condition(version) => of_version("condition", version),
-        Frame::Get(get) => json!({
-            "frame": "get",
-            "stream name": get.stream.as_str(),
-            "shard": get.shard.0,
-            "incarnation": id(get.incarnation.0),
-            "known shards": get.shards,
-            "has moved": u8::from(get.has_moved),
-            "key": hex(&get.key),
-        }),
+        Frame::Get(get) => {
+            let values = json!({
+                "frame": "get",
+                "stream name": get.stream.as_str(),
+                "shard": get.shard.0,
+                "incarnation": id(get.incarnation.0),
+                "known shards": get.shards,
+                "has moved": u8::from(get.has_moved),
+                "key": hex(&get.key),
+            });
+            with_nonzero("asks all shards", get.asks_all_shards.into(), values)
+        }
         Frame::GetResponse(response) => {
             let mut values = of_version("get response", &response.version);
             values["has record"] = u8::from(response.has_record).into();
@@ -462,6 +466,7 @@ fn of_keys(frame: &Frame) -> Value {
             values["lacks oldest"] = u8::from(response.lacks_oldest).into();
             values["is latest"] = u8::from(response.is_latest).into();
             values["is compacted"] = u8::from(response.is_compacted).into();
+            let values = with_nonzero("removed until", response.removed_until.0, values);
             with_owner(values, response.owner.as_ref())
         }
         other => panic!("{other:?} is no frame of conditions"),

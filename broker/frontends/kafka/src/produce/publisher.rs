@@ -3,7 +3,7 @@
 //! A publisher is open while a request waits for its acks. The connection keeps it open beyond that while there is spare memory, so that the
 //! shard cannot forget an idle producer. Otherwise the shard remembers the producer as one that has left.
 
-use std::sync::{Arc, Once};
+use std::sync::Arc;
 
 use felix_broker_service::{
     RequestError,
@@ -133,8 +133,6 @@ pub(super) struct Publisher {
     pub(super) inner: ShardPublisher,
     /// Kafka's id and epoch of an idempotent producer.
     named: Option<(u64, u16)>,
-    /// Tells the session of its first record with a key.
-    pub(super) first_key: Once,
     _permit: Permit,
 }
 
@@ -165,7 +163,6 @@ impl Publisher {
             partition,
             inner,
             named: producer.map(|producer| (producer.id, producer.epoch)),
-            first_key: Once::new(),
             _permit: permit,
         })
     }
@@ -186,9 +183,13 @@ impl Publisher {
             .origin(producer.map_or(expected, |producer| widen_sequence(producer.sequence, expected)))
     }
 
-    /// See [`ShardPublisher::send`].
-    pub(super) async fn publish(self: &Arc<Self>, batch: IncomingBatch) -> Result<Sent, Refusal> {
-        let Ok(batch) = self.inner.send(batch).await else {
+    /// See [`ShardPublisher::send_placed`].
+    pub(super) async fn publish(
+        self: &Arc<Self>,
+        batch: IncomingBatch,
+        shards: u32,
+    ) -> Result<Sent, Refusal> {
+        let Ok(batch) = self.inner.send_placed(batch, shards).await else {
             let message = "the shard has reached its rate limit; slow down, or raise publishBytesPerSecond";
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
         };

@@ -248,9 +248,7 @@ impl From<GrowthRefusal> for ApiError {
             | GrowthRefusal::StuckKey {
                 is_lasting: false, ..
             } => "Growing",
-            GrowthRefusal::OlderClients(_)
-            | GrowthRefusal::Unanswered(_)
-            | GrowthRefusal::Unreachable { .. } => "OlderClients",
+            GrowthRefusal::OlderClients(_) | GrowthRefusal::Unanswered(_) => "OlderClients",
         };
         let kind = if refusal.is_transient() {
             ErrorKind::Retry

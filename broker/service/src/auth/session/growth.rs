@@ -3,7 +3,7 @@
 
 use std::{
     collections::{BTreeSet, VecDeque},
-    sync::{Arc, Weak},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -117,26 +117,15 @@ impl Open {
     }
 }
 
-type StreamList = fn(&State) -> &VecDeque<Weak<Stream>>;
-
-fn remember(streams: &mut VecDeque<Weak<Stream>>, stream: &Arc<Stream>) {
-    let stream = Arc::downgrade(stream);
-    streams.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&stream));
-    streams.truncate(MAX_FIXED_STREAMS - 1);
-    streams.push_front(stream);
-}
-
 impl Session {
     /// Records that the client relies on the stream's number of shards. That lasts as long as its connection, because an idle
     /// publisher may have nothing open.
     pub fn delay_growth(&self, stream: &Arc<Stream>) {
-        remember(&mut self.state.lock().fixed_streams, stream);
-    }
-
-    /// Like [`Self::delay_growth`], but only once the stream has had conditions. It is for a client that places keys by metadata which no
-    /// growth invalidates. For minutes it would write moved keys to their former shards, where no condition sees them.
-    pub fn record_placing_keys(&self, stream: &Arc<Stream>) {
-        remember(&mut self.state.lock().keyed_streams, stream);
+        let stream = Arc::downgrade(stream);
+        let streams = &mut self.state.lock().fixed_streams;
+        streams.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&stream));
+        streams.truncate(MAX_FIXED_STREAMS - 1);
+        streams.push_front(stream);
     }
 
     /// Refuses a client that a growth has made outdated.
@@ -148,10 +137,11 @@ impl Session {
         Ok(())
     }
 
-    /// Names the client if the list has this stream. The port is left out, so that the text outlasts a reconnect.
-    fn describe_if_listed(&self, stream: &Arc<Stream>, list: StreamList) -> Option<String> {
+    /// Names the client if it delays the growth of this stream. The port is left out, so that the text outlasts a reconnect.
+    fn describe_if_delaying(&self, stream: &Arc<Stream>) -> Option<String> {
         let state = self.state.lock();
-        if !list(&state)
+        if !state
+            .fixed_streams
             .iter()
             .any(|known| known.as_ptr() == Arc::as_ptr(stream))
         {
@@ -266,20 +256,9 @@ impl Grant {
 impl Sessions {
     /// Names the first `limit` clients that delay the growth of a stream.
     pub(crate) async fn delaying_growth(&self, stream: &Arc<Stream>, limit: usize) -> BTreeSet<String> {
-        self.name_clients(stream, |state| &state.fixed_streams, limit)
-            .await
-    }
-
-    /// Names the first `limit` clients that [place its keys](Session::record_placing_keys) by metadata which may become outdated.
-    pub(crate) async fn placing_keys(&self, stream: &Arc<Stream>, limit: usize) -> BTreeSet<String> {
-        self.name_clients(stream, |state| &state.keyed_streams, limit)
-            .await
-    }
-
-    async fn name_clients(&self, stream: &Arc<Stream>, list: StreamList, limit: usize) -> BTreeSet<String> {
         let mut clients = BTreeSet::new();
         for session in self.all() {
-            clients.extend(session.describe_if_listed(stream, list));
+            clients.extend(session.describe_if_delaying(stream));
             if clients.len() > limit {
                 clients.pop_last();
             }

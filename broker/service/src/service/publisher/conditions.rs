@@ -37,28 +37,11 @@ impl ShardPublisher {
         gate.map_err(|refused| refused.refusal)?;
         let allowed = session.check(self.stream.name(), Action::Subscribe);
         allowed.map_err(|_| Refusal::CONDITION_FORBIDDEN)?;
-        self.stream.record_condition();
+        // This shard knows nothing of the key's records in the others.
+        if self.stream.has_kafka_partitioner() {
+            return Err(ErrorCode::ConditionsNotAllowed.into());
+        }
         Ok(())
-    }
-
-    /// Lets a version from before the last growth expire if growths have taken its key to another shard and back. This shard knows
-    /// nothing of the records there.
-    pub(super) async fn expire_if_returned(&self, batch: &mut IncomingBatch) {
-        let Some((condition, key)) = batch.condition() else {
-            return;
-        };
-        let Some(count) = self.stream.growths().last_count() else {
-            return;
-        };
-        // A memory stream gets a new incarnation when it grows.
-        if self.shard.disk_log().is_none() || !self.stream.has_returned(key) {
-            return;
-        }
-        match self.shard.fence(count, self.context.clock.now()).await {
-            Ok(cut) if condition.version.offset >= cut => {}
-            Ok(_) => batch.add_finding(Err(ErrorCode::VersionExpired.into())),
-            Err(_) => batch.add_finding(Err(ErrorCode::ConditionUndecided.into())),
-        }
     }
 
     /// Returns the batch with what the search for its key has found. Its first search began at `since`.

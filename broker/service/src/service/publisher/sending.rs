@@ -48,6 +48,11 @@ impl ShardPublisher {
     /// Charges the rate limit, and offers the batch until the shard has taken it. If the future is dropped, it has not, and the charge is
     /// refunded. Fails if the stream sheds at its rate limit.
     pub async fn send(&self, batch: IncomingBatch) -> Result<SentBatch, RateLimited> {
+        self.send_placed(batch, 0).await
+    }
+
+    /// Like [`Self::send`], for a batch whose keys were placed among this number of `shards`; see [`Self::offer`].
+    pub async fn send_placed(&self, batch: IncomingBatch, shards: u32) -> Result<SentBatch, RateLimited> {
         let mut guard = RefundGuard {
             publisher: self,
             charged: 0,
@@ -64,7 +69,9 @@ impl ShardPublisher {
         let mut refused = None;
         let publish = |batch, now| {
             let mut acks = self.acks.lock();
-            let published = self.shard.publish(&self.mailbox, batch, now, &mut acks.received);
+            let published =
+                self.shard
+                    .publish_unless_fenced(&self.mailbox, shards, batch, now, &mut acks.received);
             // The response to an earlier request may wait for an ack that this call has brought along.
             if !acks.received.is_empty() {
                 self.mailbox.woken.notify_one();

@@ -2,18 +2,15 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use felix_catalogue::{
-    Catalogue, ChangeError, GrowthRefusal, Partitioner, PutStream, Requirement, StreamEntry,
-};
+use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement, StreamEntry};
 use futures::future::join_all;
 use tokio::time;
 
 use super::{PutError, PutMode, apply, readiness};
 use crate::{
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    peers::requests::{KeyedProducers, ListKeyedProducers, ListOlderClients, PeerRequest},
+    peers::requests::{ListOlderClients, PeerRequest},
     service::peers::{PEER_TIMEOUT, Serve},
     shards::catalogue::CatalogueError,
 };
@@ -104,49 +101,18 @@ async fn check_clients(
     catalogue: &Catalogue,
     name: &str,
 ) -> Result<(), GrowthRefusal> {
-    let (older_request, keyed_request) = (
-        ListOlderClients(name.to_owned()),
-        ListKeyedProducers(name.to_owned()),
-    );
-    let (older, keyed) = tokio::join!(
-        request_running(context, catalogue, &older_request),
-        request_running(context, catalogue, &keyed_request),
-    );
-    let mut clients = BTreeSet::from_iter(older.responses.into_iter().flatten());
-    let mut unanswered = older.unanswered;
-    // Kafka's producers of keys and the conditions may have gone to different brokers.
-    if keyed.responses.iter().any(|response| response.has_had_conditions) {
-        clients.extend(keyed.responses.into_iter().flat_map(|response| response.clients));
-        if clients.is_empty() {
-            check_silent_brokers(catalogue, name)?;
-        }
-    }
-    // A broker that is too old for conditions does not know the second request.
-    if context.upgrade_gate.check(Feature::Conditions).is_ok() {
-        unanswered = unanswered.or(keyed.unanswered);
-    }
+    let older = request_running(context, catalogue, &ListOlderClients(name.to_owned())).await;
+    let clients = BTreeSet::from_iter(older.responses.into_iter().flatten());
     if clients.is_empty() {
-        return unanswered.map_or(Ok(()), |broker| Err(GrowthRefusal::Unanswered(broker)));
+        return older
+            .unanswered
+            .map_or(Ok(()), |broker| Err(GrowthRefusal::Unanswered(broker)));
     }
     let mut named = Vec::from_iter(clients.iter().take(MAX_NAMED).map(String::as_str));
     if clients.len() > MAX_NAMED {
         named.push("and others");
     }
     Err(GrowthRefusal::OlderClients(named.join(", ")))
-}
-
-/// A Kafka producer at a silent broker keeps its metadata, and goes on when that broker is back. Its keys are refused after a growth
-/// unless the stream has Kafka's partitioner.
-fn check_silent_brokers(catalogue: &Catalogue, name: &str) -> Result<(), GrowthRefusal> {
-    let entry = catalogue.streams().get(name);
-    let takes_kafkas_keys = entry.is_some_and(|entry| entry.spec.partitioner == Partitioner::Kafka);
-    match catalogue.members().values().find(|member| member.silent) {
-        Some(member) if takes_kafkas_keys => Err(GrowthRefusal::Unreachable {
-            name: member.contact.name.clone(),
-            id: member.contact.id.clone(),
-        }),
-        Some(_) | None => Ok(()),
-    }
 }
 
 /// What the running brokers have said, this one included.
@@ -189,17 +155,5 @@ impl Serve<BrokerContext> for ListOlderClients {
             return Ok(BTreeSet::new());
         };
         Ok(context.sessions.delaying_growth(&stream, MAX_NAMED + 1).await)
-    }
-}
-
-impl Serve<BrokerContext> for ListKeyedProducers {
-    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
-        let Some(stream) = context.catalogue.streams().get(&self.0) else {
-            return Ok(KeyedProducers::default());
-        };
-        Ok(KeyedProducers {
-            clients: context.sessions.placing_keys(&stream, MAX_NAMED + 1).await,
-            has_had_conditions: stream.has_had_conditions(),
-        })
     }
 }

@@ -4,7 +4,7 @@ use felix_catalogue::{Partitioner, ReaderCost};
 use felix_log::{Conversion, Unpacks};
 use felix_wire::{ErrorCode, KeyFilter, KeyPattern, Offset, Subscribe, Subscribed, shard_of_key};
 
-use super::{ShardSubscription, aborted::TrailingAborts};
+use super::{ShardSubscription, aborted::TrailingAborts, table};
 use crate::{
     auth::report::Progress,
     base::{
@@ -13,7 +13,7 @@ use crate::{
     },
     cluster::upgrade_gate::Feature,
     context::BrokerContext,
-    service::local_shard::LocalShard,
+    service::local_shard::{LocalShard, check_lease},
     shards::{shard::ShardHandle, streams::Stream},
     subscriptions::{
         cursor::Cursor, disasters::may_be_backup_of_0_4, filter::Filter, last_records,
@@ -44,6 +44,10 @@ impl<'a> ShardSubscription<'a> {
         subscriber: Subscriber<'_>,
         left: impl Future<Output = ()>,
     ) -> Result<(Self, Subscribed), RequestError> {
+        if request.is_table {
+            check_lease(context, shard)?;
+            table::check_complete(shard)?;
+        }
         let former_tail = shard.tail()?;
         let searched_end = find_last_records(context, shard, &mut request, left).await?;
         let (mut cursor, started) =
@@ -53,7 +57,7 @@ impl<'a> ShardSubscription<'a> {
                 unpacks: Unpacks::All,
                 ..Conversion::default()
             });
-            if named.is_none() && may_be_backup_of_0_4(subscriber.agent) {
+            if request.is_table || (named.is_none() && may_be_backup_of_0_4(subscriber.agent)) {
                 cursor.report_jumps();
             }
         }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{Shard, Snapshot};
-use felix_wire::{Batch, Offset};
+use felix_wire::{Batch, Nanos, Offset};
 
 use super::{Ended, ShardHandle};
 use crate::shards::key_searches::{KeySearches, ShardSpans};
@@ -46,6 +46,16 @@ impl ShardHandle {
             tail: core.tail(),
             snapshot: core.snapshot().cloned(),
         })
+    }
+
+    /// Whether retention or a deletion has removed records from `from` on. `first` is that of its [offsets](Self::offsets).
+    pub(crate) fn lacks_records(&self, from: Offset, first: Offset) -> bool {
+        from < first && from < self.start_of_control_before(first)
+    }
+
+    /// See [`Shard::last_append_time`].
+    pub(crate) fn last_append_time(&self) -> Nanos {
+        self.read_core(Shard::last_append_time)
     }
 
     /// Waits until `is_reached` holds for the core. It is checked after each sync.

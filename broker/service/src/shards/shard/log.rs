@@ -118,11 +118,6 @@ impl ShardHandle {
                 .is_some_and(|first| self.start_of_control_before(first) <= gap.from)
     }
 
-    /// No batch of the shard was appended after this time.
-    pub(crate) fn last_append_time(&self) -> Nanos {
-        self.read_core(Shard::last_append_time)
-    }
-
     /// The append time of the oldest batch in the ring.
     pub(crate) fn oldest_time_in_ring(&self) -> Option<Nanos> {
         self.read_core(|core| core.oldest_in_ring().map(Batch::append_time))

@@ -62,7 +62,7 @@ fn offer(shard: &Arc<ShardHandle>) -> (Publish, Vec<AckEntry>) {
     let sealed = builder.seal(origin).unwrap();
     let batch = IncomingBatch::check(BytesMut::from(&sealed.batch()[..]), 1 << 10).unwrap();
     let mut acks = Vec::new();
-    let published = shard.publish(&Mailbox::new(PublisherId(1)), batch, Nanos(1), &mut acks);
+    let published = shard.publish_unless_fenced(&Mailbox::new(PublisherId(1)), 0, batch, Nanos(1), &mut acks);
     (published, acks)
 }
 

@@ -61,18 +61,6 @@ impl Stream {
         self.shards_of_successor.get().copied()
     }
 
-    /// Whether growths have taken a key away from its present shard and back.
-    pub(crate) fn has_returned(&self, key: &[u8]) -> bool {
-        let partitioner = if self.has_kafka_partitioner() {
-            felix_wire::Partitioner::Kafka
-        } else {
-            felix_wire::Partitioner::Felix
-        };
-        let path = self.growths().0.borrow().path_of(key, partitioner);
-        path.split_first()
-            .is_some_and(|(present, former)| former.contains(present))
-    }
-
     /// Whether `entry`, which has another incarnation, is this memory stream after a growth.
     pub(super) fn is_outgrown_by(&self, entry: &StreamEntry) -> bool {
         let shards = self.spec().shards;

@@ -3,7 +3,7 @@
 use std::{
     sync::{
         Arc, Mutex, OnceLock, RwLock,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -48,7 +48,6 @@ pub struct Stream {
     policies_seen: Mutex<[bool; 3]>,
     /// Batches that the rate limit has delayed or refused here.
     throttled: AtomicU64,
-    has_had_conditions: AtomicBool,
     counters: StreamCounters,
     /// The kinds of warnings that are logged once for each stream, and have been.
     warned: Mutex<Vec<&'static str>>,
@@ -126,7 +125,6 @@ impl Stream {
             formerly_dropped: Mutex::default(),
             policies_seen: Mutex::default(),
             throttled: AtomicU64::new(0),
-            has_had_conditions: AtomicBool::new(false),
             counters: StreamCounters::default(),
             warned: Mutex::default(),
         }
@@ -227,18 +225,6 @@ impl Stream {
 
     pub(crate) fn record_throttled(&self) {
         self.throttled.fetch_add(1, Relaxed);
-    }
-
-    pub(crate) fn record_condition(&self) {
-        // Reading first leaves the cache line shared between the lanes.
-        if !self.has_had_conditions() {
-            self.has_had_conditions.store(true, Relaxed);
-        }
-    }
-
-    /// Whether this broker has got a batch with a condition for it since its start.
-    pub(crate) fn has_had_conditions(&self) -> bool {
-        self.has_had_conditions.load(Relaxed)
     }
 
     /// How many batches the rate limit has delayed or refused here. `None` if there is no limit, and none was reached.
