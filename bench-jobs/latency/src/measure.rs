@@ -305,7 +305,7 @@ impl<'a> Bench<'a> {
     /// Closes all connections at once, because each lingers for several round trips.
     async fn close(self) {
         let clients = self.subscribers.into_iter().chain([self.publisher]);
-        JoinSet::from_iter(clients.map(|client| async move { client.close().await }))
+        JoinSet::from_iter(clients.map(|client| async move { client.abort().await }))
             .join_all()
             .await;
     }

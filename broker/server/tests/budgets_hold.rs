@@ -515,7 +515,7 @@ async fn others_go_on_beside_one_that_is_not_read(broker: EmbeddedBroker) {
     // The first client fills the window, so that the broker reads nothing of what the second one sends.
     let first = client_of(&broker).await;
     drop(send_all_that_is_taken(&first).await);
-    within(first.close()).await;
+    within(first.abort()).await;
     let client = client_of(&broker).await;
     let waiting = send_all_that_is_taken(&client).await;
     let free = within(client.publisher("free").open()).await.unwrap();

@@ -246,7 +246,7 @@ async fn what_was_acknowledged_to_a_busy_publisher_before_sigterm_is_delivered()
     });
     within(is_busy.wait_for(|number| *number >= 100)).await.unwrap();
     assert!(process.terminate().await.success());
-    client.close().await;
+    client.abort().await;
     let acknowledged = within(publishing).await.unwrap();
     for expected in 0..acknowledged {
         assert_eq!(next_number(&mut subscription).await, expected);

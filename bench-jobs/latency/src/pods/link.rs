@@ -69,7 +69,7 @@ impl Link {
             messages.close().await;
         }
         if let Some(client) = client {
-            client.close().await;
+            client.abort().await;
         }
     }
 

@@ -70,7 +70,7 @@ impl Workers {
     /// Ends a worker with its client, so that its member cannot leave the group.
     pub(crate) async fn kill(&mut self, worker: usize, client: Client) {
         let (_member, task) = self.running.remove(&worker).unwrap();
-        client.close().await;
+        client.abort().await;
         within(task).await.unwrap();
     }
 

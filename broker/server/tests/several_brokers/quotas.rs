@@ -31,7 +31,7 @@ async fn limits_hold_at_every_broker_and_a_forwarded_client_counts_once() {
     let far = (leader + 2) % 3;
     let client = cluster[near].client().await;
     is_paced_until_lifted(&client, cluster.put_stream(far, STREAM, spec.clone())).await;
-    client.close().await;
+    client.abort().await;
 
     put(&cluster, "authentication", auth::document("token")).await;
     cluster

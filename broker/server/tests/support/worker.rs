@@ -126,5 +126,5 @@ async fn program() {
             .map(|member| async move { member.close().await.unwrap() }),
     );
     tasks.join_all().await;
-    client.close().await;
+    client.abort().await;
 }
