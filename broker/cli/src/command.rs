@@ -171,7 +171,7 @@ pub(crate) struct Tail {
     #[arg(value_parser = values::stream)]
     pub(crate) stream: String,
     /// Where to begin: latest, earliest, an offset, an age such as 10m, or a time such as 2026-05-04T12:00Z
-    /// [default: latest; with --exit, earliest]
+    /// [default: earliest with --group, --name or --exit, and otherwise latest]
     #[arg(long, short = 'o', value_name = "START", value_parser = values::origin, allow_negative_numbers = true)]
     pub(crate) from: Option<Origin>,
     /// Begin with the last records of each shard, this many. With --key or --prefix, only matching records count
@@ -389,6 +389,14 @@ impl Command {
     }
 }
 
+impl Tail {
+    /// `--from`, or its default for a command that has to miss no record.
+    pub(crate) fn origin(&self) -> Option<Origin> {
+        let reads_all = self.last.is_none() && (self.group.is_some() || self.name.is_some() || self.exit);
+        self.from.or_else(|| reads_all.then_some(Origin::Earliest))
+    }
+}
+
 impl Origin {
     pub(crate) fn start(self) -> Start {
         match self {
@@ -417,7 +425,11 @@ impl Request {
     /// The request of this process's command line. It refuses what the parser cannot know to be wrong.
     pub(crate) fn new(line: CommandLine, mut options: Options, to_terminal: bool) -> Result<Self, Failure> {
         options.has_subcommand = line.has_subcommand();
-        let command = line.into_command()?;
+        let mut command = line.into_command()?;
+        if let Command::Tail(tail) = &mut command {
+            // The `felix` in a pod may be of another release, and have other defaults.
+            tail.from = tail.origin();
+        }
         if let Command::CreateStream(create) = &command {
             create.settings.check()?;
         }

@@ -79,11 +79,6 @@ pub(crate) async fn while_output_flows(
 
 /// Where `tail` begins. If that is a time in the future, this waits for it.
 async fn until_origin(flags: &Tail) -> Origin {
-    let usual = if flags.exit {
-        Origin::Earliest
-    } else {
-        Origin::Latest
-    };
     // For a time in the future the broker would start at the next record, which would be older than that time.
     if let Some(Origin::Time(time)) = flags.from
         && let Ok(wait) = Duration::try_from(time.duration_since(Timestamp::now()))
@@ -94,7 +89,7 @@ async fn until_origin(flags: &Tail) -> Origin {
         }
         sleep(wait).await;
     }
-    flags.from.unwrap_or(usual)
+    flags.origin().unwrap_or(Origin::Latest)
 }
 
 /// Says what `tail` reads, and where it starts.

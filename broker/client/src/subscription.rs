@@ -85,7 +85,7 @@ pub struct SubscribeBuilder {
     pub(crate) name: Option<String>,
     pub(crate) shard: Option<u32>,
     pub(crate) patterns: Vec<KeyPattern>,
-    pub(crate) start: Start,
+    pub(crate) start: Option<Start>,
     pub(crate) position: Option<Position>,
     pub(crate) policy: Option<SlowPolicy>,
     pub(crate) window: u64,
@@ -102,7 +102,7 @@ impl SubscribeBuilder {
             name: None,
             shard: None,
             patterns: Vec::new(),
-            start: Start::Latest,
+            start: None,
             position: None,
             policy: None,
             window: 0,
@@ -111,11 +111,21 @@ impl SubscribeBuilder {
         }
     }
 
-    /// Where to begin (latest unless set).
+    /// Where to begin. Unless this is set, a [group](Self::group), a [name](Self::name) and [`until_end`](Self::until_end) begin at
+    /// the earliest record, and other subscriptions at the latest.
     #[must_use]
     pub fn start(mut self, start: Start) -> Self {
-        self.start = start;
+        self.start = Some(start);
         self
+    }
+
+    /// A name has to miss nothing, and `until_end` would find nothing after the latest record.
+    fn start_or_default(&self) -> Start {
+        match self.start {
+            Some(start) => start,
+            None if self.name.is_some() || self.until_end => Start::Earliest,
+            None => Start::Latest,
+        }
     }
 
     /// Makes this a named subscription. It resumes at the offsets that the last subscription of this name has
@@ -178,14 +188,7 @@ impl SubscribeBuilder {
     /// With [`Start::Earliest`] or [`resume`](Self::resume), shards whose leader is unavailable are opened later. With other
     /// starts, this waits for them.
     pub async fn open(self) -> Result<Subscription, SubscribeError> {
-        let subscription = self.client.when_ready(|| self.open_through_growth()).await?;
-        if self.until_end && self.start == Start::Latest && !subscription.has_resumed() {
-            tracing::warn!(
-                stream = %self.stream,
-                "this subscription yields no stored record, because it starts at latest and has until_end; set its start to earliest"
-            );
-        }
-        Ok(subscription)
+        self.client.when_ready(|| self.open_through_growth()).await
     }
 
     /// The stream may grow between its description and the opening of its shards.
@@ -241,7 +244,7 @@ impl SubscribeBuilder {
             filter,
             policy: self.policy,
             window: self.window,
-            last_records: self.start.last_records(),
+            last_records: self.start_or_default().last_records(),
             until_end: self.until_end,
             is_table: self.is_table,
             delivery_timeout,
@@ -283,11 +286,13 @@ impl SubscribeBuilder {
             return growth::open_at_last_records(params, shards, unavailable).await;
         }
         let numbers = filter::shards_to_read(params)?;
+        let start = self.start_or_default();
         let reader = |&shard: &u32| {
             let cursor = match &self.position {
-                None if self.start == Start::Latest => filter::at_last_cut(params, ShardId(shard))
-                    .unwrap_or_else(|| Cursor::new(self.start.into())),
-                None => Cursor::new(self.start.into()),
+                None if start == Start::Latest => {
+                    filter::at_last_cut(params, ShardId(shard)).unwrap_or_else(|| Cursor::new(start.into()))
+                }
+                None => Cursor::new(start.into()),
                 Some(position) => {
                     // A shard that the position does not know is read from its beginning. If the position is of a former
                     // incarnation, this shard has to report the gap unless shard 0 does.
@@ -305,7 +310,7 @@ impl SubscribeBuilder {
         let (first, others) = shards.split_at_mut(usize::from(params.named.is_some()));
         open_together(first, false, unavailable).await?;
         // With these starts, a shard that is opened later can still report what was missed.
-        let may_be_late = self.position.is_some() || self.start == Start::Earliest;
+        let may_be_late = self.position.is_some() || start == Start::Earliest;
         open_together(others, may_be_late, unavailable).await?;
         Ok(shards)
     }

@@ -21,7 +21,7 @@ use crate::shared::Shared;
 #[derive(FromPyObject)]
 #[pyo3(from_item_all)]
 pub(crate) struct Options {
-    start: (String, Option<u64>),
+    start: Option<(String, Option<u64>)>,
     name: Option<String>,
     shard: Option<u64>,
     resume: Option<String>,
@@ -35,19 +35,10 @@ pub(crate) struct Options {
 impl Options {
     pub(crate) fn apply(self, builder: SubscribeBuilder) -> PyResult<SubscribeBuilder> {
         let wrong = PyValueError::new_err::<&str>;
-        let start = match (self.start.0.as_str(), self.start.1) {
-            ("latest", None) => Start::Latest,
-            ("earliest", None) => Start::Earliest,
-            ("offset", Some(offset)) => Start::Offset(offset),
-            ("last", Some(records)) => Start::Last(records),
-            ("time", Some(time)) => Start::Time(Nanos(time)),
-            _ => {
-                return Err(wrong(
-                    "start must be 'latest', 'earliest', an offset or a datetime",
-                ));
-            }
-        };
-        let mut builder = builder.start(start).window_bytes(self.window_bytes);
+        let mut builder = builder.window_bytes(self.window_bytes);
+        if let Some((kind, number)) = self.start {
+            builder = builder.start(start(&kind, number)?);
+        }
         builder = self.keys.into_iter().fold(builder, SubscribeBuilder::key);
         builder = self.prefixes.into_iter().fold(builder, SubscribeBuilder::prefix);
         if self.until_end {
@@ -76,6 +67,19 @@ impl Options {
                 .policy(policy.ok_or_else(|| wrong("policy must be 'block', 'drop_new' or 'drop_old'"))?);
         }
         Ok(builder)
+    }
+}
+
+fn start(kind: &str, number: Option<u64>) -> PyResult<Start> {
+    match (kind, number) {
+        ("latest", None) => Ok(Start::Latest),
+        ("earliest", None) => Ok(Start::Earliest),
+        ("offset", Some(offset)) => Ok(Start::Offset(offset)),
+        ("last", Some(records)) => Ok(Start::Last(records)),
+        ("time", Some(time)) => Ok(Start::Time(Nanos(time))),
+        _ => Err(PyValueError::new_err(
+            "start must be 'latest', 'earliest', an offset or a datetime",
+        )),
     }
 }
 

@@ -97,11 +97,14 @@ impl GroupBuilder {
     pub(crate) fn responder(client: &Client, stream: &str) -> Self {
         Self {
             is_responder: true,
-            ..client.subscribe(stream).group(RESPONDERS_GROUP)
+            ..client
+                .subscribe(stream)
+                .start(Start::Latest)
+                .group(RESPONDERS_GROUP)
         }
     }
 
-    /// Where the group begins if it is new (latest unless set).
+    /// Where the group begins if it is new (earliest unless set).
     #[must_use]
     pub fn start(mut self, start: Start) -> Self {
         self.subscribe = self.subscribe.start(start);
@@ -210,7 +213,11 @@ impl GroupBuilder {
             (subscribe.name.is_some(), "group()", "name()"),
             (subscribe.shard.is_some(), "group()", "shard()"),
             (subscribe.position.is_some(), "group()", "resume()"),
-            (subscribe.start.last_records() > 0, "group()", "Start::Last"),
+            (
+                subscribe.start.is_some_and(|start| start.last_records() > 0),
+                "group()",
+                "Start::Last",
+            ),
             (subscribe.until_end, "group()", "until_end()"),
             (self.is_responder && self.is_ordered, "responder()", "ordered()"),
             (
@@ -298,7 +305,7 @@ impl GroupBuilder {
             group,
             kind: self.kind(),
             member: MemberId(rand::random()),
-            start: self.subscribe.start.into(),
+            start: self.subscribe.start.unwrap_or(Start::Earliest).into(),
             policy: self.subscribe.policy,
             window: self.subscribe.window,
             settings,

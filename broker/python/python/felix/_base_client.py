@@ -98,7 +98,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         self,
         stream: str,
         *,
-        start: Start = "latest",
+        start: Start | None = None,
         last: int | None = None,
         keys: Patterns | None = None,
         prefixes: Patterns | None = None,
@@ -114,6 +114,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
 
         Args:
             start: Where it begins, unless `resume` or a known `name` says so. An int is an offset in every shard.
+                The default is "earliest" with `name` or `until_end`, and otherwise "latest".
             last: Begins with the last records of each shard, this many, in place of `start`. Only matching keys count.
             keys: Delivers only the records with one of these keys, or of the `prefixes`. Up to 64 together; not with `name`.
             prefixes: Delivers only the records whose key begins with one of these, or is one of the `keys`.
@@ -122,7 +123,6 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             shard: Reads only this shard, counted from 0. Not with `name`.
             resume: Resumes at the `position()` of a former subscription.
             until_end: Ends after the records that are stored when it opens. A loop then ends, and `receive` raises `ClosedError`.
-                Give `start` or `last` too: from "latest" there is nothing to read, which is logged as a warning.
                 Raises `FinalError` if a compacted stream is written so much faster than it is read that it would never end.
             policy: What happens when it is too slow for a memory stream. The stream has a default.
             window_bytes: How far it may fall behind before the policy acts. The stream has a default. With "drop_old", the
@@ -132,7 +132,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         check.on_gap(on_gap)
         options = _subscribe_options(start, policy, window_bytes) | _filter_options(keys, prefixes)
         if last is not None:
-            if start != "latest":
+            if start not in (None, "latest"):
                 raise ValueError("last cannot be combined with start; leave out one of them")
             options["start"] = ("last", check.unsigned("last", last))
         options["name"] = check.text("name", name)
@@ -174,7 +174,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         stream: str,
         group: str,
         *,
-        start: Start = "latest",
+        start: Start | None = None,
         ordered: bool = False,
         keys_at_once: int = 1,
         wait_for_deliver_at: bool = False,
@@ -192,7 +192,8 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         """Joins a consumer group. Each record goes to one of its members, and is redelivered until it is acknowledged.
 
         Args:
-            start: Where the group begins if it is new. `policy` and `window_bytes` also count only then; see `subscribe`.
+            start: Where the group begins if it is new, by default at "earliest". `policy` and `window_bytes` also count only
+                then; see `subscribe`.
             ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
             keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but
                 never two with the same key. Records without a key count as one key. A job that fails holds up only its key.
@@ -266,9 +267,9 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
     def _open_requester(self, stream: str, timeout: float) -> RequesterT: ...
 
 
-def _subscribe_options(start: Start, policy: Policy | None, window_bytes: int | None) -> dict[str, object]:
+def _subscribe_options(start: Start | None, policy: Policy | None, window_bytes: int | None) -> dict[str, object]:
     return {
-        "start": check.start(start),
+        "start": None if start is None else check.start(start),
         "policy": check.text("policy", policy),
         "window_bytes": check.unsigned("window_bytes", window_bytes or 0),
         "name": None,
