@@ -152,9 +152,9 @@ impl<'a> Record<'a> {
         self
     }
 
-    /// Sets the time before which no [`Member`](crate::Member) of a shared group gets the record, in the header
-    /// [`DELIVER_AT_HEADER`]. It replaces any other header of that name, as in a record that was received. Subscriptions, ordered
-    /// groups and responders get the record at once.
+    /// Sets the time before which no [`Member`](crate::Member) of a group gets the record, in the header
+    /// [`DELIVER_AT_HEADER`]. It replaces any other header of that name, as in a record that was received. Subscriptions get the
+    /// record at once.
     ///
     /// A time that is not within the age of the stream's retention is refused with
     /// [`BeyondRetention`](crate::ErrorCode::BeyondRetention).

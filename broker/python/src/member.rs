@@ -47,8 +47,8 @@ impl Options {
         if self.ordered {
             builder = builder.ordered();
         }
-        if self.wait_for_deliver_at {
-            builder = builder.wait_for_deliver_at();
+        if !self.wait_for_deliver_at {
+            builder = builder.ignore_deliver_at();
         }
         if self.shard_changes {
             builder = builder.shard_changes();

@@ -27,7 +27,7 @@ pub(super) fn decode(
         for record in ReceivedBatch::whole(shard, batch).records() {
             let record = record?.to_received();
             if !record.headers.is_empty()
-                && kind == GroupKind::Shared
+                && kind != GroupKind::Ordered
                 && let Some(until) = postponement(&record)
             {
                 early.push((record.offset, until));
@@ -35,7 +35,7 @@ pub(super) fn decode(
             }
             records.push(Prefetched {
                 key_hash: settings.key_hash(&record),
-                due_at: due_at(&record).filter(|_| kind == GroupKind::Ordered),
+                due_at: due_at(&record).filter(|_| settings.waits_for_deliver_at),
                 record,
                 stored_at,
                 attempt: entry.attempt,

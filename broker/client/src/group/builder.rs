@@ -1,10 +1,6 @@
 //! [`GroupBuilder`]: the settings of a member, their checks, and the joining of its group.
 
-use std::{
-    ops::RangeInclusive,
-    sync::{Arc, Once},
-    time::Duration,
-};
+use std::{ops::RangeInclusive, sync::Arc, time::Duration};
 
 use felix_wire::{
     FilterError, GroupKind, MemberId, RESPONDERS_GROUP, SlowPolicy, StreamName, SubscriptionName,
@@ -83,7 +79,7 @@ impl SubscribeBuilder {
             is_responder: false,
             is_ordered: false,
             keys_at_once: 1,
-            waits_for_deliver_at: false,
+            waits_for_deliver_at: true,
             reports_shards: false,
             max_in_flight: MAX_IN_FLIGHT,
             ack_timeout: ACK_TIMEOUT,
@@ -144,11 +140,19 @@ impl GroupBuilder {
         self
     }
 
-    /// Lets a member of an [ordered](Self::ordered) group wait for the time of a [scheduled](crate::Record::deliver_at) record, as shared
-    /// groups always do. The record holds up its shard until then, or with [`keys_at_once`](Self::keys_at_once) only its key.
+    /// Lets a member of an [ordered](Self::ordered) group wait for the time of a [scheduled](crate::Record::deliver_at) record, which is
+    /// the default. The record holds up its shard until then, or with [`keys_at_once`](Self::keys_at_once) only its key.
     #[must_use]
     pub fn wait_for_deliver_at(mut self) -> Self {
         self.waits_for_deliver_at = true;
+        self
+    }
+
+    /// Gives a member of an [ordered](Self::ordered) group [scheduled](crate::Record::deliver_at) records at once, for example to keep an
+    /// audit of what was scheduled. Other groups always wait.
+    #[must_use]
+    pub fn ignore_deliver_at(mut self) -> Self {
+        self.waits_for_deliver_at = false;
         self
     }
 
@@ -301,7 +305,6 @@ impl GroupBuilder {
             stream,
             layout: watch::Sender::new(Arc::new(layout)),
             first_shards: shards,
-            early_warning: Once::new(),
             group,
             kind: self.kind(),
             member: MemberId(rand::random()),

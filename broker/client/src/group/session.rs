@@ -3,7 +3,7 @@
 
 use std::{
     pin::pin,
-    sync::{Arc, Once},
+    sync::Arc,
     time::{Duration, Instant},
 };
 
@@ -21,7 +21,7 @@ use tokio::{
 use super::{
     arrival::decode,
     shared::Shared,
-    state::{Arrival, Postponing, Settings},
+    state::{Postponing, Settings},
     writer::FrameWriter,
 };
 use crate::{
@@ -51,8 +51,6 @@ pub(super) struct JoinParams {
     pub(super) policy: Option<SlowPolicy>,
     pub(super) window: u64,
     pub(super) settings: Settings,
-    /// A member warns once that it gets scheduled records early.
-    pub(super) early_warning: Once,
     /// How long the first join may take, and how long the stream or the right to it may be missing later.
     pub(super) delivery_timeout: Duration,
 }
@@ -379,17 +377,6 @@ impl Session {
         self.params.settings.keys_at_once > 1 && self.shared.update(|state| state.has_to_rejoin(self.index()))
     }
 
-    fn warn_of_early_records(&self, arrival: &Arrival) {
-        let params = &self.params;
-        if !params.settings.waits_for_deliver_at
-            && arrival.records.iter().any(|record| record.due_at.is_some())
-        {
-            params.early_warning.call_once(|| {
-tracing::warn!(stream = %params.stream, group = %params.group, "an ordered group gets a record before its deliver_at; open its members with wait_for_deliver_at");
-});
-        }
-    }
-
     /// Returns when a write has failed, or the member has to join again.
     async fn write_due_frames(&self, mut writer: FrameWriter<'_>) {
         let mut frames = Vec::new();
@@ -416,7 +403,6 @@ tracing::warn!(stream = %params.stream, group = %params.group, "an ordered group
             Frame::Jobs(jobs) => {
                 let arrival = decode(self.shard, jobs, self.params.kind, &self.params.settings)
                     .map_err(OpenFailure::Final)?;
-                self.warn_of_early_records(&arrival);
                 let now = Instant::now();
                 shared.update(|state| state.receive(shard, arrival, now));
             }

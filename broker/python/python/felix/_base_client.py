@@ -177,7 +177,7 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
         start: Start | None = None,
         ordered: bool = False,
         keys_at_once: int = 1,
-        wait_for_deliver_at: bool = False,
+        wait_for_deliver_at: bool = True,
         max_in_flight: int = 1000,
         ack_timeout: Seconds = 300,
         session_timeout: Seconds = 3,
@@ -197,14 +197,14 @@ class BaseClient(ABC, Generic[TokenFrom, PublisherT, SubscriptionT, TableT, Memb
             ordered: The group has one job of a shard in progress at a time, so keys keep their order. All members must agree.
             keys_at_once: With `ordered`, the member's threads or tasks get up to this many jobs of a shard at a time, but
                 never two with the same key. Records without a key count as one key. A job that fails holds up only its key.
-            wait_for_deliver_at: With `ordered`, a record waits for its `deliver_at`, as it always does in other groups. It
-                holds up its shard until then, or with `keys_at_once` only its key.
+            wait_for_deliver_at: With `ordered`, a record holds up its shard until its `deliver_at`, or with `keys_at_once` only
+                its key. With False, the member gets it at once. Other groups always wait.
             max_in_flight: How many records the member may hold, in progress and prefetched together. With `keys_at_once`,
                 only those in progress count.
             ack_timeout: How long a job may take before it counts as failed, from when the program gets it.
             session_timeout: How long the brokers wait for a heartbeat before they give the member's records to others.
             dead_letters: The stream to which a record is published after it has failed `max_attempts` times. Without the two,
-                a failing record is redelivered for ever.
+                a failing record is redelivered for ever. It must not be compacted, nor of a weaker class than `stream`.
             on_gap: Is called with each gap. Only one member is told. Without it, a gap raises `GapError`.
             on_gain: With `ordered`, is called with the number of a shard before the member begins its jobs. It runs inside
                 `receive` or the loop, and asyncio awaits its result. If it raises, the next `receive` calls it again.
@@ -297,7 +297,7 @@ def _member_options(max_in_flight: int, ack_timeout: Seconds, session_timeout: S
         "group": None,
         "ordered": False,
         "keys_at_once": 1,
-        "wait_for_deliver_at": False,
+        "wait_for_deliver_at": True,
         "shard_changes": False,
         "dead_letters": None,
     }

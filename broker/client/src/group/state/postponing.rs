@@ -1,5 +1,5 @@
-//! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time. Such records
-//! come from brokers before 0.5.0, and from brokers whose clock is ahead.
+//! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time. Ordered groups
+//! and responders get all such records. Shared groups get them from brokers before 0.5.0, and from brokers whose clock is ahead.
 
 use std::{
     cmp::Reverse,
@@ -54,11 +54,8 @@ impl State {
         else {
             return;
         };
-        if !self.settings.waits_for_deliver_at {
-            for record in records {
-                record.due_at = None;
-            }
-        } else if !self.shards[index].stream.keys.is_granted {
+        // Isolated records pass by the queues of the keys.
+        if arrival.is_isolated || !self.shards[index].stream.keys.is_granted {
             let until = due_at.min(now + MAX_EARLY_HOLD);
             arrival.early.extend(
                 records
@@ -132,7 +129,7 @@ mod tests {
         let settings = Settings {
             is_ordered: false,
             keys_at_once: 1,
-            waits_for_deliver_at: false,
+            waits_for_deliver_at: true,
             reports_shards: false,
             max_in_flight: 10,
             max_attempts: Some(1),

@@ -16,7 +16,7 @@ use world::{Phase, World};
 const SETTINGS: Settings = Settings {
     is_ordered: false,
     keys_at_once: 1,
-    waits_for_deliver_at: false,
+    waits_for_deliver_at: true,
     reports_shards: false,
     max_in_flight: 1000,
     max_attempts: None,
