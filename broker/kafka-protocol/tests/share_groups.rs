@@ -107,7 +107,7 @@ impl World {
         }
     }
 
-    /// A group that discards nothing can finish only once its program is mended.
+    /// A group without a limit can finish only once its program is mended.
     const fn end_faults(&mut self) {
         self.fault_rate = 0.0;
         self.is_mended = self.rules.attempts.is_none();

@@ -1,4 +1,4 @@
-//! Which kinds of clients have used a group. The two kinds expect different things of a record that keeps failing.
+//! Which kinds of clients have used a group. Tools list share groups by that, and their control batches are counted apart.
 
 use felix_wire::SubscriptionName;
 
@@ -7,10 +7,10 @@ use super::{Groups, group::Group};
 /// The kinds of clients that have ever joined a group.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Users {
-    /// Only members of Felix's clients. They retry a record for ever unless they have a stream for dead letters.
+    /// Only members of Felix's clients.
     #[default]
     Felix,
-    /// Only Kafka's share consumers. They expect the broker to give a record up after some attempts.
+    /// Only Kafka's share consumers.
     ShareConsumers,
     /// Clients of both kinds.
     Both,

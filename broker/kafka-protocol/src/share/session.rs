@@ -26,7 +26,7 @@ const MAX_ACQUIRED: u64 = MAX_HELD / 2;
 pub struct Rules {
     /// How long a consumer has for a record.
     pub lock: Duration,
-    /// The attempts after which a record is [discarded](Discarded). With `None` no record is, not even a rejected one.
+    /// The attempts after which a record is [discarded](Discarded). With `None` only a rejected one is.
     pub attempts: Option<u32>,
 }
 
@@ -297,8 +297,7 @@ impl Session {
 
 impl Settlements {
     fn fail(&mut self, offsets: Range<Offset>, attempt: u32, reason: Reason, rules: Rules) {
-        let is_last = |limit| reason == Reason::Rejected || attempt >= limit;
-        if rules.attempts.is_some_and(is_last) {
+        if reason == Reason::Rejected || rules.attempts.is_some_and(|limit| attempt >= limit) {
             self.discarded.push(Discarded {
                 offsets,
                 attempts: attempt,

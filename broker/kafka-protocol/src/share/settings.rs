@@ -24,6 +24,8 @@ const DEFAULT_LOCK_MS: u32 = 30_000;
 const LOCK_MS: RangeInclusive<u32> = 1000..=3_600_000;
 const DEFAULT_LIMIT: u32 = 5;
 const LIMITS: RangeInclusive<u32> = 2..=1000;
+/// Stands for attempts without an end. Kafka's tools take the limit for a positive `int`, and some write back what they have read.
+const NO_LIMIT: u32 = i32::MAX.unsigned_abs();
 
 /// Kafka's other settings of share groups, each with the value that Felix behaves like. They are remembered, and have no effect.
 const IGNORED: [(&str, &str); 7] = [
@@ -94,12 +96,13 @@ impl Settings {
         self.lock_ms.cast_signed()
     }
 
-    /// Felix's members never give a record up. So Kafka's default must not do that in a group that they have used.
-    pub fn rules(&self, has_had_felix_members: bool) -> Rules {
-        let may_discard = self.dead_letters.is_some() || self.limit.is_some() || !has_had_felix_members;
+    /// What the settings mean for a partition.
+    pub fn rules(&self) -> Rules {
+        // Kafka's default would drop the jobs of any short outage, so it applies only where they become dead letters.
+        let default = self.dead_letters.is_some().then_some(DEFAULT_LIMIT);
         Rules {
             lock: Duration::from_millis(self.lock_ms.into()),
-            attempts: may_discard.then(|| self.limit.unwrap_or(DEFAULT_LIMIT)),
+            attempts: self.limit.or(default).filter(|limit| *limit != NO_LIMIT),
         }
     }
 
@@ -114,6 +117,7 @@ impl Settings {
                 self.reset = parse_reset(value).ok_or(remedy)?;
             }
             LOCK => self.lock_ms = parse_number(value, &LOCK_MS)?,
+            LIMIT if value.parse() == Ok(NO_LIMIT) => self.limit = Some(NO_LIMIT),
             LIMIT => self.limit = Some(parse_number(value, &LIMITS)?),
             DEAD_LETTERS if value.is_empty() => self.dead_letters = None,
             DEAD_LETTERS => {
@@ -151,10 +155,11 @@ pub fn changed(mut declared: Declared, changes: &Changes) -> Result<Declared, Re
 
 /// All settings for DescribeConfigs, sorted by name.
 pub fn describe(declared: &Declared) -> Vec<Config> {
+    let limit = Settings::read(declared).rules().attempts.unwrap_or(NO_LIMIT);
     let effective = [
         (START, "latest".to_owned()),
         (LOCK, DEFAULT_LOCK_MS.to_string()),
-        (LIMIT, DEFAULT_LIMIT.to_string()),
+        (LIMIT, limit.to_string()),
         (DEAD_LETTERS, String::new()),
     ];
     let ignored = IGNORED.map(|(name, value)| (name, value.to_owned()));
@@ -221,12 +226,24 @@ mod tests {
     }
 
     #[test]
-    fn a_group_of_felix_members_discards_only_by_a_setting() {
-        let attempts = |settings: Settings| [false, true].map(|felix| settings.rules(felix).attempts);
-        assert_eq!(attempts(Settings::default()), [Some(5), None]);
-        assert_eq!(attempts(with(LIMIT, "5").unwrap()), [Some(5), Some(5)]);
-        assert_eq!(attempts(with(DEAD_LETTERS, "dead").unwrap()), [Some(5), Some(5)]);
-        assert_eq!(attempts(with(DEAD_LETTERS, "").unwrap()), [Some(5), None]);
+    fn attempts_end_only_with_a_limit_or_dead_letters() {
+        let attempts = |settings: Settings| settings.rules().attempts;
+        assert_eq!(attempts(Settings::default()), None);
+        assert_eq!(attempts(with(LIMIT, "5").unwrap()), Some(5));
+        assert_eq!(attempts(with(DEAD_LETTERS, "dead").unwrap()), Some(5));
+        assert_eq!(attempts(with(DEAD_LETTERS, "").unwrap()), None);
+    }
+
+    #[test]
+    fn the_described_limit_is_in_effect_and_can_be_written_back() {
+        for (topic, expected) in [("", "2147483647"), ("dead", "5")] {
+            let declared = Declared::from([(DEAD_LETTERS.to_owned(), topic.to_owned())]);
+            let described = describe(&declared);
+            let limit = described.iter().find(|config| config.name == LIMIT).unwrap();
+            assert_eq!(limit.value, expected);
+            let written = with(LIMIT, &limit.value).unwrap();
+            assert_eq!(written.rules(), Settings::read(&declared).rules());
+        }
     }
 
     #[test]

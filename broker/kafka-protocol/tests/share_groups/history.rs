@@ -1,6 +1,6 @@
 //! What has happened to each job, and what must hold:
 //!
-//! - Each job is done by a program, or discarded. A group without a limit discards none.
+//! - Each job is done by a program, or discarded. A group without a limit discards only rejected ones.
 //! - No job is delivered after its acceptance was confirmed, and only one acceptance is confirmed.
 //! - A job uses up an attempt only if a program fails it, or if a consumer had it and nothing else.
 //! - A consumer that holds isolated jobs holds no others.
@@ -106,12 +106,12 @@ impl History {
     }
 
     pub(super) fn discard(&mut self, id: JobId, reason: Reason) {
-        let limit = self.attempts.expect("a group without a limit discards nothing");
+        let limit = self.attempts;
         let job = self.job(id);
         let has_cause = if reason == Reason::Rejected {
             job.kind == Kind::Rejected
         } else {
-            job.blames >= limit
+            limit.is_some_and(|limit| job.blames >= limit)
         };
         assert!(
             has_cause && !job.is_confirmed,

@@ -3,7 +3,7 @@
 use std::{ops::Range, sync::Arc};
 
 use felix_catalogue::Requirement;
-use felix_core::{Consumer, Demand, Taken, Users};
+use felix_core::{Consumer, Demand, Taken};
 use felix_log::ShardState;
 use felix_wire::{Batch, MemberId, Offset, Outcome, Settlement, Start, Subscribe, SubscriptionName};
 use tokio::sync::Notify;
@@ -74,11 +74,6 @@ impl HostedMember {
     /// The name of its group.
     pub const fn group(&self) -> &SubscriptionName {
         &self.consumer.group
-    }
-
-    /// Whether a member of Felix's clients has ever joined the group.
-    pub fn has_had_felix_members(&self) -> bool {
-        self.shard.users_of_group(&self.consumer.group) != Users::ShareConsumers
     }
 
     /// Whether another broker may lead the shard by now, and may have confirmed jobs that are unfinished here.

@@ -245,7 +245,6 @@ struct Decided {
     config: GroupConfig,
     /// The time of its first records, if that is known.
     begins_at: Option<Nanos>,
-    /// A group that was lost counts as Felix's, so that it gives no record up.
     users: Users,
     /// For how long another shard has had it.
     age: Option<Duration>,
@@ -309,7 +308,7 @@ async fn decide(
         }
         _ if may_be_lost => {
             wanted.start = None;
-            Users::Felix
+            joiner
         }
         Some(_) | None => joiner,
     };

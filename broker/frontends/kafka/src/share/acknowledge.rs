@@ -60,6 +60,7 @@ pub(super) async fn apply(
 ) -> BTreeMap<Key, Result<(), Refusal>> {
     let session = &mut *in_use.session;
     let now = client.broker.session_time();
+    let rules = settings.rules();
     let mut outcomes = BTreeMap::new();
     let mut decided = Vec::new();
     for (&key, batches) in partitions.iter().filter(|(_, batches)| !batches.is_empty()) {
@@ -67,10 +68,10 @@ pub(super) async fn apply(
             joined
                 .check_right()
                 .map_err(|error| explain(&client.context, error))?;
-            Ok((joined.partition.base(), joined.rules(settings)))
+            Ok(joined.partition.base())
         });
         match allowed {
-            Ok((base, rules)) => {
+            Ok(base) => {
                 let settlements =
                     session
                         .locks

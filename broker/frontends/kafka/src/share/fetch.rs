@@ -124,7 +124,7 @@ async fn deliver(
         let Ok(joined) = joined_in(&session.partitions, key) else {
             continue;
         };
-        let rules = joined.rules(settings);
+        let rules = settings.rules();
         all.sort_unstable_by_key(|jobs| jobs.offsets.start);
         let mut settlements = Settlements::default();
         let mut converted = Converted::with_capacity(&all);

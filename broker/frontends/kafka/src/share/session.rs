@@ -17,7 +17,7 @@ use felix_broker_service::{
 use felix_kafka_protocol::{
     ErrorCode, Refusal,
     messages::consumer_group_heartbeat::Partition as Key,
-    share::{self, Rules, Settings},
+    share::{self, Settings},
 };
 use felix_wire::{ErrorCode as FelixCode, MemberId, Offset, ProducerId, SubscriptionName};
 use futures::future::join_all;
@@ -78,10 +78,6 @@ pub(super) struct Joined {
 }
 
 impl Joined {
-    pub(super) fn rules(&self, settings: &Settings) -> Rules {
-        settings.rules(self.member.has_had_felix_members())
-    }
-
     pub(super) fn check_right(&self) -> Result<(), RequestError> {
         if !self.grant.holds() {
             return Err(RequestError::new(

@@ -71,7 +71,7 @@ fn each_type_has_its_verdict() {
 }
 
 #[test]
-fn the_last_attempt_is_discarded_unless_the_rules_keep_all_or_the_session_closes() {
+fn the_last_attempt_is_discarded_unless_there_is_no_limit_or_the_session_closes() {
     let settlements = |kind, is_closing, attempts| {
         let rules = Rules { attempts, ..RULES };
         holding(0, 1, 2).acknowledge(
@@ -89,7 +89,10 @@ fn the_last_attempt_is_discarded_unless_the_rules_keep_all_or_the_session_closes
     );
     assert_eq!(settlements(RELEASE, true, Some(2)).lost, [offsets(0, 1)]);
     assert_eq!(settlements(RELEASE, false, None).failed, [offsets(0, 1)]);
-    assert_eq!(settlements(REJECT, false, None).failed, [offsets(0, 1)]);
+    assert_eq!(
+        settlements(REJECT, false, None).discarded[0].reason,
+        Reason::Rejected
+    );
 }
 
 #[test]
