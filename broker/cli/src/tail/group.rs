@@ -3,7 +3,7 @@
 use felix_client::{Client, Job, Member};
 
 use super::{format, note_start, until_origin};
-use crate::{command::Tail, exit::Failure, input::Input, member::Printer, output, stop::Stop};
+use crate::{command::Tail, exit::Failure, input::Input, member::Printer, stop::Stop};
 
 /// Default of `--max-attempts`.
 const MAX_ATTEMPTS: u32 = 5;
@@ -44,9 +44,6 @@ async fn join(client: &Client, flags: &Tail) -> Result<Member, Failure> {
         builder = builder.session_timeout(timeout);
     }
     let member = builder.open().await?;
-    if let Some(warning) = member.dead_letter_warning() {
-        output::note(warning);
-    }
     if !flags.quiet {
         note_start(client, flags, origin).await;
     }

@@ -62,6 +62,14 @@ pub enum GroupError {
         /// Why no publisher could be opened.
         error: Box<PublishError>,
     },
+    /// The dead-letter stream could lose dead letters, because it is compacted or has a weaker class than the group's stream.
+    #[error("the dead-letter stream {stream:?} cannot be used: {reason}")]
+    UnsuitableDeadLetterStream {
+        /// The given name.
+        stream: String,
+        /// What is wrong with it, and the remedy.
+        reason: String,
+    },
     /// The broker's version does not support this kind of group.
     #[error("the broker does not support consumer groups and responders; upgrade it")]
     Unsupported,
@@ -86,6 +94,7 @@ impl GroupError {
             | Self::Conflict { .. }
             | Self::KeysWithoutOrder
             | Self::DeadLetterLoop { .. }
+            | Self::UnsuitableDeadLetterStream { .. }
             | Self::Unsupported => ErrorKind::DoNotRetry,
         }
     }

@@ -190,6 +190,9 @@ impl GroupBuilder {
     /// Publishes a record that has failed `max_attempts` times to `stream`, and then acknowledges it. Without this, a failing
     /// record is redelivered for ever. Give all members of a group the same setting.
     ///
+    /// `stream` must not be compacted, nor have a weaker class than the group's stream. Otherwise the member fails to open. If it becomes
+    /// such a stream later, failed records stay in the group.
+    ///
     /// The dead letter has the record's key, value, timestamp and headers. Its header `felix.dead-letter` adds a line of JSON with
     /// `stream`, `shard`, `incarnation`, `offset`, `group`, `attempts`, `reason`, and the time `failed_at`.
     /// If the record has 64 headers, the name and value of the last one follow that line instead, and `displaced_name_bytes` is

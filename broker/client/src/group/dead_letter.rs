@@ -1,25 +1,33 @@
 //! Dead letters: a record that has failed too often, or is rejected, is published to another stream, and only then acknowledged.
 
-use std::sync::{Mutex, OnceLock};
+use std::sync::{Arc, Mutex};
 
-use felix_dead_letter::Origin;
+use felix_dead_letter::{Origin, check_stream};
 use felix_wire::{DEAD_LETTER_HEADER, Incarnation, Reached, StreamClass, StreamName, SubscriptionName};
 use jiff::Timestamp;
 use tokio::runtime::Handle;
+use tokio::sync::OnceCell;
 
 use crate::client::Client;
 use crate::error::{GroupError, PublishError};
 use crate::lock::lock;
-use crate::publisher::{Publisher, PublisherBuilder};
-use crate::record::{Receipt, Received, Record};
+use crate::publisher::Publisher;
+use crate::record::{Received, Record};
 
 /// Publishes the dead letters of one member.
 pub(super) struct DeadLetters {
-    target: Target,
+    client: Client,
+    /// The name of the dead-letter stream.
+    stream: String,
     source: Source,
+    /// It is replaced when it has failed, or one of the two streams was created again.
+    opening: Mutex<Arc<Opening>>,
     /// The runtime that publishes dead letters. The application may handle its jobs outside of any runtime.
     pub(super) runtime: Handle,
 }
+
+/// One attempt to open the dead-letter stream. All letters that wait for it share its outcome.
+type Opening = OnceCell<Result<Target, GroupError>>;
 
 /// Why a record has become a dead letter. The dead letter carries this in addition to the record's position.
 pub(super) struct Cause {
@@ -30,149 +38,128 @@ pub(super) struct Cause {
     pub(super) failed_at: Timestamp,
 }
 
-/// The dead-letter stream.
+/// A dead-letter stream that was suitable when it was opened.
 struct Target {
-    stream: StreamName,
-    builder: PublisherBuilder,
-    publisher: Mutex<Publisher>,
-    /// Held by the one task that opens a new publisher.
-    reopening: tokio::sync::Mutex<()>,
-    /// Set once the stream was found to be compacted, or to have a weaker class than the source.
-    warning: OnceLock<String>,
+    publisher: Publisher,
+    source_class: StreamClass,
 }
 
 /// Where dead letters come from.
 struct Source {
     stream: StreamName,
-    class: StreamClass,
     group: SubscriptionName,
 }
 
 impl DeadLetters {
-    /// Opens a publisher to `target`, which shows that the stream exists and that the client may publish to it.
+    /// Fails unless `target` exists, the client may publish to it, and it keeps dead letters as safely as `stream` keeps its jobs.
     pub(super) async fn open(
         client: &Client,
         target: &str,
         stream: &StreamName,
         group: &SubscriptionName,
     ) -> Result<Self, GroupError> {
-        let builder = client.publisher(target);
-        let opening = async {
-            let links = client.links();
-            let metadata = links.metadata(&StreamName::new(target)?).await?;
-            let source_class = links.metadata(stream).await?.class;
-            Ok((builder.open_once().await?, metadata, source_class))
-        };
-        let opened: Result<_, PublishError> = opening.await;
-        let (publisher, metadata, class) = opened.map_err(|error| GroupError::DeadLetterStream {
+        let letters = Self {
+            client: client.clone(),
             stream: target.to_owned(),
-            error: Box::new(error),
-        })?;
-        let source = Source {
-            stream: stream.clone(),
-            class,
-            group: group.clone(),
-        };
-        let target = Target {
-            stream: metadata.stream,
-            builder,
-            publisher: Mutex::new(publisher),
-            reopening: tokio::sync::Mutex::default(),
-            warning: OnceLock::new(),
-        };
-        target.warn_if_compacted();
-        target.warn_if_weaker(metadata.class, &source);
-        Ok(Self {
-            target,
-            source,
+            source: Source {
+                stream: stream.clone(),
+                group: group.clone(),
+            },
+            opening: Mutex::default(),
             runtime: Handle::current(),
+        };
+        letters.target(&letters.opening()).await?;
+        Ok(letters)
+    }
+
+    /// Makes the next letter open and check the streams again.
+    pub(super) fn reset(&self) {
+        *lock(&self.opening) = Arc::default();
+    }
+
+    /// Returns whether the dead letter is stored, so that its record may be acknowledged.
+    pub(super) async fn publish(&self, record: &Received, cause: Cause) -> bool {
+        let source = &self.source;
+        let opening = self.opening();
+        let stored = self.store(&opening, source.letter(record, cause)).await;
+        let shard = record.shard;
+        let offset = record.offset;
+        let Err(error) = stored else {
+            tracing::warn!(stream = %source.stream, group = %source.group, shard, offset, "a record became a dead letter");
+            return true;
+        };
+        tracing::warn!(%error, shard, offset, "a dead letter was not stored; its record will be redelivered");
+        let has_failed_to_open = opening.get().is_some_and(Result::is_err);
+        if (has_failed_to_open || shows_new_stream(&error)) && Arc::ptr_eq(&opening, &self.opening()) {
+            self.reset();
+        }
+        false
+    }
+
+    async fn store(&self, opening: &Opening, letter: Record<'_>) -> Result<(), GroupError> {
+        let target = self.target(opening).await?;
+        let published = async { target.publisher.send(letter).await?.await }.await;
+        let receipt = published.map_err(|error| self.unusable(error))?;
+        // A publisher follows a stream that is created again, also with other settings.
+        let class = match receipt.reached {
+            Reached::InMemory => StreamClass::Memory,
+            Reached::Synced => StreamClass::Durable,
+            Reached::Quorum => StreamClass::Quorum,
+        };
+        self.check(target, class)
+    }
+
+    fn opening(&self) -> Arc<Opening> {
+        lock(&self.opening).clone()
+    }
+
+    async fn target<'a>(&self, opening: &'a Opening) -> Result<&'a Target, GroupError> {
+        let opened = opening.get_or_init(|| self.open_target()).await;
+        opened.as_ref().map_err(GroupError::clone)
+    }
+
+    async fn open_target(&self) -> Result<Target, GroupError> {
+        let opening = async {
+            let links = self.client.links();
+            let class = links.metadata(&StreamName::new(&self.stream)?).await?.class;
+            let source_class = links.metadata(&self.source.stream).await?.class;
+            let publisher = self.client.publisher(&self.stream).open_once().await?;
+            Ok((
+                Target {
+                    publisher,
+                    source_class,
+                },
+                class,
+            ))
+        };
+        let (target, class) = opening.await.map_err(|error| self.unusable(error))?;
+        self.check(&target, class)?;
+        Ok(target)
+    }
+
+    fn check(&self, target: &Target, class: StreamClass) -> Result<(), GroupError> {
+        let checked = check_stream(target.source_class, class, target.publisher.is_compacted());
+        checked.map_err(|reason| GroupError::UnsuitableDeadLetterStream {
+            stream: self.stream.clone(),
+            reason: reason.to_string(),
         })
     }
 
-    pub(super) fn warning(&self) -> Option<&str> {
-        self.target.warning.get().map(String::as_str)
-    }
-
-    /// Returns whether the dead letter is stored.
-    pub(super) async fn publish(&self, record: &Received, cause: Cause) -> bool {
-        let Self { target, source, .. } = self;
-        let published = target.publish(source.letter(record, cause)).await;
-        let shard = record.shard;
-        let offset = record.offset;
-        // The stream may have been created again with other settings.
-        target.warn_if_compacted();
-        match &published {
-            Ok(receipt) => {
-                if receipt.reached == Reached::InMemory {
-                    target.warn_if_weaker(StreamClass::Memory, source);
-                } else if receipt.reached == Reached::Synced {
-                    target.warn_if_weaker(StreamClass::Durable, source);
-                }
-                tracing::warn!(stream = %source.stream, group = %source.group, shard, offset, "a record became a dead letter");
-            }
-            Err(error) => {
-                tracing::warn!(%error, stream = %target.stream, shard, offset, "a dead letter was not published; its record will be redelivered");
-            }
+    fn unusable(&self, error: PublishError) -> GroupError {
+        GroupError::DeadLetterStream {
+            stream: self.stream.clone(),
+            error: Box::new(error),
         }
-        published.is_ok()
     }
 }
 
-impl Target {
-    /// Warns at most once.
-    fn warn(&self, warning: String) {
-        self.warning.get_or_init(|| {
-            tracing::warn!("{warning}");
-            warning
-        });
-    }
-
-    fn warn_if_weaker(&self, class: StreamClass, source: &Source) {
-        if let Some(warning) = source.warning(&self.stream, class) {
-            self.warn(warning);
-        }
-    }
-
-    fn warn_if_compacted(&self) {
-        if lock(&self.publisher).is_compacted() {
-            self.warn(format!(
-                "the dead-letter stream {} is compacted, so it keeps only the last dead letter of each key, and a job without \
-                 a key is redelivered for ever; use a dead-letter stream that is not compacted",
-                self.stream
-            ));
-        }
-    }
-
-    /// If the stream was created again with other shards, this fails, and opens a new publisher for the next attempt.
-    async fn publish(&self, letter: Record<'_>) -> Result<Receipt, PublishError> {
-        let publisher = lock(&self.publisher).clone();
-        let published = async { publisher.send(letter).await?.await }.await;
-        if matches!(published, Err(PublishError::ShardsChanged { .. }))
-            && let Ok(_reopening) = self.reopening.try_lock()
-        {
-            let reopened = self.builder.open_once().await?;
-            *lock(&self.publisher) = reopened;
-        }
-        published
-    }
+/// Whether a letter has failed because its stream was created again.
+fn shows_new_stream(error: &GroupError) -> bool {
+    matches!(error, GroupError::UnsuitableDeadLetterStream { .. })
+        || matches!(error, GroupError::DeadLetterStream { error, .. } if matches!(**error, PublishError::ShardsChanged { .. }))
 }
 
 impl Source {
-    /// The warning for a dead-letter stream of a weaker class. A record counts as done once its dead letter is acknowledged.
-    fn warning(&self, target: &StreamName, class: StreamClass) -> Option<String> {
-        let (weaker, loss, stronger) = match (class, self.class) {
-            (StreamClass::Memory, StreamClass::Durable) => ("memory", "a restart of a broker", "durable"),
-            (StreamClass::Memory, StreamClass::Quorum) => ("memory", "a restart of a broker", "quorum"),
-            (StreamClass::Durable, StreamClass::Quorum) => ("durable", "the failure of one disk", "quorum"),
-            _ => return None,
-        };
-        Some(format!(
-            "the dead-letter stream {target} is a {weaker} stream, so {loss} loses the dead letters of the {stronger} stream {}; \
-             use a dead-letter stream of the class {stronger}",
-            self.stream
-        ))
-    }
-
     /// The dead letter for a record.
     fn letter<'a>(&self, record: &'a Received, cause: Cause) -> Record<'a> {
         let origin = Origin {
@@ -209,7 +196,6 @@ mod tests {
     fn no_reason_makes_a_letter_too_large() {
         let source = Source {
             stream: StreamName::new(&"s".repeat(253)).unwrap(),
-            class: StreamClass::Memory,
             group: SubscriptionName::new(&"g".repeat(63)).unwrap(),
         };
         let record = Received {
@@ -234,23 +220,6 @@ mod tests {
                 (900..=felix_wire::DEAD_LETTER_ALLOWANCE_BYTES).contains(&size),
                 "{text:?}: {size}"
             );
-        }
-    }
-
-    #[test]
-    fn only_a_weaker_class_is_warned_of() {
-        let classes = [StreamClass::Memory, StreamClass::Durable, StreamClass::Quorum];
-        let target = StreamName::new("dead").unwrap();
-        for (source_rank, class) in classes.into_iter().enumerate() {
-            let source = Source {
-                stream: StreamName::new("orders").unwrap(),
-                class,
-                group: SubscriptionName::new("billing").unwrap(),
-            };
-            for (rank, class) in classes.into_iter().enumerate() {
-                assert_eq!(source.warning(&target, class).is_some(), rank < source_rank);
-            }
-            assert_eq!(source.warning(&target, StreamClass::Unlisted(9)), None);
         }
     }
 }

@@ -169,11 +169,6 @@ impl Member {
     pub fn leave(&self) {
         self.inner.shared.update(|state| state.leave());
     }
-
-    /// The warning that was logged at the opening if the dead-letter stream is compacted, or has a weaker class than the group's stream.
-    pub fn dead_letter_warning(&self) -> Option<&str> {
-        self.inner.shared.dead_letters.as_ref()?.warning()
-    }
 }
 
 impl Drop for Inner {

@@ -260,6 +260,10 @@ impl Session {
         let ((joined, answer), open_route) = self.route.open(|link| self.join_at(link)).await?;
         if self.incarnation.is_some_and(|known| known != answer.incarnation) {
             self.update_layout().await?;
+            // The stream may have a stronger class now.
+            if let Some(dead_letters) = &self.shared.dead_letters {
+                dead_letters.reset();
+            }
         }
         self.incarnation = Some(answer.incarnation);
         if self.shard == ShardId(0) {

@@ -58,11 +58,9 @@ impl<'a> DeadLetters<'a> {
         topic: &StreamName,
         discarded: &[Discarded],
     ) -> Result<(), String> {
-        if topic == self.joined.partition.reader.stream().name() {
-            return Err("it is the group's own stream; name another one".to_owned());
-        }
         let found = self.client.stream(topic.as_str(), Action::Publish);
         let target = found.map_err(|refusal| refusal.message.into_owned())?;
+        check_stream(self.joined.partition.reader.stream(), &target)?;
         let sent_bytes = SENT_BYTES.min(max_batch_bytes(&self.client.broker, &target) / 2);
         let mut outcome = Ok(());
         for records in discarded {
@@ -130,9 +128,6 @@ impl<'a> DeadLetters<'a> {
     ) -> Result<(), String> {
         let broker = &self.client.broker;
         let reader = &self.joined.partition.reader;
-        if record.key.is_none() && target.is_compacted() {
-            return Err("it is compacted, and a record has no key; use another stream".to_owned());
-        }
         let origin = Origin {
             stream: reader.stream().name().as_str(),
             shard: reader.id().0,
@@ -196,6 +191,15 @@ impl<'a> DeadLetters<'a> {
         }
         outcome
     }
+}
+
+/// Fails unless `letters` may take the dead letters of `jobs`.
+pub(super) fn check_stream(jobs: &Stream, letters: &Stream) -> Result<(), String> {
+    if jobs.name() == letters.name() {
+        return Err("it is the group's own stream; name another one".to_owned());
+    }
+    felix_dead_letter::check_stream(jobs.class(), letters.class(), letters.is_compacted())
+        .map_err(|error| error.to_string())
 }
 
 fn partitioner(stream: &Stream) -> Partitioner {

@@ -21,7 +21,7 @@ use felix_kafka_protocol::{
 use felix_wire::{GroupKind, StreamName, SubscriptionName};
 use tokio::time::{Instant, timeout_at};
 
-use super::{check_available, check_member_id, group_name, settings};
+use super::{check_available, check_member_id, dead_letters, group_name, settings};
 use crate::{
     client::Client,
     coordinator::CoordinatorState,
@@ -68,7 +68,7 @@ async fn take_heartbeat(
     check_rights(client, &group, &topics)?;
     if known.as_ref() != Some(&topics) {
         check_any(client)?;
-        check_dead_letters(client, &group)?;
+        check_dead_letters(client, &group, &topics)?;
         check_groups(client, &group, &topics).await?;
         finalize_upgrade(client).await?;
     }
@@ -129,17 +129,40 @@ fn check_rights(client: &Client, group: &SubscriptionName, topics: &BTreeSet<Str
     Ok(())
 }
 
-/// Dead letters are published with the consumer's rights. Without that right, its failed records would come again for ever.
-fn check_dead_letters(client: &Client, group: &SubscriptionName) -> Result<(), Refusal> {
-    let topic = settings::read(&client.context, group.as_str()).dead_letters;
-    let Some(topic) = topic.filter(|topic| !client.session.may(topic, Action::Publish)) else {
+/// Refuses a consumer whose failed records would come again for ever. Its dead letters are published with its own rights.
+fn check_dead_letters(
+    client: &Client,
+    group: &SubscriptionName,
+    topics: &BTreeSet<String>,
+) -> Result<(), Refusal> {
+    let Some(topic) = settings::read(&client.context, group.as_str()).dead_letters else {
         return Ok(());
     };
-    let message = format!(
-        "a consumer of the share group {group} needs the right to publish to {topic}, which takes its dead letters"
-    );
-    client.context.warn("rights to dead letters", &message);
-    Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message))
+    if !client.session.may(&topic, Action::Publish) {
+        let message = format!(
+            "a consumer of the share group {group} needs the right to publish to {topic}, which takes its dead letters"
+        );
+        client.context.warn("rights to dead letters", &message);
+        return Err(Refusal::new(ErrorCode::TopicAuthorizationFailed, message));
+    }
+    let streams = client.broker.catalogue().streams();
+    // It may be created again in a moment, and failed records stay in the group until then.
+    let Some(letters) = streams.get(topic.as_str()) else {
+        return Ok(());
+    };
+    // The group may read its own dead letters beside its jobs.
+    let sources = topics.iter().filter(|name| *name != topic.as_str());
+    for jobs in sources.filter_map(|name| streams.get(name)) {
+        if let Err(reason) = dead_letters::check_stream(&jobs, &letters) {
+            let message = format!(
+                "errors.deadletterqueue.topic.name of the share group {group}: {topic} cannot take the dead letters of {}: {reason}",
+                jobs.name()
+            );
+            client.context.warn("dead letters", &message);
+            return Err(Refusal::new(ErrorCode::InvalidRequest, message));
+        }
+    }
+    Ok(())
 }
 
 /// Refuses a group that is not a shared one, or that cannot be created. Where that cannot be told in time, the leaders refuse the member.
