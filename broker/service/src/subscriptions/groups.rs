@@ -10,10 +10,11 @@ pub(crate) mod storage;
 use std::{sync::Arc, time::Duration};
 
 use bytes::Bytes;
+use felix_catalogue::{SlowSubscriberSpec, StreamSpec};
 use felix_core::{Delivery, GroupConfig, GroupRefusal, SnapshotCursor, StallLimit, Users, split_into_runs};
 use felix_wire::{
     Batch, ErrorCode, Generation, GroupKind, Incarnation, JoinGroup, MemberId, Nanos, Offset,
-    RESPONDERS_GROUP, ShardId, ShardSet, Start, StreamClass, Subscribe, SubscriptionName,
+    RESPONDERS_GROUP, ShardId, ShardSet, SlowPolicy, Start, StreamClass, Subscribe, SubscriptionName,
 };
 
 use crate::{
@@ -240,6 +241,23 @@ fn start_in_shard(
     }
 }
 
+/// Jobs are slower than subscribers, so a burst soon exceeds the default window. Unless somebody has chosen a window or another policy,
+/// a group therefore drops no job that still fits into the ring.
+fn policy_and_window_of_group(
+    request: &JoinGroup,
+    spec: &StreamSpec,
+) -> Result<(SlowPolicy, u64), RequestError> {
+    let (policy, window) = policy_and_window(&request.subscribe, spec)?;
+    let has_defaults = policy == SlowPolicy::DropNew
+        && request.subscribe.window == 0
+        && spec.slow_subscriber.window_bytes == SlowSubscriberSpec::default().window_bytes;
+    if has_defaults && request.kind != GroupKind::Responders {
+        Ok((policy, spec.ring_bytes))
+    } else {
+        Ok((policy, window))
+    }
+}
+
 /// The group that a member joins, according to shard 0.
 struct Decided {
     config: GroupConfig,
@@ -258,7 +276,7 @@ async fn decide(
     joiner: Users,
 ) -> Result<Decided, RequestError> {
     let has_log = shard.disk_log().is_some();
-    let window = (!has_log).then(|| policy_and_window(&request.subscribe, &stream.spec()));
+    let window = (!has_log).then(|| policy_and_window_of_group(request, &stream.spec()));
     let mut wanted = GroupConfig {
         generation: request.generation,
         kind: request.kind,
