@@ -49,7 +49,7 @@ async def lifespan(app: FastAPI) -> AsyncIterator[None]:
     async with felix.aio.Client(address, ca_file=os.environ.get("FELIX_CA", "felix-data/tls/ca.crt")) as client:
         app.state.client = client
         app.state.orders = await client.publisher("orders")
-        member = await client.member("orders", "billing", start="earliest", on_gap=log.warning)
+        member = await client.member("orders", "billing", on_gap=log.warning)
         app.state.worker = asyncio.create_task(bill(member, await client.publisher("invoices")))
         watcher = asyncio.create_task(log_changes(client))
         yield

@@ -88,8 +88,7 @@ async fn catch_up(client: Client, handle: fn(Delivery) -> Done) -> Done {
 
 #[allow(dead_code, reason = "it is only compiled")]
 async fn consume_by_name(client: Client, handle: fn(Delivery) -> Done) -> Done {
-    let orders = client.subscribe("orders").name("billing");
-    let mut orders = orders.start(Start::Earliest).open().await?; // the start counts only if the name is new
+    let mut orders = client.subscribe("orders").name("billing").open().await?;
     loop {
         match orders.next().await {
             Ok(Some(delivery)) => handle(delivery)?, // your own function

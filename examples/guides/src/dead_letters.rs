@@ -1,7 +1,7 @@
 // cargo run -p guides dead_letters
 use std::error::Error;
 
-use felix_client::{Client, GroupEvent, Start};
+use felix_client::{Client, GroupEvent};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -9,10 +9,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
         .ca_file("felix-data/tls/ca.crt")
         .connect()
         .await?;
-    let billing = client
-        .subscribe("charges")
-        .group("billing")
-        .start(Start::Earliest);
+    let billing = client.subscribe("charges").group("billing");
     let member = billing.dead_letters("charges-dead", 2).open().await?;
 
     while let Some(event) = member.next().await? {

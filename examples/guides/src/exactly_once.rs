@@ -1,7 +1,7 @@
 // cargo run -p guides exactly_once
 use std::error::Error;
 
-use felix_client::{Client, GroupEvent, Record, Start};
+use felix_client::{Client, GroupEvent, Record};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -10,8 +10,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
         .connect()
         .await?;
     let publisher = client.publisher("confirmations").open().await?;
-    let clerks = client.subscribe("reservations").group("clerks");
-    let member = clerks.start(Start::Earliest).open().await?;
+    let member = client.subscribe("reservations").group("clerks").open().await?;
     while let Some(event) = member.next().await? {
         match event {
             GroupEvent::Job(job) => {

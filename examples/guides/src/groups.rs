@@ -1,7 +1,7 @@
 // cargo run -p guides groups
 use std::error::Error;
 
-use felix_client::{Client, GroupEvent, Start};
+use felix_client::{Client, GroupEvent};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -9,8 +9,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
         .ca_file("felix-data/tls/ca.crt")
         .connect()
         .await?;
-    let mailers = client.subscribe("invitations").group("mailers");
-    let member = mailers.start(Start::Earliest).open().await?;
+    let member = client.subscribe("invitations").group("mailers").open().await?;
 
     let mut sent = 0;
     while let Some(event) = member.next().await? {

@@ -1,7 +1,7 @@
 // cargo run -p guides keys
 use std::error::Error;
 
-use felix_client::{Client, Delivery, ErrorKind, Start};
+use felix_client::{Client, Delivery, ErrorKind};
 
 #[tokio::main]
 pub async fn main() -> Result<(), Box<dyn Error>> {
@@ -10,7 +10,7 @@ pub async fn main() -> Result<(), Box<dyn Error>> {
         .connect()
         .await?;
     let chat = client.subscribe("chat").key("lobby").prefix("room.7.");
-    let mut chat = chat.start(Start::Earliest).until_end().open().await?;
+    let mut chat = chat.until_end().open().await?;
     loop {
         match chat.next().await {
             Ok(Some(Delivery::Record(record))) => {

@@ -1,11 +1,11 @@
 // cargo run -p guides named
 use std::error::Error;
 
-use felix_client::{Client, Delivery, ErrorKind, Record, Start};
+use felix_client::{Client, Delivery, ErrorKind, Record};
 
 async fn archive_new_invoices(client: &Client) -> Result<(), Box<dyn Error>> {
     let invoices = client.subscribe("invoices").name("archive");
-    let mut invoices = invoices.start(Start::Earliest).until_end().open().await?;
+    let mut invoices = invoices.until_end().open().await?;
     loop {
         match invoices.next().await {
             Ok(Some(Delivery::Record(record))) => println!("archived {}", str::from_utf8(&record.value)?),
