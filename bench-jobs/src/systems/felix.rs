@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use felix_client::{
-    Builder, Client, GroupEvent, Member, Position, Publisher, Record, Requester, SlowPolicy, SubscribeBuilder,
+    Builder, Client, GroupEvent, Member, Position, Publisher, Record, Requester, SlowPolicy, Start,
+    SubscribeBuilder,
 };
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
@@ -208,7 +209,7 @@ async fn subscriber(
     let member = match case.pattern {
         Pattern::Broadcast | Pattern::Topics => return Ok(Box::new(builder.open().await?)),
         Pattern::Keyed => return keyed::consumer(case, stream, client, number).await,
-        Pattern::Work => builder.group(&stream.group),
+        Pattern::Work => builder.group(&stream.group).start(Start::Latest),
         Pattern::Requests => client.responder(&stream.name),
     };
     let member = member

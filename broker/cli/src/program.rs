@@ -294,6 +294,14 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_start_of_a_group_is_relayed_although_it_is_the_default() {
+        let command = request("felix tail orders --group billing", false)
+            .unwrap()
+            .command;
+        assert_eq!(serde_json::to_value(command).unwrap()["Tail"]["from"], "Earliest");
+    }
+
     /// The `felix` of 0.2.0 in a pod refuses any other field.
     #[test]
     fn commands_of_the_last_release_are_relayed_in_its_format() {

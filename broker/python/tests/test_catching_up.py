@@ -5,7 +5,7 @@ from concurrent.futures import ThreadPoolExecutor
 import felix
 import pytest
 
-from real_broker import Broker, until, when_waiting
+from real_broker import Broker, when_waiting
 
 
 def publish(client: felix.Client, stream: str, numbers: range) -> None:
@@ -14,21 +14,24 @@ def publish(client: felix.Client, stream: str, numbers: range) -> None:
             publisher.send(str(number), key=str(number % 10))
 
 
-def test_an_end_at_the_start_is_warned_of(client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
-    publish(client, "orders", range(1))
-    assert list(client.subscribe("orders", until_end=True)) == []
-    until(lambda: "set its start to earliest" in caplog.text)
+def test_a_group_a_name_and_an_end_begin_with_the_oldest_record(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("payments", {"class": "durable"})
+    publish(client, "payments", range(2))
+    assert [record.value for record in client.subscribe("payments", until_end=True)] == [b"0", b"1"]
+    assert list(client.subscribe("payments", start="latest", until_end=True)) == []
+    assert client.subscribe("payments", name="audit").receive().value == b"0"
+    with client.member("payments", "billing") as member, member.receive() as job:
+        assert job.record.value == b"0"
 
 
-def test_only_a_new_name_is_warned_of_its_end(broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
-    for stream in ("old", "new"):
-        broker.put_stream(stream, {"class": "durable"})
-    client.subscribe("old", name="audit").close()
-    for stream, records in [("old", 1), ("new", 0)]:
-        publish(client, stream, range(1))
-        assert len(list(client.subscribe(stream, name="audit", until_end=True))) == records
-    until(lambda: any("until_end" in message and "new" in message for message in caplog.messages))
-    assert caplog.text.count("set its start to earliest") == 1
+async def test_asyncio_begins_there_too(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("payments", {"class": "durable"})
+    publish(client, "payments", range(1))
+    async with broker.aio_client() as other:
+        assert [record.value async for record in await other.subscribe("payments", until_end=True)] == [b"0"]
+        assert (await (await other.subscribe("payments", name="audit")).receive()).value == b"0"
+        async with other.member("payments", "billing") as member, await member.receive() as job:
+            assert job.record.value == b"0"
 
 
 def test_a_loop_ends_after_what_was_stored(broker: Broker, client: felix.Client) -> None:

@@ -8,7 +8,7 @@ from datetime import datetime, timedelta, timezone
 import felix
 import pytest
 
-from real_broker import Broker, until
+from real_broker import Broker
 
 
 def join(client: felix.Client, ack_timeout: float = 300) -> felix.Member:
@@ -72,10 +72,10 @@ def test_a_job_that_hangs_becomes_one_letter(broker: Broker, client: felix.Clien
     assert letters(client) == [letter]
 
 
-def test_a_compacted_stream_gets_a_warning(broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
+def test_a_compacted_stream_is_refused(broker: Broker, client: felix.Client) -> None:
     broker.admin().create_stream("dead", stream_class="durable", compacted=True)
-    with join(client):
-        until(lambda: "dead is compacted" in caplog.text)
+    with pytest.raises(felix.FinalError, match="use a dead-letter stream that is not compacted"):
+        join(client)
 
 
 def test_a_redrive_takes_each_chosen_letter_once(broker: Broker, client: felix.Client) -> None:

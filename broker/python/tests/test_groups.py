@@ -117,20 +117,11 @@ def test_a_failing_record_of_an_ordered_group_holds_up_its_shard_until_it_is_a_d
     assert (letter.value, json.loads(dict(letter.headers)["felix.dead-letter"])["attempts"]) == (b"bad", 2)
 
 
-@pytest.mark.parametrize("is_created_again", [False, True])
-def test_dead_letters_in_a_weaker_class_are_warned_of(
-    broker: Broker, client: felix.Client, caplog: pytest.LogCaptureFixture, is_created_again: bool
-) -> None:
+def test_dead_letters_in_a_weaker_class_are_refused(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("payments", {"class": "durable"})
-    broker.put_stream("dead", {"class": "durable" if is_created_again else "memory"})
-    with join(client, "payments", dead_letters="dead", max_attempts=1) as member:
-        if is_created_again:
-            broker.request("DELETE", "streams/dead?owner=tests")
-            broker.put_stream("dead", {})
-            client.publisher("payments").publish("bad")
-            member.receive().nack()
-            Thread(target=list, args=(member,), daemon=True).start()
-        until(lambda: "dead is a memory stream" in caplog.text)
+    broker.put_stream("dead", {"class": "memory"})
+    with pytest.raises(felix.FinalError, match="use a dead-letter stream of the class durable"):
+        join(client, "payments", dead_letters="dead", max_attempts=1)
 
 
 def test_a_member_is_told_of_a_gap(broker: Broker, client: felix.Client) -> None:

@@ -18,12 +18,25 @@ def test_failing_and_scheduled_records_hold_up_only_their_keys(broker: Broker, c
         publisher.send("tomorrow", key="later", deliver_at=datetime.now(timezone.utc) + timedelta(days=1))
         for key in (b"\xffdown", b"\xffdown", b"up"):
             publisher.send("now", key=key)
-    with client.member("orders", "senders", keys_at_once=2, wait_for_deliver_at=True, **ORDERED) as member:
+    with client.member("orders", "senders", keys_at_once=2, **ORDERED) as member:
         member.receive().nack(delay=3600)
         with member.receive() as job:
             assert job.record.key == b"up"
         admin = broker.admin()
         until(lambda: admin.groups("orders")[0].stuck_keys == (felix.StuckKey(0, b"\xffdown", 1, 2, False),))
+
+
+@pytest.mark.parametrize("keys_at_once", [1, 4])
+def test_a_scheduled_record_comes_early_only_on_request(client: felix.Client, keys_at_once: int) -> None:
+    publisher = client.publisher("orders")
+    publisher.publish("soon", key="order-7", deliver_at=0.3)
+    publisher.publish("in an hour", key="order-7", deliver_at=3600)
+    with client.member("orders", "senders", keys_at_once=keys_at_once, **ORDERED) as member, member.receive() as job:
+        assert job.deliver_at is not None
+        assert datetime.now(timezone.utc) >= job.deliver_at
+    impatient = client.member("orders", "senders", keys_at_once=keys_at_once, wait_for_deliver_at=False, **ORDERED)
+    with impatient, impatient.receive() as job:
+        assert job.record.value == b"in an hour"
 
 
 @pytest.mark.parametrize("keys_at_once", [1, 4])

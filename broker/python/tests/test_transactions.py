@@ -58,7 +58,7 @@ async def test_timeouts_the_state_and_the_log_name_the_transaction(
                 await other.table("prices", timeout=0.3)
             message = str(raised.value)
 
-    with client.member("prices", "workers") as member:
+    with client.member("prices", "workers", start="latest") as member:
         until(lambda: names_the_reason(member.receive))
         assert client.state().waiting_for_transactions == {"prices": [0]}
         until(lambda: REASON in caplog.text)

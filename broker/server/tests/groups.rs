@@ -10,11 +10,11 @@ pub(crate) mod workers;
 use std::time::Duration;
 
 use felix_broker::{EmbeddedBroker, StreamClass};
-use felix_client::{Client, ErrorKind, GapReason, GroupBuilder, GroupEvent, SlowPolicy, Start};
+use felix_client::{Client, ErrorKind, GapReason, GroupBuilder, GroupEvent, SlowPolicy};
 use hyper::Method;
 
 use crate::support::{
-    STREAM, broker_with, client_of,
+    STREAM, TIMEOUT, broker_with, client_of,
     compression::{KINDS, assert_compressed, compressed_broker},
     number_of, process, publish, within,
 };
@@ -63,8 +63,12 @@ async fn each_group_gets_all_records_from_its_own_start() {
         let (_broker, client) = start(class, 2).await;
         publish(&client, 0..10, 8).await;
         let mut from_earliest = Workers::default();
-        let builder = client.subscribe(STREAM).start(Start::Earliest).group("all");
-        from_earliest.add(builder, Duration::ZERO).await;
+        from_earliest
+            .add(
+                client.subscribe(STREAM).group("all").session_timeout(TIMEOUT),
+                Duration::ZERO,
+            )
+            .await;
         let from_latest = open(member_of(&client, "new")).await;
         publish(&client, 10..11, 8).await;
         assert_eq!(number_and_attempt(&next_job(&from_latest).await), (10, 1));
@@ -173,6 +177,23 @@ async fn a_slow_group_is_told_what_it_has_lost() {
         assert!(lost > 0 && numbers.len() as u64 + lost == RECORDS, "{lost}");
         within(member.close()).await.unwrap();
     }
+}
+
+#[tokio::test]
+async fn a_group_with_default_settings_drops_no_job_that_the_ring_has() {
+    // That is three times the default window of a subscription.
+    const RECORDS: u64 = 96;
+    let (_broker, client) = start(StreamClass::Memory, 1).await;
+    let member = open(member_of(&client, "billing")).await;
+    publish(&client, 0..RECORDS, 256 << 10).await;
+    let mut numbers = Vec::new();
+    for _ in 0..RECORDS {
+        let job = next_job(&member).await;
+        numbers.push(number_of(&job.record().value));
+        job.ack();
+    }
+    numbers.sort_unstable();
+    assert!(numbers.into_iter().eq(0..RECORDS));
 }
 
 #[tokio::test]

@@ -32,6 +32,7 @@ mod limits_hold;
 mod logging_never_blocks;
 mod named_subscriptions;
 mod named_subscriptions_survive_kills;
+mod new_readers_skip_nothing;
 mod paths_carry_small_datagrams;
 mod paths_lose_reorder_and_double;
 mod poison_records_become_dead_letters;

@@ -68,9 +68,15 @@ async fn until(broker: &Process, path: &str, pointer: &str, wanted: impl Fn(u64)
 }
 
 async fn billing(client: &Client) -> Subscription {
-    within(client.subscribe(STREAM).name("billing").open())
-        .await
-        .unwrap()
+    within(
+        client
+            .subscribe(STREAM)
+            .name("billing")
+            .start(Start::Latest)
+            .open(),
+    )
+    .await
+    .unwrap()
 }
 
 async fn refusal<T: Debug>(refused: impl Future<Output = Result<T, SubscribeError>>) -> ErrorCode {

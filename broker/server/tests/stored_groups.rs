@@ -2,7 +2,7 @@
 
 use std::{collections::BTreeSet, fs, ops::Range, time::Duration};
 
-use felix_client::Record;
+use felix_client::{Record, Start};
 use felix_wire::{Frame, GapReason, Offset, Outcome, ShardId};
 use hyper::Method;
 use serde_json::json;
@@ -259,9 +259,15 @@ async fn a_shard_that_hears_of_a_group_late_begins_where_the_group_was_created()
     // After a restart, a group is no longer new.
     let broker = crash(&dir, broker).await;
     let client = broker.client().await;
-    let member = within(client.subscribe(STREAM).group("billing").open())
-        .await
-        .unwrap();
+    let member = within(
+        client
+            .subscribe(STREAM)
+            .group("billing")
+            .start(Start::Latest)
+            .open(),
+    )
+    .await
+    .unwrap();
     let mut new = BTreeSet::from_iter(20..40);
     while !new.is_empty() {
         let job = next_job(&member).await;

@@ -246,7 +246,7 @@ async fn stored_cutoffs_hide_the_plain_record_before_the_start() {
     let directory = copy("cutoffs-1");
     let broker = process::start(directory.path(), None).await;
     let client = broker.client().await;
-    let latest = client.subscribe(STREAM);
+    let latest = client.subscribe(STREAM).start(Start::Latest);
     let mut named = within(latest.clone().name("billing").open()).await.unwrap();
     let member = within(latest.group("workers").open()).await.unwrap();
     for number in [1, 3] {

@@ -80,6 +80,7 @@ var shareDifferences = []difference{
 	{"share-lost-connections: beyond the limit", "[c]", "[a b c]", "A loss uses up no attempt"},
 	{"share-max-records: batch optimized", "[c:1 d:1 e:1]", "[c:1 d:1]", "It never has more than `max.poll.records`"},
 
+	{"share-settings: share.delivery.count.limit", "5", "2147483647", "DescribeConfigs reports no limit as 2147483647"},
 	{"share-settings: share.isolation.level", "read_uncommitted", "read_committed", "Share consumers get only committed records"},
 	{"share-settings: share.record.lock.duration.ms=1000", invalidConfig, none, "How long a lock lasts, from 1000 to 3600000"},
 	{"share-settings: share.delivery.count.limit=100", invalidConfig, none, "The attempts of a record, from 2 to 1000"},

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use felix_client::Start;
+
 use crate::support::{BOTH, Broker, in_time};
 
 /// Long enough that no session expires on a busy machine.
@@ -17,6 +19,7 @@ async fn a_group_is_listed_reset_and_deleted() {
             client
                 .subscribe("orders")
                 .group("billing")
+                .start(Start::Latest)
                 .session_timeout(SESSION_TIMEOUT)
                 .open(),
         )

@@ -30,6 +30,18 @@ async fn a_group_goes_on_after_what_its_last_member_printed() {
 }
 
 #[tokio::test]
+async fn a_new_group_or_name_begins_with_the_oldest_record() {
+    let broker = Broker::start().await;
+    broker.felix("publish payments a b").ends(0).await;
+    for (run, name) in BOTH.into_iter().zip(["one", "two"]) {
+        for flag in ["--group", "--name"] {
+            let line = format!("tail payments {flag} {name} --count 2");
+            assert_eq!(run(&broker, &line).ends(0).await.text, "a\nb\n", "{line}");
+        }
+    }
+}
+
+#[tokio::test]
 async fn members_share_the_records_and_repeat_none_after_a_signal() {
     let broker = Broker::start().await;
     let line = "tail payments --group billing --session-timeout 2m";
@@ -54,8 +66,8 @@ async fn members_share_the_records_and_repeat_none_after_a_signal() {
 async fn a_record_that_cannot_be_written_is_neither_acknowledged_nor_a_failure() {
     let broker = Broker::start().await;
     broker.felix("publish payments a").ends(0).await;
-    let line =
-        "tail payments --group billing --from earliest --count 1 --dead-letters orders --max-attempts 1";
+    broker.stream("dead", json!({ "class": "durable" })).await;
+    let line = "tail payments --group billing --count 1 --dead-letters dead --max-attempts 1";
     for mut tail in [broker.command("felix", line), broker.plugin_command(line)] {
         let full = std::fs::File::options().write(true).open("/dev/full").unwrap();
         Running(tail.stdout(full).spawn().unwrap())
@@ -82,9 +94,10 @@ async fn a_record_that_has_failed_too_often_becomes_a_dead_letter() {
     job.nack();
     in_time(member.close()).await.unwrap();
 
-    let tail = broker.felix("tail payments --group billing --dead-letters orders --max-attempts 1");
+    broker.stream("dead", json!({ "class": "durable" })).await;
+    let tail = broker.felix("tail payments --group billing --dead-letters dead --max-attempts 1");
     let dead = broker
-        .felix("tail orders --from earliest --count 1 -v")
+        .felix("tail dead --from earliest --count 1 -v")
         .ends(0)
         .await
         .text;
@@ -192,11 +205,14 @@ async fn mistakes_are_explained() {
 }
 
 #[tokio::test]
-async fn dead_letters_in_a_weaker_class_are_warned_of() {
+async fn dead_letters_in_a_weaker_class_are_refused() {
     let broker = Broker::start().await;
     let flags = "--group billing --count 0 --dead-letters";
     let weaker = broker.felix(&format!("tail payments {flags} orders"));
-    weaker.ends(0).await.noted("orders is a memory stream");
+    weaker
+        .ends(1)
+        .await
+        .noted("use a dead-letter stream of the class durable");
     let stronger = broker.felix(&format!("tail orders {flags} payments"));
     stronger.ends(0).await.without("dead-letter");
 }

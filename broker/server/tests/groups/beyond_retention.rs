@@ -114,7 +114,8 @@ async fn memory_streams_compacted_streams_and_dead_letters_have_no_such_limit() 
     put(&broker, "table", json!({ "class": "durable", "compaction": {} })).await;
     put(&broker, "dead", keeping(1)).await;
     let client = client_of(&broker).await;
-    let member = open(member_of(&client, "ledger").ordered().dead_letters("dead", 5)).await;
+    let ledger = member_of(&client, "ledger").ordered().ignore_deliver_at();
+    let member = open(ledger.dead_letters("dead", 5)).await;
     let mut dead = within(client.subscribe("dead").open()).await.unwrap();
     for stream in [STREAM, "table"] {
         let publisher = within(client.publisher(stream).open()).await.unwrap();

@@ -2,12 +2,14 @@
 
 use std::time::{Duration, SystemTime};
 
-use felix_broker::{FullStreamSpec, StreamClass, StreamSpec};
-use felix_client::{Client, DEAD_LETTER_HEADER, Delivery, Nanos, Received, Record, Start, Subscription};
+use felix_broker::{EmbeddedBroker, FullStreamSpec, StreamClass, StreamSpec};
+use felix_client::{
+    Client, DEAD_LETTER_HEADER, Delivery, Member, Nanos, Received, Record, Start, Subscription,
+};
 use serde_json::{Value, json};
 
 use super::{
-    CLASSES, start,
+    CLASSES, refusal, start,
     workers::{member_of, next_job, number_and_attempt, open},
 };
 use crate::support::{
@@ -17,6 +19,13 @@ use crate::support::{
 };
 
 const DEAD: &str = "orders-dead";
+
+fn of_class(class: StreamClass) -> StreamSpec {
+    StreamSpec {
+        class,
+        ..StreamSpec::default()
+    }
+}
 
 async fn from_the_start(client: &Client, stream: &str) -> Subscription {
     let builder = client.subscribe(stream).start(Start::Earliest);
@@ -38,7 +47,7 @@ async fn next_letter(letters: &mut Subscription) -> (Received, Value, Vec<u8>) {
 async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
     for class in CLASSES {
         let (broker, client) = start(class, 1).await;
-        broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+        broker.create_stream(DEAD, of_class(class)).await.unwrap();
         let member = open(member_of(&client, "billing").ordered().dead_letters(DEAD, 2)).await;
         let publisher = within(client.publisher(STREAM).open()).await.unwrap();
         let record = Record::new("bad")
@@ -80,6 +89,7 @@ async fn records_of_compressed_batches_become_dead_letters_in_a_compressed_strea
     for (class, compression) in KINDS {
         let broker = compressed_broker((class, compression), |_| {}).await;
         let spec = FullStreamSpec {
+            class,
             compression,
             ..FullStreamSpec::default()
         };
@@ -183,4 +193,79 @@ async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
         event = member.next() => panic!("{event:?}"),
         letter = within(take) => assert_eq!(number_of(&letter.value), 0),
     }
+}
+
+/// The streams that could lose the dead letters of a durable stream, each with the remedy.
+fn unsuitable_streams() -> [(Value, &'static str); 2] {
+    [
+        (json!({"class": "memory"}), "of the class durable"),
+        (
+            json!({"class": "durable", "compaction": {}}),
+            "that is not compacted",
+        ),
+    ]
+}
+
+async fn put(broker: &EmbeddedBroker, stream: &str, spec: Value) {
+    let spec = serde_json::from_value(spec).unwrap();
+    broker.put_stream(stream, spec).await.unwrap();
+}
+
+async fn create_again(broker: &EmbeddedBroker, stream: &str, spec: Value) {
+    broker.delete_stream(stream).await.unwrap();
+    put(broker, stream, spec).await;
+}
+
+/// Publishes a job with a key and rejects it, until it comes again because its letter is not safe.
+async fn reject_until_it_comes_again(client: &Client, member: &Member) {
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let record = Record::new(numbered(7, 8)).key("k");
+    within(publisher.send(record).await.unwrap()).await.unwrap();
+    // The first letter may fail only because the publisher finds a new stream.
+    for attempt in [1, 2] {
+        let job = next_job(member).await;
+        assert_eq!(number_and_attempt(&job), (7, attempt));
+        job.reject("bad").unwrap();
+    }
+}
+
+#[tokio::test]
+async fn a_member_refuses_a_stream_that_could_lose_its_dead_letters() {
+    for (spec, remedy) in unsuitable_streams() {
+        let (broker, client) = start(StreamClass::Durable, 1).await;
+        put(&broker, DEAD, spec).await;
+        let error = refusal(member_of(&client, "billing").dead_letters(DEAD, 1)).await;
+        assert!(error.contains(DEAD) && error.contains(remedy), "{error}");
+    }
+}
+
+#[tokio::test]
+async fn a_job_stays_while_its_dead_letter_stream_is_unsuitable() {
+    let run = async |(spec, _)| {
+        let (broker, client) = start(StreamClass::Durable, 1).await;
+        put(&broker, DEAD, json!({"class": "durable"})).await;
+        let member = open(member_of(&client, "billing").dead_letters(DEAD, 9)).await;
+        create_again(&broker, DEAD, spec).await;
+        reject_until_it_comes_again(&client, &member).await;
+        let job = next_job(&member).await;
+        create_again(&broker, DEAD, json!({"class": "durable"})).await;
+        job.reject("bad").unwrap();
+        let (letter, ..) = next_letter(&mut from_the_start(&client, DEAD).await).await;
+        assert_eq!(number_of(&letter.value), 7);
+    };
+    futures::future::join_all(unsuitable_streams().map(run)).await;
+}
+
+#[tokio::test]
+async fn a_job_stays_if_its_own_stream_has_become_stronger_than_that_of_its_dead_letters() {
+    let (broker, client) = start(StreamClass::Memory, 1).await;
+    put(&broker, DEAD, json!({"class": "memory"})).await;
+    let member = open(member_of(&client, "billing").dead_letters(DEAD, 9)).await;
+    create_again(&broker, STREAM, json!({"class": "durable"})).await;
+    let event = within(member.next()).await.unwrap();
+    assert!(
+        matches!(event, Some(felix_client::GroupEvent::Gap(_))),
+        "{event:?}"
+    );
+    reject_until_it_comes_again(&client, &member).await;
 }

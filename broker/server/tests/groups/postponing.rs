@@ -43,10 +43,10 @@ async fn a_refusal_names_its_remedy_and_gives_the_job_back() {
 }
 
 #[tokio::test]
-async fn only_a_shared_group_waits_for_the_time_of_a_record() {
+async fn only_a_group_waits_for_the_time_of_a_record_and_an_ordered_one_may_ignore_it() {
     let (broker, client) = start(StreamClass::Memory, 1).await;
     let shared = open(member_of(&client, "shared")).await;
-    let ordered = open(member_of(&client, "ordered").ordered()).await;
+    let ordered = open(member_of(&client, "ordered").ordered().ignore_deliver_at()).await;
     let mut subscription = within(client.subscribe(STREAM).open()).await.unwrap();
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     let record = |number| Record::new(numbered(number, 8));
@@ -214,4 +214,19 @@ async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
         .call(Method::GET, &format!("{path}/groups"), None)
         .await;
     assert_eq!(list["groups"][0]["postponed"], 2, "{list}");
+}
+
+#[tokio::test]
+async fn a_responder_gets_no_record_before_its_time() {
+    let (_broker, client) = start(StreamClass::Memory, 1).await;
+    let responder = open(client.responder(STREAM)).await;
+    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
+    let soon = SystemTime::now() + Duration::from_millis(200);
+    for (number, time) in [(0, soon + DAY), (1, soon)] {
+        let record = Record::new(numbered(number, 8)).deliver_at(time);
+        within(publisher.send(record).await.unwrap()).await.unwrap();
+    }
+    assert_eq!(number_and_attempt(&next_job(&responder).await), (1, 1));
+    assert!(SystemTime::now() >= soon);
+    within(responder.close()).await.unwrap();
 }

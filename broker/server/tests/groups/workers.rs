@@ -2,14 +2,18 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use felix_client::{Client, GroupBuilder, GroupEvent, Job, Member};
+use felix_client::{Client, GroupBuilder, GroupEvent, Job, Member, Start};
 use tokio::{sync::watch, task::JoinHandle};
 
 use crate::support::{STREAM, TIMEOUT, number_of, within};
 
-/// A member whose session does not expire on a busy machine.
+/// A member whose session does not expire on a busy machine. A new group gets only later records.
 pub(crate) fn member_of(client: &Client, group: &str) -> GroupBuilder {
-    client.subscribe(STREAM).group(group).session_timeout(TIMEOUT)
+    client
+        .subscribe(STREAM)
+        .group(group)
+        .start(Start::Latest)
+        .session_timeout(TIMEOUT)
 }
 
 pub(crate) async fn open(builder: GroupBuilder) -> Member {

@@ -1,5 +1,7 @@
 //! Kafka's share consumers as members of Felix's shared groups.
 
+use std::time::Duration;
+
 use felix_broker::{EmbeddedBroker, settings::Settings};
 use felix_client::{DEAD_LETTER_HEADER, Delivery, Start};
 use kafka_protocol::{
@@ -26,7 +28,7 @@ use super::{
 };
 use crate::{
     authentication::setup::{get, put_stream, rule, until},
-    groups::workers::{next_job, number_and_attempt},
+    groups::workers::{member_of, next_job, number_and_attempt, open},
     quotas::teams::{broker_with_teams, put_spec},
     stored_logs_open::{copy, remove_state_file},
     support::{STREAM, client_of, metric, next, number_of, within},
@@ -149,20 +151,55 @@ async fn a_record_that_two_consumers_were_lost_with_goes_out_without_new_ones() 
 }
 
 #[tokio::test]
-async fn records_are_given_up_only_until_a_member_of_felix_joins() {
+async fn without_settings_only_a_rejected_record_is_given_up() {
     let (broker, mut consumer) = queue(2, &[]).await;
     let jobs = consumer.jobs(2).await;
     consumer.acknowledge(&jobs[..1], REJECT).await.unwrap();
+    consumer.acknowledge(&jobs[1..], RELEASE).await.unwrap();
     assert_eq!(group(&broker).await["users"], "shareConsumers");
 
+    // A member of Felix can use up Kafka's five attempts without their backoff.
     let client = client_of(&broker).await;
-    let member = within(client.subscribe(STREAM).group(GROUP).open())
-        .await
-        .unwrap();
-    consumer.acknowledge(&jobs[1..], REJECT).await.unwrap();
-    assert_eq!(number_and_attempt(&next_job(&member).await), (1, 2));
+    let member = open(member_of(&client, GROUP)).await;
+    for attempt in 2..=5 {
+        let job = next_job(&member).await;
+        assert_eq!(number_and_attempt(&job), (1, attempt));
+        if attempt == 5 {
+            member.begin_close();
+        }
+        job.nack_after(Duration::ZERO);
+    }
+    within(member.close()).await.unwrap();
+    assert_eq!(counted(&consumer.jobs(1).await), [(1, 6)]);
     assert_eq!(group(&broker).await["users"], "both");
     assert_eq!(records(&broker, "given_up"), 1);
+}
+
+#[tokio::test]
+async fn no_dead_letter_goes_to_a_topic_that_was_created_again_as_an_unsuitable_one() {
+    for spec in [
+        json!({"class": "memory"}),
+        json!({"class": "durable", "compaction": {}}),
+    ] {
+        let (broker, mut consumer) = queue(1, &[]).await;
+        let mut admin = Member::ready(Kafka::of(&broker).await, GROUP).await;
+        let put = async |spec| {
+            broker
+                .put_stream("dead", serde_json::from_value(spec).unwrap())
+                .await
+                .unwrap()
+        };
+        put(json!({"class": "durable"})).await;
+        configure(&mut admin.kafka, GROUP, &[dead_letters("dead")])
+            .await
+            .unwrap();
+        broker.delete_stream("dead").await.unwrap();
+        put(spec).await;
+        let jobs = consumer.jobs(1).await;
+        consumer.acknowledge(&jobs, REJECT).await.unwrap();
+        assert_eq!(counted(&consumer.jobs(1).await), [(0, 2)]);
+        assert_eq!(consumer.join().await, Err(ResponseError::InvalidRequest));
+    }
 }
 
 #[tokio::test]

@@ -39,7 +39,7 @@ async fn latest_has_whole_transactions_and_no_other_earlier_record_also_after_a_
     one.write(4..5).await;
     publish(&client, 5..6, 8).await;
 
-    let latest = client.subscribe(STREAM);
+    let latest = client.subscribe(STREAM).start(Start::Latest);
     let mut live = within(latest.clone().open()).await.unwrap();
     assert!(live.is_caught_up().unwrap());
     let position = live.position().to_string();
@@ -56,7 +56,7 @@ async fn latest_has_whole_transactions_and_no_other_earlier_record_also_after_a_
     within(broker.shutdown()).await;
 
     let broker = start().await;
-    let latest = client_of(&broker).await.subscribe(STREAM);
+    let latest = client_of(&broker).await.subscribe(STREAM).start(Start::Latest);
     for builder in [
         latest.clone().resume(position.parse().unwrap()),
         latest.clone().name("audit"),
@@ -106,7 +106,7 @@ async fn readers_say_that_they_wait_until_the_transaction_ends() {
     })
     .await;
 
-    let latest = client.subscribe(STREAM);
+    let latest = client.subscribe(STREAM).start(Start::Latest);
     let _member = within(latest.clone().group("workers").open()).await.unwrap();
     for builder in [
         latest.clone(),

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use felix_client::Start;
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -36,9 +37,15 @@ async fn a_group_is_listed_reset_and_deleted_at_any_broker() {
             .await;
         send(&publisher(&client, class).await, 0..RECORDS, 8).await;
         let join = async || {
-            within(client.subscribe(class).group("billing").open())
-                .await
-                .unwrap()
+            within(
+                client
+                    .subscribe(class)
+                    .group("billing")
+                    .start(Start::Latest)
+                    .open(),
+            )
+            .await
+            .unwrap()
         };
         let members = [join().await, join().await];
         let count = |list: &Value| list.as_array().map(Vec::len);

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_client::Delivery;
 use kafka_protocol::records::Record;
 use serde_json::json;
 use tokio::time::timeout;
@@ -12,7 +13,7 @@ use super::{
 };
 use crate::{
     kafka::{
-        client::{Kafka, LATEST, batch},
+        client::{Kafka, batch},
         share_consumer::{ACCEPT, EARLIEST, REJECT, ShareConsumer, configure, counted, dead_letters},
     },
     support::STREAM,
@@ -51,7 +52,7 @@ async fn only_unconfirmed_records_come_again_after_a_failover() {
     const REJECTED: usize = 20;
     let (mut cluster, first) = cluster_and_leader().await;
     cluster
-        .put_stream(0, "dead", json!({"class": "durable", "shards": 3}))
+        .put_stream(0, "dead", json!({"class": "quorum", "shards": 3}))
         .await;
     let other = (first + 1) % 3;
     let mut kafka = Kafka::connect(cluster.address(first, KAFKA_PORT)).await;
@@ -71,17 +72,16 @@ async fn only_unconfirmed_records_come_again_after_a_failover() {
         .unwrap();
     let mut consumer = ShareConsumer::new(kafka, GROUP, "first").await;
     let jobs = consumer.jobs(22).await;
-    let holders = cluster.leaders(first, "dead").await;
+    cluster.stable_leaders("dead").await;
     consumer.acknowledge(&jobs[..REJECTED], REJECT).await.unwrap();
-    let mut letters = Vec::new();
-    for (partition, holder) in (0..).zip(holders) {
-        let mut kafka = Kafka::connect(cluster.address(holder, KAFKA_PORT)).await;
-        kafka.topic = "dead";
-        kafka.partition = partition;
-        letters.push(kafka.offset(LATEST).await.unwrap());
+    let client = cluster[first].client().await;
+    let mut stored = client.subscribe("dead").until_end().open().await.unwrap();
+    let mut letters = [0; 3];
+    while let Some(Delivery::Record(letter)) = stored.next().await.unwrap() {
+        letters[letter.shard as usize] += 1;
     }
     assert!(!letters.contains(&0), "{letters:?}");
-    assert_eq!(letters.iter().sum::<i64>(), REJECTED as i64);
+    assert_eq!(letters.iter().sum::<usize>(), REJECTED);
     consumer
         .acknowledge(&jobs[REJECTED..=REJECTED], ACCEPT)
         .await

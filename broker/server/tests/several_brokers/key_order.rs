@@ -185,7 +185,7 @@ async fn a_scheduled_record_holds_up_its_key_or_else_its_shard() {
     for keys_at_once in [1, 4] {
         let broker = broker_with(|_| {}).await;
         let client = client_of(&broker).await;
-        let member = open(senders(&client).keys_at_once(keys_at_once).wait_for_deliver_at()).await;
+        let member = open(senders(&client).keys_at_once(keys_at_once)).await;
         let soon = SystemTime::now() + Duration::from_millis(200);
         let never = soon + 10 * TIMEOUT;
         send(&client, [record(0).deliver_at(soon), record(10)]).await;
@@ -204,7 +204,7 @@ async fn a_scheduled_record_holds_up_its_key_or_else_its_shard() {
         assert!(within(member.try_next()).await.unwrap().is_none());
         within(member.close()).await.unwrap();
 
-        let impatient = open(senders(&client).keys_at_once(keys_at_once)).await;
+        let impatient = open(senders(&client).keys_at_once(keys_at_once).ignore_deliver_at()).await;
         assert_eq!(number_and_attempt(&next_job(&impatient).await), (20, 1));
     }
 }

@@ -20,7 +20,9 @@ pub(crate) async fn from_the_start(client: &Client, stream: &str) -> Subscriptio
 }
 
 pub(crate) async fn named(client: &Client, stream: &str, name: &str) -> Subscription {
-    within(client.subscribe(stream).name(name).open()).await.unwrap()
+    within(client.subscribe(stream).name(name).start(Start::Latest).open())
+        .await
+        .unwrap()
 }
 
 pub(crate) async fn send(publisher: &Publisher, numbers: Range<u64>, bytes: usize) -> Stored {

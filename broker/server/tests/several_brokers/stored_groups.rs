@@ -7,7 +7,7 @@
 
 use std::{fs, path::Path};
 
-use felix_client::Client;
+use felix_client::{Client, Start};
 use tempfile::TempDir;
 
 use super::{released_volumes::copy_stored_volume, test_cluster::TestCluster};
@@ -38,9 +38,15 @@ async fn start_on(sample: &str, has_state_file: bool) -> (TempDir, Process) {
 
 /// `expected` has the number and the attempt of each job.
 async fn group_resumes(client: &Client, expected: &[(u64, u32)]) {
-    let member = within(client.subscribe(STREAM).group("billing").open())
-        .await
-        .unwrap();
+    let member = within(
+        client
+            .subscribe(STREAM)
+            .group("billing")
+            .start(Start::Latest)
+            .open(),
+    )
+    .await
+    .unwrap();
     let mut attempts = Vec::new();
     for _ in expected {
         let job = next_job(&member).await;

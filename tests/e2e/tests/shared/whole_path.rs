@@ -168,7 +168,8 @@ async fn check_alert_for_many_connections(prometheus: &Prometheus<'_>) -> Result
 async fn check_alert_for_abandoned_group(prometheus: &Prometheus<'_>, client: &Client) -> Result<()> {
     const ALERT: &str = "FelixGroupWithoutMembers";
     const LAGS: &str = "felix_group_lag_records > 0";
-    let member = client.subscribe("ledger").group("billing").open().await?;
+    let billing = client.subscribe("ledger").group("billing");
+    let member = billing.start(Start::Latest).open().await?;
     let publisher = client.publisher("ledger").open().await?;
     publisher.send(Record::new("unpaid")).await?.await?;
     poll(LAGS, QUICK, async || Ok(prometheus.query(LAGS).await?.pop())).await?;
@@ -351,7 +352,12 @@ async fn check_prometheus(prometheus: &Prometheus<'_>, namespace: &str, row: &Va
 async fn traffic(client: Client) -> Result<()> {
     let publisher = client.publisher("orders").open().await?;
     let durable = client.publisher("ledger").open().await?;
-    let _lagging = client.subscribe("ledger").name("audit").open().await?;
+    let _lagging = client
+        .subscribe("ledger")
+        .name("audit")
+        .start(Start::Latest)
+        .open()
+        .await?;
     let _unread = client
         .subscribe("orders")
         .start(Start::Latest)
