@@ -50,7 +50,10 @@ impl BrokerProcess {
     }
 
     async fn start_at(program: &Path, ip: IpAddr, more: &[String], data: &Path) -> anyhow::Result<Self> {
-        let (server, listening) = Server::start(program, broker_arguments(ip, data, more), listening).await?;
+        // Behind a simulated path, clients seem to be on another machine. An older broker ignores this variable.
+        let variables = [("OPTIONAL_FELIX_ALLOW_ANONYMOUS", "true")];
+        let arguments = broker_arguments(ip, data, more);
+        let (server, listening) = Server::start(program, arguments, &variables, listening).await?;
         Ok(Self {
             server,
             listening,

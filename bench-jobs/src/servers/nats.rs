@@ -170,6 +170,7 @@ async fn start_nats(program: &Path, config: &str, directory: &Path) -> anyhow::R
     Server::start(
         program,
         vec!["--config".into(), file.display().to_string()],
+        &[],
         nats_address,
     )
     .await

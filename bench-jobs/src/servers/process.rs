@@ -15,15 +15,17 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Starts a program without this one's environment and returns what `serving` finds in its lines.
+    /// Starts a program with only these `variables`, and returns what `serving` finds in its lines.
     pub(crate) async fn start<T>(
         program: &Path,
         arguments: Vec<String>,
+        variables: &[(&str, &str)],
         mut serving: impl FnMut(&str) -> Option<T>,
     ) -> anyhow::Result<(Self, T)> {
         let mut child = Command::new(program)
             .args(arguments)
             .env_clear()
+            .envs(variables.iter().copied())
             .stdin(Stdio::null())
             .stdout(Stdio::null())
             .stderr(Stdio::piped())

@@ -110,7 +110,7 @@ pub enum ConnectError {
     },
     /// The broker did not respond in time.
     #[error(
-        "{address} did not answer within {waited:?}; check that a broker runs there and that the transport (UDP or TCP) reaches it"
+        "{address} did not answer within {waited:?}; check that a broker runs there and that the transport (UDP or TCP) reaches it; a broker on another machine needs its setting quic_bind"
     )]
     TimedOut {
         /// The address.

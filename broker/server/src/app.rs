@@ -8,7 +8,6 @@ pub(crate) mod embedded;
 mod front_ends;
 mod handshake_queue;
 mod kafka_listener;
-mod open_access;
 pub(crate) mod server;
 mod tasks;
 mod tcp_listener;

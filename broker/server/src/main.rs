@@ -139,6 +139,11 @@ fn run(settings: Settings) -> anyhow::Result<End> {
             quic = %addresses.quic, lanes = server.lanes(), metrics = %addresses.metrics, admin = %addresses.admin,
             "the broker serves"
         );
+        if addresses.quic.ip().is_loopback() {
+            tracing::info!(
+                "only clients on this machine, or in this container, can connect; for others, set quic_bind to an address such as 0.0.0.0:5000"
+            );
+        }
         if let Some(address) = server.kafka_address() {
             tracing::info!(kafka = %address, "the broker listens for Kafka's clients");
         }

@@ -6,6 +6,7 @@ pub(crate) mod audit;
 mod identities;
 pub(crate) mod link;
 pub(crate) mod metrics;
+mod own_machine;
 pub(crate) mod passwords;
 pub(crate) mod policy;
 pub(crate) mod providers;

@@ -273,7 +273,7 @@ impl State {
             ));
         }
         let meaning = match self.spec.mode {
-            Mode::None => " (everybody may do everything)",
+            Mode::None => " (no client needs a token)",
             Mode::Audit => " (nobody is refused yet)",
             Mode::Token | Mode::Unknown => "",
         };

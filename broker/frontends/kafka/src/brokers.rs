@@ -5,7 +5,10 @@ use std::sync::Once;
 use felix_catalogue::kafka_node_id;
 use felix_kafka_protocol::messages::metadata::Broker;
 
-use super::client::Client;
+use super::{
+    client::{Client, Peer},
+    context::KafkaContext,
+};
 
 /// The brokers that listen for Kafka's clients, and that this one reaches. They include this broker.
 pub(super) fn list(client: &Client) -> Vec<Broker> {
@@ -38,6 +41,18 @@ pub(super) fn find(client: &Client, id: u64) -> Option<Broker> {
         port,
         rack,
     })
+}
+
+/// This broker, for a client that is told of no other one.
+pub(super) fn only_own(context: &KafkaContext, peer: &Peer) -> Broker {
+    let advertised = context.advertised.as_deref().and_then(split);
+    let (host, port) = advertised.unwrap_or_else(|| peer.connected_to.clone());
+    Broker {
+        node_id: kafka_node_id(context.broker.catalogue().streams().broker()),
+        host,
+        port,
+        rack: None,
+    }
 }
 
 fn own_address(client: &Client) -> Option<(String, u16)> {

@@ -33,6 +33,9 @@ pub(super) enum Closed {
     TooManyRelays,
     #[error("{0}")]
     Unauthenticated(String),
+    /// The broker checks no tokens, and admits only the clients of its own machine.
+    #[error("{0}")]
+    OtherMachine(String),
     #[error(transparent)]
     Malformed(#[from] DecodeError),
     #[error(
@@ -67,7 +70,7 @@ impl Closed {
             Self::UnknownBroker(_) => "unknown_broker",
             Self::Unreachable(..) => "unreachable_broker",
             Self::TooManyRelays => "too_many_relays",
-            Self::Unauthenticated(_) => "unauthenticated",
+            Self::Unauthenticated(_) | Self::OtherMachine(_) => "unauthenticated",
             Self::Malformed(_) => "malformed",
             Self::Unsupported { .. } => "unsupported",
             Self::TooLarge { .. } => "too_large",

@@ -50,7 +50,15 @@ pub(super) async fn dispatch(
         ApiKey::Produce => produce::produce(login.client(&request.header)?, request).await,
         ApiKey::Fetch => handle!(fetch::fetch),
         ApiKey::ListOffsets => handle!(list_offsets::list_offsets),
-        ApiKey::Metadata => handle!(metadata::metadata),
+        ApiKey::Metadata => {
+            let response = match login.client(&request.header) {
+                Ok(client) => metadata::metadata(client, request.decode().await?).await,
+                Err(Closed::OtherMachine(reason)) => metadata::refuse_topics(login, request.decode().await?)
+                    .ok_or(Closed::OtherMachine(reason))?,
+                Err(closed) => return Err(closed),
+            };
+            Ok(request.respond(&response))
+        }
         ApiKey::InitProducerId => try_handle!(transactions::init_producer_id),
         ApiKey::AddPartitionsToTxn => try_handle!(transactions::add_partitions),
         ApiKey::AddOffsetsToTxn => try_handle!(transactions::add_offsets),

@@ -66,6 +66,10 @@ impl Login {
         Arc::clone(&self.peer.socket)
     }
 
+    pub(super) const fn peer(&self) -> &Peer {
+        &self.peer
+    }
+
     pub(super) const fn has_session(&self) -> bool {
         self.client.is_some()
     }
@@ -114,6 +118,9 @@ impl Login {
                 Credential::Token(Box::default()),
             )
             .map_err(|refused| {
+                if refused.refusal.code == felix_wire::ErrorCode::Forbidden {
+                    return Closed::OtherMachine(refused.message);
+                }
                 let remedy = "Kafka's clients send a token or password with security.protocol SASL_SSL";
                 Closed::Unauthenticated(format!("{}; {remedy}", refused.message))
             })?,

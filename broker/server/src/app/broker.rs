@@ -1,6 +1,6 @@
 //! Puts the front ends on top of a node.
 
-use std::{net::SocketAddr, sync::Arc};
+use std::sync::Arc;
 
 use felix_broker_kafka::Coordinator;
 use felix_broker_native::{ConnectionPermits, Connections};
@@ -25,14 +25,12 @@ pub(super) struct Broker {
     pub(super) connections: Arc<Connections>,
     pub(super) unauthenticated: UnauthenticatedConnections,
     pub(super) reset_table: Arc<ResetTable>,
-    /// The ports for Felix's and Kafka's clients.
-    pub(super) client_ports: Vec<SocketAddr>,
     /// Cancelled when a lane accepts no more clients, for whatever reason.
     pub(super) lane_lost: CancellationToken,
 }
 
 impl Broker {
-    pub(super) fn new(node: Node, settings: &Settings, client_ports: Vec<SocketAddr>) -> Self {
+    pub(super) fn new(node: Node, settings: &Settings) -> Self {
         let context = Arc::clone(node.context());
         let budget = context.budget();
         let permits = connection_permits(settings, *budget, context.connection_share().clone());
@@ -47,7 +45,6 @@ impl Broker {
             )),
             coordinator: Arc::new(Coordinator::new(Arc::clone(&context))),
             reset_table: Arc::default(),
-            client_ports,
             lane_lost: CancellationToken::new(),
             node: Arc::new(node),
             context,

@@ -108,8 +108,7 @@ impl Server {
         };
         let (node, follower) = Node::assemble(startup, stored_catalogue).await?;
         let kafka_address = kafka.as_ref().map(|kafka| kafka.address);
-        let client_ports = Vec::from_iter([addresses.quic].into_iter().chain(kafka_address));
-        let broker = Arc::new(Broker::new(node, &settings, client_ports));
+        let broker = Arc::new(Broker::new(node, &settings));
         let stop_serving = CancellationToken::new();
         let admin = api::router(Arc::clone(&broker.node), Arc::clone(&broker.coordinator));
         let plain = probes::router(Arc::new(broker.metrics_source()));

@@ -10,7 +10,7 @@ use futures::{FutureExt, future::BoxFuture};
 use tokio::{runtime::Handle, task::JoinHandle};
 use tokio_util::sync::CancellationToken;
 
-use super::{broker::Broker, connection_tasks, open_access};
+use super::{broker::Broker, connection_tasks};
 
 type Task = fn(&Broker) -> BoxFuture<'_, ()>;
 
@@ -48,7 +48,6 @@ const TASKS: &[(&str, Task)] = &[
     ("access review",         |broker| tasks::review_sessions(&broker.node).boxed()),
     ("identity providers",    |broker| tasks::follow_providers(&broker.node).boxed()),
     ("certificates",          |broker| tasks::reload_files(&broker.node).boxed()),
-    ("open access",           |broker| open_access::warn(broker).boxed()),
 ];
 
 /// Starts all tasks. At `stop`, each is dropped wherever it waits.

@@ -14,6 +14,7 @@ mod full;
 mod image;
 mod machines;
 mod network;
+mod other_machines;
 mod quorum;
 #[path = "../support/mod.rs"]
 mod support;

@@ -1,4 +1,4 @@
-//! A network namespace for one test, in which links between loopback addresses can be cut.
+//! A network namespace for one test. Links between its loopback addresses can be cut, and it can be linked to another namespace.
 
 use std::{io, marker::PhantomData, net::IpAddr, process::Command};
 
@@ -17,6 +17,23 @@ impl Network {
         let network = Self(PhantomData);
         network.run("ip", "link set lo up");
         network
+    }
+
+    pub(crate) fn add_address(&self, address: IpAddr) {
+        self.run("ip", &format!("address add {address} dev lo"));
+    }
+
+    /// Gives this namespace the address `own`, and a link to the namespace of a `process`, which has the address `other`.
+    pub(crate) fn link(&self, own: IpAddr, process: u32, other: IpAddr) {
+        self.run(
+            "ip",
+            &format!("link add near type veth peer name far netns {process}"),
+        );
+        self.run("ip", &format!("address add {own} peer {other} dev near"));
+        self.run("ip", "link set near up");
+        for command in ["link set far up".to_owned(), format!("route add {own} dev far")] {
+            self.run("nsenter", &format!("--target {process} --net ip {command}"));
+        }
     }
 
     /// Drops the packets of one direction without an ICMP error. The admin API goes on.

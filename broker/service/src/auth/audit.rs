@@ -73,6 +73,12 @@ impl Audit {
         }
     }
 
+    pub(super) fn record_other_machine(&self, Subject { address, agent, .. }: Subject<'_>, reason: &str) {
+        if self.quota.lock().take(Instant::now()) {
+            tracing::warn!(target: TARGET, %address, agent, reason, "a client is refused");
+        }
+    }
+
     pub(super) fn record_forbidden(
         &self,
         mode: Mode,

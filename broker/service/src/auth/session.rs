@@ -24,6 +24,7 @@ use super::{
     audit::{Denial, Subject},
     identities::IdentityPermit,
     link::Link,
+    own_machine::is_on_own_machine,
     policy::{Action, Policy},
     report::{self, Detail},
     sessions::Sessions,
@@ -33,12 +34,18 @@ use crate::{
     shards::streams::{KnownShards, Stream},
 };
 
+/// Why a client is refused in the mode `none`.
+const OTHER_MACHINE: &str = "this broker checks no tokens, so it serves only clients on its own machine; set its type of \
+    authentication to token, or let everybody in with its setting allow_anonymous (in a FelixCluster: authentication.type None)";
+
 /// A client that has sent `Hello`.
 pub struct Session {
     sessions: Arc<Sessions>,
     connection: Link,
     /// The address of a client that another broker forwards.
     forwarded_for: Option<SocketAddr>,
+    /// Whether the mode `none` admits this client.
+    may_be_anonymous: bool,
     agent: String,
     since: Instant,
     state: Mutex<State>,
@@ -141,10 +148,15 @@ impl Session {
         forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, RequestError> {
         let memory = reserve(sessions, credential.token().len())?;
+        // Only the broker that forwards a client knows whether that runs on its machine, and it has decided already.
+        let may_be_anonymous = sessions.allows_anonymous
+            || forwarded_for.is_some()
+            || is_on_own_machine(connection.remote_address());
         let session = Arc::new(Self {
             sessions: Arc::clone(sessions),
             connection,
             forwarded_for,
+            may_be_anonymous,
             agent: printable(agent),
             since: Instant::now(),
             state: Mutex::new(State {
@@ -341,7 +353,7 @@ impl Session {
     /// Checks the token, and logs the outcome if it has changed. In the mode `token`, a bad token closes the connection.
     fn authenticate(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         if policy.mode() == Mode::None {
-            return Ok(());
+            return self.check_anonymous(state);
         }
         // No limit applies here: an open connection is never refused, even if its token has only now become valid.
         self.count_identity(state, policy, None)?;
@@ -361,6 +373,20 @@ impl Session {
             Ok(_) | Err(_) => {}
         }
         Ok(())
+    }
+
+    /// Closes the connection of a client that the mode `none` does not admit. No token would help it, so it is not told to bring one.
+    fn check_anonymous(&self, state: &State) -> Result<(), RequestError> {
+        if self.may_be_anonymous {
+            return Ok(());
+        }
+        let refusal = || RequestError::new(ErrorCode::Forbidden, OTHER_MACHINE);
+        if self.connection.is_open() {
+            let subject = self.subject(&state.token);
+            self.sessions.audit.record_other_machine(subject, OTHER_MACHINE);
+            self.connection.close(refusal());
+        }
+        Err(refusal())
     }
 
     /// Refuses a request, or returns whether it is only tolerated: no rule allows it, but the mode does not enforce rules.

@@ -17,7 +17,7 @@ use super::{
 };
 use crate::{
     auth::metrics::AccessMetrics,
-    base::memory::ConnectionShare,
+    base::{memory::ConnectionShare, settings::Settings},
     shards::catalogue::{CatalogueError, CatalogueService},
 };
 
@@ -29,6 +29,8 @@ const REVIEW_PAUSE: Duration = Duration::from_millis(100);
 /// The registry of all sessions, and what they share.
 pub struct Sessions {
     pub(crate) policies: Policies,
+    /// The setting `allow_anonymous`.
+    pub(super) allows_anonymous: bool,
     pub(super) audit: Audit,
     pub(super) unknown_keys: UnknownKeys,
     /// Long tokens take their memory from this.
@@ -40,12 +42,14 @@ pub struct Sessions {
 
 impl Sessions {
     pub(crate) fn new(
+        settings: &Settings,
         catalogue: watch::Receiver<Arc<Catalogue>>,
         memory: ConnectionShare,
         metrics: AccessMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {
             policies: Policies::new(catalogue),
+            allows_anonymous: settings.allow_anonymous == Some(true),
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
             memory,
@@ -68,13 +72,13 @@ impl Sessions {
         all.into_iter().filter_map(|session| session.upgrade())
     }
 
-    /// Ends the connections whose tokens are no longer valid, and the publishers and subscriptions that have lost their right.
+    /// Ends the connections that would no longer be admitted, and the publishers and subscriptions that have lost their right.
     pub(crate) async fn review(&self) {
         let mut catalogue = self.policies.watch();
 
         loop {
             time::timeout(TICK, catalogue.changed()).await.ok();
-            if self.policies.current().mode() != Mode::None {
+            if self.policies.current().mode() != Mode::None || !self.allows_anonymous {
                 for session in self.all() {
                     session.review();
                     task::consume_budget().await;

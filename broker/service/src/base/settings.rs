@@ -93,8 +93,12 @@ settings! {
     /// Number of the latest restore from a volume snapshot, 1 to 100. A start with a higher number than the data directory has
     /// seen makes all offsets jump, as felix-broker restored does. Unset: the volume was not restored.
     restores: Option<u32> = None;
-    /// Address and port for clients, both UDP and TCP.
-    quic_bind: SocketAddr = Some("0.0.0.0:5000");
+    /// Address and port for clients, both UDP and TCP. Use 0.0.0.0:5000 for clients on other machines, or outside of the broker's
+    /// container.
+    quic_bind: SocketAddr = Some("127.0.0.1:5000");
+    /// Whether clients on other machines may use every stream while the type of authentication is none. Unset: false, so they are
+    /// refused until the type is token or audit.
+    allow_anonymous: Option<bool> = None;
     /// Whether clients may connect over TCP too: true or false. With true, the broker does not start if the TCP port of
     /// quic_bind is in use. Unset: it listens there if it can, and warns otherwise.
     listen_tcp: Option<bool> = None;
@@ -118,9 +122,9 @@ settings! {
     /// the right manage. Unset: false.
     kafka_auto_create_topics: Option<bool> = None;
     /// Address and TCP port for /livez, /readyz and /metrics, without encryption.
-    metrics_bind: SocketAddr = Some("0.0.0.0:8080");
+    metrics_bind: SocketAddr = Some("127.0.0.1:8080");
     /// Address and TCP port for the admin API, with TLS and a bearer token.
-    admin_bind: SocketAddr = Some("0.0.0.0:8443");
+    admin_bind: SocketAddr = Some("127.0.0.1:8443");
     /// PEM file with the server's certificate chain. Unset: the broker creates a CA in data_dir/tls, whose ca.crt
     /// clients need.
     tls_cert: Option<PathBuf> = None;

@@ -238,7 +238,7 @@ impl Node {
             },
             catalogue,
             cluster,
-            sessions: Sessions::new(newest, connection_share.clone(), access.clone()),
+            sessions: Sessions::new(settings, newest, connection_share.clone(), access.clone()),
             disk_reads,
             unpacker,
             key_searches: KeySearches::new(&memory, metrics.key_search_bytes.clone(), clock),

@@ -74,6 +74,17 @@ impl Settings {
         }
         Ok(())
     }
+
+    /// For a broker whose `quic_bind` nobody has set. Its peers would send clients to a port that only its own machine reaches.
+    pub(super) fn check_default_quic_bind(&self) -> Result<(), WrongSetting> {
+        if self.peer_ca.is_some() && !self.peer_bind.ip().to_canonical().is_loopback() {
+            return wrong(
+                "quic_bind",
+                "an address such as 0.0.0.0:5000, because this broker has peers, and the default serves only its own machine; so do the defaults of admin_bind and metrics_bind",
+            );
+        }
+        Ok(())
+    }
 }
 
 fn is_name(name: &str) -> bool {

@@ -119,7 +119,11 @@ fn build(given: &BTreeMap<&'static str, Given>) -> Result<Settings, SettingsErro
         expected,
     };
     let settings = Settings::from_texts(|name| given.get(name).map(|given| given.text.clone()), invalid)?;
-    settings.check().map_err(|WrongSetting { name, expected }| {
+    let mut checked = settings.check();
+    if !given.contains_key("quic_bind") {
+        checked = checked.and_then(|()| settings.check_default_quic_bind());
+    }
+    checked.map_err(|WrongSetting { name, expected }| {
         let value = given
             .get(name)
             .map_or_else(String::new, |given| given.text.clone());
@@ -241,6 +245,41 @@ mod tests {
         assert_eq!(settings.log_level.0, tracing::Level::WARN);
         assert_eq!(settings.log_format, super::super::LogFormat::Json);
         assert_eq!(settings.quic_bind.port(), 5000);
+    }
+
+    #[test]
+    fn a_broker_without_settings_is_closed_to_other_machines() {
+        let settings = read_with(&[], &[]).unwrap().settings;
+        for address in [settings.quic_bind, settings.admin_bind, settings.metrics_bind] {
+            assert!(address.ip().is_loopback(), "{address}");
+        }
+        assert_eq!(settings.allow_anonymous, None);
+        let opened = read_with(&[], &[("OPTIONAL_FELIX_ALLOW_ANONYMOUS", "true")]);
+        assert_eq!(opened.unwrap().settings.allow_anonymous, Some(true));
+    }
+
+    #[test]
+    fn a_broker_with_peers_on_other_machines_needs_an_address_for_clients() {
+        let peers =
+            "--cluster-id=c --peer-ca=a --peer-cert=b --peer-key=k --advertised-host=b1 --join=b1:5001";
+        let with = |more: &str| {
+            let flags = Vec::from_iter(peers.split(' ').chain([more]));
+            read_with(&flags, &[])
+                .map(drop)
+                .map_err(|error| error.to_string())
+        };
+        let refused = with("--allow-anonymous").unwrap_err();
+        assert!(
+            refused.starts_with("quic_bind has no value; set it to"),
+            "{refused}"
+        );
+        for more in [
+            "--quic-bind=0.0.0.0:5000",
+            "--quic-bind=127.0.0.1:5000",
+            "--peer-bind=127.0.0.1:5001",
+        ] {
+            assert_eq!(with(more), Ok(()), "{more}");
+        }
     }
 
     #[test]
