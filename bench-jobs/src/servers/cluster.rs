@@ -1,6 +1,7 @@
 //! Three brokers as processes, their streams, and the ways in which clients reach a shard.
 
 use std::collections::BTreeSet;
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -20,6 +21,12 @@ const JOIN_TIMEOUT: Duration = Duration::from_secs(60);
 /// Interval at which a broker is polled meanwhile.
 const POLL_INTERVAL: Duration = Duration::from_millis(20);
 
+/// Lets the system choose a port on loopback.
+const ANY_PORT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+
+/// How many free TCP ports are tried until one is free for UDP too.
+const MAX_PORT_ATTEMPTS: usize = 100;
+
 /// The brokers. They are killed when this is dropped.
 pub(crate) struct Cluster {
     brokers: [BrokerProcess; 3],
@@ -32,14 +39,20 @@ impl Cluster {
     pub(crate) async fn start(program: &Path, more: &[String], directory: &Path) -> anyhow::Result<Self> {
         let mut flags = peer_flags(directory)?;
         flags.extend_from_slice(more);
-        let (first, view) = member(program, &flags, &directory.join("first")).await?;
-        let peer = view
-            .brokers
-            .first()
-            .context("the broker names no address for its peers")?;
-        flags.push(format!("--join={}", peer.peer_address));
-        let (second, _) = member(program, &flags, &directory.join("second")).await?;
-        let (third, _) = member(program, &flags, &directory.join("third")).await?;
+        let first_peer = free_address()?;
+        flags.push(format!("--join={first_peer}"));
+        let start = async |name: &str, peer: SocketAddr| {
+            let mut flags = flags.clone();
+            flags.push(format!("--peer-bind={peer}"));
+            BrokerProcess::start(program, &flags, &directory.join(name)).await
+        };
+        let first = start("first", first_peer).await?;
+        first.admin()?.bootstrap_cluster().await?;
+        until_serving(&first).await?;
+        let second = start("second", ANY_PORT).await?;
+        until_serving(&second).await?;
+        let third = start("third", ANY_PORT).await?;
+        until_serving(&third).await?;
         let brokers = [first, second, third];
         let pems: anyhow::Result<Vec<_>> = brokers.iter().map(|broker| broker.access().ca_pem()).collect();
         let all_cas = directory.join("all.crt");
@@ -161,29 +174,34 @@ fn peer_flags(directory: &Path) -> anyhow::Result<Vec<String>> {
     std::fs::write(&key, made.signing_key.serialize_pem())?;
     Ok(vec![
         "--cluster-id=bench".into(),
-        "--peer-bind=127.0.0.1:0".into(),
         format!("--peer-ca={}", certificate.display()),
         format!("--peer-cert={}", certificate.display()),
         format!("--peer-key={}", key.display()),
     ])
 }
 
-/// Starts a broker, waits until it serves, and returns it with its view of the cluster.
-async fn member(
-    program: &Path,
-    flags: &[String],
-    data: &Path,
-) -> anyhow::Result<(BrokerProcess, ClusterStatus)> {
-    let broker = BrokerProcess::start(program, flags, data).await?;
+/// An address whose UDP and TCP ports are free. The first broker has to name its own peer port before it starts.
+fn free_address() -> anyhow::Result<SocketAddr> {
+    for _ in 0..MAX_PORT_ATTEMPTS {
+        let tcp = TcpListener::bind(ANY_PORT)?;
+        let address = tcp.local_addr()?;
+        if UdpSocket::bind(address).is_ok() {
+            return Ok(address);
+        }
+    }
+    anyhow::bail!("no port of 127.0.0.1 is free for both UDP and TCP")
+}
+
+async fn until_serving(broker: &BrokerProcess) -> anyhow::Result<()> {
     let serves = |view: &ClusterStatus| view.state == MemberState::Serving;
-    let view = wait_for(
-        &broker,
+    wait_for(
+        broker,
         paths::CLUSTER,
         "a broker did not join the cluster",
         serves,
     )
     .await?;
-    Ok((broker, view))
+    Ok(())
 }
 
 /// Polls the admin API until its response is the wanted one.

@@ -183,9 +183,7 @@ impl Cluster {
 
     /// Makes this broker the first member, unless it is a member already.
     pub(crate) async fn bootstrap(&self) -> Result<(), String> {
-        if !self.join.is_empty() {
-            time::sleep_until(self.status.started_at + DISCOVERY_TIME).await;
-        }
+        time::sleep_until(self.status.started_at + DISCOVERY_TIME).await;
         if self.catalogue().bootstrap_id() != 0 {
             return Ok(());
         }
@@ -240,7 +238,7 @@ impl Cluster {
         if self.state() != MemberState::Removed {
             return std::future::pending().await;
         }
-        !self.status.has_served() && !self.join.is_empty()
+        !self.status.has_served()
     }
 }
 

@@ -6,6 +6,7 @@ use std::{
     sync::Arc,
 };
 
+use hyper::Method;
 use quinn::{ConnectionError, Endpoint, crypto::rustls::QuicClientConfig};
 use serde_json::json;
 
@@ -14,10 +15,16 @@ use crate::support::{STREAM, process, tcp, within};
 
 async fn with_one_broker() -> TestCluster {
     let mut cluster = TestCluster::new();
-    cluster.flags.remove("join");
-    cluster.start(0).await;
-    cluster.until_healthy().await;
+    start_alone(&mut cluster, 0).await;
     cluster
+}
+
+/// Starts a broker, and makes it the only member of a new cluster.
+async fn start_alone(cluster: &mut TestCluster, number: u8) {
+    cluster.join(&[number]);
+    cluster.start(number).await;
+    assert_eq!(cluster.call(number, Method::POST, "cluster/found").await.0, 200);
+    cluster.until_healthy().await;
 }
 
 type ClientCertificate = Option<(rcgen::Certificate, rcgen::KeyPair)>;
@@ -153,10 +160,7 @@ async fn a_volume_of_another_cluster_with_the_same_id_is_not_let_in() {
     for broker in 0..3 {
         cluster.kill(broker).await;
     }
-    cluster.flags.remove("join");
-    cluster.start(3).await;
-    cluster.until_healthy().await;
-    cluster.join(&[3]);
+    start_alone(&mut cluster, 3).await;
     cluster.start(1).await;
     let words = "two clusters that were founded with the same cluster_id; correct join, or move";
     cluster.until_problem(1, "starting", words).await;
@@ -191,6 +195,7 @@ async fn bad_settings_and_files_end_the_start() {
     cluster.stop(0).await;
     for (flag, value, words) in [
         ("join", Some("localhost"), "host:port"),
+        ("join", None, "join has no value; set it to the peer ports"),
         ("peer-key", None, "needs cluster_id, peer_ca"),
         ("cluster-id", None, "needs cluster_id, peer_ca"),
         ("cluster-id", Some("other"), "belongs to cluster test"),

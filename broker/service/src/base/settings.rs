@@ -139,7 +139,7 @@ settings! {
     /// File with the bearer token of the admin API. Unset: the broker creates one in data_dir/admin/token.
     admin_token_file: Option<PathBuf> = None;
     /// Peer ports of the cluster's brokers, as host:port with commas between them. The list may include this broker, and a
-    /// name may have several addresses. With it, a broker never bootstraps a cluster by itself.
+    /// name may have several addresses. A broker with peers needs it.
     join: Option<String> = None;
     /// PEM file with the CAs that sign the certificates of peers. Unset: the broker has no peers.
     peer_ca: Option<PathBuf> = None;

@@ -60,9 +60,6 @@ pub(crate) async fn keep_registered(cluster: &Cluster, service: &CatalogueServic
 }
 
 async fn join_cluster(cluster: &Cluster) {
-    if cluster.join.is_empty() && cluster.bootstrap().await.is_ok() {
-        return;
-    }
     // A catalogue from the time without peers would be lost by joining.
     if cluster.catalogue().version() > 1 {
         return;
@@ -89,10 +86,7 @@ async fn record_running(cluster: &Cluster, service: &CatalogueService, has_serve
     let boot_id = cluster.started.boot_id;
     // The only voter needs no majority. It still gives its peers the time to report that its disk was rolled back.
     if cluster.started.syncs > 0 && cluster.raft.status.borrow().voters == [node_id] {
-        while !cluster.join.is_empty()
-            && cluster.peers.addresses().is_empty()
-            && cluster.status.started_at.elapsed() < PEERS_TIMEOUT
-        {
+        while cluster.peers.addresses().is_empty() && cluster.status.started_at.elapsed() < PEERS_TIMEOUT {
             time::sleep(ROUND).await;
         }
         time::sleep(super::DISCOVERY_TIME).await;

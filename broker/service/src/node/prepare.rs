@@ -50,8 +50,8 @@ pub(super) enum CatalogueFiles {
 /// Reads and makes files. Blocks.
 pub fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue), StartError> {
     let mut data_dir = DataDir::open(&settings.data_dir, settings.cluster_id.as_deref())?;
-    // Without `join`, a renewed broker would bootstrap a second cluster.
-    if settings.peers_to_join().next().is_some() {
+    // Without peers, a renewed broker would serve alone and empty.
+    if settings.peer_ca.is_some() {
         data_dir.renew_if_removed()?;
     }
     let keys = data_dir.quic_keys()?;

@@ -44,6 +44,12 @@ impl Settings {
                 return wrong(name, needed);
             }
         }
+        if self.join.is_none() {
+            return wrong(
+                "join",
+                "the peer ports of all brokers of the cluster, such as a:5001,b:5001; an existing cluster keeps its data, and a new one waits for POST /api/v1/cluster/found",
+            );
+        }
         if self.advertised_host.is_none() && self.peer_bind.ip().is_unspecified() {
             return wrong(
                 "advertised_host",
