@@ -3,6 +3,7 @@
 use std::{
     fs::{self, File},
     io::{self, Write},
+    os::unix::fs::OpenOptionsExt,
     path::{Path, PathBuf},
     sync::Arc,
 };
@@ -234,7 +235,13 @@ fn parse(path: &Path, bytes: &[u8]) -> Result<Catalogue, OpenError> {
 /// Writes and syncs the temporary file. Returns the length of the document.
 fn write_temporary(directory: &Path, catalogue: &impl serde::Serialize) -> io::Result<usize> {
     let bytes = serde_json::to_vec(catalogue)?;
-    let mut file = File::create(directory.join(TEMPORARY))?;
+    // The catalogue has the hashes of passwords, and the user may have made the directory readable for everybody.
+    let mut file = File::options()
+        .write(true)
+        .create(true)
+        .truncate(true)
+        .mode(0o600)
+        .open(directory.join(TEMPORARY))?;
     file.write_all(&bytes)?;
     file.sync_all()?;
     Ok(bytes.len())

@@ -9,6 +9,7 @@ use felix_backup::{
 };
 use felix_latency::units;
 use jiff::Timestamp;
+use rustix::{fs::Mode, process::umask};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -40,6 +41,8 @@ const HEADINGS: [&str; 10] = [
 ];
 
 pub(crate) async fn run(flags: Backup, connection: &Connection, options: Options) -> Result<(), Failure> {
+    // A folder as the store gets the modes 700 and 600, like a broker's data. The store's library cannot be given a mode.
+    umask(Mode::RWXG | Mode::RWXO);
     let warnings_file = flags.warnings_file.as_deref();
     match (flags.url, flags.action) {
         (Some(url), None) => {

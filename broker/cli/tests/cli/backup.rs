@@ -2,6 +2,7 @@
 
 use std::{
     fs,
+    os::unix::fs::PermissionsExt,
     path::{Path, PathBuf},
 };
 
@@ -63,6 +64,29 @@ async fn values(broker: &Broker, stream: &str) -> String {
         .await
         .text
         .replace('\n', " ")
+}
+
+#[tokio::test]
+async fn other_users_can_read_neither_a_backup_nor_the_catalogue() {
+    let broker = Broker::start().await;
+    run(&broker, "publish payments secret").await;
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+
+    let mode = |path: &Path| fs::metadata(path).unwrap().permissions().mode() & 0o777;
+    let files = backups.files("");
+    assert!(files.len() > 1);
+    for file in files {
+        assert_eq!(mode(&file), 0o600, "{}", file.display());
+        for folder in file
+            .ancestors()
+            .skip(1)
+            .take_while(|path| *path != backups.0.path())
+        {
+            assert_eq!(mode(folder), 0o700, "{}", folder.display());
+        }
+    }
+    assert_eq!(mode(&broker.0.data_dir().join("catalogue.json")), 0o600);
 }
 
 #[tokio::test]
