@@ -232,8 +232,8 @@ async fn read_point(
     let mut point = jobs::read_point(store, history, backups, options.skip_damaged).await?;
     // Retention goes by the clock of the brokers.
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
-    let retention = parse_spec(&spec(&point.entry, options)?)?.retention_age();
-    match Expired::check(&point, retention, now) {
+    let restored = parse_spec(&spec(&point.entry, options)?)?;
+    match Expired::check(&point, &restored, now) {
         Some(expired) if options.accepts_expired => expired.remove_records(&mut point),
         Some(expired) => return Err(expired.refusal()),
         None => {}

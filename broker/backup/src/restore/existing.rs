@@ -128,7 +128,7 @@ pub async fn earlier_notes(
         read => read?,
     };
     if let Ok(created_at) = stream.created_at.parse()
-        && let Some(expired) = Expired::check(&point, stream.spec.retention_age(), created_at)
+        && let Some(expired) = Expired::check(&point, &stream.spec, created_at)
     {
         expired.remove_records(&mut point);
     }

@@ -1,8 +1,9 @@
-//! Decides what a restore makes of a backup that is older than its stream's retention. Pure.
+//! Decides what a restore makes of a backup whose records are older than their stream's retention. Pure.
 
+use felix_admin::{GroupKind, StreamSpec};
 use jiff::Timestamp;
 
-use crate::{Error, plan::point::Point};
+use crate::{Error, format::manifest::Entry, plan::point::Point};
 
 const DAY_SECONDS: u64 = 86_400;
 
@@ -13,10 +14,24 @@ pub(super) struct Expired {
 }
 
 impl Expired {
-    /// Checks a restore at the time `now` into a stream that keeps records for `retention` seconds.
-    pub(super) fn check(point: &Point, retention: u64, now: Timestamp) -> Option<Self> {
-        let age = u64::try_from(now.duration_since(point.time).as_secs()).unwrap_or_default();
-        let has_expired = age >= retention && point.entry.bytes() > 0 && !point.entry.is_compacted();
+    /// Checks a restore at the time `now` into a stream with this `spec`.
+    pub(super) fn check(point: &Point, spec: &StreamSpec, now: Timestamp) -> Option<Self> {
+        Self::of_entry(&point.entry, point.time, spec, now)
+    }
+
+    /// The restore takes the records of `entry` up to `time`.
+    fn of_entry(entry: &Entry, time: Timestamp, spec: &StreamSpec, now: Timestamp) -> Option<Self> {
+        // An age that nobody has set waits for the consumers.
+        if entry.is_compacted() || (spec.retention.age_seconds.is_none() && has_unfinished_records(entry)) {
+            return None;
+        }
+        // The records of an idle stream are older than its backup.
+        let with_records = entry.shards.iter().filter(|shard| shard.bytes > 0);
+        let last_times = with_records.map(|shard| shard.last_batch.map_or(time, |_| shard.last_time()));
+        let newest = last_times.max()?.min(time);
+        let age = u64::try_from(now.duration_since(newest).as_secs()).unwrap_or_default();
+        let retention = spec.retention_age();
+        let has_expired = age >= retention;
         has_expired.then(|| Self {
             needed_days: age.div_ceil(DAY_SECONDS) + retention.div_ceil(DAY_SECONDS).max(1),
         })
@@ -24,7 +39,7 @@ impl Expired {
 
     pub(super) fn refusal(&self) -> Error {
         Error::Permanent(format!(
-            "the backup is older than the stream's retention, which would remove all its records at once; add --retention-age {}d, and raise it in any FelixStream too",
+            "the backup's records are older than the stream's retention, which would remove them all at once; add --retention-age {}d, and raise it in any FelixStream too",
             self.needed_days
         ))
     }
@@ -39,8 +54,87 @@ impl Expired {
         point.sections.iter_mut().for_each(Vec::clear);
         point.losses.clear();
         point.notes = vec![format!(
-            "it is empty, because its backup is older than its retention; to get the expired records, restore it with --as NAME --incarnation {:.8} --retention-age {}d",
+            "it is empty, because its records are older than its retention; to get the expired records, restore it with --as NAME --incarnation {:.8} --retention-age {}d",
             point.entry.incarnation, self.needed_days
         )];
+    }
+}
+
+/// Whether one of Felix's groups or a named subscription stands before the end of a shard.
+fn has_unfinished_records(entry: &Entry) -> bool {
+    let groups = entry
+        .groups
+        .values()
+        .filter(|group| group.kind != GroupKind::Kafka);
+    let mut consumers = groups
+        .map(|group| &group.positions)
+        .chain(entry.subscriptions.values());
+    consumers.any(|positions| {
+        let mut shards = entry.shards.iter().zip(positions);
+        shards.any(|(shard, position)| shard.bytes > 0 && *position < shard.end)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::format::manifest::{BatchId, Group, Shard};
+
+    fn day(number: u64) -> Timestamp {
+        Timestamp::from_second((number * DAY_SECONDS).try_into().unwrap()).unwrap()
+    }
+
+    /// Its ten records were stored on day 1.
+    fn entry() -> Entry {
+        let last = BatchId {
+            offset: 9,
+            append_time: day(1).as_nanosecond().try_into().unwrap(),
+        };
+        let shard = Shard {
+            end: 10,
+            bytes: 100,
+            last_batch: Some(last),
+            ..Shard::default()
+        };
+        Entry {
+            shards: vec![shard],
+            ..Entry::default()
+        }
+    }
+
+    /// The backup is from day 6.
+    fn has_expired(entry: &Entry, age_days: Option<u64>, today: u64) -> bool {
+        let mut spec = StreamSpec::default();
+        spec.retention.age_seconds = age_days.map(|days| days * DAY_SECONDS);
+        Expired::of_entry(entry, day(6), &spec, day(today)).is_some()
+    }
+
+    #[test]
+    fn the_age_counts_from_the_newest_record_and_not_from_the_backup() {
+        assert!(!has_expired(&entry(), None, 7));
+        assert!(has_expired(&entry(), None, 8));
+        assert!(!has_expired(&entry(), Some(30), 8));
+        assert!(!has_expired(&Entry::default(), None, 100));
+    }
+
+    #[test]
+    fn an_age_that_nobody_has_set_keeps_unfinished_jobs() {
+        let with_group = |kind, position| {
+            let mut entry = entry();
+            let group = Group {
+                kind,
+                positions: vec![position],
+                ..Group::default()
+            };
+            entry.groups.insert("workers".to_owned(), group);
+            entry
+        };
+        assert!(!has_expired(&with_group(GroupKind::Shared, 9), None, 100));
+        assert!(has_expired(&with_group(GroupKind::Shared, 9), Some(7), 100));
+        assert!(has_expired(&with_group(GroupKind::Shared, 10), None, 100));
+        assert!(has_expired(&with_group(GroupKind::Kafka, 9), None, 100));
+        let mut named = entry();
+        named.subscriptions.insert("audit".to_owned(), vec![0]);
+        assert!(!has_expired(&named, None, 100));
     }
 }
