@@ -30,7 +30,7 @@ pub struct GroupList {
 pub struct GroupNames {
     /// By name. A group of Kafka's clients is written `kafka:ID`.
     pub names: BTreeMap<String, NameUsers>,
-    /// The namespaces that may use old names. `None` stands for all that may subscribe.
+    /// The namespaces that may be the first user of an old name. `None` stands for all that may subscribe.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub earlier_readers: Option<BTreeSet<String>>,
 }

@@ -1,7 +1,7 @@
 //! The records of which namespaces use the names of groups and named subscriptions that no team's prefix protects.
 //!
-//! While a cluster has teams, a new name belongs to the namespace that uses it first. A name that is older than these records stays
-//! open to the namespaces that could already use it, so that no running consumer stops.
+//! While a cluster has teams, a name belongs to the namespace that uses it first. Felix does not know who used a name that is older than
+//! these records. So only a team that could already use it may be its first user, and all its running consumers are recorded.
 
 mod copies;
 mod readers;
@@ -46,7 +46,8 @@ pub struct GroupNames {
 #[serde(rename_all = "camelCase", deny_unknown_fields)]
 struct NameUsers {
     namespaces: BTreeSet<String>,
-    /// The name was in use before it was recorded, so it may have further users.
+    /// The name was in use before it was recorded. So its running consumers go on, and it keeps out neither the stream's own team nor
+    /// a client without a team.
     #[serde(default, skip_serializing_if = "is_default")]
     is_old: bool,
     /// Its named subscription was deleted once. A reset does that, and then opens the name from the cluster's own namespace.
@@ -79,9 +80,8 @@ impl Catalogue {
     pub fn record_name_user(&mut self, who: &Identity, stream: &str, name: &str, kind: NameUse) {
         let users = self.name_users(stream, name);
         // A reset only opens the subscription for a moment, and shares nothing with its team.
-        let may_be_reset = users.is_some_and(|users| users.was_deleted)
-            && self.team_of(who).is_none()
-            && kind != NameUse::Running;
+        let may_be_reset =
+            users.is_some_and(|users| users.was_deleted) && self.team_of(who).is_none() && !kind.is_running();
         if !may_be_reset
             && self.lacks_name_user(who, stream, name)
             && self.first_use_refusal(who, stream, name, kind).is_none()

@@ -147,7 +147,25 @@ async fn a_team_does_not_get_a_name_that_a_tool_has_used_first_on_its_stream() {
 }
 
 #[tokio::test]
-async fn an_old_name_stays_open_only_to_earlier_readers_until_it_is_reserved() {
+async fn an_old_name_is_closed_to_other_teams_from_its_first_use_on() {
+    for first in ["platform", "shop"] {
+        let broker = broker_with_teams().await;
+        set_teams(&broker, &[]).await;
+        share(&broker, &["platform", "shop", "reports"]).await;
+        assert!(may_use(&broker, first, "events", "billing").await);
+        set_teams(&broker, &["shop", "reports"]).await;
+        assert!(may_use(&broker, first, "events", "billing").await);
+        assert!(!may_use(&broker, "reports", "events", "billing").await);
+        assert!(!may_commit(&broker, "reports", "billing-archive").await);
+        assert_eq!(shared_names(&broker).await, json!([]));
+
+        assert_eq!(reserve(&broker, "billing", "reports").await.0, 204);
+        assert!(may_join(&broker, "reports", "events", "billing").await);
+    }
+}
+
+#[tokio::test]
+async fn only_an_earlier_reader_gets_an_old_name_and_that_locks_out_no_namespace_without_a_team() {
     let broker = broker_with_teams().await;
     set_teams(&broker, &[]).await;
     share(&broker, &["platform", "shop"]).await;
@@ -262,19 +280,23 @@ async fn deleted_subscriptions_on_a_teams_own_stream_leave_few_records() {
 }
 
 #[tokio::test]
-async fn a_consumer_that_runs_since_before_the_teams_is_named_when_a_team_joins_it() {
+async fn the_consumers_that_run_since_before_the_teams_keep_their_name_and_no_other_team_gets_it() {
     let broker = broker_with_teams().await;
     set_teams(&broker, &[]).await;
-    share(&broker, &["platform", "shop"]).await;
-    let platform = client_as(&broker, "platform/app").await;
-    let _running = within(platform.subscribe("events").group("billing").open())
-        .await
-        .unwrap();
+    share(&broker, &["platform", "shop", "reports"]).await;
+    let mut running = Vec::new();
+    for account in ["platform/app", "shop/app"] {
+        let client = client_as(&broker, account).await;
+        let member = within(client.subscribe("events").group("billing").open()).await;
+        running.push((member.unwrap(), client));
+    }
     assert!(may_use(&broker, "platform", "events", "platform.billing").await);
-    set_teams(&broker, &["shop"]).await;
+    set_teams(&broker, &["shop", "reports"]).await;
     assert!(!may_use(&broker, "shop", "events", "platform.billing").await);
-    assert!(may_use(&broker, "shop", "events", "billing").await);
     until(async || shared_names(&broker).await[0]["namespaces"] == json!(["platform", "shop"])).await;
+    assert!(may_join(&broker, "shop", "events", "billing").await);
+    assert!(!may_join(&broker, "reports", "events", "billing").await);
+    drop(running);
 }
 
 #[tokio::test]

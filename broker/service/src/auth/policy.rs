@@ -95,6 +95,9 @@ pub(super) fn explain_name_refusal(who: &Identity, group: &str, refusal: &NameRe
         _ if group == RESPONDERS_GROUP => {
             "all responders of a stream share that group, so use another stream".to_owned()
         }
+        Some(own) if matches!(refusal, NameRefusal::Taken(_) | NameRefusal::OlderThanRight) => format!(
+            "use a name that begins with `{own}.`, or ask the cluster's owner for this one, who can run `felix groups reserve`"
+        ),
         Some(own) => format!("use a name that begins with `{own}.`"),
         None => "use another name, without a team's prefix".to_owned(),
     };

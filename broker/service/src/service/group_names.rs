@@ -143,7 +143,7 @@ async fn record_unrecorded(
     }
     let recorded = update(context, |next| {
         for (who, stream, name) in &consumers {
-            next.record_name_user(who, stream.as_str(), name.as_str(), NameUse::Running);
+            next.record_name_user(who, stream.as_str(), name.as_str(), NameUse::Served);
         }
     });
     recorded.await

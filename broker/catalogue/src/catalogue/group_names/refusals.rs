@@ -12,8 +12,16 @@ pub enum NameUse {
     New,
     /// It has one.
     Existing,
-    /// The client is using it already.
+    /// The client says that it is using it already.
     Running,
+    /// A broker is serving the client under this name.
+    Served,
+}
+
+impl NameUse {
+    pub(super) const fn is_running(self) -> bool {
+        matches!(self, Self::Running | Self::Served)
+    }
 }
 
 /// Why a client may not use a name.
@@ -70,7 +78,14 @@ impl Catalogue {
         if let Some(refusal) = self.recorded_name_refusal(who, stream, name) {
             return Some(refusal);
         }
-        if kind != NameUse::Running
+        // An old name is closed from its first recorded user on. Whoever is being served may be its real user, and goes on.
+        if kind != NameUse::Served
+            && entry.spec.team.as_deref() != Some(team)
+            && let Some(user) = users.and_then(|users| users.namespaces.first())
+        {
+            return Some(NameRefusal::Taken(user.clone()));
+        }
+        if !kind.is_running()
             && let Some(prefix) = prefix_of_group(name).filter(|prefix| self.is_reader(stream, prefix))
         {
             return Some(NameRefusal::Taken(prefix.to_owned()));
