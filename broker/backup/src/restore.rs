@@ -61,7 +61,7 @@ pub struct RestoreOptions {
     pub skip_damaged: bool,
     /// Whether Kafka's groups get their offsets under another name too.
     pub kafka_offsets: bool,
-    /// Whether a backup that is older than the retention gives an empty stream. Otherwise the restore fails.
+    /// Whether a backup whose records are older than the retention gives an empty stream. Otherwise the restore fails.
     pub accepts_expired: bool,
 }
 

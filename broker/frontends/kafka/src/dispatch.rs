@@ -3,8 +3,8 @@
 use felix_kafka_protocol::{ApiKey, ErrorCode, messages::api_versions::ApiVersionsResponse};
 
 use super::{
-    closed::Closed, delete_records, describe, fetch, groups, list_offsets, metadata, output::Response,
-    produce, request::Request, sasl::Login, share, topics, transactions,
+    closed::Closed, delete_records, describe, fetch, groups, list_offsets, metadata, other_machine,
+    output::Response, produce, request::Request, sasl::Login, share, topics, transactions,
 };
 
 /// Handles a request. The future is dropped if the connection ends meanwhile.
@@ -37,6 +37,15 @@ pub(super) async fn dispatch(
             Ok(request.respond(&response))
         }};
     }
+    if matches!(api, ApiKey::Metadata | ApiKey::FindCoordinator) {
+        match login.client(&request.header) {
+            Ok(_) => {}
+            Err(Closed::OtherMachine(reason)) => {
+                return Box::pin(other_machine::refuse(login, api, request, reason)).await;
+            }
+            Err(closed) => return Err(closed),
+        }
+    }
     match api {
         ApiKey::ApiVersions => {
             login.note_software(&request.decode().await?);
@@ -50,15 +59,7 @@ pub(super) async fn dispatch(
         ApiKey::Produce => produce::produce(login.client(&request.header)?, request).await,
         ApiKey::Fetch => handle!(fetch::fetch),
         ApiKey::ListOffsets => handle!(list_offsets::list_offsets),
-        ApiKey::Metadata => {
-            let response = match login.client(&request.header) {
-                Ok(client) => metadata::metadata(client, request.decode().await?).await,
-                Err(Closed::OtherMachine(reason)) => metadata::refuse_topics(login, request.decode().await?)
-                    .ok_or(Closed::OtherMachine(reason))?,
-                Err(closed) => return Err(closed),
-            };
-            Ok(request.respond(&response))
-        }
+        ApiKey::Metadata => handle!(metadata::metadata),
         ApiKey::InitProducerId => try_handle!(transactions::init_producer_id),
         ApiKey::AddPartitionsToTxn => try_handle!(transactions::add_partitions),
         ApiKey::AddOffsetsToTxn => try_handle!(transactions::add_offsets),

@@ -16,7 +16,6 @@ use felix_wire::ShardId;
 use super::{
     brokers,
     client::{Client, stream_name},
-    sasl::Login,
     topic_ids,
     topics::{
         create::create_missing,
@@ -90,26 +89,6 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         controller_id: brokers.first().map_or(-1, |broker| broker.node_id),
         brokers,
     }
-}
-
-/// The response for a client that is not admitted. Clients give up on such topics, whereas they retry a closed connection without end.
-/// `None` for a listing, because an empty list would look like a result.
-pub(super) fn refuse_topics(login: &Login, request: MetadataRequest) -> Option<MetadataResponse> {
-    let names = BTreeSet::from_iter(request.topics?);
-    let topics = names.into_iter().map(|name| TopicMetadata {
-        name: Some(name),
-        id: TopicId::NONE,
-        partitions: Err(ErrorCode::TopicAuthorizationFailed),
-    });
-    let context = login.context();
-    // Clients ignore a response without brokers.
-    let own = brokers::only_own(context, login.peer());
-    Some(MetadataResponse {
-        topics: topics.collect(),
-        cluster_id: context.broker.identity().cluster_id.clone(),
-        controller_id: own.node_id,
-        brokers: vec![own],
-    })
 }
 
 /// They come from the catalogue, because the live streams lag behind it, and some clients look for their topic only in this list.

@@ -117,6 +117,11 @@ fn reserve(sessions: &Sessions, bytes: usize) -> Result<Permit, RequestError> {
     })
 }
 
+/// No token would help such a client, so it is not told to bring one.
+fn other_machine() -> RequestError {
+    RequestError::new(ErrorCode::Forbidden, OTHER_MACHINE)
+}
+
 impl Session {
     /// Authenticates a new client.
     pub fn begin(
@@ -171,6 +176,8 @@ impl Session {
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
+        // The front end tells the client, so its connection is not closed here.
+        session.check_machine(&state, &policy)?;
         let limit = match policy.mode() {
             Mode::Token => policy.catalogue.limits().connections_per_identity,
             Mode::None | Mode::Audit => None,
@@ -353,7 +360,10 @@ impl Session {
     /// Checks the token, and logs the outcome if it has changed. In the mode `token`, a bad token closes the connection.
     fn authenticate(&self, state: &mut State, policy: &Policy) -> Result<(), RequestError> {
         if policy.mode() == Mode::None {
-            return self.check_anonymous(state);
+            let close = |_: &RequestError| {
+                self.connection.close(other_machine());
+            };
+            return self.check_machine(state, policy).inspect_err(close);
         }
         // No limit applies here: an open connection is never refused, even if its token has only now become valid.
         self.count_identity(state, policy, None)?;
@@ -375,18 +385,16 @@ impl Session {
         Ok(())
     }
 
-    /// Closes the connection of a client that the mode `none` does not admit. No token would help it, so it is not told to bring one.
-    fn check_anonymous(&self, state: &State) -> Result<(), RequestError> {
-        if self.may_be_anonymous {
+    /// Refuses a client that the mode `none` does not admit.
+    fn check_machine(&self, state: &State, policy: &Policy) -> Result<(), RequestError> {
+        if policy.mode() != Mode::None || self.may_be_anonymous {
             return Ok(());
         }
-        let refusal = || RequestError::new(ErrorCode::Forbidden, OTHER_MACHINE);
         if self.connection.is_open() {
             let subject = self.subject(&state.token);
             self.sessions.audit.record_other_machine(subject, OTHER_MACHINE);
-            self.connection.close(refusal());
         }
-        Err(refusal())
+        Err(other_machine())
     }
 
     /// Refuses a request, or returns whether it is only tolerated: no rule allows it, but the mode does not enforce rules.
