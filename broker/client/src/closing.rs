@@ -7,33 +7,25 @@ use crate::client::Client;
 use crate::error::PublishError;
 use crate::shard_publisher::ShardPublisher;
 
-/// What has become of the records that a client had when it was [closed](Client::close).
-#[derive(Clone, Debug)]
-pub struct Closed(Result<(), PublishError>);
-
-impl Closed {
-    /// Fails with [`NotAcknowledged`](PublishError::NotAcknowledged) if records have failed, and neither their [`Ack`](crate::Ack) nor
-    /// a [`flush`](crate::Publisher::flush) has reported that.
-    pub fn result(self) -> Result<(), PublishError> {
-        self.0
-    }
-}
-
 impl Client {
     /// Closes all publishers, waits until their records are acknowledged or have failed, and then closes all connections. That takes
-    /// at most about the delivery timeout. Failed records are logged as an error, and `close().await.result()` returns that.
-    pub async fn close(&self) -> Closed {
+    /// at most about the delivery timeout. It logs the error that [`try_close`](Self::try_close) would return.
+    pub async fn close(&self) {
+        if let Err(error) = self.try_close().await {
+            tracing::error!(%error, "the client is closed, and some of its records have failed");
+        }
+    }
+
+    /// Closes the client like [`close`](Self::close). Fails with [`NotAcknowledged`](PublishError::NotAcknowledged) if records have
+    /// failed, and neither their [`Ack`](crate::Ack) nor a [`flush`](crate::Publisher::flush) has reported that.
+    pub async fn try_close(&self) -> Result<(), PublishError> {
         let drained = self.drain_publishers().await;
-        let outcome = outcome_of(
+        self.abort().await;
+        outcome_of(
             drained
                 .iter()
                 .filter_map(|shard| shard.unreported().take_unflushed()),
-        );
-        if let Err(error) = &outcome {
-            tracing::error!(%error, "the client is closed, and some of its records have failed");
-        }
-        self.abort().await;
-        Closed(outcome)
+        )
     }
 
     /// Closes all connections at once. Unacknowledged records fail.

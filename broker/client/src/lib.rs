@@ -66,7 +66,6 @@ mod transport;
 
 pub use ack::{Ack, IdAck, VersionedAck};
 pub use client::{BrokerIdentity, Client, TransportStats};
-pub use closing::Closed;
 pub use config::Builder;
 pub use error::{
     ConnectError, GroupError, MetadataError, PublishError, SubscribeError, TableError, TransactionWait,

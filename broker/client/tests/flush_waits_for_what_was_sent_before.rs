@@ -133,8 +133,8 @@ async fn closing_the_client_waits_for_the_records_of_all_publishers() {
         broker.received(2).await;
         broker.answer(usize::MAX);
     };
-    let (closed, ()) = tokio::join!(client.close(), answering);
-    closed.result().unwrap();
+    let (closed, ()) = tokio::join!(client.try_close(), answering);
+    closed.unwrap();
     for ack in [first, second] {
         ack.try_take().unwrap().unwrap();
     }
@@ -152,5 +152,5 @@ async fn closing_the_client_reports_the_failures_that_nobody_has_seen() {
     for _ in 0..3 {
         drop(publisher.send(Record::new("unseen")).await.unwrap());
     }
-    assert_eq!(not_acknowledged(client.close().await.result()), 3);
+    assert_eq!(not_acknowledged(client.try_close().await), 3);
 }
