@@ -1091,9 +1091,6 @@ mod member {
     fn calls_leave(this: &Member) -> () {
         Member::leave(this)
     }
-    fn calls_dead_letter_warning<'s>(this: &'s Member) -> Option<&'s str> {
-        Member::dead_letter_warning(this)
-    }
     fn is(value: Member) {
         fn all<T: Clone + Debug + Send + Sync + Unpin>(_: T) {}
         all(value)
@@ -1607,13 +1604,6 @@ mod receipt {
     }
     fn reads_reached(value: Receipt) -> Reached {
         value.reached
-    }
-    fn makes(fshard: u32, foffset: u64, freached: Reached) -> Receipt {
-        Receipt {
-            shard: fshard,
-            offset: foffset,
-            reached: freached,
-        }
     }
     fn is(value: Receipt) {
         fn all<T: Clone + Debug + PartialEq + Copy + Eq + Send + Sync + Unpin>(_: T) {}
