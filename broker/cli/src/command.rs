@@ -403,7 +403,7 @@ impl Origin {
             Self::Latest => Start::Latest,
             Self::Earliest => Start::Earliest,
             Self::Offset(offset) => Start::Offset(offset),
-            Self::Time(time) => Start::Time(Nanos(
+            Self::Time(time) => Start::exact_time(Nanos(
                 u64::try_from(time.as_nanosecond().max(0)).unwrap_or(u64::MAX),
             )),
         }

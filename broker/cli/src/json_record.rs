@@ -25,9 +25,10 @@ const OTHER_JSON: &str =
 pub(crate) struct JsonRecord {
     shard: u32,
     offset: u64,
+    #[serde(deserialize_with = "time_with_zone")]
     timestamp: Option<Timestamp>,
     /// The time in the header `felix.deliver-at`, in a form that people can read and write.
-    #[serde(skip_serializing_if = "Option::is_none")]
+    #[serde(deserialize_with = "time_with_zone", skip_serializing_if = "Option::is_none")]
     deliver_at: Option<Timestamp>,
     #[serde(default, deserialize_with = "text_or_json")]
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -61,6 +62,15 @@ struct JsonHeader {
     value: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     value_base64: Option<String>,
+}
+
+/// A number is refused, because its unit is unknown.
+fn time_with_zone<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Option<Timestamp>, D::Error> {
+    Option::deserialize(deserializer).map_err(|_| {
+        D::Error::custom(
+            r#"write timestamp and deliverAt as a time with its zone, such as "2026-05-04T12:00:00Z""#,
+        )
+    })
 }
 
 impl JsonRecord {
@@ -154,7 +164,7 @@ impl JsonRecord {
         if let Some(timestamp) = self.timestamp {
             let nanos =
                 u64::try_from(timestamp.as_nanosecond()).map_err(|_| "give a timestamp from 1970 to 2553")?;
-            record = record.timestamp(Nanos(nanos));
+            record = record.exact_timestamp(Nanos(nanos));
         }
         Ok(record)
     }

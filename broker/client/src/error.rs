@@ -558,6 +558,11 @@ pub enum SubscribeError {
     /// The broker's version does not support keys and prefixes.
     #[error("the broker does not support key filters; upgrade it, or subscribe without keys and prefixes")]
     FiltersUnsupported,
+    /// The number in [`Start::Time`](crate::Start::Time) seems to have another unit than nanoseconds.
+    #[error(
+        "Start::Time counts nanoseconds since 1970, and this one seems to count seconds, milliseconds or microseconds; convert it, or use Start::Earliest"
+    )]
+    StartTimeUnit,
     /// The broker's version does not support [`Start::Last`](crate::Start::Last).
     #[error(
         "the broker cannot start at the last records; upgrade it to 0.6.0, or start at a time or an offset"
@@ -634,6 +639,7 @@ impl SubscribeError {
             | Self::Filter(_)
             | Self::KeysInOtherShards { .. }
             | Self::FiltersUnsupported
+            | Self::StartTimeUnit
             | Self::LastRecordsUnsupported
             | Self::CaughtUpUnsupported
             | Self::CannotCatchUp { .. }

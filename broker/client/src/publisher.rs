@@ -411,6 +411,7 @@ impl Batch {
         if !record.fits(bytes, limit) {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
+        record.check_timestamp()?;
         let kept = record.check_retention(self.limits.retention);
         kept.map_err(|seconds| PushBatchError::BeyondRetention { seconds })?;
         if let Some(key) = record.key_bytes() {
@@ -465,6 +466,11 @@ pub enum PushBatchError {
     /// The record cannot be encoded.
     #[error(transparent)]
     Record(PushError),
+    /// The record's [timestamp](Record::timestamp) seems to have another unit than nanoseconds.
+    #[error(
+        "timestamp counts nanoseconds since 1970, and this one seems to count seconds, milliseconds or microseconds; convert it, or use exact_timestamp for a time in early 1970"
+    )]
+    TimestampUnit,
     /// The record's key belongs to another shard than the batch.
     #[error(
         "the key belongs to shard {key_shard} and the batch goes to shard {batch_shard}; give records with different keys to Publisher::send, which makes batches for every shard"
@@ -501,11 +507,12 @@ impl From<PushBatchError> for PublishError {
         match error {
             PushBatchError::RecordTooLarge { bytes, limit } => Self::RecordTooLarge { bytes, limit },
             PushBatchError::BeyondRetention { seconds } => Self::beyond_retention(seconds),
-            PushBatchError::Full | PushBatchError::Record(_) | PushBatchError::OtherShard { .. } => {
-                Self::Record {
-                    reason: error.to_string(),
-                }
-            }
+            PushBatchError::Full
+            | PushBatchError::Record(_)
+            | PushBatchError::TimestampUnit
+            | PushBatchError::OtherShard { .. } => Self::Record {
+                reason: error.to_string(),
+            },
         }
     }
 }
@@ -572,7 +579,9 @@ mod tests {
     fn records_of_a_batch_share_a_time_unless_they_have_their_own() {
         let mut batch = batch(1);
         let before = record::now();
-        batch.push(&Record::new(b"own").timestamp(Nanos(5))).unwrap();
+        batch
+            .push(&Record::new(b"own").exact_timestamp(Nanos(5)))
+            .unwrap();
         batch.push(&Record::new(b"a")).unwrap();
         let first = record::now();
         batch.push(&Record::new(b"b")).unwrap();

@@ -14,6 +14,8 @@ use felix_wire::{
     ShardId, Version, is_within_retention, needed_until, record_fits,
 };
 
+use crate::PushBatchError;
+
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
 #[derive(Clone, Debug)]
 pub enum Payload<'a> {
@@ -98,6 +100,8 @@ pub struct Record<'a> {
     /// The value of the last header, [`DELIVER_AT_HEADER`]. It replaces all others of that name.
     deliver_at: Option<Box<str>>,
     timestamp: Option<Nanos>,
+    /// Whether `timestamp` is a number that seems to have another unit.
+    has_wrong_unit: bool,
 }
 
 impl<'a> Record<'a> {
@@ -111,6 +115,7 @@ impl<'a> Record<'a> {
             listed: &[],
             deliver_at: None,
             timestamp: None,
+            has_wrong_unit: false,
         }
     }
 
@@ -146,9 +151,20 @@ impl<'a> Record<'a> {
 
     /// Sets the creation time. The default is the time of sending; in a [`Batch`](crate::Batch) it is the time at which the first
     /// record without a timestamp was added.
+    ///
+    /// A number that [seems to count](Nanos::seems_another_unit) seconds, milliseconds or microseconds is refused when the record is sent.
     #[must_use]
     pub fn timestamp(mut self, timestamp: Nanos) -> Self {
         self.timestamp = Some(timestamp);
+        self.has_wrong_unit = timestamp.seems_another_unit();
+        self
+    }
+
+    /// Like [`Self::timestamp`], but it also takes a time in early 1970. This is for copies of stored records.
+    #[must_use]
+    pub fn exact_timestamp(mut self, timestamp: Nanos) -> Self {
+        self.timestamp = Some(timestamp);
+        self.has_wrong_unit = false;
         self
     }
 
@@ -164,6 +180,14 @@ impl<'a> Record<'a> {
         let millis = u64::try_from(since_1970.as_nanos().div_ceil(1_000_000)).unwrap_or(u64::MAX);
         self.deliver_at = Some(millis.to_string().into());
         self
+    }
+
+    #[inline]
+    pub(crate) const fn check_timestamp(&self) -> Result<(), PushBatchError> {
+        if self.has_wrong_unit {
+            return Err(PushBatchError::TimestampUnit);
+        }
+        Ok(())
     }
 
     /// Fails with the seconds of `retention` if the record is scheduled for a time at which the stream may no longer have it.
@@ -199,6 +223,7 @@ impl<'a> Record<'a> {
             listed: &Vec::from_iter([id].into_iter().chain(others)),
             deliver_at: None,
             timestamp: self.timestamp,
+            has_wrong_unit: self.has_wrong_unit,
         })
     }
 

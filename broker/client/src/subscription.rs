@@ -47,7 +47,8 @@ pub enum Start {
     Earliest,
     /// With this offset in every shard. If it is no longer retained, with a gap and then the oldest record.
     Offset(u64),
-    /// With the records that the broker stored at this time or later.
+    /// With the records that the broker stored at this time or later. A number that [seems to have](Nanos::seems_another_unit) another
+    /// unit is refused.
     Time(Nanos),
     /// With the last records of each shard: this many, or all if it has fewer. With [keys](SubscribeBuilder::key), only matching
     /// records count. A group cannot begin there.
@@ -55,6 +56,18 @@ pub enum Start {
 }
 
 impl Start {
+    /// The start at a time that is known to count nanoseconds. No broker has stored a record in early 1970.
+    pub fn exact_time(time: Nanos) -> Self {
+        Self::Time(if time.seems_another_unit() { Nanos(0) } else { time })
+    }
+
+    pub(crate) fn check(self) -> Result<(), SubscribeError> {
+        if matches!(self, Self::Time(time) if time.seems_another_unit()) {
+            return Err(SubscribeError::StartTimeUnit);
+        }
+        Ok(())
+    }
+
     /// See [`felix_wire::Subscribe::last_records`].
     pub(crate) const fn last_records(self) -> u64 {
         if let Self::Last(records) = self {
@@ -220,6 +233,7 @@ impl SubscribeBuilder {
         let stream = StreamName::new(&self.stream)?;
         let name = self.checked_name()?;
         let filter = self.checked_filter()?;
+        self.start.map_or(Ok(()), Start::check)?;
         let links = self.client.links();
         let delivery_timeout = self.client.delivery_timeout();
         let layout = links.describe(&stream).await?;

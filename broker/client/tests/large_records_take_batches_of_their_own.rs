@@ -19,7 +19,7 @@ fn value(n: u8, length: usize) -> Vec<u8> {
 
 fn record(value: &[u8]) -> Record<'_> {
     // All records get the same timestamp, so that their encodings have the same size.
-    Record::new(value).timestamp(felix_wire::Nanos(1))
+    Record::new(value).exact_timestamp(felix_wire::Nanos(1))
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! Turns records, gaps and entries into the fields of `felix.Record`, `felix.Gap` and `felix.Entry`.
 
-use felix_client::{Gap, GapReason, Lost, Received};
+use felix_client::{Gap, GapReason, Lost, Nanos, Received};
 use pyo3::prelude::*;
 use pyo3::types::PyTuple;
 
@@ -53,10 +53,18 @@ pub(crate) fn record_fields<'py>(py: Python<'py>, record: &Received) -> PyResult
         PyTuple::new(py, headers)?,
         record.shard,
         record.offset,
-        record.timestamp.0,
+        timestamp(py, record.timestamp)?,
         record.deletes,
     )
         .into_pyobject(py)
+}
+
+/// Marks a time that `publish` would otherwise refuse, so that a program can copy the record.
+fn timestamp(py: Python<'_>, time: Nanos) -> PyResult<Bound<'_, PyAny>> {
+    if time.seems_another_unit() {
+        return py.import("felix._records")?.call_method1("StoredTime", (time.0,));
+    }
+    Ok(time.0.into_pyobject(py)?.into_any())
 }
 
 pub(crate) fn gap_fields<'py>(py: Python<'py>, gap: &Gap) -> PyResult<Bound<'py, PyTuple>> {

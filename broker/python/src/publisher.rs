@@ -164,7 +164,7 @@ pub(crate) fn borrowed((value, key, headers, timestamp): &Outgoing) -> Record<'_
         record = record.header(name, &**value);
     }
     match timestamp {
-        Some(timestamp) => record.timestamp(Nanos(*timestamp)),
+        Some(timestamp) => record.exact_timestamp(Nanos(*timestamp)),
         None => record,
     }
 }

@@ -76,7 +76,7 @@ fn start(kind: &str, number: Option<u64>) -> PyResult<Start> {
         ("earliest", None) => Ok(Start::Earliest),
         ("offset", Some(offset)) => Ok(Start::Offset(offset)),
         ("last", Some(records)) => Ok(Start::Last(records)),
-        ("time", Some(time)) => Ok(Start::Time(Nanos(time))),
+        ("time", Some(time)) => Ok(Start::exact_time(Nanos(time))),
         _ => Err(PyValueError::new_err(
             "start must be 'latest', 'earliest', an offset or a datetime",
         )),

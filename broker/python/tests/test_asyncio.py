@@ -18,10 +18,10 @@ from real_broker import Broker, until
 
 async def test_a_record_comes_back_as_it_was_published(broker: Broker) -> None:
     async with broker.aio_client() as client, client.subscribe("orders") as orders, client.publisher("orders") as publisher:
-        assert await publisher.publish("a", key="k", headers={"h": "1"}, timestamp=5) == felix.Receipt(0, 0)
+        assert await publisher.publish("a", key="k", headers={"h": "1"}, timestamp=10**18) == felix.Receipt(0, 0)
         ack = await publisher.send_deletion("k")
         assert set(await asyncio.gather(ack, ack.result(60))) == {felix.Receipt(0, 1)}
-        assert await orders.receive() == felix.Record(b"a", b"k", (("h", b"1"),), 0, 0, 5, False)
+        assert await orders.receive() == felix.Record(b"a", b"k", (("h", b"1"),), 0, 0, 10**18, False)
         resumed = await asyncio.create_task(client.subscribe("orders", resume=orders.position()))
         assert (await anext(resumed)).deletes
     assert [record async for record in orders] == [record async for record in resumed] == []

@@ -27,12 +27,12 @@ def test_of_two_claims_one_is_stored(client: felix.Client) -> None:
     publisher = client.publisher("orders")
     free = client.get("orders", "12A")
     assert (free.value, free.record) == (None, None)
-    receipt = publisher.publish("ann", key="12A", if_unchanged=free.version, headers={"h": "1"}, timestamp=5)
+    receipt = publisher.publish("ann", key="12A", if_unchanged=free.version, headers={"h": "1"}, timestamp=10**18)
     with pytest.raises(felix.ConflictError, match="the key has changed") as raised:
         publisher.publish("bob", key="12A", if_unchanged=free.version)
     copy = pickle.loads(pickle.dumps(raised.value))
     assert (copy.code, copy.offset) == ("Conflict", receipt.offset)
-    record = felix.Record(b"ann", b"12A", (("h", b"1"),), 0, 0, 5, False)
+    record = felix.Record(b"ann", b"12A", (("h", b"1"),), 0, 0, 10**18, False)
     assert client.get("orders", "12A") == felix.Entry(b"ann", receipt.version, record)
     publisher.send_deletion("12A", if_unchanged=receipt.version).result()
     assert client.get("orders", "12A").value is None

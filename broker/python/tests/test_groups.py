@@ -59,9 +59,9 @@ async def test_polling_gets_a_record_however_seldom_it_is_done(broker: Broker, c
 
 def test_each_way_to_settle_a_job(client: felix.Client, caplog: pytest.LogCaptureFixture) -> None:
     member, publisher = join(client), client.publisher("orders")
-    publisher.publish("x", key="k", headers={"h": "1"}, timestamp=5)
+    publisher.publish("x", key="k", headers={"h": "1"}, timestamp=10**18)
     with member.receive() as job:
-        assert (job.record, job.attempt) == (felix.Record(b"x", b"k", (("h", b"1"),), 0, 0, 5, False), 1)
+        assert (job.record, job.attempt) == (felix.Record(b"x", b"k", (("h", b"1"),), 0, 0, 10**18, False), 1)
         job.release()
     with member.receive() as job:
         assert job.attempt == 1

@@ -62,6 +62,18 @@ def test_a_publisher_knows_the_rate_limit_that_delays_it(broker: Broker, client:
         assert ack.result().offset == 1
 
 
+def test_a_timestamp_in_another_unit_is_refused_unless_it_is_copied(client: felix.Client) -> None:
+    publisher = client.publisher("orders")
+    for per_second in (1, 1000, 1_000_000):
+        with pytest.raises(ValueError, match="timestamp counts nanoseconds"):
+            publisher.publish("x", timestamp=int(time.time() * per_second))
+    early = datetime.fromisoformat("1970-01-01T00:00:05+00:00")
+    publisher.publish("original", timestamp=early)
+    records = iter(client.subscribe("orders", start=early))
+    publisher.publish("copy", timestamp=next(records).timestamp_ns)
+    assert next(records).timestamp == early
+
+
 def test_one_shard_may_be_read_alone(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("wide", {"shards": 4})
     with client.publisher("wide") as publisher:

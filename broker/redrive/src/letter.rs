@@ -71,7 +71,7 @@ impl DeadLetter {
                 job = job.header(name, value);
             }
         }
-        job.timestamp(record.timestamp)
+        job.exact_timestamp(record.timestamp)
     }
 
     /// The name and value of the header that has made room for the letter's own, whose value is `header`.

@@ -48,4 +48,5 @@ mod stored_groups;
 mod stored_logs_open;
 mod support;
 mod syncs_hang_or_fail;
+mod times_in_other_units;
 mod unread_durable_subscriptions;

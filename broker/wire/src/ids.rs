@@ -42,6 +42,16 @@ number! {
     Nanos(u64)
 }
 
+impl Nanos {
+    /// Whether it lies in the first months of 1970, as a present time does that counts seconds, milliseconds or microseconds.
+    /// Zero means the same in each unit.
+    pub const fn seems_another_unit(self) -> bool {
+        // In microseconds, this is the year 2286.
+        const EARLIEST: u64 = 10_000_000_000_000_000;
+        self.0 > 0 && self.0 < EARLIEST
+    }
+}
+
 impl Offset {
     /// The first offset of a shard.
     pub const ZERO: Self = Self(0);

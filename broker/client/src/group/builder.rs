@@ -245,6 +245,7 @@ impl GroupBuilder {
         if let Some((_, setting)) = zeros.into_iter().find(|(is_zero, _)| *is_zero) {
             return Err(GroupError::Zero { setting }.into());
         }
+        subscribe.start.map_or(Ok(()), Start::check)?;
         if self.keys_at_once > 1 && !self.is_ordered {
             return Err(GroupError::KeysWithoutOrder.into());
         }

@@ -182,7 +182,7 @@ impl Source {
             .into_iter()
             .fold(letter, |letter, header| letter.header(header.name, header.value))
             .header(DEAD_LETTER_HEADER, origin)
-            .timestamp(record.timestamp)
+            .exact_timestamp(record.timestamp)
     }
 }
 

@@ -7,13 +7,16 @@ from collections.abc import Iterable, Mapping
 from datetime import datetime, timedelta
 from typing import TypeAlias
 
-from ._records import DELIVER_AT_HEADER, EPOCH
+from ._records import DELIVER_AT_HEADER, EPOCH, StoredTime
 
 Data: TypeAlias = bytes | bytearray | memoryview | str
 Headers: TypeAlias = Mapping[str, Data] | Iterable[tuple[str, Data]]
 Seconds: TypeAlias = float | timedelta
 Outgoing: TypeAlias = tuple[bytes | None, bytes | None, list[tuple[str, bytes]], int | None]
 """Value, key, headers and timestamp of a record to send."""
+
+_EARLIEST_NANOSECONDS = 10**16
+"""As in the Rust client, a lower number is taken for a time in another unit. This one is in April 1970."""
 
 
 class _NoCondition(str):
@@ -89,8 +92,18 @@ def record(value: Data, key: Data | None, headers: Headers, timestamp: datetime 
         data("value", value),
         None if key is None else data("key", key),
         header_pairs(headers) if headers else [],
-        None if timestamp is None else nanoseconds("timestamp", timestamp),
+        None if timestamp is None else _timestamp(timestamp),
     )
+
+
+def _timestamp(value: object) -> int:
+    number = nanoseconds("timestamp", value)
+    if 0 < number < _EARLIEST_NANOSECONDS and not isinstance(value, (datetime, StoredTime)):
+        raise ValueError(
+            f"timestamp counts nanoseconds since 1970, and {number} seems to count seconds, milliseconds or microseconds; "
+            "convert it, or give a datetime"
+        )
+    return number
 
 
 def deletion(key: Data, headers: Headers) -> Outgoing:

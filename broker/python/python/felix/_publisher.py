@@ -91,7 +91,7 @@ class Publisher(BasePublisher, ClosesOnExit):
                 `deduplicationWindow`. Without a key, the id chooses the shard.
             if_unchanged: The version of an entry, a receipt or a subscription. If the key has got a record since, nothing is
                 stored, and the result is a `ConflictError`. If the broker can no longer tell, it is a `VersionExpiredError`.
-            timestamp: When the record was made, if not now. An int counts nanoseconds since 1970.
+            timestamp: When the record was made, if not now. An int counts nanoseconds since 1970, and other units are refused.
             deliver_at: The time, or the delay, before which no member of a group gets the record. It has to lie
                 within the stream's `retention_age`, and replaces a time among the headers.
             timeout: How long to wait while the buffer is full, or 64 records with an id or a condition are unacknowledged.

@@ -8,6 +8,12 @@ EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 DELIVER_AT_HEADER = "felix.deliver-at"
 
 
+class StoredTime(int):
+    """The `timestamp_ns` of a record from early 1970. A copy of the record may have it, although it looks like another unit."""
+
+    __slots__ = ()
+
+
 @dataclass(slots=True)
 class Record:
     """A delivered record."""

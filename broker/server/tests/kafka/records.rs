@@ -96,7 +96,7 @@ async fn each_protocol_reads_the_keys_headers_timestamps_and_deletions_of_the_ot
             .iter()
             .fold(copy, |copy, header| copy.header(header.name, header.value));
         within(
-            within(publisher.send(copy.timestamp(record.timestamp)))
+            within(publisher.send(copy.exact_timestamp(record.timestamp)))
                 .await
                 .unwrap(),
         )
