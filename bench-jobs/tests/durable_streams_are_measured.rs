@@ -17,7 +17,7 @@ async fn latency_asks_another_brokers_durable_stream_for_no_policy() {
     let broker = embedded(EmbeddedConfig::default()).await.unwrap();
     let spec = StreamSpec {
         class: StreamClass::Durable,
-        ..StreamSpec::default()
+        ..StreamSpec::memory()
     };
     broker.create_stream("felix-bench", spec).await.unwrap();
     let line = printed(&format!(

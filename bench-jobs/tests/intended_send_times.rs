@@ -15,7 +15,7 @@ use tokio::process::Command;
 async fn disturbed(results: &Path, disturb: impl AsyncFnOnce(Pid)) -> Value {
     let broker = embedded(EmbeddedConfig::default()).await.unwrap();
     broker
-        .create_stream("felix-bench", StreamSpec::default())
+        .create_stream("felix-bench", StreamSpec::memory())
         .await
         .unwrap();
     let address = broker.addr().to_string();

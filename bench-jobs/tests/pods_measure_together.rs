@@ -36,7 +36,7 @@ impl Setup {
     }
 
     async fn memory() -> Self {
-        Self::new(json!({ "shards": 3, "slowSubscriber": { "allowBlock": true } })).await
+        Self::new(json!({ "class": "memory", "shards": 3, "slowSubscriber": { "allowBlock": true } })).await
     }
 
     fn pod(&self, index: u32, flags: &str) -> Child {
@@ -327,7 +327,10 @@ async fn start_broker(data: &Path) -> (Child, String) {
     let request = PutStream {
         owner: "test".to_owned(),
         catalogue_version: None,
-        spec: StreamSpec::default(),
+        spec: StreamSpec {
+            class: felix_admin::StreamClass::Memory,
+            ..StreamSpec::default()
+        },
     };
     admin.unwrap().put_stream("load", &request).await.unwrap();
     (broker, fields["quic"].as_str().unwrap().to_owned())

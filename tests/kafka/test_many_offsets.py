@@ -12,7 +12,7 @@ from clients import felix_program, librdkafka_settings
 
 TOPICS = [f"orders-of-the-warehouse-{number}" for number in range(16)]
 PARTITIONS = 64
-SPEC = {"shards": PARTITIONS, "ringBytes": 1 << 16, "slowSubscriber": {"windowBytes": 1 << 16}}
+SPEC = {"class": "memory", "shards": PARTITIONS, "ringBytes": 1 << 16, "slowSubscriber": {"windowBytes": 1 << 16}}
 # With it, a group takes 0.9 MiB. A debug build is slow with many offsets, but not with large ones.
 LONG_METADATA = "m" * 800
 LIMITS = (KafkaError.INVALID_COMMIT_OFFSET_SIZE, KafkaError.GROUP_MAX_SIZE_REACHED)

@@ -131,8 +131,8 @@ class Brokers:
         wait_for("all brokers to serve", lambda: all(serves(number) for number in self.numbers))
 
     def create_stream(self, name: str, spec: dict[str, object]) -> None:
-        """Waits until each broker knows the stream, and its shards are open at their preferred leaders."""
-        self.call("PUT", f"streams/{name}", {"owner": "test", "spec": spec})
+        """The class defaults to memory. Waits until each broker knows it, and its shards are open at their preferred leaders."""
+        self.call("PUT", f"streams/{name}", {"owner": "test", "spec": {"class": "memory"} | spec})
 
         def is_known(number: int) -> bool:
             return any(stream["name"] == name for stream in self.call("GET", "streams", number=number)["streams"])

@@ -86,7 +86,7 @@ impl Retention {
 pub(crate) fn stream_spec(class: Class) -> FullStreamSpec {
     let usual = FullStreamSpec {
         ring_bytes: RING_BYTES,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     let on_disk = |class, bytes| FullStreamSpec {
         class,

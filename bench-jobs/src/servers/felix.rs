@@ -151,7 +151,7 @@ pub(crate) async fn start(
     }
     if case.idle_connections > 0 {
         broker
-            .create_stream(IDLE_STREAM, &FullStreamSpec::default())
+            .create_stream(IDLE_STREAM, &FullStreamSpec::memory())
             .await?;
     }
     Ok(broker)

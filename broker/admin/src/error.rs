@@ -28,6 +28,21 @@ pub struct ErrorBody {
     pub catalogue_version: Option<u64>,
 }
 
+impl ErrorBody {
+    fn needs_class(&self) -> bool {
+        self.message.contains("spec.class: expected value")
+    }
+
+    /// The message, unless that is a parser's and names no remedy.
+    fn explanation(&self) -> &str {
+        if self.needs_class() {
+            "a broker before 0.8.0 does not choose the class of a stream; set spec.class, or upgrade the broker"
+        } else {
+            &self.message
+        }
+    }
+}
+
 /// A field of [`Config`](crate::Config), so that a program can name its own flag for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setting {
@@ -77,7 +92,7 @@ pub enum Error {
     #[error("admin API of {host}: the answer cannot be read: {message}; check that this is the admin port")]
     BadResponse { host: String, message: String },
     /// The broker responded with an error status.
-    #[error("admin API of {host} answered {status}: {}", .body.message)]
+    #[error("admin API of {host} answered {status}: {}", .body.explanation())]
     Rejected {
         host: String,
         status: u16,
@@ -107,6 +122,11 @@ impl Error {
     /// Whether the broker has rejected the request because it is too old to know this value of a field.
     pub fn is_unknown_value(&self, value: &str) -> bool {
         self.says(&format!("unknown variant `{value}`"))
+    }
+
+    /// Whether the broker has rejected [`StreamClass::Unset`](crate::StreamClass::Unset), because it is older than 0.8.0.
+    pub fn needs_class(&self) -> bool {
+        matches!(self, Self::Rejected { body, .. } if body.needs_class())
     }
 
     /// Whether the broker has rejected an upload because it is too old to know the codec of a batch.

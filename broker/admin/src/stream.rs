@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_fields::MAX_AGE_SECONDS;
+use felix_fields::{MAX_AGE_SECONDS, history_warning};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -92,6 +92,9 @@ pub struct Stream<Spec: Default = StreamSpec> {
     /// Each rise of its number of shards, oldest first.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub growths: Vec<Growth>,
+    /// Sentences for people about settings that are probably not what they want.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub warnings: Vec<String>,
 }
 
 /// One rise of a stream's number of shards.
@@ -139,7 +142,7 @@ pub struct PutStream<Spec = StreamSpec> {
     pub owner: String,
     /// If set, the request fails with `VersionConflict` unless the catalogue is at this version.
     pub catalogue_version: Option<u64>,
-    /// The whole spec. What it leaves out is reset to the default, except `compression` and `maxBytes`; see [`StreamSpec::replacing`].
+    /// The whole spec. What it leaves out is reset to the default, unless that could cost records; see [`StreamSpec::replacing`].
     pub spec: Spec,
 }
 
@@ -222,7 +225,8 @@ impl Default for StreamSpec {
 
 impl StreamSpec {
     /// This spec as a request needs it for a stream that has the spec `held`. A stream keeps its codec unless the request says `none`.
-    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec. Likewise, only null removes `maxBytes`.
+    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec. Likewise, only null removes `maxBytes`,
+    /// `deduplicationWindow` and the rules of a team's stream.
     #[must_use]
     pub fn replacing(&self, held: &Self) -> Value {
         let mut spec = json!(self);
@@ -232,7 +236,19 @@ impl StreamSpec {
         if held.max_bytes.is_some() {
             spec["maxBytes"] = json!(self.max_bytes);
         }
+        if held.deduplication_window.is_some() {
+            spec["deduplicationWindow"] = json!(self.deduplication_window);
+        }
+        if held.team.is_some() {
+            spec["access"] = json!(self.access);
+        }
         spec
+    }
+
+    /// What the stream's owner should be told about this spec.
+    pub fn warning(&self) -> Option<&'static str> {
+        self.compaction?;
+        history_warning(self.retention.age_seconds, self.retention.bytes)
     }
 
     /// The deletion retention that keeps a topic's `delete.retention.ms` if its full history gets this age. That setting is the difference
@@ -309,12 +325,16 @@ pub enum Compression {
 #[serde(rename_all = "camelCase")]
 pub enum StreamClass {
     /// The record is in the broker's memory.
-    #[default]
     Memory,
     /// The record is synced to the broker's disk.
     Durable,
     /// The record is synced to the disks of two of the shard's three replicas.
     Quorum,
+    /// Only in a request: an existing stream keeps its class, and a new one is quorum in a cluster and durable on a single broker.
+    /// It is sent as null, which brokers before 0.8.0 refuse. They would take a missing class for `memory`.
+    #[default]
+    #[serde(untagged)]
+    Unset,
     /// A class of a later version.
     #[serde(untagged)]
     Unknown(String),

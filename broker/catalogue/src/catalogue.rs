@@ -5,6 +5,7 @@ mod access;
 mod budgets;
 mod change;
 mod cluster;
+mod defaults;
 mod group_names;
 mod growth;
 mod limits;
@@ -32,6 +33,7 @@ pub use access::PutAuthentication;
 pub use budgets::BudgetRefusal;
 pub use change::Change;
 pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
+pub use defaults::Omitted;
 pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName, WITHOUT_NAMESPACE};
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
@@ -219,6 +221,11 @@ pub enum ChangeError {
     /// A rule, or a field of the authentication, is invalid.
     #[error(transparent)]
     Access(#[from] Invalid),
+    /// A new stream names no class, and the cluster cannot have a quorum stream yet.
+    #[error(
+        "a stream without a class is replicated, so it waits until {REPLICATION_FACTOR} brokers have joined; start them, or name the class durable (for a topic, the replication factor 1)"
+    )]
+    TooFewBrokers,
     /// There is no such stream.
     #[error("there is no such stream")]
     NotFound,
@@ -553,7 +560,7 @@ mod tests {
             name,
             owner,
             expected_version: None,
-            spec: StreamSpec::default(),
+            spec: StreamSpec::memory(),
             incarnation: "00000000000000000000000000000001",
             now_ms: 7,
         }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use felix_access::Rule;
-use felix_fields::{MAX_AGE_SECONDS, Requirement, STREAM_FIELDS};
-use serde::{Deserialize, Serialize};
+use felix_fields::{MAX_AGE_SECONDS, Requirement, STREAM_FIELDS, history_warning};
+use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
 /// Maximum number of shards of a stream.
@@ -38,9 +38,9 @@ const DEFAULT_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 #[serde(rename_all = "camelCase")]
 pub enum StreamClass {
     /// The record is in the broker's memory.
-    #[default]
     Memory,
     /// The record is synced to the broker's disk.
+    #[default]
     Durable,
     /// The record is synced to the disks of two of the three brokers that have its shard.
     Quorum,
@@ -186,6 +186,7 @@ impl Default for SlowSubscriberSpec {
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct StreamSpec {
     /// What an acknowledgement means. Cannot change.
+    #[serde(deserialize_with = "class_or_null")]
     pub class: StreamClass,
     /// Number of ordered logs, 1 to [`MAX_SHARDS`]. It can only rise.
     pub shards: u16,
@@ -222,6 +223,11 @@ pub struct StreamSpec {
     /// The team whose budget the stream is charged to. Cannot change.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub team: Option<String>,
+}
+
+/// Clients write null for a class that they leave to the broker. Brokers before 0.8.0 refuse that, and do not make a memory stream.
+fn class_or_null<'de, D: Deserializer<'de>>(deserializer: D) -> Result<StreamClass, D::Error> {
+    Option::deserialize(deserializer).map(Option::unwrap_or_default)
 }
 
 impl Default for StreamSpec {
@@ -278,6 +284,14 @@ pub(crate) fn check_at_least(field: &'static str, limit: Option<u64>, least: u64
 }
 
 impl StreamSpec {
+    /// The defaults with the class `memory`, whose records are lost when the broker stops.
+    pub fn memory() -> Self {
+        Self {
+            class: StreamClass::Memory,
+            ..Self::default()
+        }
+    }
+
     /// For how long a durable or quorum stream keeps all its records.
     pub fn retention_age(&self) -> Duration {
         let retention = self.retention.unwrap_or_default();
@@ -297,6 +311,12 @@ impl StreamSpec {
     pub fn deletion_expiry(&self) -> Option<u64> {
         let seconds = self.compaction?.deletion_retention;
         seconds.filter(|seconds| *seconds != MAX_AGE_SECONDS)
+    }
+
+    /// What the stream's owner should be told about this spec.
+    pub fn warning(&self) -> Option<&'static str> {
+        let retention = self.compaction.and(self.retention)?;
+        history_warning(retention.age_seconds, retention.bytes)
     }
 
     /// Checks every bound.
@@ -335,7 +355,7 @@ impl StreamSpec {
     }
 
     fn check_durable(&self) -> Result<(), SpecError> {
-        let no_policy = "has no meaning for a durable or quorum stream, whose slow subscribers read from the disk; leave it out";
+        let no_policy = "has no meaning for a durable or quorum stream, whose slow subscribers read from the disk; leave it out, or name the class memory";
         if self.slow_subscriber.policy != SlowSubscriberPolicy::default() {
             return invalid("spec.slowSubscriber.policy", no_policy);
         }
@@ -426,7 +446,7 @@ mod tests {
     use super::*;
 
     fn with(change: impl FnOnce(&mut StreamSpec)) -> StreamSpec {
-        let mut spec = StreamSpec::default();
+        let mut spec = StreamSpec::memory();
         change(&mut spec);
         spec
     }
@@ -434,6 +454,7 @@ mod tests {
     #[test]
     fn the_default_is_within_its_own_bounds() {
         assert_eq!(StreamSpec::default().check(), Ok(()));
+        assert_eq!(StreamSpec::memory().check(), Ok(()));
     }
 
     #[test]
@@ -521,7 +542,7 @@ mod tests {
 
     #[test]
     fn json_uses_the_names_of_the_api_and_refuses_unknown_ones() {
-        let json = serde_json::to_value(StreamSpec::default()).unwrap();
+        let json = serde_json::to_value(StreamSpec::memory()).unwrap();
         assert_eq!(json["slowSubscriber"]["policy"], "drop_new");
         assert_eq!(json["class"], "memory");
         assert_eq!(json["overload"], "pace");

@@ -1,6 +1,6 @@
 //! `felix bench`: runs the quick preset of the latency benchmark in this process.
 
-use felix_admin::{PutStream, StreamSpec};
+use felix_admin::{PutStream, StreamClass, StreamSpec};
 use felix_latency::{Target, run_latency};
 
 use crate::{
@@ -34,6 +34,7 @@ pub(crate) async fn run(
         catalogue_version: None,
         spec: StreamSpec::default(),
     };
+    request.spec.class = StreamClass::Memory;
     request.spec.slow_subscriber.allow_block = true;
     let api = connection.admin(options)?;
     // Ctrl-C does not cancel this request, which could leave the stream behind.

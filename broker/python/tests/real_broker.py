@@ -69,7 +69,8 @@ class Broker(felix.testing.Broker):
         self.request("PUT", path, body)
 
     def put_stream(self, name: str, spec: dict[str, object]) -> None:
-        self.put(f"streams/{name}", {"owner": "tests", "spec": spec})
+        """Creates or changes a memory stream, unless the spec names a class."""
+        self.put(f"streams/{name}", {"owner": "tests", "spec": {"class": "memory"} | spec})
 
     def run(self, program: str, head: str | None = None) -> str:
         """Runs a program in a process of its own, which must end cleanly. Returns what it has printed.

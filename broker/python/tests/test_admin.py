@@ -40,6 +40,27 @@ def test_a_stream_is_created_changed_listed_and_deleted(broker: Broker, client: 
         assert raised.value.code == "NotFound"
 
 
+def test_without_a_class_a_new_stream_is_durable_and_an_existing_one_is_accepted(broker: Broker) -> None:
+    admin = broker.admin()
+    assert admin.create_stream("payments").stream_class == "durable"
+    assert admin.create_stream("prices", stream_class="memory").stream_class == "memory"
+    assert admin.create_stream("prices").stream_class == "memory"
+
+
+def test_none_removes_a_deduplication_window(broker: Broker) -> None:
+    admin = broker.admin()
+    admin.create_stream("payments", deduplication_window=10)
+    assert admin.update_stream("payments", deduplication_window=None).deduplication_window is None
+
+
+def test_the_age_forever_of_a_compacted_stream_is_explained(broker: Broker, caplog: pytest.LogCaptureFixture) -> None:
+    admin = broker.admin()
+    admin.create_stream("menu", compacted=True, retention_age="forever")
+    admin.update_stream("menu", retention_age=3600)
+    admin.update_stream("menu", retention_age="forever")
+    assert caplog.text.count("keeps every replaced value") == 2
+
+
 def test_the_settings_of_a_memory_stream_take_effect(broker: Broker, client: felix.Client) -> None:
     admin = broker.admin()
     with pytest.raises(felix.FinalError, match="PolicyNotAllowed"):
@@ -48,7 +69,7 @@ def test_the_settings_of_a_memory_stream_take_effect(broker: Broker, client: fel
     orders = admin.update_stream("orders", ring_bytes=1 << 16, allow_block=True, policy="drop_old", overload="shed")
     assert (orders.ring_bytes, orders.window_bytes, orders.policy, orders.overload) == (1 << 16, 1 << 16, "drop_old", "shed")
     client.subscribe("orders", policy="block")
-    assert admin.create_stream("small", ring_bytes=1 << 17, partitioner="kafka").partitioner == "kafka"
+    assert admin.create_stream("small", stream_class="memory", ring_bytes=1 << 17, partitioner="kafka").partitioner == "kafka"
 
 
 def test_compression_can_change_and_is_not_for_compacted_streams(broker: Broker) -> None:
@@ -131,14 +152,15 @@ def test_wrong_settings_are_explained(broker: Broker) -> None:
         ({"shards": 1 << 20}, ValueError, "shards"),
         ({"shards": "4"}, TypeError, "shards must be an int"),
         ({"stream_class": "disk"}, ValueError, "stream_class must be one of 'memory'"),
-        ({"retention_age": 3600}, ValueError, "only for durable .* ring_bytes"),
+        ({"stream_class": "memory", "retention_age": 3600}, ValueError, "only for durable .* ring_bytes"),
         ({"stream_class": "durable", "retention_age": 1}, ValueError, "retention_age: is 1, must be 60"),
         ({"retention_age": 1e30}, ValueError, "retention_age is too long"),
         ({"retention_age": "7d"}, TypeError, "or 'forever'"),
-        ({"policy": "block"}, ValueError, "policy: is block, which needs allow_block"),
-        ({"compacted": True}, ValueError, "compacted: is only for durable"),
+        ({"stream_class": "memory", "policy": "block"}, ValueError, "policy: is block, which needs allow_block"),
+        ({"stream_class": "memory", "compacted": True}, ValueError, "compacted: is only for durable"),
         ({"stream_class": "durable", "deletion_retention": 60}, ValueError, "only for a stream with compacted=True"),
         ({"stream_class": "durable", "compacted": True, "deletion_retention": 0}, ValueError, "deletion_retention: is 0"),
+        ({"policy": "drop_old"}, ValueError, "policy: .* stream_class='memory'"),
         ({"access": "all"}, TypeError, "access must be a list of rules"),
         ({"retention": 7}, TypeError, "retention is no setting .* retention_age"),
     ]

@@ -110,7 +110,7 @@ async def test_asyncio_publishes_the_whole_job_again(broker: Broker, client: fel
         failed = member.receive()
         failed.reject("no such account")
     await admin.delete_stream("orders")
-    await admin.create_stream("orders")
+    await admin.create_stream("orders", stream_class="memory")
     async with broker.aio_client() as other:
         worker = await other.member("orders", "billing", session_timeout=60)
         for republish, expected in [(False, (1, 0)), (False, (1, 0)), (True, (0, 1)), (True, (0, 0))]:

@@ -12,10 +12,10 @@ WINDOW = 64 << 10
 def test_drop_old_leaves_two_windows_of_old_records(broker: Broker, client: felix.Client, chosen_by: str) -> None:
     gaps: list[felix.Gap] = []
     if chosen_by == "stream":
-        broker.admin().create_stream("prices", policy="drop_old", window_bytes=WINDOW)
+        broker.admin().create_stream("prices", stream_class="memory", policy="drop_old", window_bytes=WINDOW)
         prices = client.subscribe("prices", on_gap=gaps.append)
     else:
-        broker.admin().create_stream("prices")
+        broker.admin().create_stream("prices", stream_class="memory")
         prices = client.subscribe("prices", policy="drop_old", window_bytes=WINDOW, on_gap=gaps.append)
     publisher = client.publisher("prices")
     for _ in range(100):

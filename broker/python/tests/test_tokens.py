@@ -41,7 +41,7 @@ def _ask_for_tokens(broker: Broker) -> None:
 
 def test_an_admin_gives_rights_and_keeps_them(broker: Broker) -> None:
     admin, rules = broker.admin(), [{"serviceAccount": "shop/checkout", "may": ["publish"]}]
-    admin.create_stream("payments", access=rules)
+    admin.create_stream("payments", stream_class="memory", access=rules)
     assert admin.update_stream("payments", overload="shed").access == rules
     with broker.client(token_from=token) as client:
         client.publisher("payments").publish("x")

@@ -1,7 +1,8 @@
 //! The admin API: its token, its responses, and how stream owners and catalogue versions prevent conflicting changes.
 
-use crate::support::http::Api;
-use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
+use crate::support::{client_of, http::Api, within};
+use felix_broker::{EmbeddedBroker, EmbeddedConfig, StreamSpec, embedded};
+use felix_client::{Delivery, Record, Start};
 use hyper::Method;
 use serde_json::{Value, json};
 
@@ -64,7 +65,7 @@ async fn the_broker_reports_its_identity_and_its_buffers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_stream_is_created_changed_listed_and_deleted_by_its_owner() {
     let (broker, api) = broker_and_api().await;
-    let spec = json!({"shards": 2, "ringBytes": 1 << 20, "slowSubscriber": {"windowBytes": 65536}});
+    let spec = json!({"class": "memory", "shards": 2, "ringBytes": 1 << 20, "slowSubscriber": {"windowBytes": 65536}});
     let (status, created) = put(&api, "orders", json!({"owner": "a", "spec": spec})).await;
     assert_eq!(status, 201, "{created}");
     let version = created["catalogueVersion"].as_u64().unwrap();
@@ -207,7 +208,7 @@ async fn bad_requests_name_the_field() {
         );
         assert_eq!(response["retry"], "do-not-retry");
     }
-    let (_, created) = put(&api, "orders", json!({"owner": "a"})).await;
+    let (_, created) = put(&api, "orders", json!({"owner": "a", "spec": {"class": "memory"}})).await;
     let (status, response) = put(&api, "orders", json!({"owner": "a", "spec": {"shards": 2}})).await;
     assert_eq!(
         (status, &response["code"], &response["field"]),
@@ -265,6 +266,74 @@ async fn a_stream_keeps_its_codec_unless_the_request_names_one() {
     }
     let (_, response) = put(&api, "orders", body(json!({"compaction": {}}))).await;
     assert_eq!(response["code"], "Immutable", "{response}");
+    broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_stream_keeps_its_class_and_a_longer_age_unless_the_request_names_them() {
+    const YEAR: u64 = 365 * 86_400;
+    let (broker, api) = broker_and_api().await;
+    for (name, spec, class, age) in [
+        (
+            "ledger",
+            json!({"retention": {"ageSeconds": YEAR}}),
+            "durable",
+            Some(YEAR),
+        ),
+        (
+            "ledger",
+            json!({"class": null, "ringBytes": 1 << 25}),
+            "durable",
+            Some(YEAR),
+        ),
+        (
+            "ledger",
+            json!({"retention": {"ageSeconds": 60}}),
+            "durable",
+            Some(60),
+        ),
+        ("ledger", json!({}), "durable", None),
+        ("prices", json!({"class": "memory"}), "memory", None),
+        ("prices", json!({"overload": "shed"}), "memory", None),
+    ] {
+        let (_, response) = put(&api, name, json!({"owner": "a", "spec": spec})).await;
+        let stored = &response["stream"]["spec"];
+        assert_eq!(stored["class"], class, "{response}");
+        assert_eq!(stored["retention"]["ageSeconds"].as_u64(), age, "{response}");
+    }
+    broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_stream_without_a_class_keeps_its_records_through_a_restart() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = EmbeddedConfig {
+        data_dir: Some(directory.path().to_owned()),
+        ..EmbeddedConfig::default()
+    };
+    let broker = embedded(config.clone()).await.unwrap();
+    broker
+        .create_stream("by-rust", StreamSpec::default())
+        .await
+        .unwrap();
+    let api = crate::authentication::setup::api(&broker);
+    assert_eq!(put(&api, "by-api", json!({"owner": "a"})).await.0, 201);
+    let client = client_of(&broker).await;
+    for name in ["by-rust", "by-api"] {
+        let publisher = within(client.publisher(name).open()).await.unwrap();
+        let ack = within(publisher.send(Record::new("paid"))).await.unwrap();
+        within(ack).await.unwrap();
+    }
+    client.close().await;
+    broker.shutdown().await;
+
+    let broker = embedded(config).await.unwrap();
+    let client = client_of(&broker).await;
+    for name in ["by-rust", "by-api"] {
+        let stored = client.subscribe(name).start(Start::Earliest).open();
+        let first = within(within(stored).await.unwrap().next()).await.unwrap();
+        assert!(matches!(first, Some(Delivery::Record(record)) if record.value == "paid"));
+    }
     broker.shutdown().await;
 }
 

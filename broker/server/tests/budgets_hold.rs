@@ -112,7 +112,7 @@ async fn windows_of_many_streams_shrink_to_fit_the_share_and_every_loss_is_repor
     const STREAMS: u64 = 6;
     const RECORDS: u64 = 256;
     let broker = broker_of(small, large_window).await;
-    let mut spec = StreamSpec::default();
+    let mut spec = StreamSpec::memory();
     large_window(&mut spec);
     let client = client_with_buffer(&broker, 0).await;
     let other = client_of(&broker).await;
@@ -176,7 +176,7 @@ async fn windows_of_many_streams_shrink_to_fit_the_share_and_every_loss_is_repor
 
 /// Fills the rings' share with what subscriptions of policy `block` have not read.
 async fn fill_rings_with_blocked_records(broker: &EmbeddedBroker) -> Vec<felix_client::Subscription> {
-    let mut spec = StreamSpec::default();
+    let mut spec = StreamSpec::memory();
     large_window(&mut spec);
     let client = client_with_buffer(broker, 0).await;
     let other = client_of(broker).await;
@@ -502,7 +502,7 @@ async fn a_blocked_publisher_stops_no_other_when_many_connections_share_the_wind
 
 async fn others_go_on_beside_one_that_is_not_read(broker: EmbeddedBroker) {
     for name in ["blocked", "free"] {
-        let mut spec = StreamSpec::default();
+        let mut spec = StreamSpec::memory();
         large_window(&mut spec);
         spec.ring_bytes = 1 << 20;
         spec.slow_subscriber.window_bytes = 1 << 20;
@@ -547,7 +547,7 @@ async fn send_all_that_is_taken(client: &Client) -> Vec<felix_client::Ack> {
 async fn a_publisher_that_waits_does_not_cut_off_the_subscriptions_of_its_connection() {
     // A blocked publisher gets an allowance beside its connection's window, which is smaller than its QUIC stream's window.
     let broker = broker_of(long_timeout, |spec| spec.slow_subscriber.allow_block = true).await;
-    let mut spec = StreamSpec::default();
+    let mut spec = StreamSpec::memory();
     small_ring(&mut spec);
     spec.slow_subscriber.allow_block = true;
     broker.create_stream("blocked", spec).await.unwrap();

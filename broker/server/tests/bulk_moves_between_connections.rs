@@ -189,7 +189,7 @@ async fn blocked_publishers_with_large_windows_stop_no_other_stream() {
         },
     )
     .await;
-    broker.create_stream("free", StreamSpec::default()).await.unwrap();
+    broker.create_stream("free", StreamSpec::memory()).await.unwrap();
     let holder = wire::greeted(&broker).await;
     let blocking = Subscribe {
         policy: Some(SlowPolicy::Block),

@@ -38,7 +38,7 @@ async fn broker_in(directory: &Path) -> EmbeddedBroker {
     config.settings.tls_key = Some(directory.join("tls.key"));
     config.settings.admin_token_file = Some(directory.join("token"));
     let broker = embedded(config).await.unwrap();
-    broker.create_stream(STREAM, StreamSpec::default()).await.unwrap();
+    broker.create_stream(STREAM, StreamSpec::memory()).await.unwrap();
     broker
 }
 

@@ -236,7 +236,7 @@ async fn a_tcp_port_that_is_in_use_stops_the_broker_only_if_tcp_was_asked_for() 
     );
 
     let broker = embedded(config).await.unwrap();
-    broker.create_stream(STREAM, StreamSpec::default()).await.unwrap();
+    broker.create_stream(STREAM, StreamSpec::memory()).await.unwrap();
     publish(&connect(broker.addr(), &broker, Transport::Auto).await, 0..1, 100).await;
     broker.shutdown().await;
 }

@@ -33,7 +33,7 @@ async fn broker(compaction: Value) -> (TempDir, Process) {
 
 async fn put(broker: &Process, name: &str, spec: Value) {
     let path = format!("/api/v1/streams/{name}");
-    let body = json!({"owner": "test", "spec": spec});
+    let body = json!({"owner": "test", "spec": crate::support::memory_unless_named(spec)});
     let (status, response) = broker.api().call(Method::PUT, &path, Some(body)).await;
     assert!(status < 300, "{response}");
 }

@@ -126,7 +126,7 @@ async fn every_reader_gets_each_record_once_while_the_field_changes() {
                 let spec = FullStreamSpec {
                     class,
                     compression,
-                    ..FullStreamSpec::default()
+                    ..FullStreamSpec::memory()
                 };
                 broker.put_stream(STREAM, spec).await.unwrap();
             }
@@ -165,7 +165,7 @@ async fn a_request_gets_its_reply_although_the_field_changes() {
             let spec = FullStreamSpec {
                 class,
                 compression,
-                ..FullStreamSpec::default()
+                ..FullStreamSpec::memory()
             };
             broker.put_stream(STREAM, spec).await.unwrap();
             // These round trips give the broker time to act on the change.

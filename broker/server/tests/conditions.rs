@@ -62,7 +62,10 @@ async fn open(spec: Value) -> (EmbeddedBroker, Client, Publisher) {
     let broker = broker_with(|_| {}).await;
     broker.delete_stream(STREAM).await.unwrap();
     broker
-        .put_stream(STREAM, serde_json::from_value(spec).unwrap())
+        .put_stream(
+            STREAM,
+            serde_json::from_value(crate::support::memory_unless_named(spec)).unwrap(),
+        )
         .await
         .unwrap();
     let client = client_of(&broker).await;
@@ -236,7 +239,7 @@ async fn a_version_expires_with_the_records_after_it_and_with_its_incarnation() 
     let missing = within(client.get(STREAM, "a")).await.unwrap_err();
     assert_eq!(missing.kind(), ErrorKind::DoNotRetry, "{missing}");
     broker
-        .create_stream(STREAM, felix_broker::StreamSpec::default())
+        .create_stream(STREAM, felix_broker::StreamSpec::memory())
         .await
         .unwrap();
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();

@@ -30,7 +30,7 @@ async fn broker() -> (TempDir, Process) {
 
 async fn put(broker: &Process, name: &str, retention: Value) {
     let spec = json!({"class": "durable", "ringBytes": 65536, "retention": retention});
-    let body = Some(json!({"owner": "test", "spec": spec}));
+    let body = Some(json!({"owner": "test", "spec": crate::support::memory_unless_named(spec)}));
     let (status, response) = broker
         .api()
         .call(Method::PUT, &format!("/api/v1/streams/{name}"), body)
@@ -136,7 +136,7 @@ async fn the_past_is_found_by_offset_and_by_time() {
     for (start, first) in [
         (Start::Offset(1234), 1234),
         (Start::Time(between), 2500),
-        (Start::Time(Nanos(1)), 0),
+        (Start::Time(Nanos(0)), 0),
     ] {
         expect(&mut subscribe(&client, start).await, first..4000).await;
     }

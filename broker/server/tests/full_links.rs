@@ -46,10 +46,7 @@ fn socket() -> TcpSocket {
 /// A broker with a stream of 32 shards, a client behind a slow link, and the bytes that the link has carried.
 async fn start() -> (EmbeddedBroker, Client, Arc<AtomicUsize>) {
     let broker = broker_with(|spec| spec.shards = 32).await;
-    broker
-        .create_stream("small", StreamSpec::default())
-        .await
-        .unwrap();
+    broker.create_stream("small", StreamSpec::memory()).await.unwrap();
     let front = socket();
     front.bind("127.0.0.1:0".parse().unwrap()).unwrap();
     let front = front.listen(1).unwrap();

@@ -314,12 +314,12 @@ async fn names_of_streams() {
     let longest = "n".repeat(MAX_STREAM_NAME_BYTES);
     let too_long = "n".repeat(MAX_STREAM_NAME_BYTES + 1);
     broker
-        .create_stream(&longest, StreamSpec::default())
+        .create_stream(&longest, StreamSpec::memory())
         .await
         .unwrap();
     assert!(
         broker
-            .create_stream(&too_long, StreamSpec::default())
+            .create_stream(&too_long, StreamSpec::memory())
             .await
             .is_err()
     );
@@ -452,7 +452,7 @@ async fn record_size_of_open_publishers_when_the_ring_is_resized() {
     let spec = |ring_bytes| {
         let mut spec = StreamSpec {
             ring_bytes,
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         };
         spec.slow_subscriber.window_bytes = 4 << 10;
         spec

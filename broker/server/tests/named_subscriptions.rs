@@ -25,7 +25,7 @@ async fn call(broker: &Process, method: Method, path: &str) -> (u16, Value) {
 
 async fn create(broker: &Process, shards: u32) {
     let spec = json!({ "class": "durable", "shards": shards, "retention": { "bytes": 1 << 20 } });
-    let body = Some(json!({ "owner": "test", "spec": spec }));
+    let body = Some(json!({ "owner": "test", "spec": crate::support::memory_unless_named(spec) }));
     let (status, response) = broker
         .api()
         .call(Method::PUT, &format!("/api/v1/streams/{STREAM}"), body)

@@ -15,7 +15,7 @@ async fn set_window(broker: &EmbeddedBroker, shards: u16, window: Option<u32>) {
     let spec = FullStreamSpec {
         shards,
         deduplication_window: window,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     broker.put_stream(STREAM, spec).await.unwrap();
 }
@@ -168,7 +168,8 @@ async fn a_window_waits_for_the_end_of_an_upgrade_and_has_to_fit_the_memory() {
         let directory = tempfile::tempdir().unwrap();
         let any = ([127, 0, 0, 1], 0).into();
         let broker = process::start_with(directory.path(), [any; 3], &[flag]).await;
-        let body = json!({"owner": "test", "spec": {"shards": 2, "deduplicationWindow": window}});
+        let body =
+            json!({"owner": "test", "spec": {"class": "memory", "shards": 2, "deduplicationWindow": window}});
         let response = broker
             .api()
             .call(Method::PUT, "/api/v1/streams/a", Some(body))
@@ -187,7 +188,7 @@ async fn an_embedded_broker_refuses_a_window_that_does_not_fit() {
     let spec = FullStreamSpec {
         shards: 2,
         deduplication_window: Some(40_961),
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     let error = broker.put_stream(STREAM, spec).await.unwrap_err();
     assert!(error.to_string().contains("memory for 40960 ids"), "{error}");

@@ -30,7 +30,7 @@ async fn create_stream(api: &Api) {
         .call(
             Method::PUT,
             &format!("/api/v1/streams/{STREAM}"),
-            Some(json!({"owner": "test"})),
+            Some(json!({"owner": "test", "spec": {"class": "memory"}})),
         )
         .await;
     assert_eq!(status, 201, "{response}");

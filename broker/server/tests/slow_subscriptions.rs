@@ -190,7 +190,7 @@ async fn a_hung_subscription_with_credit_is_ended_although_its_connection_is_bus
         small_ring,
     )
     .await;
-    broker.create_stream("busy", StreamSpec::default()).await.unwrap();
+    broker.create_stream("busy", StreamSpec::memory()).await.unwrap();
     let config = narrow(&broker, WINDOW as u32);
     let (_endpoint, connection, _control, _answers) = greeted_by(&broker, config).await;
     let open = async |frame: Frame| {

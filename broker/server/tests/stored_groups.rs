@@ -27,7 +27,7 @@ async fn start_with(shards: u32, flags: &[&str]) -> (TempDir, Process) {
     let dir = tempfile::tempdir().unwrap();
     let broker = process::start_with(dir.path(), [([127, 0, 0, 1], 0).into(); 3], flags).await;
     let spec = json!({ "class": "durable", "shards": shards, "retention": { "bytes": 1 << 20 } });
-    let body = Some(json!({ "owner": "test", "spec": spec }));
+    let body = Some(json!({ "owner": "test", "spec": crate::support::memory_unless_named(spec) }));
     let (status, response) = broker
         .api()
         .call(Method::PUT, &format!("/api/v1/streams/{STREAM}"), body)

@@ -177,6 +177,13 @@ impl Cluster {
         RequestError::new(ErrorCode::NotLeader, message)
     }
 
+    /// Whether `join` has any address but this broker's own.
+    pub(crate) fn expects_peers(&self) -> bool {
+        self.join
+            .iter()
+            .any(|address| *address != self.contact.peer_address)
+    }
+
     fn is_reached(&self, broker: u64) -> bool {
         broker == self.node_id || self.peers.link(broker).is_some()
     }

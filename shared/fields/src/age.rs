@@ -1,4 +1,4 @@
-//! Writes an age as the flags of `felix` and the fields of a FelixStream take it.
+//! What all programs say about an age: how it is written, and when it is probably a mistake.
 
 use crate::MAX_AGE_SECONDS;
 
@@ -15,4 +15,12 @@ pub fn exact_age(mut seconds: u64) -> String {
         }
     }
     age
+}
+
+/// The warning for a compacted stream with this retention. Users choose `forever` so that keys never expire, which compaction ensures.
+pub fn history_warning(age_seconds: Option<u64>, bytes: Option<u64>) -> Option<&'static str> {
+    (age_seconds == Some(MAX_AGE_SECONDS) && bytes.is_none()).then_some(
+        "with the age forever, a compacted stream keeps every replaced value, so it never frees its disk. The latest value of each key \
+         stays without that; unless you need the full history, give the stream an age such as one hour",
+    )
 }

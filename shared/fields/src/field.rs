@@ -58,7 +58,7 @@ pub enum Kind {
     Section,
     /// A list, which is only handled as a whole.
     List,
-    /// A name, which has no default.
+    /// A name or a word that has no fixed default.
     Name,
 }
 

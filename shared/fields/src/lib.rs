@@ -9,7 +9,7 @@ mod field;
 mod release;
 mod stream;
 
-pub use age::exact_age;
+pub use age::{exact_age, history_warning};
 pub use charge::{log_charge, state_allowance};
 pub use field::{Field, Kind, Scope};
 pub use release::{Release, Requirement};

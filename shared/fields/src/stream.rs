@@ -7,9 +7,7 @@ pub const MAX_AGE_SECONDS: u64 = 36_600 * 24 * 60 * 60;
 
 /// Every field of a stream's spec, in the order in which messages list them.
 pub const STREAM_FIELDS: &[Field] = &[
-    Field::new("spec.class", Kind::Word { default: "memory" })
-        .flag("--class")
-        .immutable(),
+    Field::new("spec.class", Kind::Name).flag("--class").immutable(),
     Field::new("spec.shards", Kind::Number).flag("--shards"),
     Field::new("spec.partitioner", Kind::Word { default: "felix" })
         .flag("--partitioner")

@@ -92,9 +92,9 @@ fn a_shard_has_a_placement_only_in_a_cluster() {
 }
 
 #[test]
-fn a_default_spec_has_only_fields_that_the_first_release_knows() {
+fn a_default_spec_has_a_null_class_and_only_fields_that_the_first_release_knows() {
     assert_eq!(
         json!(StreamSpec::default()),
-        json!({"class": "memory", "shards": 1, "slowSubscriber": {"policy": "drop_new", "allowBlock": false}})
+        json!({"class": null, "shards": 1, "slowSubscriber": {"policy": "drop_new", "allowBlock": false}})
     );
 }

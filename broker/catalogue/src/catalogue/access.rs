@@ -175,7 +175,7 @@ mod tests {
         let spec = StreamSpec {
             class,
             access: Some(vec![rule; rules]),
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         };
         let put = PutStream {
             name,

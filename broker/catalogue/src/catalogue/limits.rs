@@ -137,7 +137,7 @@ mod tests {
         set(&mut catalogue, json!({"defaultRetentionBytes": 2 * MIB})).unwrap();
         put(&mut catalogue, "new", durable(None)).unwrap();
         put(&mut catalogue, "own", durable(Some(9 * MIB))).unwrap();
-        put(&mut catalogue, "memory", json!({})).unwrap();
+        put(&mut catalogue, "memory", json!({"class": "memory"})).unwrap();
         set(&mut catalogue, json!({"defaultRetentionBytes": MIB})).unwrap();
         for name in ["old", "new"] {
             assert_eq!(put(&mut catalogue, name, durable(None)), Ok(PutOutcome::Same));

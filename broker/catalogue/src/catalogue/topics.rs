@@ -116,7 +116,7 @@ mod tests {
             expected_version: None,
             spec: StreamSpec {
                 class: StreamClass::Durable,
-                ..StreamSpec::default()
+                ..StreamSpec::memory()
             },
             incarnation: "1",
             now_ms: 0,

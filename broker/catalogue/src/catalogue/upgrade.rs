@@ -279,7 +279,7 @@ mod tests {
                 expected_version: None,
                 spec: StreamSpec {
                     shards,
-                    ..StreamSpec::default()
+                    ..StreamSpec::memory()
                 },
                 incarnation: "00000000000000000000000000000001",
                 now_ms: 7,

@@ -19,7 +19,7 @@ fn put(world: &mut World, name: &str, class: StreamClass, shards: u16) {
         spec: StreamSpec {
             class,
             shards,
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         },
         incarnation: &world.0.version().to_string(),
         now_ms: 0,

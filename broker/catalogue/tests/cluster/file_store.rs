@@ -10,7 +10,7 @@ fn with_stream(catalogue: &Catalogue, name: &str) -> Catalogue {
         name,
         owner: "test",
         expected_version: None,
-        spec: StreamSpec::default(),
+        spec: StreamSpec::memory(),
         incarnation: "000102030405060708090a0b0c0d0e0f",
         now_ms: 1,
     })

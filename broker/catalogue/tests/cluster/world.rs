@@ -94,7 +94,7 @@ impl World {
         let spec = StreamSpec {
             class,
             shards,
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         };
         self.0
             .put_stream_avoiding(

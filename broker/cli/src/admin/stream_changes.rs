@@ -1,6 +1,8 @@
 //! `felix streams create` and `felix streams delete`.
 
-use felix_admin::{Client, Compression, Error, NO_REVISION, PutStream, Retention, Stream, StreamResponse};
+use felix_admin::{
+    Client, Compression, Error, NO_REVISION, PutStream, Retention, Stream, StreamResponse, StreamSpec,
+};
 use felix_fields::{Field, MAX_AGE_SECONDS};
 use serde_json::json;
 use tokio::time::{Instant, sleep};
@@ -33,7 +35,7 @@ pub(crate) async fn create(
         let has_files = connection.has_admin_files();
         let attempt = async { create_unless_it_exists(&connection.admin(options)?, flags, options).await };
         match attempt.await {
-            Ok(existing_shards) => return report_created(flags, existing_shards, options).await,
+            Ok((spec, is_new)) => return report_created(flags, &spec, is_new, options).await,
             Err(failure) if (failure.exit == Exit::Retry || !has_files) && Instant::now() < deadline => {
                 if !has_files && !is_reported {
                     is_reported = true;
@@ -46,12 +48,12 @@ pub(crate) async fn create(
     }
 }
 
-/// Returns the number of shards if the stream exists already.
+/// Returns the spec that the stream has, and whether it is new.
 async fn create_unless_it_exists(
     api: &Client,
     flags: &CreateStream,
     options: Options,
-) -> Result<Option<u32>, Failure> {
+) -> Result<(StreamSpec, bool), Failure> {
     let name = &flags.name;
     let mut conflicts = Conflicts::new(options);
     loop {
@@ -59,7 +61,7 @@ async fn create_unless_it_exists(
         let catalogue_version = Some(api.broker().await?.catalogue_version);
         if let Some(StreamResponse { mut stream, .. }) = api.stream(name).await? {
             stream.spec.retention.bytes = stream.retention_bytes();
-            let existing_shards = stream.spec.shards;
+            let existing = stream.spec.clone();
             // The script that has created a stream still works after that has grown.
             let wanted_shards = flags.settings.spec().shards;
             if stream.growths.iter().any(|growth| growth.from == wanted_shards) {
@@ -68,7 +70,7 @@ async fn create_unless_it_exists(
             let update = |changes: &str| format!("felix streams update {name} {changes}");
             flags.settings.check_existing(name, &stream.spec, update)?;
             check_forever(flags.settings.spec().retention, &stream)?;
-            return Ok(Some(existing_shards));
+            return Ok((existing, false));
         }
         let request = PutStream {
             owner: OWNER.to_owned(),
@@ -76,7 +78,10 @@ async fn create_unless_it_exists(
             spec: flags.settings.spec(),
         };
         match api.put_stream_at(name, Some(NO_REVISION), &request).await {
-            Ok(created) => return check_forever(request.spec.retention, &created.stream).map(|()| None),
+            Ok(created) => {
+                check_forever(request.spec.retention, &created.stream)?;
+                return Ok((created.stream.spec, true));
+            }
             Err(error) if conflicts.pause_after(&error).await => {}
             Err(error) if error.code() == Some("Restoring") => {
                 return Err(Failure::permanent(
@@ -108,8 +113,14 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
     {
         let message = body
             .message
-            .replace("slowSubscriber.allowBlock: true", "--allow-block");
+            .replace("slowSubscriber.allowBlock: true", "--allow-block")
+            .replace("name the class memory", "create the stream with --class memory");
         return Failure::usage(about(flag, &message));
+    }
+    if error.needs_class() {
+        return Failure::permanent(
+            "a broker before 0.8.0 does not choose the class of a stream; add --class, or upgrade the broker",
+        );
     }
     if let Some(flag) = error.unknown_stream_field().and_then(|(field, _)| field.flag) {
         return Failure::permanent(format!(
@@ -149,16 +160,19 @@ pub(crate) async fn delete(name: &str, connection: &Connection, options: Options
     report_deleted(name, options).await
 }
 
-/// `existing_shards` is `None` for a new stream.
+/// `found` is the spec that the stream has. Its class and shards may differ from those of the flags.
 pub(crate) async fn report_created(
     flags: &CreateStream,
-    existing_shards: Option<u32>,
+    found: &StreamSpec,
+    is_new: bool,
     options: Options,
 ) -> Result<(), Failure> {
     let name = &flags.name;
-    let is_new = existing_shards.is_none();
-    let mut spec = flags.settings.spec();
-    spec.shards = existing_shards.unwrap_or(spec.shards);
+    let spec = StreamSpec {
+        class: found.class.clone(),
+        shards: found.shards,
+        ..flags.settings.spec()
+    };
     let mut json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
     let mut class = crate::json::text(&json["class"]).to_owned();
     if spec.compaction.is_some() {
@@ -172,7 +186,14 @@ pub(crate) async fn report_created(
     let shards = if spec.shards == 1 { "shard" } else { "shards" };
     let outcome = if is_new { "created" } else { "exists already" };
     let text = format!("stream {name} {outcome} ({class}, {} {shards})", spec.shards);
+    warn(name, found);
     output::result(&text, &json, options.json).await
+}
+
+pub(super) fn warn(name: &str, spec: &StreamSpec) {
+    if let Some(warning) = spec.warning() {
+        output::note(&format!("stream {name}: {warning}"));
+    }
 }
 
 pub(crate) async fn report_deleted(name: &str, options: Options) -> Result<(), Failure> {

@@ -53,7 +53,9 @@ mod tests {
 
     #[test]
     fn each_field_is_shown_where_it_has_an_effect() {
-        let memory = rows(json!({"spec": {"slowSubscriber": {"windowBytes": 3 << 20}, "access": []}}));
+        let memory = rows(
+            json!({"spec": {"class": "memory", "slowSubscriber": {"windowBytes": 3 << 20}, "access": []}}),
+        );
         let spec = json!({"class": "quorum", "compaction": {}, "team": "shop"});
         let compacted = rows(json!({"spec": spec, "defaultRetentionBytes": 1 << 30}));
         let names = memory.iter().chain(&compacted).map(|row| row.split(' ').next());

@@ -217,7 +217,9 @@ fn records(stream: &Stream, shards: &[Shard]) -> String {
         // Brokers before 0.5.0 do not say which offsets a jump has skipped.
         _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
         // Committed offsets, the state of groups and elections take offsets too.
-        StreamClass::Durable | StreamClass::Quorum | StreamClass::Unknown(_) => table::at_most(max_records),
+        StreamClass::Durable | StreamClass::Quorum | StreamClass::Unset | StreamClass::Unknown(_) => {
+            table::at_most(max_records)
+        }
     }
 }
 

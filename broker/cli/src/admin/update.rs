@@ -11,7 +11,7 @@ use super::{
     Conflicts, get,
     limits::or_none,
     no_such_stream,
-    stream_changes::{OPERATOR_OWNER, OWNER, check_forever, to_usage_error},
+    stream_changes::{OPERATOR_OWNER, OWNER, check_forever, to_usage_error, warn},
     typed,
 };
 use crate::{
@@ -60,6 +60,7 @@ pub(crate) async fn run(
     if flags.sets_retention_age() {
         check_forever(stream.spec.retention, &stream)?;
     }
+    warn(name, &stream.spec);
     let is_updated = stream.spec != found.spec || stream.retention_bytes() != found.retention_bytes();
     let json = json!({ "stream": name, "updated": is_updated, "spec": stream.spec });
     let outcome = if is_updated { "updated" } else { "unchanged" };

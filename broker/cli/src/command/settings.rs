@@ -18,9 +18,9 @@ const DEFAULT_WINDOW_BYTES: u64 = 8 << 20;
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Settings {
-    /// Where records are stored: memory keeps them in memory, durable on one broker's disk, and quorum replicates them to three brokers
-    #[arg(long, default_value = "memory", ignore_case = true, value_parser = class())]
-    class: StreamClass,
+    /// Where records are stored: memory keeps them in memory until the broker stops, durable on one broker's disk, and quorum replicates them to three brokers [default: quorum in a cluster, and durable on a single broker]
+    #[arg(long, ignore_case = true, value_parser = class())]
+    class: Option<StreamClass>,
     /// Number of shards. Records with the same key go to the same shard. The number can rise later, but not fall
     #[arg(long, alias = "partitions", default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
@@ -68,14 +68,15 @@ pub(crate) struct Settings {
 
 impl Settings {
     pub(super) fn check(&self) -> Result<(), Failure> {
-        if self.class == StreamClass::Memory && self.retention_age.or(self.retention_bytes).is_some() {
+        let is_memory = self.class == Some(StreamClass::Memory);
+        if is_memory && self.retention_age.or(self.retention_bytes).is_some() {
             return Err(Failure::usage(
-                "a memory stream has no retention; add --class durable, or set its size with --ring-bytes",
+                "a memory stream has no retention; leave out --class, or set its size with --ring-bytes",
             ));
         }
-        if self.class == StreamClass::Memory && self.compacted {
+        if is_memory && self.compacted {
             return Err(Failure::usage(
-                "a memory stream cannot be compacted; add --class durable or --class quorum",
+                "a memory stream cannot be compacted; leave out --class, or choose durable or quorum",
             ));
         }
         Ok(())
@@ -83,7 +84,7 @@ impl Settings {
 
     pub(crate) fn spec(&self) -> StreamSpec {
         let mut spec = StreamSpec {
-            class: self.class.clone(),
+            class: self.class.clone().unwrap_or_default(),
             shards: self.shards,
             partitioner: self.partitioner.clone().unwrap_or_default(),
             ring_bytes: self.ring_bytes,
@@ -108,7 +109,7 @@ impl Settings {
         spec
     }
 
-    /// Fails unless the stream that exists already has this class, these shards, and the other settings that were given.
+    /// Fails unless the stream that exists already has these shards, and the other settings that were given.
     /// `command_for` returns the command that changes the stream to some flags.
     pub(crate) fn check_existing(
         &self,
@@ -116,7 +117,8 @@ impl Settings {
         existing: &StreamSpec,
         command_for: impl FnOnce(&str) -> String,
     ) -> Result<(), Failure> {
-        if self.class != existing.class || self.shards < existing.shards {
+        let is_other_class = self.class.as_ref().is_some_and(|class| *class != existing.class);
+        if is_other_class || self.shards < existing.shards {
             return Err(Failure::permanent(format!(
                 "the stream {name} exists with --class {} --shards {}, and cannot get another class or fewer shards; give these flags to use it as it is, or choose another name",
                 text(&json!(existing.class)),

@@ -104,6 +104,12 @@ impl Kubectl {
         )
     }
 
+    /// The object as the API server would create it, with its defaults.
+    pub(super) async fn dry_run(&self, object: &Value) -> Result<Value, Failure> {
+        let arguments = ["create", "--dry-run=server", "--output=json", "--filename=-"];
+        parse(&self.run(&arguments, &object.to_string()).await?)
+    }
+
     /// Deletes a temporary object. A failure is only printed, since the command has an outcome of its own.
     pub(super) async fn delete(&self, kind: &str, name: &str) {
         if let Err(failure) = self

@@ -67,10 +67,8 @@ pub(super) async fn create(
             return Err(not_ours(cluster, &stream));
         }
         let name = &flags.name;
-        let spec = flags.settings.spec();
-        kubectl
-            .create(&manifest(cluster, name, &spec, items(&all["items"])))
-            .await?
+        let wanted = manifest(cluster, name, &flags.settings.spec(), items(&all["items"]));
+        create_object(kubectl, &wanted).await?
     };
     let name = text(&object["metadata"]["name"]);
     // A new FelixStream that waited for the name would later adopt the other owner's stream.
@@ -88,8 +86,17 @@ pub(super) async fn create(
         }
         return Err(Failure::permanent(text(&ready(&decided)["message"])));
     }
-    let existing_shards = existing.map(|existing| spec_of(existing).shards);
-    stream_changes::report_created(flags, existing_shards, options).await
+    stream_changes::report_created(flags, &spec_of(&decided), existing.is_none(), options).await
+}
+
+/// Before 0.8.0, the definition of FelixStream has the default class `memory`. A dry run shows that before a stream exists.
+async fn create_object(kubectl: &Kubectl, manifest: &Value) -> Result<Value, Failure> {
+    if manifest["spec"]["class"].is_null() && !kubectl.dry_run(manifest).await?["spec"]["class"].is_null() {
+        return Err(Failure::permanent(
+            "an operator before 0.8.0 does not choose the class of a stream; add --class, or upgrade the operator and its definitions",
+        ));
+    }
+    kubectl.create(manifest).await
 }
 
 pub(super) async fn delete(
@@ -299,8 +306,7 @@ async fn wait_until(
 
 fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Value]) -> Value {
     let mut metadata = json!({ "labels": cluster.labels });
-    let mut spec =
-        json!({ "clusterRef": { "name": cluster.name }, "class": wanted.class, "shards": wanted.shards });
+    let mut spec = json!({ "clusterRef": { "name": cluster.name }, "shards": wanted.shards });
     // Kubernetes allows fewer names than Felix does, and another cluster of the namespace may have a stream of this name.
     let is_label = |part: &str| {
         let is_plain = |character: char| character.is_ascii_lowercase() || character.is_ascii_digit();
@@ -331,7 +337,7 @@ fn manifest(cluster: &Cluster, stream: &str, wanted: &StreamSpec, others: &[Valu
     json!({ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream", "metadata": metadata, "spec": spec })
 }
 
-/// The fields of a FelixStream that `streams create` has flags for.
+/// The fields of a FelixStream that `streams create` has flags for, with the class that the operator has chosen.
 fn spec_of(object: &Value) -> StreamSpec {
     let mut spec = json!({});
     for field in STREAM_FIELDS.iter().filter(|field| field.flag.is_some()) {
@@ -341,6 +347,9 @@ fn spec_of(object: &Value) -> StreamSpec {
             (_, value) => value.clone(),
         };
         field.write(&mut spec, value);
+    }
+    if spec["class"].is_null() {
+        spec["class"] = object["status"]["class"].clone();
     }
     // The API server has checked the types of the values.
     serde_json::from_value(spec).unwrap_or_default()
@@ -371,6 +380,17 @@ mod tests {
         assert_eq!(all[0]["spec"]["retention"]["age"], "1d1m30s");
         assert_eq!(find(&all, "demo", "shop.orders-2").map(spec_of), Some(wanted));
         assert_eq!(find(&all, "other", "shop.orders-2"), None);
+    }
+
+    #[test]
+    fn a_manifest_leaves_the_class_to_the_operator_unless_it_is_given() {
+        let mut spec = StreamSpec::default();
+        let mut object = manifest(&demo(), "orders", &spec, &[]);
+        assert_eq!(object["spec"].get("class"), None);
+        object["status"] = json!({ "class": "quorum" });
+        assert_eq!(spec_of(&object).class, felix_admin::StreamClass::Quorum);
+        spec.class = felix_admin::StreamClass::Memory;
+        assert_eq!(manifest(&demo(), "orders", &spec, &[])["spec"]["class"], "memory");
     }
 
     #[test]

@@ -145,7 +145,7 @@ async fn a_refusal_names_the_flag_and_the_remedy() {
         .ends(1)
         .await;
     refused.noted("remove hold_formats_at");
-    run(&held, "streams create logs --compression none").await;
+    run(&held, "streams create logs --class memory --compression none").await;
 }
 
 #[tokio::test]

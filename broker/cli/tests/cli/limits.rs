@@ -39,7 +39,7 @@ async fn a_flag_changes_its_own_limit_and_no_other() {
 async fn publish_says_that_it_is_slowed_down_and_goes_on_when_the_limit_is_lifted() {
     let broker = Broker::start().await;
     broker
-        .felix("streams create slow --publish-bytes-per-second 1Ki/s")
+        .felix("streams create slow --class memory --publish-bytes-per-second 1Ki/s")
         .ends(0)
         .await;
     broker

@@ -89,6 +89,7 @@ async fn streams_are_created_and_deleted_through_their_felixstream() {
             "no FelixStream names orders: the brokers have",
         ),
         ("streams create orders", "a stream orders that belongs to"),
+        ("streams create audit --context old-operator", "add --class"),
         ("streams create audit --context name-taken", "another was first"),
     ] {
         broker.plugin(line).ends(1).await.noted(words);

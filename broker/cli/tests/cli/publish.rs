@@ -34,7 +34,7 @@ async fn records_with_an_id_are_stored_once() {
             .await
             .noted("deduplicationWindow");
         broker
-            .felix("streams create once --deduplication-window 10")
+            .felix("streams create once --class memory --deduplication-window 10")
             .ends(0)
             .await;
         let updated = broker

@@ -16,7 +16,7 @@ async fn a_stream_is_created_with_its_flags_and_never_changed() {
     assert_eq!(broker.felix(again).ends(0).await.json()[0]["created"], false);
     for (other, flag) in [
         (
-            "streams create audit".to_owned(),
+            "streams create audit --class memory --shards 2".to_owned(),
             "exists with --class durable --shards 2",
         ),
         (
@@ -34,11 +34,35 @@ async fn a_stream_is_created_with_its_flags_and_never_changed() {
     assert_eq!(spec["ringBytes"], 1 << 20);
 
     broker
-        .felix("streams create small --ring-bytes 64Ki")
+        .felix("streams create small --class memory --ring-bytes 64Ki")
         .ends(0)
         .await;
     broker.felix("publish small one").ends(0).await;
     assert_eq!(broker.felix("tail small --exit").ends(0).await.text, "one\n");
+}
+
+#[tokio::test]
+async fn without_a_class_a_new_stream_is_durable_and_an_existing_one_is_accepted() {
+    let broker = Broker::start().await;
+    for (name, outcome) in [
+        ("audit", "created (durable"),
+        ("orders", "exists already (memory"),
+    ] {
+        let run = broker.felix(&format!("streams create {name}")).ends(0).await;
+        assert_eq!(run.text, format!("stream {name} {outcome}, 1 shard)\n"));
+    }
+}
+
+#[tokio::test]
+async fn the_age_forever_of_a_compacted_stream_is_explained() {
+    let broker = Broker::start().await;
+    let warning = "keeps every replaced value";
+    let line = "streams create menu --compacted --retention-age forever";
+    broker.felix(line).ends(0).await.noted(warning);
+    let line = "streams update menu --retention-age 1h --yes";
+    broker.felix(line).ends(0).await.without(warning);
+    let line = "streams update menu --retention-age forever";
+    broker.felix(line).ends(0).await.noted(warning);
 }
 
 #[tokio::test]
@@ -81,7 +105,9 @@ async fn wrong_flags_create_nothing() {
         ("new --shards 0", "--shards"),
         ("new --shards 5000", "must be 1 to"),
         ("new --shards 100000", "--shards"),
-        ("new --retention-age 1d", "add --class durable"),
+        ("new --class memory --retention-age 1d", "leave out --class"),
+        ("new --allow-block", "--class memory"),
+        ("new --policy drop_old", "--class memory"),
         ("new --class durable --retention-age 7", "with its unit"),
         ("new --class durable --retention-age 6M", "m means minutes"),
         ("new --class durable --retention-age 5s", "--retention-age"),
@@ -135,7 +161,7 @@ async fn the_shards_of_a_stream_are_shown_whatever_its_name() {
     let broker = Broker::start().await;
     for name in ["create", "help"] {
         broker
-            .felix(&format!("streams create {name} --shards 2"))
+            .felix(&format!("streams create {name} --class memory --shards 2"))
             .ends(0)
             .await;
         broker.felix(&format!("publish {name} a b c")).ends(0).await;

@@ -35,7 +35,11 @@ impl Broker {
         broker
     }
 
-    pub(crate) async fn stream(&self, name: &str, spec: Value) {
+    /// Creates a memory stream, unless the spec names a class.
+    pub(crate) async fn stream(&self, name: &str, mut spec: Value) {
+        if spec["class"].is_null() {
+            spec["class"] = json!("memory");
+        }
         self.0
             .put_stream(name, serde_json::from_value(spec).unwrap())
             .await

@@ -208,9 +208,13 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
 #[tokio::test]
 async fn the_policies_for_slow_subscribers_and_overload_have_flags() {
     let broker = Broker::start().await;
-    let refused = broker.felix("streams create ticks --policy block").ends(2).await;
+    let refused = broker
+        .felix("streams create ticks --class memory --policy block")
+        .ends(2)
+        .await;
     refused.noted("--policy is block, which needs --allow-block");
-    let line = "streams create --allow-block ticks --policy block --window-bytes 1Mi --overload shed";
+    let line =
+        "streams create --class memory --allow-block ticks --policy block --window-bytes 1Mi --overload shed";
     for _ in 0..2 {
         broker.felix(line).ends(0).await;
     }

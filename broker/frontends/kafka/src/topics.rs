@@ -66,8 +66,15 @@ fn check_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
 /// then a broker may be down.
 async fn allow_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
     let gate = client.broker.upgrade_gate();
-    if gate.finalize_upgrade(Feature::DeclaredTopics).await.is_ok() {
+    let Err(error) = gate.finalize_upgrade(Feature::DeclaredTopics).await else {
         return Ok(());
+    };
+    // A broker that is down comes back, so the client retries and loses no setting.
+    let refusal = upgrade_refusal(error);
+    if refusal.code == ErrorCode::RequestTimedOut
+        && (!extras.settings.is_empty() || extras.replicas.is_some())
+    {
+        return Err(refusal);
     }
     let finalized = gate.finalize_upgrade(Feature::TopicSettings).await;
     finalized.or_else(|error| do_without(extras, error))
@@ -103,8 +110,10 @@ pub(super) fn refusal(error: CatalogueError) -> Refusal {
             _ => ErrorCode::InvalidConfig,
         },
         CatalogueError::Change(ChangeError::NotFound) => ErrorCode::UnknownTopicOrPartition,
+        CatalogueError::Change(ChangeError::TooFewBrokers)
+        | CatalogueError::Store(_)
+        | CatalogueError::Logs(_) => ErrorCode::RequestTimedOut,
         CatalogueError::Change(_) => ErrorCode::PolicyViolation,
-        CatalogueError::Store(_) | CatalogueError::Logs(_) => ErrorCode::RequestTimedOut,
     };
     let mut message = error.to_string();
     if message.contains("maxBytes") {

@@ -65,8 +65,7 @@ class Attempt:
             found = await self._put(name, OWNER, read, _streams.changed({}, settings))
         else:
             _streams.check_existing(found, settings)
-        _streams.check_forever(found, settings)
-        return _streams.stream(found)
+        return _accepted(found, settings)
 
     async def update(self, name: str, settings: Json, discard_records: bool) -> Stream:
         read, owner = await self._unmanaged(name)
@@ -86,8 +85,7 @@ class Attempt:
             if grows and (error.code == "Immutable" or "discardRecords" in str(error)):
                 raise FinalError("the broker is too old to add shards; upgrade it to 0.6.0", error.code) from None
             raise
-        _streams.check_forever(found, settings)
-        return _streams.stream(found)
+        return _accepted(found, settings)
 
     async def delete(self, name: str, missing_ok: bool) -> None:
         try:
@@ -230,6 +228,14 @@ class BaseAdmin:
             "connect_timeout": CONNECT_TIMEOUT,
             "request_timeout": timeout,
         }
+
+
+def _accepted(found: Json, settings: Json) -> Stream:
+    """The stream that a call with these settings has created or changed."""
+    _streams.check_forever(found, settings)
+    for warning in found.get("warnings", ()):
+        log.warning('stream "%s": %s', found["name"], warning)
+    return _streams.stream(found)
 
 
 def _warn_of_none(settings: Json, stream: Stream) -> None:

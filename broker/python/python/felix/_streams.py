@@ -29,7 +29,7 @@ DEFAULT_AGE_SECONDS, DEFAULT_COMPACTED_AGE_SECONDS = 7 * 86_400, 3600
 
 
 class StreamChanges(TypedDict, total=False):
-    """The settings of a stream that can change. `None` stands for the default, but never shortens `retention_age`."""
+    """The settings that can change. `None` stands for the default, but never lowers `retention_age` or a memory stream's ring."""
 
     shards: int
     retention_age: Age | None
@@ -51,6 +51,7 @@ class StreamSettings(StreamChanges, total=False):
     """All settings of a new stream."""
 
     stream_class: StreamClass
+    """Unless it is given, a new stream is quorum in a cluster and durable on a single broker."""
     partitioner: Partitioner
     compacted: bool
     team: str
@@ -191,7 +192,7 @@ class _Switch(_Field):
 
 
 _FIELDS = {
-    "stream_class": _Field("class", _one_of("memory", "durable", "quorum"), "memory"),
+    "stream_class": _Field("class", _one_of("memory", "durable", "quorum")),
     "shards": _Field("shards", default=1),
     "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
     "deletion_retention": _Field("compaction.deletionRetentionSeconds", _whole_seconds, FOREVER_SECONDS),
@@ -211,6 +212,8 @@ _FIELDS = {
     "team": _Field("team", _text),
 }
 _AGES = ("retention_age", "deletion_retention")
+_REMOVALS = {"compression": "none", "maxBytes": None, "deduplicationWindow": None, "access": None}
+"""The fields that a request cannot remove by leaving them out, each with the value that does."""
 
 
 def encode(settings: Mapping[str, object], *, is_new: bool) -> Json:
@@ -228,18 +231,18 @@ def changed(spec: Json, settings: Json) -> Json:
     """The spec with these encoded settings. All others stay, also those that this version does not know."""
     if settings.get("deletion_retention") is not None and not (settings.get("compacted") or _FIELDS["compacted"].read(spec)):
         raise ValueError("deletion_retention is only for a stream with compacted=True; others have retention_age")
+    # Brokers before 0.8.0 would shorten the age.
     if settings.get("retention_age", 0) is None and (_FIELDS["retention_age"].read(spec) or 0) > _default_age(spec):
         settings = {name: value for name, value in settings.items() if name != "retention_age"}
-    has_codec = "compression" in spec
-    has_max_bytes = "maxBytes" in spec
+    held = spec
     spec = copy.deepcopy(spec)
     for name, value in settings.items():
         _FIELDS[name].write(spec, value)
-    # A stream keeps its codec and its maxBytes if the request leaves them out.
-    if has_codec:
-        spec.setdefault("compression", "none")
-    if has_max_bytes:
-        spec.setdefault("maxBytes", None)
+    # Brokers before 0.8.0 refuse null, but would take a missing class for "memory".
+    spec.setdefault("class", None)
+    for path, removal in _REMOVALS.items():
+        if path in held:
+            spec.setdefault(path, removal)
     ring, window = settings.get("ring_bytes"), _FIELDS["window_bytes"]
     # A window may not exceed the ring.
     if ring and not settings.get("window_bytes") and ring < (window.read(spec) or DEFAULT_WINDOW_BYTES):
@@ -264,8 +267,8 @@ def _in_force(found: Json) -> Json:
 
 
 def check_existing(existing: Json, settings: Json) -> None:
-    """Raises unless a stream that was to be created has the given settings. Class and shards always count."""
-    wanted = {"stream_class": "memory", "shards": 1} | {name: value for name, value in settings.items() if value is not None}
+    """Raises unless a stream that was to be created has the given settings. The shards always count."""
+    wanted = {"shards": 1} | {name: value for name, value in settings.items() if value is not None}
     in_force = _in_force(existing)
     other = {name: in_force[name] for name, value in wanted.items() if in_force[name] != value}
     # A program that creates its stream at each start must go on working after a growth.
@@ -291,7 +294,9 @@ def check_forever(found: Json, settings: Json) -> None:
 
 def explain(error: FinalError) -> Exception:
     """Puts the keyword in the place of the field that the broker has refused."""
-    message = str(error)
+    message = str(error).replace("name the class memory", "create the stream with stream_class='memory'")
+    if "spec.class: expected value" in message:
+        return FinalError("a broker before 0.8.0 does not choose the class; give stream_class, or upgrade the broker", error.code)
     for name, field in _FIELDS.items():
         if f"unknown field `{field.path}`" in message:
             return FinalError(f"the broker is too old for {name}; upgrade it", error.code)

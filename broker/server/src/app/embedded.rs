@@ -15,7 +15,7 @@ use felix_broker_service::{
     streams::{CatalogueError, NewStream, PutMode, StreamManager, Unowned},
     wiring::{StartError, lanes},
 };
-use felix_catalogue::{ChangeError, PutAuthentication, Requirement};
+use felix_catalogue::{ChangeError, Omitted, PutAuthentication, Requirement};
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -173,6 +173,7 @@ impl EmbeddedBroker {
     /// [`EmbeddedError::Name`] or [`EmbeddedError::Catalogue`].
     pub async fn put_stream(&self, name: &str, spec: FullStreamSpec) -> Result<(), EmbeddedError> {
         let name = StreamName::new(name)?;
+        let warning = spec.warning();
         let new = NewStream {
             name: name.as_str(),
             owner: OWNER,
@@ -180,13 +181,15 @@ impl EmbeddedBroker {
             mode: PutMode::CreateOrChange {
                 expected_version: None,
                 expected_revision: None,
-                keeps_codec: false,
-                keeps_max_bytes: false,
+                omitted: Omitted::NOTHING,
                 discards_records: false,
             },
         };
         let put = StreamManager::new(&self.server.broker().context).put(new);
         put.await.map_err(|failed| failed.error)?;
+        if let Some(warning) = warning {
+            tracing::warn!(stream = name.as_str(), "{warning}");
+        }
         Ok(())
     }
 

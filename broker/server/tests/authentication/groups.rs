@@ -23,7 +23,7 @@ async fn members_need_to_subscribe_and_requesters_to_publish() {
     )
     .await;
     broker
-        .create_stream("closed", StreamSpec::default())
+        .create_stream("closed", StreamSpec::memory())
         .await
         .unwrap();
     let checkout = client_as(&broker, CHECKOUT).await;

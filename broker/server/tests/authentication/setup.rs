@@ -76,7 +76,10 @@ pub(crate) async fn set_document(broker: &EmbeddedBroker, document: Value) {
 
 pub(crate) async fn put_stream(broker: &EmbeddedBroker, spec: Value) {
     broker
-        .put_stream(STREAM, serde_json::from_value(spec).unwrap())
+        .put_stream(
+            STREAM,
+            serde_json::from_value(crate::support::memory_unless_named(spec)).unwrap(),
+        )
         .await
         .unwrap();
 }

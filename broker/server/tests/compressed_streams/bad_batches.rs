@@ -136,7 +136,7 @@ async fn compressed_batches_wait_for_the_first_compressed_stream_and_never_enter
     );
     let durable = FullStreamSpec {
         class: StreamClass::Durable,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     let other = FullStreamSpec {
         compression: Compression::Lz4,
@@ -165,7 +165,7 @@ async fn a_retry_is_acknowledged_after_the_field_is_turned_off_and_the_limit_is_
     let changed = FullStreamSpec {
         class: StreamClass::Durable,
         ring_bytes: 64 << 10,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     broker.put_stream(STREAM, changed).await.unwrap();
     assert_eq!(response_to(&broker, &frame, true).await, Ok(0));

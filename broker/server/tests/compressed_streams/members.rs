@@ -26,7 +26,7 @@ pub(super) async fn small_broker() -> EmbeddedBroker {
     let broker = embedded(config).await.unwrap();
     let spec = FullStreamSpec {
         compression: Compression::Zstd,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     broker.put_stream(STREAM, spec).await.unwrap();
     broker

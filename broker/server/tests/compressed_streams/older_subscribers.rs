@@ -35,7 +35,7 @@ async fn empty_the_ring(broker: &EmbeddedBroker) {
     let spec = FullStreamSpec {
         class: StreamClass::Durable,
         ring_bytes: 64 << 10,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     broker.put_stream(STREAM, spec).await.unwrap();
 }

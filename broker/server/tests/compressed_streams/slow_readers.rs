@@ -19,7 +19,7 @@ async fn a_blocking_reader_stays_although_it_takes_few_stored_bytes() {
     let mut spec = FullStreamSpec {
         class: StreamClass::Memory,
         compression: Compression::Zstd,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     spec.slow_subscriber.allow_block = true;
     broker.put_stream(STREAM, spec).await.unwrap();

@@ -17,7 +17,7 @@ use crate::support::{STREAM, client_of, wire, within};
 const DAY: Duration = Duration::from_hours(24);
 
 async fn put(broker: &EmbeddedBroker, name: &str, spec: Value) {
-    let spec = serde_json::from_value(spec).unwrap();
+    let spec = serde_json::from_value(crate::support::memory_unless_named(spec)).unwrap();
     broker.put_stream(name, spec).await.unwrap();
 }
 
@@ -138,7 +138,7 @@ async fn a_postponement_counts_the_age_of_its_record_and_follows_the_retention()
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     let before = SystemTime::now();
     // The publisher's timestamp says nothing of how long the record is kept.
-    let record = Record::new("job").timestamp(Nanos(1));
+    let record = Record::new("job").exact_timestamp(Nanos(1));
     within(publisher.send(record).await.unwrap()).await.unwrap();
     // This is a moment beyond the margin of a second for the record, and within it for one that is published later.
     let until = SystemTime::now() + 7 * DAY - Duration::from_millis(999);

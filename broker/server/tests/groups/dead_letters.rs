@@ -53,7 +53,7 @@ async fn a_dead_letter_says_where_it_came_from_and_frees_its_ordered_shard() {
         let record = Record::new("bad")
             .key("k")
             .header("trace", "7")
-            .timestamp(Nanos(5));
+            .exact_timestamp(Nanos(5));
         let offset = within(publisher.send(record).await.unwrap())
             .await
             .unwrap()
@@ -91,7 +91,7 @@ async fn records_of_compressed_batches_become_dead_letters_in_a_compressed_strea
         let spec = FullStreamSpec {
             class,
             compression,
-            ..FullStreamSpec::default()
+            ..FullStreamSpec::memory()
         };
         broker.put_stream(DEAD, spec).await.unwrap();
         let client = client_of(&broker).await;
@@ -123,7 +123,7 @@ async fn records_of_compressed_batches_become_dead_letters_in_a_compressed_strea
 #[tokio::test]
 async fn a_rejected_record_is_a_dead_letter_at_once_and_frees_its_ordered_shard() {
     let (broker, client) = start(StreamClass::Memory, 1).await;
-    broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+    broker.create_stream(DEAD, StreamSpec::memory()).await.unwrap();
     let member = open(member_of(&client, "billing").ordered().dead_letters(DEAD, 5)).await;
     publish(&client, 0..2, 8).await;
     let reason = "no such account\n".repeat(1000);
@@ -145,7 +145,7 @@ async fn the_largest_record_with_all_headers_becomes_a_dead_letter_twice() {
     let publisher = within(client.publisher(STREAM).open()).await.unwrap();
     within(publisher.send(record).await.unwrap()).await.unwrap();
     for (from, to) in [(STREAM, DEAD), (DEAD, "dead-again")] {
-        broker.create_stream(to, StreamSpec::default()).await.unwrap();
+        broker.create_stream(to, StreamSpec::memory()).await.unwrap();
         let builder = client.subscribe(from).group("billing").start(Start::Earliest);
         let member = open(builder.dead_letters(to, 1)).await;
         next_job(&member).await.nack();
@@ -167,7 +167,7 @@ async fn the_largest_record_with_all_headers_becomes_a_dead_letter_twice() {
 #[tokio::test]
 async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
     let (broker, client) = start(StreamClass::Memory, 1).await;
-    broker.create_stream(DEAD, StreamSpec::default()).await.unwrap();
+    broker.create_stream(DEAD, StreamSpec::memory()).await.unwrap();
     let member = open(member_of(&client, "billing").dead_letters(DEAD, 1)).await;
     broker.delete_stream(DEAD).await.unwrap();
     publish(&client, 0..1, 8).await;
@@ -184,7 +184,7 @@ async fn a_record_stays_in_its_group_until_its_dead_letter_is_stored() {
             other.close().await.unwrap();
         }
         // With other shards, the member needs a new publisher too.
-        let mut spec = StreamSpec::default();
+        let mut spec = StreamSpec::memory();
         spec.shards += 1;
         broker.create_stream(DEAD, spec).await.unwrap();
         next_letter(&mut from_the_start(&client, DEAD).await).await.0

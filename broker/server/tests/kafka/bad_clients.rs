@@ -114,7 +114,7 @@ async fn a_request_that_does_not_arrive_loses_its_memory_to_those_who_wait() {
 async fn a_batch_that_waits_for_its_rate_limit_gives_way_to_other_streams() {
     let (broker, mut first) = broker_of(smallest_budget, json!({"publishBytesPerSecond": 1024})).await;
     broker
-        .create_stream("other", felix_broker::StreamSpec::default())
+        .create_stream("other", felix_broker::StreamSpec::memory())
         .await
         .unwrap();
     first.produce(&batch(0..1, 900_000)).await.unwrap();

@@ -38,7 +38,7 @@ async fn broker_in(directory: &Path) -> (EmbeddedBroker, Kafka) {
 
 /// Creates the stream as one of Kafka's clients.
 async fn put_topic(broker: &EmbeddedBroker, spec: Value) {
-    let body = json!({"owner": "kafka", "spec": spec});
+    let body = json!({"owner": "kafka", "spec": crate::support::memory_unless_named(spec)});
     let (status, response) = api(broker)
         .call(Method::PUT, "/api/v1/streams/orders", Some(body))
         .await;

@@ -181,7 +181,7 @@ async fn the_admin_api_and_the_metrics_show_reset_and_delete_a_group() {
 #[tokio::test]
 async fn a_group_needs_the_right_to_subscribe_to_all_its_streams() {
     let broker = closed_broker().await;
-    let prices = json!({"owner": "test", "spec": {"access": [rule("other/reader", &["subscribe"])]}});
+    let prices = json!({"owner": "test", "spec": {"class": "memory", "access": [rule("other/reader", &["subscribe"])]}});
     assert_eq!(put(&broker, "streams/prices", prices).await.0, 201);
     let forbidden = Err(ResponseError::GroupAuthorizationFailed);
     let mut nobody = Member::new(client_as(&broker, "other/nobody").await, "billing");
@@ -228,7 +228,8 @@ async fn a_group_needs_the_right_to_subscribe_to_all_its_streams() {
 #[tokio::test]
 async fn offsets_in_a_topic_that_a_group_has_left_do_not_lock_it_out() {
     let broker = closed_broker().await;
-    let prices = json!({"owner": "test", "spec": {"access": [rule("shop/*", &["subscribe"])]}});
+    let prices =
+        json!({"owner": "test", "spec": {"class": "memory", "access": [rule("shop/*", &["subscribe"])]}});
     assert_eq!(put(&broker, "streams/prices", prices).await.0, 201);
     let forbidden = Err(ResponseError::GroupAuthorizationFailed);
     for group in ["classic", "consumer", "assigning"] {

@@ -127,7 +127,7 @@ async fn the_partitioner_waits_for_the_end_of_an_upgrade() {
         "--hold-formats-at=0.3",
     ];
     let broker = process::start_with(directory.path(), [any; 3], &flags).await;
-    let body = json!({"owner": "test", "spec": {"partitioner": "kafka"}});
+    let body = json!({"owner": "test", "spec": {"class": "memory", "partitioner": "kafka"}});
     let (status, response) = broker
         .api()
         .call(Method::PUT, "/api/v1/streams/a", Some(body))

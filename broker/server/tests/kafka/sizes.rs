@@ -47,7 +47,7 @@ async fn a_name_may_begin_and_end_with_punctuation() {
     let (broker, mut kafka) = broker_with(json!({})).await;
     let client = client_of(&broker).await;
     for name in ["-", "...", "__debezium-heartbeat.shop", "_schemas"] {
-        let body = json!({"owner": "test", "spec": {}});
+        let body = json!({"owner": "test", "spec": {"class": "memory"}});
         assert_eq!(put(&broker, &format!("streams/{name}"), body).await.0, 201);
         let publisher = within(client.publisher(name).open()).await.unwrap();
         within(publisher.send(Record::new(name)).await.unwrap())
@@ -75,7 +75,7 @@ async fn a_dead_letter_keeps_all_headers_and_their_null_values() {
 
 async fn check_dead_letter(header_count: usize) {
     let (broker, mut kafka) = broker_with(json!({})).await;
-    broker.create_stream("jobs", StreamSpec::default()).await.unwrap();
+    broker.create_stream("jobs", StreamSpec::memory()).await.unwrap();
     let client = client_of(&broker).await;
     let sent = with_headers(header_count);
     let mut request = kafka.produce_request(&sent);
@@ -100,7 +100,7 @@ async fn held_formats_keep_the_limits_of_their_release() {
     let hold = |settings: &mut Settings| settings.hold_formats_at = Some(Release::V0_4);
     let (broker, mut kafka) = broker_of(hold, json!({"class": "durable"})).await;
     for (name, shards) in [("_schemas", 1), ("wide", 65)] {
-        let body = json!({"owner": "test", "spec": {"shards": shards}});
+        let body = json!({"owner": "test", "spec": {"class": "memory", "shards": shards}});
         let (status, response) = put(&broker, &format!("streams/{name}"), body).await;
         assert!(
             status == 409 && response.to_string().contains("remove hold_formats_at"),

@@ -39,7 +39,11 @@ async fn after_a_kill() -> f64 {
     let path = format!("/api/v1/streams/{STREAM}");
     let api = first.api();
     let (status, response) = api
-        .call(Method::PUT, &path, Some(json!({ "owner": "test" })))
+        .call(
+            Method::PUT,
+            &path,
+            Some(json!({ "owner": "test", "spec": { "class": "memory" } })),
+        )
         .await;
     assert_eq!(status, 201, "{response}");
     let mut readers = JoinSet::new();

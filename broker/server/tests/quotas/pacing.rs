@@ -17,7 +17,7 @@ use crate::{
 const FLOOD_THROTTLED: &str = "felix_publish_throttled_total{stream=\"flood\"}";
 
 async fn put_flood(broker: &EmbeddedBroker, spec: Value) {
-    let spec = serde_json::from_value(spec).unwrap();
+    let spec = serde_json::from_value(crate::support::memory_unless_named(spec)).unwrap();
     broker.put_stream("flood", spec).await.unwrap();
 }
 

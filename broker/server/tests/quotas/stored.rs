@@ -19,7 +19,7 @@ async fn held_formats_refuse_limits() {
         ("/api/v1/limits", json!({"spec": {"connectionsPerIdentity": 1}})),
         (
             "/api/v1/streams/a",
-            json!({"owner": "test", "spec": {"publishBytesPerSecond": 1024}}),
+            json!({"owner": "test", "spec": {"class": "memory", "publishBytesPerSecond": 1024}}),
         ),
     ] {
         let (status, response) = broker.api().call(Method::PUT, path, Some(body)).await;

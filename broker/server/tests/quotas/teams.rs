@@ -25,7 +25,7 @@ pub(crate) async fn put_spec(broker: &EmbeddedBroker, name: &str, spec: Value) -
     put(
         broker,
         &format!("streams/{name}"),
-        json!({"owner": "test", "spec": spec}),
+        json!({"owner": "test", "spec": crate::support::memory_unless_named(spec)}),
     )
     .await
     .1

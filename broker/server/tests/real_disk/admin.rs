@@ -12,7 +12,7 @@ pub(crate) async fn put(broker: &Process, name: &str, mut spec: Value) {
         broker,
         Method::PUT,
         name,
-        Some(json!({"owner": "test", "spec": spec})),
+        Some(json!({"owner": "test", "spec": crate::support::memory_unless_named(spec)})),
     )
     .await;
 }

@@ -174,6 +174,56 @@ async fn reassign(kafka: &mut Kafka, replicas: &[BrokerId]) -> Option<ResponseEr
 }
 
 #[tokio::test]
+async fn topics_and_streams_without_a_class_wait_for_the_third_broker() {
+    let mut cluster = TestCluster::new();
+    cluster.flags.insert("kafka-manage-topics", "true".to_owned());
+    cluster.flags.insert("kafka-plaintext", "true".to_owned());
+    for number in 0..2 {
+        start(&mut cluster, number).await;
+    }
+    assert_eq!(cluster.call(0, hyper::Method::POST, "cluster/found").await.0, 200);
+    until(
+        async || cluster[0].get_plain("/readyz").await.0,
+        |status| *status == 200,
+    )
+    .await;
+    let mut kafka = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;
+    let new = CreatableTopic::default()
+        .with_name(topic())
+        .with_num_partitions(1)
+        .with_replication_factor(-1);
+    let request = CreateTopicsRequest::default().with_topics(vec![new]);
+    let mut create =
+        async || ResponseError::try_from_code(kafka.call(&request, 4).await.topics[0].error_code);
+    let put = async |cluster: &TestCluster| {
+        let body = Some(json!({"owner": "test"}));
+        cluster[0]
+            .api()
+            .call(hyper::Method::PUT, "/api/v1/streams/jobs", body)
+            .await
+            .1
+    };
+    assert_eq!(create().await, Some(ResponseError::RequestTimedOut));
+    let refused = until(
+        async || put(&cluster).await,
+        |response| response["code"] != "NoMajority",
+    )
+    .await;
+    assert_eq!(
+        (&refused["code"], &refused["retry"]),
+        (&json!("TooFewBrokers"), &json!("retry"))
+    );
+    cluster.put_stream(0, "named", json!({"class": "durable"})).await;
+
+    start(&mut cluster, 2).await;
+    until(create, Option::is_none).await;
+    let topic = cluster.get(0, &format!("streams/{STREAM}")).await;
+    for created in [topic, put(&cluster).await] {
+        assert_eq!(created["stream"]["spec"]["class"], "quorum", "{created}");
+    }
+}
+
+#[tokio::test]
 async fn a_new_topic_has_the_declared_factor_and_takes_the_producers_of_a_former_one() {
     let mut cluster = three_brokers().await;
     let mut kafka = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;

@@ -287,7 +287,7 @@ impl TestCluster {
                 number,
                 Method::PUT,
                 &format!("streams/{name}"),
-                Some(json!({"owner": "test", "spec": spec})),
+                Some(json!({"owner": "test", "spec": crate::support::memory_unless_named(spec)})),
             )
             .await;
         assert!(status < 300, "{response}");

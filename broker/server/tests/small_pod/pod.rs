@@ -82,7 +82,7 @@ impl Pod {
 
     /// Creates a stream whose spec differs from the default by `fields`.
     pub(crate) async fn create_stream(&self, name: &str, fields: Value) {
-        let body = json!({ "owner": "test", "spec": fields });
+        let body = json!({ "owner": "test", "spec": crate::support::memory_unless_named(fields) });
         let path = format!("/api/v1/streams/{name}");
         let (status, response) = self.broker.api().call(Method::PUT, &path, Some(body)).await;
         assert!((200..300).contains(&status), "{status} {response}");

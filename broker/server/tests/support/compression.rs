@@ -33,7 +33,7 @@ pub(crate) async fn compressed_broker(
     let mut spec = FullStreamSpec {
         class,
         compression,
-        ..FullStreamSpec::default()
+        ..FullStreamSpec::memory()
     };
     change(&mut spec);
     broker.put_stream(STREAM, spec).await.unwrap();

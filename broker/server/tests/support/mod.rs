@@ -29,7 +29,15 @@ pub(crate) const TIMEOUT: Duration = Duration::from_secs(60);
 /// The stream that the tests use.
 pub(crate) const STREAM: &str = "orders";
 
-/// A broker with [`STREAM`], whose spec differs from the default by `change`.
+/// The spec with the class `memory`, unless it names a class.
+pub(crate) fn memory_unless_named(mut spec: serde_json::Value) -> serde_json::Value {
+    if spec["class"].is_null() {
+        spec["class"] = "memory".into();
+    }
+    spec
+}
+
+/// A broker with the memory stream [`STREAM`], whose spec differs from the default by `change`.
 pub(crate) async fn broker_with(change: impl FnOnce(&mut StreamSpec)) -> EmbeddedBroker {
     broker_of(|_| {}, change).await
 }
@@ -42,7 +50,7 @@ pub(crate) async fn broker_of(
     let mut config = EmbeddedConfig::default();
     set(&mut config.settings);
     let broker = embedded(config).await.unwrap();
-    let mut spec = StreamSpec::default();
+    let mut spec = StreamSpec::memory();
     change(&mut spec);
     broker.create_stream(STREAM, spec).await.unwrap();
     broker
@@ -54,7 +62,7 @@ pub(crate) async fn broker_with_lanes(lanes: u8, change: impl FnOnce(&mut Settin
     config.settings.lanes = Some(u32::from(lanes));
     change(&mut config.settings);
     let broker = embedded(config).await.unwrap();
-    broker.create_stream(STREAM, StreamSpec::default()).await.unwrap();
+    broker.create_stream(STREAM, StreamSpec::memory()).await.unwrap();
     broker
 }
 

@@ -12,13 +12,13 @@ use std::{
 };
 
 use felix_catalogue::{
-    BeginRestore, Catalogue, ChangeError, GrowthRefusal, PutOutcome, PutStream, SpecError, StreamClass,
-    StreamEntry, StreamSpec, TopicExtras,
+    BeginRestore, Catalogue, ChangeError, GrowthRefusal, Omitted, PutOutcome, PutStream, SpecError,
+    StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
 
 use crate::{
     base::request_error::RequestError,
-    cluster::placement::brokers_to_avoid,
+    cluster::{Cluster, placement::brokers_to_avoid},
     context::BrokerContext,
     shards::catalogue::{CatalogueError, new_incarnation},
 };
@@ -47,10 +47,8 @@ pub enum PutMode<'a> {
         expected_version: Option<u64>,
         /// While the stream has this [`revision`], the catalogue may have another version than the expected one.
         expected_revision: Option<&'a str>,
-        /// A stream that exists keeps its `compression`, whatever the spec says.
-        keeps_codec: bool,
-        /// The same for its `maxBytes`, unless `retention.bytes` takes its place.
-        keeps_max_bytes: bool,
+        /// The fields that get their values from [`Catalogue::complete_spec`].
+        omitted: Omitted<'a>,
         /// A memory stream may grow, which discards its records.
         discards_records: bool,
     },
@@ -110,6 +108,15 @@ impl<E: Into<CatalogueError>> From<E> for PutError {
 }
 
 impl<'a> NewStream<'a> {
+    /// The request with the values that this catalogue gives its omitted fields.
+    fn completed(&self, context: &BrokerContext, catalogue: &Catalogue) -> Result<Self, ChangeError> {
+        let mut spec = self.spec.clone();
+        if let PutMode::CreateOrChange { omitted, .. } = self.mode {
+            spec = catalogue.complete_spec(self.name, spec, omitted, expects_peers(context))?;
+        }
+        Ok(Self { spec, ..*self })
+    }
+
     fn to_put(&self, context: &BrokerContext, incarnation: &'a str) -> PutStream<'a> {
         PutStream {
             name: self.name,
@@ -134,6 +141,12 @@ impl<'a> StreamManager<'a> {
         Self { context }
     }
 
+    /// See [`Catalogue::default_class`].
+    pub fn default_class(self) -> Result<StreamClass, ChangeError> {
+        let catalogue = self.context.catalogue.current();
+        catalogue.default_class(expects_peers(self.context))
+    }
+
     /// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
     pub async fn put(self, new: NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
         for _ in 0..MAX_RECHECKS {
@@ -150,7 +163,6 @@ impl<'a> StreamManager<'a> {
 
     async fn try_put(self, new: &NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
         let context = self.context;
-        id_memory::check(context, new).map_err(ChangeError::Invalid)?;
         let mode = new.mode;
         let incarnation = new_incarnation();
         let seen = if mode.may_change() {
@@ -158,23 +170,27 @@ impl<'a> StreamManager<'a> {
         } else {
             context.catalogue.current()
         };
+        let checked = new.completed(context, &seen)?;
+        id_memory::check(context, &checked).map_err(ChangeError::Invalid)?;
         if mode.may_change() {
-            max_bytes::check(context, &seen, new.name, &new.spec)
+            max_bytes::check(context, &seen, new.name, &checked.spec)
                 .await
                 .map_err(ChangeError::Invalid)?;
         }
-        let requested = new.to_put(context, &incarnation);
+        let requested = checked.to_put(context, &incarnation);
         let grows = growth::is_requested(&seen, &requested, mode);
         let takes_room = grows && growth::check(context, &seen, &requested, mode).await?;
         let adds_shards = grows || !seen.streams().contains_key(new.name);
         let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
         let seen_version = seen.version();
         let change = |expected_version: Option<u64>| {
-            let put = PutStream {
-                expected_version,
-                ..new.to_put(context, &incarnation)
-            };
+            let requested = &requested;
             context.catalogue.change(move |next| {
+                let put = PutStream {
+                    expected_version,
+                    spec: new.completed(context, next)?.spec,
+                    ..*requested
+                };
                 // Another request has created the stream meanwhile, so this growth was not checked.
                 if !grows && growth::is_requested(next, &put, mode) {
                     return Err(ChangeError::VersionConflict {
@@ -185,7 +201,7 @@ impl<'a> StreamManager<'a> {
                 if takes_room && next.has_growth_after(seen_version) {
                     return Err(GrowthRefusal::Overtaken.into());
                 }
-                apply(next, put.clone(), mode, away)
+                apply(next, put, mode, away)
             })
         };
         let expected_version = mode.expected_version();
@@ -326,6 +342,10 @@ impl<'a> StreamManager<'a> {
     }
 }
 
+fn expects_peers(context: &BrokerContext) -> bool {
+    context.cluster.as_deref().is_some_and(Cluster::expects_peers)
+}
+
 /// Makes the change in `next`. The brokers that are `away` get no new shards.
 fn apply<'a>(
     next: &mut Catalogue,
@@ -335,27 +355,10 @@ fn apply<'a>(
 ) -> Result<PutOutcome, ChangeError> {
     match mode {
         PutMode::CreateOrChange {
-            expected_revision,
-            keeps_codec,
-            keeps_max_bytes,
-            ..
+            expected_revision, ..
         } => {
             if expected_revision.is_some_and(|expected| expected == revision(next, put.name)) {
                 put.expected_version = None;
-            }
-            // A compacted stream has no codec. The refusal has to name `compaction`, which cannot change.
-            if keeps_codec
-                && put.spec.compaction.is_none()
-                && let Some(entry) = next.streams().get(put.name)
-            {
-                put.spec.compression = entry.spec.compression;
-            }
-            if keeps_max_bytes
-                && put.spec.class.has_logs()
-                && !put.spec.is_limited_by_retention()
-                && let Some(entry) = next.streams().get(put.name)
-            {
-                put.spec.max_bytes = entry.requested_spec().max_bytes;
             }
             next.put_stream_avoiding(put, away)
         }

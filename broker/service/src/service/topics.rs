@@ -43,7 +43,7 @@ pub fn storable(context: &BrokerContext, name: &str, spec: &StreamSpec, extras: 
     let settings = asked.beyond_spec();
     if extras.replicas.is_some() || settings_of(spec, settings.clone()) != asked {
         let message = format_args!(
-            "the topic {name} is not stored as it was declared, and its consumers get the producers' codecs, because a broker is older than 0.6.0, is down or holds its formats; apply its settings again when that has ended"
+            "the topic {name} is not stored as it was declared, and its consumers get the producers' codecs, because a broker is older than 0.6.0 or holds its formats; apply its settings again when that has ended"
         );
         context.warnings.warn("declared_topics", message);
     }

@@ -357,7 +357,7 @@ mod tests {
             name: "orders",
             owner: "test",
             expected_version: None,
-            spec: StreamSpec::default(),
+            spec: StreamSpec::memory(),
             incarnation: &new_incarnation(),
             now_ms: 0,
         };

@@ -156,7 +156,7 @@ mod tests {
     fn only_the_log_of_a_team_can_be_above_its_charge() {
         let mut spec = StreamSpec {
             max_bytes: Some(64 * MIB),
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         };
         assert!(!is_above_charge(&spec, size(97)));
         spec.team = Some("shop".to_owned());

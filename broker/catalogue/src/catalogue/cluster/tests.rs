@@ -24,7 +24,7 @@ fn put(catalogue: &mut Catalogue, name: &str, class: StreamClass, shards: u16) {
     let spec = StreamSpec {
         class,
         shards,
-        ..StreamSpec::default()
+        ..StreamSpec::memory()
     };
     catalogue
         .put_stream(PutStream {

@@ -31,7 +31,7 @@ fn put(class: StreamClass, incarnation: &str) -> PutStream<'_> {
         spec: StreamSpec {
             class,
             shards: 2,
-            ..StreamSpec::default()
+            ..StreamSpec::memory()
         },
         incarnation,
         now_ms: 7,

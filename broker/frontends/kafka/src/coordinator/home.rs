@@ -9,7 +9,7 @@ use felix_broker_service::{
     routing::ELECTION_TIMEOUT,
     streams::{CatalogueService, NewStream, PutMode, Stream, StreamManager},
 };
-use felix_catalogue::{Catalogue, RetentionSpec, StreamClass, StreamSpec};
+use felix_catalogue::{Catalogue, Omitted, RetentionSpec, StreamClass, StreamSpec};
 use felix_wire::{ErrorCode, ShardId};
 use tokio::time::Instant;
 
@@ -97,8 +97,7 @@ pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
     let mode = PutMode::CreateOrChange {
         expected_version: Some(catalogue.version()),
         expected_revision: None,
-        keeps_codec: true,
-        keeps_max_bytes: true,
+        omitted: Omitted::NOTHING,
         discards_records: false,
     };
     let larger = NewStream {

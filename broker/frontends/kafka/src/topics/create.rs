@@ -134,7 +134,7 @@ async fn create(
     topic: &NewTopic,
     validate_only: bool,
 ) -> Result<CreatedTopic, Refusal> {
-    let spec = placement(topic, default_replicas(client))?;
+    let spec = placement(topic, StreamManager::new(&client.broker).default_class())?;
     let facts = settings::facts(client, &spec, None);
     let asked = TopicSettings::new(&topic.configs, &facts)?;
     settings::warn_of_message_bytes(client, name, &topic.configs, &facts);
@@ -142,13 +142,13 @@ async fn create(
         id: TopicId::NONE,
         partitions: spec.shards.into(),
         replication_factor: match topic.replication_factor {
-            DEFAULT => default_replicas(client) as i16,
+            DEFAULT => replicas(spec.class) as i16,
             asked => asked,
         },
         configs: asked.describe(&facts),
     };
-    let replicas = (topic.replication_factor == 2).then_some(2);
-    let (mut spec, extras) = settings::write(spec, asked, replicas, &topic.configs);
+    let listed_replicas = (topic.replication_factor == 2).then_some(2);
+    let (mut spec, extras) = settings::write(spec, asked, listed_replicas, &topic.configs);
     spec.team = client
         .broker
         .catalogue()
@@ -202,25 +202,26 @@ async fn create(
     Ok(created)
 }
 
-/// The replication factor of a topic that names none, which is also the highest one.
-pub(crate) fn default_replicas(client: &Client) -> usize {
-    let catalogue = client.broker.catalogue().current();
-    let staying = catalogue.members().values().filter(|member| !member.draining);
-    if staying.count() >= REPLICATION_FACTOR {
-        REPLICATION_FACTOR
-    } else {
-        1
+/// The replication factor of a topic of this class.
+pub(super) const fn replicas(class: StreamClass) -> usize {
+    match class {
+        StreamClass::Memory | StreamClass::Durable => 1,
+        StreamClass::Quorum => REPLICATION_FACTOR,
     }
 }
 
 /// The class and the shards of a topic's stream. It never has fewer replicas than the topic asks for.
-fn placement(topic: &NewTopic, default_replicas: usize) -> Result<StreamSpec, Refusal> {
+fn placement(
+    topic: &NewTopic,
+    default_class: Result<StreamClass, ChangeError>,
+) -> Result<StreamSpec, Refusal> {
     if topic.has_assignments {
         return Err(manual_assignment());
     }
-    let class = match (topic.replication_factor, default_replicas) {
-        (DEFAULT | 2 | 3, REPLICATION_FACTOR) => StreamClass::Quorum,
-        (DEFAULT | 1, _) => StreamClass::Durable,
+    let class = match (topic.replication_factor, default_class) {
+        (DEFAULT, class) => class.map_err(|error| refusal(error.into()))?,
+        (1, _) => StreamClass::Durable,
+        (2 | 3, Ok(StreamClass::Quorum)) => StreamClass::Quorum,
         (asked, _) => {
             let message = format!(
                 "the replication factor is {asked}; use 1 for a durable stream, or with at least three brokers 2 or 3 for a quorum stream"

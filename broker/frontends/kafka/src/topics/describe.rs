@@ -2,7 +2,10 @@
 
 use std::collections::BTreeSet;
 
-use felix_broker_service::access::{Action, find_stream};
+use felix_broker_service::{
+    access::{Action, find_stream},
+    streams::StreamManager,
+};
 use felix_catalogue::{Compression, StreamClass, StreamSpec, kafka_node_id};
 use felix_kafka_protocol::{
     Encode, ErrorCode, Refusal, groups,
@@ -74,13 +77,12 @@ fn topic_configs(client: &Client, topic: &str) -> Result<Vec<Config>, Refusal> {
 
 fn broker_configs(client: &Client) -> Vec<Config> {
     let broker = client.broker.catalogue().streams().broker();
-    let replicas = create::default_replicas(client);
+    // A cluster that waits for its brokers will have quorum streams.
+    let class = StreamManager::new(&client.broker)
+        .default_class()
+        .unwrap_or(StreamClass::Quorum);
     let spec = StreamSpec {
-        class: if replicas == 1 {
-            StreamClass::Durable
-        } else {
-            StreamClass::Quorum
-        },
+        class,
         compression: Compression::Zstd,
         ..StreamSpec::default()
     };
@@ -97,7 +99,7 @@ fn broker_configs(client: &Client) -> Vec<Config> {
             client.context.topics.are_auto_created,
         ),
         Config::fixed("broker.id", kafka_node_id(broker)),
-        Config::fixed("default.replication.factor", replicas),
+        Config::fixed("default.replication.factor", create::replicas(class)),
         Config::fixed("delete.topic.enable", can_be_managed(client)),
         Config::fixed("group.max.size", groups::MAX_MEMBERS),
         Config::fixed("node.id", kafka_node_id(broker)),

@@ -218,6 +218,7 @@ impl From<ChangeError> for ApiError {
                 };
                 conflict(code, ErrorKind::DoNotRetry)
             }
+            ChangeError::TooFewBrokers => conflict("TooFewBrokers", ErrorKind::Retry),
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::NotFinalized(_) => {
                 conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)

@@ -12,7 +12,7 @@ use felix_broker_service::{
     streams::{NewStream, PutMode, StreamManager, Unowned, revision, topics},
     wiring::log_health,
 };
-use felix_catalogue::{Catalogue, PutOutcome, StreamEntry, StreamSpec};
+use felix_catalogue::{Catalogue, Omitted, PutOutcome, StreamEntry, StreamSpec};
 use felix_wire::StreamName;
 use serde::{Deserialize, Serialize};
 
@@ -90,9 +90,7 @@ pub(super) async fn put(
         mode: PutMode::CreateOrChange {
             expected_version: body.catalogue_version,
             expected_revision: query.revision.as_deref(),
-            // Older clients do not know these fields, and leave them out when they change another.
-            keeps_codec: sent["spec"]["compression"].is_null(),
-            keeps_max_bytes: sent["spec"].get("maxBytes").is_none(),
+            omitted: Omitted::in_json(&sent["spec"]),
             discards_records: query.discard_records,
         },
     };
@@ -205,6 +203,7 @@ fn describe(
         restored_at: entry.restored_at_ms().map(format_time),
         growths: growths.collect(),
         created_at: format_time(entry.created_at_ms),
+        warnings: Vec::from_iter(entry.spec.warning().map(str::to_owned)),
     }
 }
 

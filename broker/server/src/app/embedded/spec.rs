@@ -10,7 +10,7 @@ pub type FullStreamSpec = felix_catalogue::StreamSpec;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", deny_unknown_fields, default)]
 pub struct StreamSpec {
-    /// What an acknowledgement means. Cannot change.
+    /// What an acknowledgement means; durable by default. Cannot change.
     pub class: StreamClass,
     /// Number of ordered logs. Cannot change.
     pub shards: u16,
@@ -36,6 +36,14 @@ impl Default for StreamSpec {
 }
 
 impl StreamSpec {
+    /// The defaults with the class `memory`, whose records are lost when the broker stops.
+    pub fn memory() -> Self {
+        Self {
+            class: StreamClass::Memory,
+            ..Self::default()
+        }
+    }
+
     /// Checks every bound.
     ///
     /// # Errors

@@ -237,7 +237,7 @@ fn work(volume: &Volume) {
 
 /// A durable shard with one batch that is not synced yet, and the mailbox of its publisher.
 fn unsynced(volume: &Volume, memory: &MemoryAccount) -> (Arc<ShardHandle>, Arc<Mailbox>) {
-    unsynced_with(volume, memory, &StreamSpec::default(), &Arc::default())
+    unsynced_with(volume, memory, &StreamSpec::memory(), &Arc::default())
 }
 
 fn unsynced_with(
@@ -268,7 +268,7 @@ fn the_first_batch_of_a_compacted_shard_spends_credit_and_asks_for_a_measurement
     let memory = MemoryAccount::new(1 << 20);
     let spec = StreamSpec {
         compaction: Some(felix_catalogue::Compaction::default()),
-        ..StreamSpec::default()
+        ..StreamSpec::memory()
     };
     let signals = Arc::default();
     let volume = volume(&directory);

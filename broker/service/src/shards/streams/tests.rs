@@ -17,7 +17,7 @@ fn what_deleted_streams_dropped_takes_bounded_memory() {
             name: &name,
             owner: "owner",
             expected_version: None,
-            spec: StreamSpec::default(),
+            spec: StreamSpec::memory(),
             incarnation: &Incarnation(number as u128).to_string(),
             now_ms: 0,
         };
@@ -54,7 +54,7 @@ fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
     catalogue.bootstrap(7, 1, contact.clone());
     let spec = StreamSpec {
         shards: 2,
-        ..StreamSpec::default()
+        ..StreamSpec::memory()
     };
     let put = PutStream {
         name: "prices",
