@@ -95,11 +95,15 @@ fn each_replica_counts_and_a_lowered_budget_blocks_only_growth() {
         "288 MiB for this stream + 288 MiB for its others = 576 MiB of 500 MiB",
     );
     assert_refused(
-        put(world, "a.y", json!({"team": "a", "shards": 3})),
+        put(world, "a.y", json!({"team": "a", "class": "memory", "shards": 3})),
         "budget of memory",
     );
     assert_refused(
-        put(world, "a.y", json!({"team": "a", "shards": 12})),
+        put(
+            world,
+            "a.y",
+            json!({"team": "a", "class": "memory", "shards": 12}),
+        ),
         "= 13 of 12",
     );
     assert_refused(
@@ -118,11 +122,14 @@ fn each_replica_counts_and_a_lowered_budget_blocks_only_growth() {
 #[test]
 fn a_released_stream_crosses_no_border() {
     let world = &mut world(1, 500);
-    put(world, "a.old", json!({})).unwrap();
-    put(world, "a.x", json!({"team": "a"})).unwrap();
+    put(world, "a.old", json!({"class": "memory"})).unwrap();
+    put(world, "a.x", json!({"team": "a", "class": "memory"})).unwrap();
     for (name, team) in [("a.old", json!("a")), ("a.x", json!("b")), ("a.x", Value::Null)] {
         world.0.release_owner(name, "o", None).unwrap();
-        assert_refused(put(world, name, json!({"team": team})), "spec.team");
+        assert_refused(
+            put(world, name, json!({"team": team, "class": "memory"})),
+            "spec.team",
+        );
     }
 }
 

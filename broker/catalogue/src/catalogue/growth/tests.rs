@@ -78,7 +78,7 @@ fn the_next_growth_and_a_window_wait_for_all_cuts_and_no_cut_changes() {
 #[test]
 fn memory_streams_and_topics_take_any_higher_count_without_cuts() {
     let topic = json!({"class": "durable", "partitioner": "kafka", "compaction": {}});
-    for (spec, begins_anew) in [(json!({}), true), (topic, false)] {
+    for (spec, begins_anew) in [(json!({"class": "memory"}), true), (topic, false)] {
         let mut catalogue = with_stream(&spec, 3);
         let before = orders(&catalogue);
         put(&mut catalogue, &spec, 4).unwrap();
@@ -128,8 +128,8 @@ fn the_longest_deletion_retention_counts_as_for_ever() {
 fn growth_waits_for_its_feature_level() {
     let mut catalogue = Catalogue::new("c");
     catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();
-    put(&mut catalogue, &json!({}), 1).unwrap();
-    let refused = put(&mut catalogue, &json!({}), 2);
+    put(&mut catalogue, &json!({"class": "memory"}), 1).unwrap();
+    let refused = put(&mut catalogue, &json!({"class": "memory"}), 2);
     assert_eq!(refused, Err(ChangeError::NotFinalized(Requirement::GROWTH)));
 }
 
