@@ -180,7 +180,7 @@ async fn a_compacted_stream_is_shown_and_only_its_times_change() {
             1,
             "exists without --compacted",
         ),
-        ("create other --compacted", 2, "add --class durable"),
+        ("create other --class memory --compacted", 2, "leave out --class"),
         (
             "create other --class durable --deletion-retention 1d",
             2,
