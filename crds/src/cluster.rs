@@ -173,10 +173,10 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     "external.kafka: also write `kafka: {}` in the spec, which turns Kafka's protocol on"
 ))]
 #[x_kube(validation = Rule::new(kafka::needs_open_cluster("plaintext")).message(
-    "kafka.plaintext: remove it, or set authentication.type to None; tokens and passwords are sent only over TLS"
+    "kafka.plaintext: remove it, or write `authentication: {type: None}`; tokens and passwords are sent only over TLS"
 ))]
 #[x_kube(validation = Rule::new(kafka::needs_open_cluster("manageTopics")).message(
-    "kafka.manageTopics: remove it and give clients the right manage in authentication.access, or set authentication.type to None"
+    "kafka.manageTopics: remove it and give clients the right manage in authentication.access, or write `authentication: {type: None}`"
 ))]
 #[x_kube(validation = Rule::new("!has(self.teams) || size(self.teams) == 0 || self.authentication.type == 'Token'").message(
     "teams: set authentication.type to Token; otherwise each team could use the streams of all others"
@@ -218,8 +218,10 @@ pub struct FelixClusterSpec {
     /// The server certificate and the CA that signs it.
     #[serde(default)]
     pub tls: TlsSpec,
-    /// Authentication and authorization of clients. A change restarts nothing.
+    /// Authentication and authorization of clients. By default they need a token, and the pods of this namespace are admitted. Only
+    /// a change to the type None can restart the brokers.
     #[serde(default)]
+    #[schemars(extend("default" = authentication::left_out()))]
     pub authentication: AuthenticationSpec,
     /// Limits for streams and clients. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]

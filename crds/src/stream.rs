@@ -20,6 +20,17 @@ use crate::{
 const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(oldSelf.status) || !has(oldSelf.status.shards) \
     || self.spec.shards >= oldSelf.status.shards";
 
+/// CEL rule: the class does not change. The field may be removed, and may be added with the class that the stream has.
+const KEEPS_ITS_CLASS: &str = "!has(self.spec.class) || (has(oldSelf.spec.class) ? self.spec.class == oldSelf.spec.class \
+    : !has(oldSelf.status) || !has(oldSelf.status.class) || self.spec.class == oldSelf.status.class)";
+
+/// CEL rule: only a memory stream has a policy for slow subscribers. It reads the status, so that such a stream may lose `spec.class`.
+const POLICY_NEEDS_MEMORY: &str = "(self.spec.slowSubscriber.policy == 'drop_new' && !self.spec.slowSubscriber.allowBlock) \
+    || (has(self.spec.class) ? self.spec.class == 'memory' : has(self.status) && has(self.status.class) && self.status.class == 'memory')";
+
+/// CEL expression: the spec does not ask for a memory stream.
+const NOT_MEMORY: &str = "!has(self.class) || self.class != 'memory'";
+
 /// Desired state of a stream.
 #[derive(CustomResource, KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[kube(
@@ -35,6 +46,12 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
     doc = "A stream in a FelixCluster: a named, sharded log of records.",
     validation = Rule::new(KEEPS_ITS_SHARDS).message(
         "spec.shards: keep at least the number in status.shards; for fewer shards, create another FelixStream"
+    ),
+    validation = Rule::new(KEEPS_ITS_CLASS).message(
+        "spec.class cannot change: keep the one in status.class, or create another FelixStream"
+    ),
+    validation = Rule::new(POLICY_NEEDS_MEMORY).message(
+        "spec.slowSubscriber: leave it out, or write `class: memory`; slow subscribers of the other classes read from the disk and lose nothing that retention keeps"
     ),
     printcolumn(
         name = "Ready",
@@ -63,7 +80,7 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
     printcolumn(
         name = "Class",
         type_ = "string",
-        json_path = ".spec.class",
+        json_path = ".status.class",
         description = "What an ack means"
     ),
     printcolumn(
@@ -78,12 +95,7 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
 #[x_kube(validation = Rule::new(window_fits()).message(
     "slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes"
 ))]
-#[x_kube(validation = Rule::new(
-    "self.class == 'memory' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)"
-).message(
-    "slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps"
-))]
-#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.retention)").message(
+#[x_kube(validation = Rule::new(format!("{NOT_MEMORY} || !has(self.retention)")).message(
     "retention: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
 ))]
 #[x_kube(validation = Rule::new("has(self.streamName) == has(oldSelf.streamName)").message(
@@ -94,7 +106,7 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
 ).message(
     "partitioner cannot change: keys would move between shards; create another FelixStream instead"
 ))]
-#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.compacted) || !self.compacted").message(
+#[x_kube(validation = Rule::new(format!("{NOT_MEMORY} || !has(self.compacted) || !self.compacted")).message(
     "compacted: leave it out, or create a stream with class durable or quorum"
 ))]
 #[x_kube(validation = Rule::new("!has(self.deletionRetention) || (has(self.compacted) && self.compacted)").message(
@@ -110,7 +122,7 @@ const KEEPS_ITS_SHARDS: &str = "self.spec.shards >= oldSelf.spec.shards || !has(
 ).message(
     "compression: leave it out with compacted: true; the records of a compacted stream stay plain"
 ))]
-#[x_kube(validation = Rule::new("self.class != 'memory' || !has(self.maxBytes)").message(
+#[x_kube(validation = Rule::new(format!("{NOT_MEMORY} || !has(self.maxBytes)")).message(
     "maxBytes: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes"
 ))]
 #[x_kube(validation = Rule::new(
@@ -140,14 +152,12 @@ pub struct FelixStreamSpec {
         "streamName cannot change: create another FelixStream instead"
     ))]
     pub stream_name: Option<String>,
-    /// Durability of an acknowledged record. memory (the default): it is lost when the broker stops. durable: it is synced to the
-    /// broker's volume. quorum: it is synced on two of three replicas, and the stream stays available when one broker fails; the
-    /// cluster needs 3 brokers or more. It cannot change.
-    #[serde(default)]
-    #[x_kube(validation = Rule::new("self == oldSelf").message(
-        "class cannot change: create another FelixStream instead"
-    ))]
-    pub class: StreamClass,
+    /// Durability of an acknowledged record. quorum: it is synced on two of three replicas, and the stream stays available when one
+    /// broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker. memory: it is lost when
+    /// the broker stops. By default a new stream is quorum if its cluster has several brokers, and otherwise durable. The class never
+    /// changes, also not when the cluster gets more brokers. status.class shows it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<StreamClass>,
     /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It can rise to a multiple, or
     /// to any number with partitioner kafka or class memory. A memory stream then loses its records, and needs the annotation
     /// felix.dev/discard-records-for-shards with the new number.
@@ -157,8 +167,8 @@ pub struct FelixStreamSpec {
     /// With kafka, Kafka's producers may send records with keys to several shards. felix by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub partitioner: Option<Partitioner>,
-    /// Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. false by default. It cannot
-    /// change.
+    /// Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. The retention then limits
+    /// only how long replaced values stay, so it needs no age forever. false by default. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compacted: Option<bool>,
     /// How long a compacted stream keeps deletions, such as 7d. For ever by default. With partitioner felix, it rules out growth.
@@ -205,7 +215,7 @@ pub struct FelixStreamSpec {
     /// they wait (backpressure). shed: their records are refused with a retryable error.
     #[serde(default)]
     pub overload: OverloadPolicy,
-    /// What happens to subscribers that cannot keep up. A subscription can override it. Only for memory streams.
+    /// What happens to subscribers that cannot keep up. A subscription can override it. It needs class memory.
     #[serde(default)]
     pub slow_subscriber: SlowSubscriberSpec,
     /// Whether the stream stays on the broker or is deleted with this FelixStream.
@@ -229,6 +239,11 @@ impl FelixStreamSpec {
 }
 
 impl FelixStream {
+    /// The class of its stream. `None` if the spec names none, and the operator has not created or adopted the stream yet.
+    pub fn class(&self) -> Option<StreamClass> {
+        self.spec.class.or_else(|| self.status.as_ref()?.class)
+    }
+
     /// The namespace of its FelixCluster.
     pub fn cluster_namespace(&self) -> &str {
         let named = self.spec.cluster_ref.namespace.as_deref();
@@ -273,11 +288,11 @@ pub struct StreamClusterReference {
 }
 
 /// What an ack means.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
+#[schemars(description = "")]
 pub enum StreamClass {
     /// The record is in the leader's memory.
-    #[default]
     Memory,
     /// The record is on the leader's disk.
     Durable,
@@ -371,7 +386,7 @@ pub struct FelixStreamStatus {
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
     /// Ready, and Stalled while the stream waits for a person. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-    /// the others; AccessChecked of one with spec.access.
+    /// the others; HistoryLimited of a compacted one; AccessChecked of one with spec.access.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -380,6 +395,9 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 255))]
     pub stream_name: Option<String>,
+    /// Class of the stream, also if spec.class is left out.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<StreamClass>,
     /// Number of shards that the stream has. While it differs from spec.shards, the condition Ready says why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
@@ -394,7 +412,8 @@ pub struct FelixStreamStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]
     pub lost_incarnation: Option<String>,
-    /// How long a durable or quorum stream keeps its records, such as 7d or forever.
+    /// How long a durable or quorum stream keeps its records, such as 7d or forever. Without spec.retention.age, unfinished records
+    /// may stay longer.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 40))]
     pub retention_age: Option<String>,
@@ -422,7 +441,7 @@ pub struct FelixStreamStatus {
 /// window for the others, which ignore it.
 fn window_fits() -> String {
     let fits = at_most("self.slowSubscriber.windowBytes", "self.ringBytes");
-    format!("self.class != 'memory' || {fits}")
+    format!("{NOT_MEMORY} || {fits}")
 }
 
 fn one() -> i32 {

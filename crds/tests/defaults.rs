@@ -1,6 +1,7 @@
 //! An absent, an empty and a null group of settings all give the same defaults, which equal those that the API server stores.
 
-use felix_crds::{FelixBenchmarkSpec, FelixClusterSpec, FelixStreamSpec};
+use felix_crds::{AuthenticationSpec, FelixBenchmarkSpec, FelixClusterSpec, FelixStreamSpec};
+use kube::core::cel::{Validator, compile_schema};
 use serde::{Serialize, de::DeserializeOwned};
 use serde_json::{Value, json};
 
@@ -64,12 +65,43 @@ fn check<S: Serialize + DeserializeOwned>(kind: &str, smallest: &Value, groups: 
 
 #[test]
 fn clusters() {
-    let smallest = json!({ "storage": { "size": "1Gi" } });
-    check::<FelixClusterSpec>(
-        "FelixCluster",
-        &smallest,
-        &["udpBuffers", "authentication", "config"],
-    );
+    let smallest = json!({ "storage": { "size": "1Gi" }, "authentication": {} });
+    check::<FelixClusterSpec>("FelixCluster", &smallest, &["udpBuffers", "config"]);
+}
+
+#[test]
+fn a_cluster_needs_tokens_however_their_type_is_left_out() {
+    let schema = spec_schema("FelixCluster");
+    for authentication in [Value::Null, json!({}), json!({ "type": null })] {
+        let spec = json!({ "storage": { "size": "1Gi" }, "authentication": authentication });
+        let spec = stored(&schema, &spec);
+        assert_eq!(spec["authentication"]["type"], "Token");
+        let typed: FelixClusterSpec = serde_json::from_value(spec).unwrap();
+        assert_eq!(typed.authentication, AuthenticationSpec::default());
+    }
+}
+
+/// `kubectl replace` drops what the manifest lacks, and the rules see the defaults in its place.
+#[test]
+fn only_a_written_type_closes_an_open_cluster() {
+    let schema = spec_schema("FelixCluster");
+    let object = |kind: Option<&str>| {
+        let authentication = kind.map(|kind| json!({ "type": kind }));
+        stored(
+            &schema,
+            &json!({ "storage": { "size": "1Gi" }, "authentication": authentication }),
+        )
+    };
+    let compiled = compile_schema(&schema);
+    let replace = |old, new| Validator::new().validate_compiled(&compiled, &object(new), Some(&object(old)));
+    for open in [Some("None"), Some("Audit")] {
+        let refusal = replace(open, None).unwrap_err().to_string();
+        assert!(refusal.contains("`authentication: {type: None}`"), "{refusal}");
+        replace(open, Some("Token")).unwrap();
+        replace(None, open).unwrap();
+    }
+    replace(Some("Token"), None).unwrap();
+    replace(None, None).unwrap();
 }
 
 #[test]
@@ -90,12 +122,12 @@ fn benchmarks() {
 }
 
 #[test]
-fn an_unsafe_default_is_stored_so_that_a_safer_one_later_changes_no_cluster() {
+fn defaults_are_stored_so_that_other_ones_later_change_no_cluster() {
     let spec = stored(
         &spec_schema("FelixCluster"),
         &json!({ "storage": { "size": "1Gi" } }),
     );
-    assert_eq!(spec["authentication"]["type"], "None");
+    assert_eq!(spec["authentication"]["type"], "Token");
     assert_eq!(spec["tls"], json!({ "managed": {} }));
     assert_eq!(spec["storage"]["deletionPolicy"], "Retain");
     assert_eq!(

@@ -108,6 +108,8 @@ fn only_an_open_cluster_has_plaintext_or_manages_topics() {
     };
     for switch in ["plaintext", "manageTopics"] {
         check(&of("None", json!({ switch: true }))).unwrap();
+        let by_default = cluster(&with(small(), "/kafka", json!({ switch: true })));
+        refused(&by_default, "write `authentication: {type: None}`");
         for kind in ["Audit", "Token"] {
             check(&of(kind, json!({}))).unwrap();
             refused(
@@ -288,7 +290,7 @@ fn amounts_are_taken_as_numbers_and_with_units() {
         spelled.spec.udp_buffers.send_bytes
     );
     let spelled = stream(&json!({
-        "clusterRef": { "name": "demo" }, "ringBytes": "64Mi", "slowSubscriber": { "windowBytes": "8Mi" },
+        "clusterRef": { "name": "demo" }, "class": "memory", "ringBytes": "64Mi", "slowSubscriber": { "windowBytes": "8Mi" },
     }));
     check(&spelled).unwrap();
     assert_eq!(spelled, stream(&small_stream()), "the defaults, written out");
@@ -478,7 +480,7 @@ fn a_bootstrapped_cluster_keeps_three_brokers() {
 }
 
 fn small_stream() -> Value {
-    json!({ "clusterRef": { "name": "demo" } })
+    json!({ "clusterRef": { "name": "demo" }, "class": "memory" })
 }
 
 #[test]
@@ -536,6 +538,41 @@ fn what_a_stream_is_made_of_cannot_change() {
     let mut other = stream(&with(small_stream(), "/ringBytes", json!(16_777_216)));
     other.spec.deletion_policy = felix_crds::DeletionPolicy::Delete;
     check_update(&other, &unnamed).unwrap();
+}
+
+#[test]
+fn the_class_may_be_dropped_and_added_while_the_stream_stays_the_same() {
+    let of = |class: Option<&str>, held: Option<&str>| FelixStream {
+        status: Some(serde_json::from_value(json!({ "class": held })).unwrap()),
+        ..stream(&with(small_stream(), "/class", json!(class)))
+    };
+    for (from, to, held) in [
+        (Some("memory"), None, None),
+        (Some("memory"), None, Some("memory")),
+        (None, Some("quorum"), Some("quorum")),
+        (None, Some("memory"), None),
+    ] {
+        check_update(&of(to, held), &of(from, held)).unwrap();
+    }
+    let held = Some("durable");
+    change_refused(&of(Some("quorum"), held), &of(None, held), "status.class");
+}
+
+#[test]
+fn a_stream_without_a_class_takes_the_fields_of_a_durable_one() {
+    let plain = || json!({ "clusterRef": { "name": "demo" } });
+    for (pointer, value) in [
+        ("/retention/age", json!("7d")),
+        ("/compacted", json!(true)),
+        ("/maxBytes", json!("1Gi")),
+        ("/ringBytes", json!(65_536)),
+    ] {
+        check(&stream(&with(plain(), pointer, value))).unwrap();
+    }
+    let mut blocking = stream(&with(plain(), "/slowSubscriber/allowBlock", json!(true)));
+    refused(&blocking, "write `class: memory`");
+    blocking.status = Some(serde_json::from_value(json!({ "class": "memory" })).unwrap());
+    check(&blocking).unwrap();
 }
 
 #[test]
@@ -777,7 +814,7 @@ fn issuers_and_access_from_outside_are_checked() {
             "name: use",
         ),
         ("/authentication/type", json!("Audit"), "type to Token"),
-        ("/authentication", Value::Null, "type to Token"),
+        ("/authentication/type", json!("None"), "type to Token"),
         ("/external/names", json!([]), "with NodePort"),
         ("/external/names", json!(["192.0.2.1:5000"]), "without a port"),
         ("/external/names", json!(["*.example.com"]), "wildcards"),

@@ -3,6 +3,7 @@
 use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 
 use crate::access::AccessRule;
 
@@ -19,9 +20,15 @@ use crate::access::AccessRule;
 #[x_kube(validation = Rule::new(
     "!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != 'password')"
 ).message("issuers: give the issuer `password` another name; in rules, that one stands for authentication.users"))]
+#[x_kube(validation = Rule::new(NOT_CLOSED_BY_DEFAULT).message(
+    "authentication: this cluster admits clients without a token, and the default would lock them out; write \
+     `authentication: {type: None}` to keep them, or `authentication: {type: Token}` to close the cluster"
+))]
 pub struct AuthenticationSpec {
-    /// None: everybody who can reach port 5000 may use every stream. Token: a client needs a token, and a rule that allows
-    /// what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
+    /// Token (the default): a client needs a token, and a rule that allows what it does. Without any rule, the pods of a stream's
+    /// namespace may use it. A pod gets its token from a projected volume with the source `serviceAccountToken: {path: token,
+    /// audience: CLUSTER.NAMESPACE.svc}`, and names that file as its client's token file. Audit: all clients are admitted, and the
+    /// broker reports those that Token would refuse. None: everybody who can reach port 5000 may use every stream.
     #[serde(rename = "type", default)]
     pub kind: AuthenticationKind,
     /// Rules for all streams of this cluster, or for those with a prefix, in addition to those of each FelixStream.
@@ -48,11 +55,11 @@ pub struct AuthenticationSpec {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum AuthenticationKind {
     /// Clients need no token.
-    #[default]
     None,
     /// Tokens and rights are checked, but nobody is refused.
     Audit,
     /// Clients need a token and a right.
+    #[default]
     Token,
 }
 
@@ -139,6 +146,16 @@ impl PasswordSecret {
         self.key.as_deref().unwrap_or("password")
     }
 }
+
+/// What the API server stores for a manifest without `authentication`. Rules see an object only with its defaults filled in, so the
+/// empty list is there to tell this value from a written `type: Token`.
+pub(super) fn left_out() -> Value {
+    json!({ "type": AuthenticationKind::Token, "users": [] })
+}
+
+/// CEL rule: only a written type closes an open cluster. `kubectl replace` and the move to server-side apply drop a stored default
+/// of an earlier release, and the API server then fills in [`left_out`].
+const NOT_CLOSED_BY_DEFAULT: &str = "self.type != 'Token' || oldSelf.type == 'Token' || has(oldSelf.users) || !has(self.users) || size(self.users) > 0";
 
 /// CEL expression: the access rule `r` names a user with a password.
 const IS_USER: &str = "(has(self.users) && self.users.exists(u, r.user == 'password:' + u.name))";

@@ -59,7 +59,7 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 99))]
     pub missing_nodes: Vec<MissingNode>,
-    /// The claim on which each of several brokers last ran. Deleting that claim gives up the broker's durable shards.
+    /// The claim on which each broker last ran; a single one is listed once it has durable shards. Deleting that claim gives up the broker's durable shards.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 99))]
     pub broker_claims: Vec<BrokerClaim>,

@@ -186,7 +186,7 @@ fn check_class(benchmark: &FelixBenchmark, stream: &FelixStream) -> Result<(), P
     let Some(sweep) = &benchmark.spec.sweep else {
         return Ok(());
     };
-    let needed = match (sweep.name.as_str(), stream.spec.class == StreamClass::Memory) {
+    let needed = match (sweep.name.as_str(), stream.class() == Some(StreamClass::Memory)) {
         ("requests", false) => "memory",
         ("backlog", true) => "durable or quorum",
         _ => return Ok(()),

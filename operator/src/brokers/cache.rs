@@ -39,6 +39,8 @@ pub(crate) enum Broker {
 pub(crate) struct SharedBroker {
     /// Its admin API.
     pub(crate) api: BrokerApi,
+    /// Its FelixCluster as it was read.
+    pub(crate) cluster: Arc<FelixCluster>,
     /// When the lookup began.
     pub(crate) looked_up_at: Instant,
     /// Whether its cluster is being deleted, and waits only for streams that are to be deleted.
@@ -160,6 +162,7 @@ impl Lookup {
             Err(why) => Broker::NotYet(why),
             Ok(api) => Broker::At(Box::new(SharedBroker {
                 api,
+                cluster: self.cluster.clone(),
                 looked_up_at: self.looked_up_at,
                 is_terminating: self.is_terminating,
                 memory: self.memory,

@@ -13,7 +13,25 @@ use felix_fields::MAX_AGE_SECONDS;
 /// `defaultMaxBytes` of a team whose entry has none.
 const DEFAULT_MAX_BYTES: u64 = 1 << 30;
 
-/// The spec to request for a FelixStream, without its rules and team. The definition's schema excludes negative numbers.
+/// A class as the broker takes it.
+pub(crate) const fn class(class: crds::StreamClass) -> StreamClass {
+    match class {
+        crds::StreamClass::Memory => StreamClass::Memory,
+        crds::StreamClass::Durable => StreamClass::Durable,
+        crds::StreamClass::Quorum => StreamClass::Quorum,
+    }
+}
+
+/// The class of a broker's stream, for a status. `None` if only a newer broker knows it.
+pub(crate) fn class_in_status(held: &StreamClass) -> Option<crds::StreamClass> {
+    use crds::StreamClass::{Durable, Memory, Quorum};
+    [Memory, Durable, Quorum]
+        .into_iter()
+        .find(|known| class(*known) == *held)
+}
+
+/// The spec to request for a FelixStream, without its rules and team. An absent class is that of a new stream on a single broker.
+/// The definition's schema excludes negative numbers.
 pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
     let retention = spec.retention.as_ref().map(|retention| Retention {
         age_seconds: retention.max_age().map(|age| age.as_secs()),
@@ -22,11 +40,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
     // The broker keeps deletions for ever only if the field is absent. Any number rules out growth.
     let deletion_seconds = spec.max_deletion_age().map(|age| age.as_secs());
     StreamSpec {
-        class: match spec.class {
-            crds::StreamClass::Memory => StreamClass::Memory,
-            crds::StreamClass::Durable => StreamClass::Durable,
-            crds::StreamClass::Quorum => StreamClass::Quorum,
-        },
+        class: spec.class.map_or(StreamClass::Durable, class),
         shards: spec.shards.unsigned_abs(),
         partitioner: match spec.partitioner {
             None | Some(crds::Partitioner::Felix) => Partitioner::Felix,

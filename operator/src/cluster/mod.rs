@@ -49,6 +49,7 @@ pub(crate) use self::{
     admin::{
         admin_connection::any_broker,
         kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
+        membership::single_broker::recorded_single_broker,
     },
     backup::recovery::holds_streams as recovery_holds_streams,
     network::udp_buffers::sync as sync_udp_buffers,
@@ -169,7 +170,8 @@ fn with_first_log(
     clusters: &Store<Guarded<FelixCluster>>,
     stream: &FelixStream,
 ) -> Option<ObjectRef<Guarded<FelixCluster>>> {
-    let has_log = stream.spec.class != StreamClass::Memory && stream.status.as_ref()?.incarnation.is_some();
+    let class = stream.class()?;
+    let has_log = class != StreamClass::Memory && stream.status.as_ref()?.incarnation.is_some();
     let name = ObjectRef::new(&stream.spec.cluster_ref.name).within(stream.cluster_namespace());
     let cluster = clusters.get(&name)?;
     let knows = cluster
@@ -178,7 +180,7 @@ fn with_first_log(
         .ok()?
         .status
         .as_ref()
-        .is_some_and(|known| match stream.spec.class {
+        .is_some_and(|known| match class {
             StreamClass::Memory | StreamClass::Durable => status::has_log_conditions(known),
             StreamClass::Quorum => known
                 .conditions

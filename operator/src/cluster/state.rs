@@ -11,6 +11,7 @@ use super::{
         zones::{Locations, ZoneRefusal},
     },
     backup::Backups,
+    build::refuses_anonymous,
     certificates::{ca_copies::Copies, material::own::OwnCertificate},
     diagnostics::Explanations,
     network::external::ExternalStatus,
@@ -34,6 +35,8 @@ pub(crate) struct ClusterState {
     pub(crate) reports: Reports,
     /// What the brokers report about their membership.
     pub(crate) views: Views,
+    /// The ID of the single broker with durable shards, while its pod runs on another volume and the user has not given them up.
+    pub(crate) awaited_broker: Option<String>,
     /// Whether the external Service exists.
     pub(crate) is_exposed: bool,
     /// The CronJobs and Jobs of `spec.backup` and `spec.recovery`.
@@ -89,6 +92,14 @@ impl ClusterState {
             .filter_map(capacity)
             .min();
         smallest.unwrap_or(cluster.storage.size_bytes).unsigned_abs()
+    }
+
+    /// Whether one of the running brokers would refuse anonymous clients in an open cluster.
+    pub(crate) fn refuses_anonymous(&self) -> bool {
+        self.reports.brokers.iter().any(|broker| {
+            let mut pods = self.workload.pods.iter();
+            pods.any(|pod| pod.name_any() == broker.pod && refuses_anonymous(broker, pod.spec.as_ref()))
+        })
     }
 
     /// Tells for which brokers the user has agreed to lose durable shards.

@@ -29,12 +29,12 @@ use felix_crds::{
 use kube::ResourceExt;
 
 pub(crate) use self::{
-    expiry::CERTIFICATE_EXPIRED, health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED,
-    stall::stall,
+    expiry::CERTIFICATE_EXPIRED, formats::major_and_minor, health::is_planned, logs::has_log_conditions,
+    membership::VOLUME_LOST, shards::SHARDS_REPLICATED, stall::stall,
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
-    admin::{limits, reports::Reports},
+    admin::{limits, membership::single_broker, reports::Reports},
     build::Change,
     certificates::{ca_copies, ca_replacement},
     observed::{Observed, Workload},
@@ -77,7 +77,6 @@ pub(crate) fn status(
     // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
     // corrected there.
     let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
-    let consent = state.loss_consent(&observed.cluster, cluster);
     let backups = backup::record(&observed.cluster, cluster, &state.backups, now);
     FelixClusterStatus {
         cluster_id: Some(cluster.cluster_id.clone()),
@@ -87,7 +86,7 @@ pub(crate) fn status(
         ready_replicas: ready_pods(&state.workload),
         min_replicas: state.views.min_replicas(cluster),
         missing_nodes: lost_volumes::missing_nodes(&observed.cluster, cluster, state),
-        broker_claims: consent.broker_claims(&state.views),
+        broker_claims: single_broker::claims(&observed.cluster, cluster, state),
         selector: Some(selector_text(&cluster.names.selector())),
         address: Some(cluster.names.client_address()),
         external_address: state.outcomes.external.address.clone(),
@@ -173,6 +172,7 @@ fn findings(
     findings.extend(state.outcomes.external.finding.clone());
     findings.extend(state.outcomes.budget.clone());
     recovery::add(&mut findings, cluster, state);
+    membership::report_awaited_broker(&mut findings, state, consent);
     unapplied_teams::correct(&mut findings);
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
@@ -386,8 +386,8 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
 fn pending_restart(observed: &Observed) -> String {
     let names = &observed.names;
     format!(
-        "the cluster matches its spec. This version of the operator configures the brokers' pods differently. They get the new \
-         configuration when a change of the spec restarts them. To restart them now, which empties their memory streams: kubectl \
+        "the cluster matches its spec. New pods would be configured differently, after an upgrade of the operator or a change of \
+         authentication.type. The brokers get that configuration when a change of the spec restarts them. To restart them now, which empties their memory streams: kubectl \
          annotate felixcluster {} --namespace {} --overwrite {RESTARTED_AT}=\"$(date)\"",
         names.cluster(),
         names.namespace(),

@@ -25,13 +25,21 @@ pub(super) fn defaults() -> Defaults {
     }
 }
 
+/// This spec, with the type None unless it has `authentication`. Most tests have no broker that could take keys and rules.
+pub(super) fn open_by_default(mut spec: Value) -> Value {
+    if spec["authentication"].is_null() {
+        spec["authentication"] = json!({ "type": "None" });
+    }
+    spec
+}
+
 /// A cluster named demo with this spec, of which nothing exists yet.
 pub(super) fn observed(spec: &Value) -> Observed {
     let cluster: FelixCluster = serde_json::from_value(json!({
         "apiVersion": "felix.dev/v1alpha1",
         "kind": "FelixCluster",
         "metadata": { "name": "demo", "namespace": "ns", "uid": CLUSTER_ID, "generation": 1 },
-        "spec": spec,
+        "spec": open_by_default(spec.clone()),
     }))
     .unwrap();
     Observed {

@@ -3,12 +3,14 @@
 use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
-    BrokerConfigSpec, FelixCluster, FelixClusterSpec, ImageSpec, QuantityError, ResourceAmounts, StoreSpec,
+    AuthenticationKind, BrokerConfigSpec, FelixCluster, FelixClusterSpec, ImageSpec, QuantityError,
+    ResourceAmounts, StoreSpec,
 };
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{Resource as _, ResourceExt};
 
 use super::{
+    admin::membership::single_broker,
     backup::recovery,
     build,
     network::{external::reported_names, external_kafka::ExternalKafka},
@@ -103,6 +105,9 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         deletion_policy: spec.storage.deletion_policy,
         udp_buffers: spec.udp_buffers,
         authentication: spec.authentication.clone(),
+        restarts_to_open: template::restarts_to_open(observed),
+        awaits_authentication: awaits_authentication(cluster),
+        awaits_volume: single_broker::was_awaited(cluster),
         backup: backup(spec)?,
         recovery: recovery(observed)?,
         user_claim_uid: recovery::user_claim_uid(observed),
@@ -137,6 +142,11 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         validated.certificate_names.push(name);
     }
     Ok(validated)
+}
+
+fn awaits_authentication(cluster: &FelixCluster) -> bool {
+    let reported = cluster.status.as_ref().and_then(|status| status.authentication);
+    cluster.spec.authentication.kind != AuthenticationKind::None && reported.is_none()
 }
 
 /// The bootstrap is recorded in the status and on the CA's Secret, so that either may be deleted. The status is written first.

@@ -44,6 +44,12 @@ pub(crate) struct ValidatedCluster {
     pub(crate) deletion_policy: DeletionPolicy,
     pub(crate) udp_buffers: UdpBufferSpec,
     pub(crate) authentication: AuthenticationSpec,
+    /// Whether the spec opens the cluster, but the StatefulSet's template does not let its brokers admit anonymous clients.
+    pub(crate) restarts_to_open: bool,
+    /// Whether its brokers should check tokens, and have never reported their mode. Until they have one, they refuse every client.
+    pub(crate) awaits_authentication: bool,
+    /// Whether its single broker was last seen on another volume than the one with its durable shards.
+    pub(crate) awaits_volume: bool,
     pub(crate) external: Option<ExternalSpec>,
     pub(crate) backup: Option<Backup>,
     pub(crate) recovery: Option<Recovery>,
@@ -91,6 +97,11 @@ impl ValidatedCluster {
         self.recovery
             .as_ref()
             .is_some_and(|recovery| recovery.phase == RecoveryPhase::Pending)
+    }
+
+    /// Whether clients and backups are kept away from the brokers, because they would find streams missing.
+    pub(crate) fn lacks_streams(&self) -> bool {
+        self.is_recovering() || self.awaits_volume
     }
 
     /// Whether this pod remains after scaling down.

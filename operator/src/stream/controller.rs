@@ -2,14 +2,14 @@
 
 use std::sync::Arc;
 
-use felix_admin::{ErrorBody, Mode, Stream, StreamResponse};
-use felix_crds::{AuthenticationKind, FelixStream, StreamClass};
+use felix_admin::{ErrorBody, Mode, Stream, StreamClass, StreamResponse};
+use felix_crds::FelixStream;
 use kube::{ResourceExt, runtime::controller::Action};
 use tokio::time::Instant;
 
 use super::{
     admission::{self, Admission},
-    adoption,
+    adoption, creation,
     deletion::{self, Claim, Progress},
     growth::{self, Shortfall},
     logs,
@@ -192,25 +192,15 @@ impl StreamReconciler {
             return Ok(not_ready(stream, why));
         }
         let is_enforced = enforces_rules(shared, found.as_ref()).await?;
-        if found.is_none() && !is_enforced && shared.authentication.kind != AuthenticationKind::None {
-            let why = "the operator creates no new stream until its broker checks tokens; the condition Ready there says why it \
-                does not yet";
-            return Ok(not_ready(stream, why));
-        }
+        let held = found.as_ref().map(|found| &found.stream.spec);
+        let wanted = wanted.resolved(stream, held, shared.replicas);
+        let wanted = &mut wanted.with_rules(stream, is_enforced);
         if found.is_none()
-            && let Some(outcome) = not_placeable(stream, shared).await?
+            && let Some(outcome) = creation::obstacle(&self.context, stream, wanted, shared).await?
         {
             return Ok(outcome);
         }
-        if found.is_none() && gets_wrong_default(wanted, shared).await? {
-            let why = "this stream waits until its brokers agree with spec.limits.defaultRetentionBytes; the condition LimitsApplied there says why they do not";
-            return Ok(not_ready(stream, why));
-        }
-        let wanted = &mut wanted.with_rules(stream, is_enforced);
         wanted.settings.shards = growth::shards_before(stream, found.as_ref());
-        if let Some(found) = &found {
-            wanted.keep_longer_retention(&found.stream.spec);
-        }
         if is_topic && let Some(topic) = &mut found {
             if let Some(message) = adoption::obstacle(stream, wanted, &topic.stream, clock::now()) {
                 return Ok(Outcome::TopicNotAdopted(message));
@@ -399,19 +389,6 @@ async fn enforces_rules(
     Ok(broker.api.broker().await?.authentication.unwrap_or_default() != Mode::None)
 }
 
-/// Whether a new stream would get another default retention than its cluster's spec has, because the brokers have not taken a new or
-/// removed one yet. They apply it when they create a stream, and the stream keeps it.
-async fn gets_wrong_default(wanted: &ValidatedStream, broker: &SharedBroker) -> Result<bool, BrokerApiError> {
-    let spec = &wanted.settings;
-    let takes_default =
-        wanted.class != StreamClass::Memory && spec.retention.bytes.is_none() && spec.compaction.is_none();
-    if !takes_default || spec.team.is_some() {
-        return Ok(false);
-    }
-    let held = broker.api.broker().await?.limits.unwrap_or_default();
-    Ok(held.default_retention_bytes != broker.default_retention_bytes)
-}
-
 /// Whether the broker may take the same request without one of its fields. The first two codes refuse a first rate limit while
 /// another broker is older or away.
 fn refuses_a_field(error: &BrokerApiError) -> bool {
@@ -422,27 +399,6 @@ fn refuses_a_field(error: &BrokerApiError) -> bool {
         )
 }
 
-/// The outcome if too few brokers have joined to place a new stream. It does not matter whether a member is down at present.
-async fn not_placeable(
-    stream: &FelixStream,
-    broker: &SharedBroker,
-) -> Result<Option<Outcome>, BrokerApiError> {
-    let is_quorum = stream.spec.class == StreamClass::Quorum;
-    if broker.replicas <= 1 {
-        return Ok(is_quorum.then_some(Outcome::TooFewBrokers));
-    }
-    match broker.api.view().await {
-        Ok(view) if view.pods().len() >= broker.replicas as usize => {
-            Ok((is_quorum && !view.can_move_shards()).then_some(Outcome::BrokerTooOld))
-        }
-        Ok(_) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
-            let why = "new streams wait until all its brokers have joined, so that each gets its part of the shards";
-            Ok(Some(not_ready(stream, why)))
-        }
-        Err(error) => Err(error),
-    }
-}
-
 /// The fast path: if the cached stream list confirms the status, returns that outcome without another request.
 async fn confirmed_by_list(
     stream: &FelixStream,
@@ -451,8 +407,8 @@ async fn confirmed_by_list(
 ) -> Option<Outcome> {
     let incarnation = status::incarnation_in_status(stream, &wanted.name)?;
     let held = broker.listed(&wanted.name).await?;
-    let wanted = &mut wanted.with_rules(stream, !broker.is_open);
-    wanted.keep_longer_retention(&held.spec);
+    let wanted = wanted.resolved(stream, Some(&held.spec), broker.replicas);
+    let wanted = &wanted.with_rules(stream, !broker.is_open);
     if !plan::is_up_to_date(wanted, &held) || held.incarnation != incarnation || held.is_growing() {
         return None;
     }
@@ -461,7 +417,7 @@ async fn confirmed_by_list(
     (stream.status == Some(status::next_status(stream, &outcome, &now()))).then_some(outcome)
 }
 
-fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
+pub(super) fn not_ready(stream: &FelixStream, why: &str) -> Outcome {
     Outcome::ClusterNotReady(format!("FelixCluster {}: {why}", stream.spec.cluster_ref.name))
 }
 
@@ -500,7 +456,7 @@ fn ready(
     let shards_each = (i64::from(stream.spec.shards) + brokers - 1) / brokers;
     let asked = shards_each.saturating_mul(stream.spec.ring_bytes);
     // A durable stream loses nothing with a smaller ring.
-    let memory = if wanted.class == StreamClass::Memory {
+    let memory = if held.spec.class == StreamClass::Memory {
         broker.memory
     } else {
         None
@@ -519,17 +475,19 @@ fn ready(
         name: wanted.name.clone(),
         bad_rule: rules::unknown_issuer(stream, &broker.authentication),
         unchecked: rules::unchecked(stream, &held),
+        unlimited_history: logs::unlimited_history(&held),
+        waiting: logs::waiting(stream, &held),
+        class: held.spec.class.clone(),
         shards: held.spec.shards,
         shortfall,
         incarnation: held.incarnation,
         losses: held.losses,
         is_restored: held.restored_at.is_some(),
-        retention_age: (wanted.class != StreamClass::Memory).then(|| held.spec.retention_age()),
+        retention_age: (held.spec.class != StreamClass::Memory).then(|| held.spec.retention_age()),
         default_retention_bytes: held.default_retention_bytes,
         default_max_bytes: held.default_max_bytes,
         charge: held.charge,
         storage: Box::new(held.storage.unwrap_or_default()),
-        waiting: logs::waiting(stream, &held.waiting_shards),
         too_much,
     }
 }

@@ -2,8 +2,8 @@
 //!
 //! That is a request of its own, after the one for all other fields. A growth may wait for days, and must not hold up a revocation.
 
-use felix_admin::{ErrorBody, PutOptions, PutStream, Stream, StreamResponse, StreamSpec};
-use felix_crds::{FelixStream, Finding, StreamClass};
+use felix_admin::{ErrorBody, PutOptions, PutStream, Stream, StreamClass, StreamResponse, StreamSpec};
+use felix_crds::{FelixStream, Finding};
 use kube::ResourceExt;
 
 use super::plan::ValidatedStream;
@@ -140,7 +140,7 @@ pub(super) async fn grow(
         discard_records: consent.is_some_and(|number| number.trim().parse() == Ok(shards)),
         ..PutOptions::default()
     };
-    let lacks_consent = wanted.class == StreamClass::Memory && !options.discard_records;
+    let lacks_consent = wanted.settings.class == StreamClass::Memory && !options.discard_records;
     let response = broker.api.put_stream_with(&wanted.name, options, &request).await;
     if let Err(BrokerApiError::Rejected { body, .. }) = &response
         && let Some(shortfall) = Shortfall::of(body, lacks_consent)

@@ -1,7 +1,8 @@
 //! The conditions of a FelixStream about its logs, its unavailable shards, and lost records. Pure.
 
-use felix_admin::Storage;
-use felix_crds::{ConditionStatus, FelixStream, Finding, StreamClass};
+use felix_admin::{Storage, Stream, StreamClass};
+use felix_crds::{ConditionStatus, FelixStream, Finding};
+use felix_fields::MAX_AGE_SECONDS;
 use kube::ResourceExt;
 
 use crate::{
@@ -36,21 +37,31 @@ pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> V
         .collect()
 }
 
+/// A warning if compaction never frees any space. That age is easily taken for the lifetime of the keys.
+pub(super) fn unlimited_history(held: &Stream) -> Option<Finding> {
+    let keeps_all = held.spec.retention_age() == MAX_AGE_SECONDS && held.retention_bytes().is_none();
+    (held.spec.compaction.is_some() && keeps_all).then(|| {
+        let message = "with the age forever, this compacted stream keeps every replaced value, so its logs only grow. The latest value \
+            of each key stays without that. Set spec.retention.age to how long replaced values should stay, such as 1h";
+        Finding::no("HistoryLimited", "Unlimited", message)
+    })
+}
+
 /// The message about shards that wait for a broker that is down, if there are any.
-pub(super) fn waiting(stream: &FelixStream, numbers: &[usize]) -> Option<String> {
-    let until = match stream.spec.class {
+pub(super) fn waiting(stream: &FelixStream, held: &Stream) -> Option<String> {
+    let until = match held.spec.class {
         StreamClass::Memory => {
             "it is back, or until a majority of the brokers has restarted them empty on another broker"
         }
-        StreamClass::Durable => "it is back",
         StreamClass::Quorum => "two of their three replicas are connected and have elected a leader",
+        StreamClass::Durable | StreamClass::Unset | StreamClass::Unknown(_) => "it is back",
     };
     // The list comes last, because a long message is cut.
     Some(format!(
         "a broker is away, and its shards wait until {until}. Condition BrokersConnected of FelixCluster {} says more. Clients \
          cannot use {}",
         stream.spec.cluster_ref.name,
-        shards(numbers)?
+        shards(&held.waiting_shards)?
     ))
 }
 
@@ -71,7 +82,7 @@ pub(super) fn lost_incarnation(
     in_part: Option<&String>,
     is_restored: bool,
 ) -> Option<String> {
-    if stream.spec.class == StreamClass::Memory {
+    if stream.class() == Some(felix_crds::StreamClass::Memory) {
         return None;
     }
     let before = stream.status.as_ref()?;
@@ -96,9 +107,8 @@ pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
     } else {
         format!(
             "all records of incarnation {incarnation} are gone, and the stream has begun again: the broker's volume was lost or \
-             replaced, or somebody deleted the stream in the admin API. If the disk of a single broker is only not mounted, mount it \
-             and delete the pod, which brings the records back. Otherwise a backup may have them: see `kubectl felix backup list`, and the \
-             runbook of FelixStreamsLost"
+             replaced, or somebody deleted the stream in the admin API. A backup may have them: see `kubectl felix backup list`, and \
+             the runbook of FelixStreamsLost"
         )
     };
     let message = format!(

@@ -3,6 +3,7 @@
 mod admission;
 mod adoption;
 mod controller;
+mod creation;
 mod deletion;
 mod growth;
 mod logs;

@@ -1,7 +1,7 @@
 //! Decides which request a stream needs, from its FelixStream and the broker's current state. Pure.
 
-use felix_admin::{PutStream, Stream, StreamResponse, StreamSpec};
-use felix_crds::{DeletionPolicy, FelixStream, StreamClass};
+use felix_admin::{PutStream, Stream, StreamClass, StreamResponse, StreamSpec};
+use felix_crds::{DeletionPolicy, FelixStream};
 use felix_fields::MAX_AGE_SECONDS;
 use kube::ResourceExt;
 use serde_json::{Value, json};
@@ -18,8 +18,6 @@ pub(crate) struct ValidatedStream {
     pub(crate) name: String,
     /// The owner to record. It does not contain the FelixStream's uid, so that a recreated FelixStream adopts its stream.
     pub(crate) owner: String,
-    /// The stream's class, which decides how durable an acknowledged record is.
-    pub(crate) class: StreamClass,
     /// The desired settings.
     pub(crate) settings: StreamSpec,
     /// What happens to the stream when the FelixStream is deleted.
@@ -27,16 +25,31 @@ pub(crate) struct ValidatedStream {
 }
 
 impl ValidatedStream {
-    /// Returns a clone with the access rules of `stream`. It has no rules unless `is_enforced` says that the broker enforces them.
-    pub(crate) fn with_rules(&self, stream: &FelixStream, is_enforced: bool) -> Self {
+    /// Returns a clone with what the FelixStream leaves open. `held` is the spec of the stream that the brokers have under its name,
+    /// and `brokers` their number. The class is always explicit, because brokers before 0.8.0 take an absent one for memory.
+    pub(crate) fn resolved(&self, stream: &FelixStream, held: Option<&StreamSpec>, brokers: u32) -> Self {
         let mut wanted = self.clone();
-        wanted.settings.access = is_enforced.then(|| convert::rules(stream.rules()));
+        wanted.settings.class = match (stream.spec.class, held) {
+            (Some(class), _) => convert::class(class),
+            (None, Some(held)) => held.class.clone(),
+            (None, None) if brokers > 1 => StreamClass::Quorum,
+            (None, None) => StreamClass::Durable,
+        };
+        if let Some(held) = held {
+            wanted.keep_longer_retention(held);
+        }
         wanted
+    }
+
+    /// Adds the access rules of `stream`, if `is_enforced` says that the broker enforces them.
+    pub(crate) fn with_rules(mut self, stream: &FelixStream, is_enforced: bool) -> Self {
+        self.settings.access = is_enforced.then(|| convert::rules(stream.rules()));
+        self
     }
 
     /// Only an age in the FelixStream shortens the retention of the stream that the broker has. The default would delete the records
     /// of an adopted stream, or of one whose age was removed in order to lift the limit.
-    pub(crate) fn keep_longer_retention(&mut self, held: &StreamSpec) {
+    fn keep_longer_retention(&mut self, held: &StreamSpec) {
         let default = self.settings.retention_age();
         let age = &mut self.settings.retention.age_seconds;
         if age.is_none() && self.settings.class == held.class {
@@ -108,7 +121,6 @@ pub(crate) fn identify(stream: &FelixStream) -> ValidatedStream {
     ValidatedStream {
         owner: owner_of(&stream.namespace().unwrap_or_default(), &stream.name_any()),
         name: stream_name(stream),
-        class: stream.spec.class,
         settings: StreamSpec {
             team: stream.team().map(str::to_owned),
             ..convert::stream_spec(&stream.spec)
@@ -254,7 +266,7 @@ mod tests {
         assert_eq!(
             put.spec,
             json!({
-                "class": "memory", "shards": 1, "ringBytes": 67_108_864,
+                "class": "durable", "shards": 1, "ringBytes": 67_108_864,
                 "slowSubscriber": { "policy": "drop_new", "windowBytes": 8_388_608, "allowBlock": false },
             })
         );

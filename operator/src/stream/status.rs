@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_admin::{Resources, Storage};
+use felix_admin::{Resources, Storage, StreamClass};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, RetentionSpec, merge};
 
 use super::{growth::Shortfall, logs};
@@ -31,6 +31,8 @@ pub(crate) enum Outcome {
         name: String,
         /// The stream's incarnation, which changes when it starts empty again.
         incarnation: String,
+        /// The class that it has.
+        class: StreamClass,
         /// The number of shards that it has.
         shards: u32,
         /// Why it lacks shards of the spec, if it does.
@@ -57,6 +59,8 @@ pub(crate) enum Outcome {
         bad_rule: Option<String>,
         /// A warning if the spec has access rules that the broker does not enforce.
         unchecked: Option<Finding>,
+        /// A warning if it is compacted, but keeps all replaced values.
+        unlimited_history: Option<Finding>,
     },
     /// The spec is invalid.
     Invalid(String),
@@ -206,6 +210,7 @@ impl Outcome {
 /// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.
 pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) -> FelixStreamStatus {
     let mut status = stream.status.clone().unwrap_or_default();
+    status.class = stream.class();
     let mut troubles = Vec::new();
     let mut remarks = Vec::new();
     let mut lost_shards = None;
@@ -217,6 +222,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
     if let Outcome::Ready {
         name,
         incarnation,
+        class,
         shards,
         losses,
         retention_age,
@@ -226,10 +232,12 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         too_much,
         storage,
         unchecked,
+        unlimited_history,
         ..
     } = found
     {
         status.stream_name = Some(name.clone());
+        status.class = convert::class_in_status(class);
         status.shards = (*shards).try_into().ok();
         status.incarnation = Some(incarnation.clone());
         status.retention_age = retention_age.map(RetentionSpec::format_age);
@@ -242,6 +250,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
             .as_ref()
             .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
         remarks.extend(fits_memory.into_iter().chain(unchecked.clone()));
+        remarks.extend(unlimited_history.clone());
     }
     let is_restored = matches!(
         found,
@@ -307,11 +316,13 @@ mod tests {
         Outcome::Ready {
             name: "orders".to_owned(),
             incarnation: "1".to_owned(),
+            class: StreamClass::Memory,
             shards: 1,
             shortfall: None,
             too_much: None,
             bad_rule: None,
             unchecked: None,
+            unlimited_history: None,
             waiting: None,
             losses: None,
             is_restored: false,

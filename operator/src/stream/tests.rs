@@ -1,6 +1,7 @@
 //! Reconciles of many streams of one cluster, against a fake API server and a fake broker that count their requests.
 
 mod access;
+mod class;
 mod compaction;
 mod compression;
 mod durable;
@@ -140,7 +141,8 @@ async fn lab_with(
     let api = FakeApi::default();
     let cluster = json!({
         "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",
-        "metadata": { "name": "demo", "namespace": "ns" }, "spec": { "storage": { "size": "1Gi" } },
+        "metadata": { "name": "demo", "namespace": "ns" },
+        "spec": { "storage": { "size": "1Gi" }, "authentication": { "type": "None" } },
     });
     api.put(CLUSTER, cluster);
     api.put("/api/v1/namespaces/ns", json!({ "metadata": { "name": "ns" } }));
@@ -165,7 +167,7 @@ async fn lab_with(
             "metadata": {
                 "name": name(number), "namespace": "ns", "generation": 1, "deletionTimestamp": null, "finalizers": [],
             },
-            "spec": { "clusterRef": { "name": "demo" }, "slowSubscriber": {}, "deletionPolicy": "Retain" },
+            "spec": { "clusterRef": { "name": "demo" }, "class": "memory", "slowSubscriber": {}, "deletionPolicy": "Retain" },
         });
         api.put(&path(&name(number)), stream);
     }
@@ -673,7 +675,7 @@ async fn a_stream_that_no_broker_can_hold_is_served_and_says_so() {
     lab.edit(
         &stream,
         "/spec",
-        json!({ "clusterRef": { "name": "demo" }, "shards": 16, "ringBytes": "64Gi" }),
+        json!({ "clusterRef": { "name": "demo" }, "class": "memory", "shards": 16, "ringBytes": "64Gi" }),
     );
     lab.reconcile("stream-0").await;
     assert_eq!(lab.ready("stream-0"), "Serving");

@@ -43,7 +43,7 @@ pub(super) async fn run(
                 kubectl.get(&[STREAMS, stream]).await?;
                 stream
             } else {
-                let spec = json!({ "slowSubscriber": { "allowBlock": true }, "deletionPolicy": "Delete" });
+                let spec = json!({ "class": "memory", "slowSubscriber": { "allowBlock": true }, "deletionPolicy": "Delete" });
                 kubectl.create(&object("FelixStream", spec)).await?;
                 &name
             };

@@ -79,8 +79,11 @@ spec:
             properties:
               authentication:
                 default:
-                  type: None
-                description: Authentication and authorization of clients. A change restarts nothing.
+                  type: Token
+                  users: []
+                description: |-
+                  Authentication and authorization of clients. By default they need a token, and the pods of this namespace are admitted. Only
+                  a change to the type None can restart the brokers.
                 properties:
                   access:
                     description: Rules for all streams of this cluster, or for those with a prefix, in addition to those of each FelixStream.
@@ -193,10 +196,12 @@ spec:
                     - message: 'issuers: give each issuer a name of its own, and another url or audience than the others'
                       rule: self.all(a, self.exists_one(b, a.name == b.name || (a.url == b.url && a.audience == b.audience)))
                   type:
-                    default: None
+                    default: Token
                     description: |-
-                      None: everybody who can reach port 5000 may use every stream. Token: a client needs a token, and a rule that allows
-                      what it does. Audit: all clients are admitted, and the broker reports those that Token would refuse.
+                      Token (the default): a client needs a token, and a rule that allows what it does. Without any rule, the pods of a stream's
+                      namespace may use it. A pod gets its token from a projected volume with the source `serviceAccountToken: {path: token,
+                      audience: CLUSTER.NAMESPACE.svc}`, and names that file as its client's token file. Audit: all clients are admitted, and the
+                      broker reports those that Token would refuse. None: everybody who can reach port 5000 may use every stream.
                     enum:
                     - None
                     - Audit
@@ -249,6 +254,8 @@ spec:
                   rule: '!has(self.access) || self.access.all(r, !has(r.group) || (has(self.issuers) && self.issuers.exists(i, r.group.startsWith(i.name + '':''))))'
                 - message: 'issuers: give the issuer `password` another name; in rules, that one stands for authentication.users'
                   rule: '!has(self.users) || size(self.users) == 0 || !has(self.issuers) || self.issuers.all(i, i.name != ''password'')'
+                - message: 'authentication: this cluster admits clients without a token, and the default would lock them out; write `authentication: {type: None}` to keep them, or `authentication: {type: Token}` to close the cluster'
+                  rule: self.type != 'Token' || oldSelf.type == 'Token' || has(oldSelf.users) || !has(self.users) || size(self.users) > 0
               backup:
                 description: Backs up the durable and quorum streams with a CronJob, NAME-backup. No other running cluster may write to its url. A change restarts nothing.
                 properties:
@@ -1792,9 +1799,9 @@ spec:
               rule: '!has(self.external) || self.authentication.type == ''Token'''
             - message: 'external.kafka: also write `kafka: {}` in the spec, which turns Kafka''s protocol on'
               rule: '!has(self.external) || !has(self.external.kafka) || has(self.kafka)'
-            - message: 'kafka.plaintext: remove it, or set authentication.type to None; tokens and passwords are sent only over TLS'
+            - message: 'kafka.plaintext: remove it, or write `authentication: {type: None}`; tokens and passwords are sent only over TLS'
               rule: '!has(self.kafka) || !self.kafka.plaintext || self.authentication.type == ''None'''
-            - message: 'kafka.manageTopics: remove it and give clients the right manage in authentication.access, or set authentication.type to None'
+            - message: 'kafka.manageTopics: remove it and give clients the right manage in authentication.access, or write `authentication: {type: None}`'
               rule: '!has(self.kafka) || !self.kafka.manageTopics || self.authentication.type == ''None'''
             - message: 'teams: set authentication.type to Token; otherwise each team could use the streams of all others'
               rule: '!has(self.teams) || size(self.teams) == 0 || self.authentication.type == ''Token'''
@@ -1868,7 +1875,7 @@ spec:
                 - url
                 type: object
               brokerClaims:
-                description: The claim on which each of several brokers last ran. Deleting that claim gives up the broker's durable shards.
+                description: The claim on which each broker last ran; a single one is listed once it has durable shards. Deleting that claim gives up the broker's durable shards.
                 items:
                   description: The claim on which a broker last ran.
                   properties:

@@ -36,7 +36,7 @@ spec:
       name: Stream
       type: string
     - description: What an ack means
-      jsonPath: .spec.class
+      jsonPath: .status.class
       name: Class
       type: string
     - description: Shards of the stream
@@ -117,19 +117,16 @@ spec:
                 - message: 'access: move rules with a prefix or the right manage to authentication.access of the FelixCluster'
                   rule: self.all(r, !has(r.prefix) && !('manage' in r.may))
               class:
-                default: memory
                 description: |-
-                  Durability of an acknowledged record. memory (the default): it is lost when the broker stops. durable: it is synced to the
-                  broker's volume. quorum: it is synced on two of three replicas, and the stream stays available when one broker fails; the
-                  cluster needs 3 brokers or more. It cannot change.
+                  Durability of an acknowledged record. quorum: it is synced on two of three replicas, and the stream stays available when one
+                  broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker. memory: it is lost when
+                  the broker stops. By default a new stream is quorum if its cluster has several brokers, and otherwise durable. The class never
+                  changes, also not when the cluster gets more brokers. status.class shows it.
                 enum:
                 - memory
                 - durable
                 - quorum
                 type: string
-                x-kubernetes-validations:
-                - message: 'class cannot change: create another FelixStream instead'
-                  rule: self == oldSelf
               clusterRef:
                 description: The FelixCluster that holds the stream. It cannot change.
                 properties:
@@ -156,8 +153,8 @@ spec:
                   rule: self == oldSelf
               compacted:
                 description: |-
-                  Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. false by default. It cannot
-                  change.
+                  Whether a durable or quorum stream keeps the latest record of each key, whatever its retention. The retention then limits
+                  only how long replaced values stay, so it needs no age forever. false by default. It cannot change.
                 type: boolean
               compression:
                 description: |-
@@ -236,8 +233,10 @@ spec:
                 properties:
                   age:
                     description: |-
-                      How long records are kept: forever, or from 1m to 36500d in d, h, m and s, such as 7d or 1h30m. 7 days by default, also if
-                      bytes is set, and 1h in a compacted stream. Without this field, a stream that has a longer retention keeps it.
+                      How long records are kept: forever, or from 1m to 36500d in d, h, m and s, such as 7d or 1h30m. Without this field, they
+                      are kept for 7 days, and beyond that until each group and named subscription has finished them; a stream that has a longer
+                      retention keeps it. In a compacted stream, the age applies only to replaced values, and is 1h by default. With forever, such a
+                      stream keeps every replaced value; its latest values stay without that.
                     maxLength: 40
                     type: string
                     x-kubernetes-validations:
@@ -284,7 +283,7 @@ spec:
                   allowBlock: false
                   policy: drop_new
                   windowBytes: 8388608
-                description: What happens to subscribers that cannot keep up. A subscription can override it. Only for memory streams.
+                description: What happens to subscribers that cannot keep up. A subscription can override it. It needs class memory.
                 properties:
                   allowBlock:
                     default: false
@@ -331,17 +330,15 @@ spec:
             type: object
             x-kubernetes-validations:
             - message: 'slowSubscriber.windowBytes: lower it to at most ringBytes, or raise ringBytes'
-              rule: 'self.class != ''memory'' || !(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
-            - message: 'slowSubscriber: leave it out with class durable or quorum; slow subscribers read from the disk and lose nothing that retention keeps'
-              rule: self.class == 'memory' || (self.slowSubscriber.policy == 'drop_new' && !self.slowSubscriber.allowBlock)
+              rule: '!has(self.class) || self.class != ''memory'' || !(self.slowSubscriber.windowBytes != string(self.slowSubscriber.windowBytes) || isQuantity(self.slowSubscriber.windowBytes)) || !(self.ringBytes != string(self.ringBytes) || isQuantity(self.ringBytes)) || (self.slowSubscriber.windowBytes == string(self.slowSubscriber.windowBytes) ? quantity(self.slowSubscriber.windowBytes) : quantity(''0'').add(self.slowSubscriber.windowBytes)).compareTo((self.ringBytes == string(self.ringBytes) ? quantity(self.ringBytes) : quantity(''0'').add(self.ringBytes))) <= 0'
             - message: 'retention: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
-              rule: self.class != 'memory' || !has(self.retention)
+              rule: '!has(self.class) || self.class != ''memory'' || !has(self.retention)'
             - message: 'streamName cannot be added or removed later: create another FelixStream instead'
               rule: has(self.streamName) == has(oldSelf.streamName)
             - message: 'partitioner cannot change: keys would move between shards; create another FelixStream instead'
               rule: (has(self.partitioner) && self.partitioner == 'kafka') == (has(oldSelf.partitioner) && oldSelf.partitioner == 'kafka')
             - message: 'compacted: leave it out, or create a stream with class durable or quorum'
-              rule: self.class != 'memory' || !has(self.compacted) || !self.compacted
+              rule: '!has(self.class) || self.class != ''memory'' || !has(self.compacted) || !self.compacted'
             - message: 'deletionRetention: leave it out, or create a stream with compacted: true'
               rule: '!has(self.deletionRetention) || (has(self.compacted) && self.compacted)'
             - message: 'compacted cannot change: create another FelixStream instead'
@@ -349,7 +346,7 @@ spec:
             - message: 'compression: leave it out with compacted: true; the records of a compacted stream stay plain'
               rule: '!has(self.compression) || self.compression == ''none'' || !has(self.compacted) || !self.compacted'
             - message: 'maxBytes: leave it out, or create a stream with class durable or quorum; a memory stream keeps what fits into ringBytes'
-              rule: self.class != 'memory' || !has(self.maxBytes)
+              rule: '!has(self.class) || self.class != ''memory'' || !has(self.maxBytes)'
             - message: 'maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both'
               rule: '!has(self.maxBytes) || !has(self.retention) || !has(self.retention.bytes) || (has(self.compacted) && self.compacted)'
           status:
@@ -379,10 +376,17 @@ spec:
                 - memory
                 - shards
                 type: object
+              class:
+                description: Class of the stream, also if spec.class is left out.
+                enum:
+                - memory
+                - durable
+                - quorum
+                type: string
               conditions:
                 description: |-
                   Ready, and Stalled while the stream waits for a person. Only while they are False: FitsMemory of a memory stream; StorageWritable, LogsIntact and RecordsKept of
-                  the others; AccessChecked of one with spec.access.
+                  the others; HistoryLimited of a compacted one; AccessChecked of one with spec.access.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -488,7 +492,9 @@ spec:
                 minimum: 0.0
                 type: integer
               retentionAge:
-                description: How long a durable or quorum stream keeps its records, such as 7d or forever.
+                description: |-
+                  How long a durable or quorum stream keeps its records, such as 7d or forever. Without spec.retention.age, unfinished records
+                  may stay longer.
                 maxLength: 40
                 type: string
               shards:
@@ -574,6 +580,10 @@ spec:
         x-kubernetes-validations:
         - message: 'spec.shards: keep at least the number in status.shards; for fewer shards, create another FelixStream'
           rule: self.spec.shards >= oldSelf.spec.shards || !has(oldSelf.status) || !has(oldSelf.status.shards) || self.spec.shards >= oldSelf.status.shards
+        - message: 'spec.class cannot change: keep the one in status.class, or create another FelixStream'
+          rule: '!has(self.spec.class) || (has(oldSelf.spec.class) ? self.spec.class == oldSelf.spec.class : !has(oldSelf.status) || !has(oldSelf.status.class) || self.spec.class == oldSelf.status.class)'
+        - message: 'spec.slowSubscriber: leave it out, or write `class: memory`; slow subscribers of the other classes read from the disk and lose nothing that retention keeps'
+          rule: '(self.spec.slowSubscriber.policy == ''drop_new'' && !self.spec.slowSubscriber.allowBlock) || (has(self.spec.class) ? self.spec.class == ''memory'' : has(self.status) && has(self.status.class) && self.status.class == ''memory'')'
     served: true
     storage: true
     subresources:

@@ -28,7 +28,7 @@ fn stream() -> FelixStream {
         "apiVersion": "felix.dev/v1alpha1", "kind": "FelixStream",
         "metadata": { "name": "orders", "namespace": "team-a", "generation": 1 },
         "spec": { "clusterRef": { "name": "main" } },
-        "status": { "streamName": "Orders", "conditions": [ready()] },
+        "status": { "streamName": "Orders", "class": "memory", "conditions": [ready()] },
     }))
     .unwrap()
 }
@@ -136,7 +136,7 @@ fn the_sweep_of_requests_needs_a_memory_stream() {
     requests.spec.sweep = serde_json::from_value(json!({ "name": "requests" })).unwrap();
     let mut found = found();
     validate(&requests, &found, &DEFAULTS).unwrap();
-    found.stream.as_mut().unwrap().spec.class = felix_crds::StreamClass::Durable;
+    found.stream.as_mut().unwrap().spec.class = Some(felix_crds::StreamClass::Durable);
     let refusal = validate(&requests, &found, &DEFAULTS).unwrap_err();
     assert!(refusal.message.starts_with("spec.streamRef"), "{refusal:?}");
 }

@@ -48,6 +48,8 @@ pub(crate) enum Trouble {
     Paused,
     /// It keeps requiring tokens while the external Service exists.
     StillExposed,
+    /// It has the mode `audit` in place of `none` until all brokers have restarted.
+    AwaitsRestart,
     /// The API server's keys cannot be read.
     KeysUnreadable { failure: String, refuses_all_pods: bool },
     /// The ConfigMap of the issuer with this index holds no valid CA.
@@ -69,6 +71,8 @@ pub(crate) struct Limits {
     pub(crate) paused: bool,
     /// The external Service exists.
     pub(crate) exposed: bool,
+    /// A running broker would refuse all clients in the mode `none`.
+    pub(crate) refuses_anonymous: bool,
 }
 
 /// Makes a broker's authentication match the spec. An open broker (one that needs no token) that stays open gets no request.
@@ -87,11 +91,16 @@ pub(crate) async fn sync(
     if broker.mode.is_none() {
         return unchanged(Some(Trouble::BrokerTooOld));
     }
-    let wanted = if limits.exposed { Mode::Token } else { asked };
+    let (wanted, delay) = match asked {
+        Mode::None | Mode::Audit if limits.exposed => (Mode::Token, Some(Trouble::StillExposed)),
+        // That mode admits everybody too.
+        Mode::None if limits.refuses_anonymous => (Mode::Audit, Some(Trouble::AwaitsRestart)),
+        Mode::None | Mode::Audit | Mode::Token | Mode::Unknown => (asked, None),
+    };
     match push(context, cluster, &broker.api, wanted, limits).await {
         Ok(mut applied) => {
-            if wanted != asked && !limits.paused {
-                applied.trouble = Some(Trouble::StillExposed);
+            if delay.is_some() && !limits.paused {
+                applied.trouble = delay;
             }
             applied
         }

@@ -3,6 +3,7 @@
 
 mod change;
 mod loss_consent;
+pub(crate) mod single_broker;
 mod views;
 
 use felix_admin::MayStop;

@@ -171,7 +171,7 @@ fn cron_job(cluster: &ValidatedCluster, name: String, schedule: &str, task: &Tas
         spec: Some(CronJobSpec {
             schedule: schedule.trim().to_owned(),
             concurrency_policy: Some("Forbid".to_owned()),
-            suspend: Some(is_suspended || cluster.replicas == 0 || cluster.is_recovering()),
+            suspend: Some(is_suspended || cluster.replicas == 0 || cluster.lacks_streams()),
             successful_jobs_history_limit: Some(1),
             failed_jobs_history_limit: Some(3),
             job_template: job(cluster, task),

@@ -1,5 +1,6 @@
 //! Builds the Kubernetes objects of a validated cluster. Pure: no client, no clock, no random numbers.
 
+mod anonymous;
 pub(super) mod backup;
 mod claims;
 mod config;
@@ -19,6 +20,7 @@ mod stateful_set;
 use k8s_openapi::api::core::v1::PodTemplateSpec;
 
 pub(crate) use self::{
+    anonymous::refuses_anonymous,
     claims::{CLASS_MARK, ClaimTemplate, requested_text},
     disruption_budget::{disruption_budget, evictions_of},
     extra_certificate::has_extra_certificate,

@@ -13,6 +13,7 @@ use k8s_openapi::{
 };
 
 use super::{
+    anonymous,
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
     extra_certificate, kafka,
     metadata::with_common,
@@ -149,6 +150,7 @@ fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         )
         .chain(many_connections.map(|is_on| variable(MANY_CONNECTIONS_VARIABLE, is_on.to_string())))
         .chain(extra_certificate::variables(cluster))
+        .chain(anonymous::variable(cluster))
         .collect()
 }
 

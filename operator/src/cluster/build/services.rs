@@ -112,11 +112,12 @@ pub(crate) fn external(cluster: &ValidatedCluster, spec: &ExternalSpec, allocate
 }
 
 /// Selects the same pods by one more of their labels. Some policies, such as those of AKS Automatic, refuse two Services with the
-/// same selector. It selects no pod during a recovery, so that no client finds streams missing, or creates one in their place.
+/// same selector. It selects no pod while streams are missing, so that no client creates one in their place, and while new brokers
+/// have no keys yet. Clients then wait, whereas a refusal would end them.
 fn selector_with(cluster: &ValidatedCluster, label: &str) -> BTreeMap<String, String> {
     let mut selector = cluster.names.selector();
     selector.extend(cluster.names.labels().remove_entry(label));
-    if cluster.is_recovering() {
+    if cluster.lacks_streams() || cluster.awaits_authentication {
         selector.insert(AWAITS_RECOVERY_LABEL.to_owned(), "true".to_owned());
     }
     selector

@@ -97,7 +97,9 @@ fn full() -> Value {
 
 #[test]
 fn the_smallest_cluster() {
-    insta::assert_yaml_snapshot!(objects(&validated()));
+    let mut cluster = checked(&json!({ "storage": { "size": "1Gi" }, "authentication": {} }));
+    cluster.awaits_authentication = false;
+    insta::assert_yaml_snapshot!(objects(&cluster));
 }
 
 /// Compares names, keys, ports and immutable fields.

@@ -51,6 +51,7 @@ pub(super) async fn execute(
             let limits = Limits {
                 paused: *dry_run,
                 exposed: state.is_exposed,
+                refuses_anonymous: state.refuses_anonymous(),
             };
             if let Some(broker) = &state.reports.reached {
                 state.outcomes.authentication =

@@ -32,6 +32,12 @@ pub(super) async fn observe(
         state.views = membership::observe(context, names, pods, &credentials).await;
         state.reports = reports::observe(context, observed, pods, &state.views, &credentials).await;
     }
+    state.awaited_broker = membership::single_broker::awaited(&observed.cluster, cluster, &state);
+    if state.awaited_broker.is_some() {
+        // The broker in its place is not the cluster's, so no step may configure it.
+        state.reports.reached = None;
+        state.reports.streams = None;
+    }
     state.volumes = lost_volumes::observe(context, observed, cluster, &state).await;
     Ok(state)
 }

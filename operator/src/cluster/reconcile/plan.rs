@@ -10,6 +10,7 @@ use time::OffsetDateTime;
 
 use crate::cluster::{
     admin::{
+        authentication::Trouble,
         limits,
         membership::{self, Change, MemberChange},
         zones::{self, ZoneChange},
@@ -177,7 +178,10 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
             let pod = pod.clone();
             steps.push(Step::ChangeMembers { pod, changes });
         }
-        steps.extend(views.bootstrap_pod(cluster).map(|pod| Step::Bootstrap { pod }));
+        // A cluster that is bootstrapped from an empty directory would refuse the disk when it returns.
+        if state.awaited_broker.is_none() {
+            steps.extend(views.bootstrap_pod(cluster).map(|pod| Step::Bootstrap { pod }));
+        }
     }
     // This comes before authentication: brokers keep requiring tokens while the Service exists.
     if state.is_exposed && cluster.external.is_none() && !paused {
@@ -298,7 +302,8 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
         ));
     }
     let authentication = state.outcomes.authentication.as_ref();
-    let checks_tokens = authentication.is_some_and(|applied| applied.mode != Mode::None);
+    let checks_tokens = authentication
+        .is_some_and(|applied| applied.mode != Mode::None && applied.trouble != Some(Trouble::AwaitsRestart));
     let why = if checks_tokens
         && !cluster.has_peers()
         && cluster.authentication.kind == AuthenticationKind::None

@@ -15,12 +15,14 @@ mod limits;
 mod lost_volumes;
 mod maintenance;
 mod membership;
+mod opening;
 mod own_certificate;
 mod races;
 mod recovery;
 mod refusals;
 mod replacement;
 mod restarts;
+mod single_volume;
 mod strict;
 mod teams;
 mod transport;
@@ -40,7 +42,7 @@ use crate::{
         build::{self, ClaimTemplate},
         certificates::material,
         restarts::template,
-        test_support::validated,
+        test_support::{open_by_default, validated},
     },
     testing::{
         self,
@@ -69,7 +71,7 @@ fn lab(spec: &Value) -> Lab {
         json!({
             "apiVersion": "felix.dev/v1alpha1", "kind": "FelixCluster",
             "metadata": { "name": "demo", "namespace": "ns", "uid": "uid-of-demo", "generation": 1, "annotations": {} },
-            "spec": spec,
+            "spec": open_by_default(spec.clone()),
         }),
     );
     Lab::on(api)
@@ -117,6 +119,7 @@ impl Lab {
         let mut object = self.api.get(path).unwrap();
         *object.pointer_mut(pointer).unwrap() = value;
         if path == CLUSTER && pointer.starts_with("/spec") {
+            object["spec"] = open_by_default(object["spec"].take());
             let generation = object["metadata"]["generation"].as_i64().unwrap();
             object["metadata"]["generation"] = json!(generation + 1);
         }

@@ -3,7 +3,7 @@
 //! Another version of the operator may render another template for the same spec. A new template restarts every broker, which
 //! empties its memory streams. So it waits for a restart that the user causes, by the spec or by an annotation.
 
-use felix_crds::FelixClusterSpec;
+use felix_crds::{AuthenticationKind, FelixClusterSpec};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{Pod, PodTemplateSpec},
@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::restart::is_ready;
 use crate::{
     cluster::{
-        build::{Change, Template, has_extra_certificate, has_peers, pod_template},
+        build::{Change, Template, has_extra_certificate, has_peers, pod_template, refuses_anonymous},
         network::external_kafka::ExternalKafka,
         observed::Observed,
         validated::ValidatedCluster,
@@ -30,18 +30,20 @@ use crate::{
 };
 
 /// Fields of the spec that do not affect pods. Whether `replicas` gives them peers, and `tls` a second certificate,
-/// is read from the template. `external.kafka` is an exception.
-const NOT_ABOUT_PODS: [&str; 11] = [
+/// is read from the template, and so is whether `authentication` needs a restart. `external.kafka` is an exception.
+const NOT_ABOUT_PODS: [&str; 13] = [
     "authentication",
     "backup",
     "clientService",
     "external",
+    "limits",
     "networkPolicy",
     "paused",
     "recovery",
     "replicas",
     "serviceAccount",
     "storage",
+    "teams",
     "tls",
 ];
 
@@ -81,6 +83,7 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
         // settings.
         Some((hash, live))
             if same_spec
+                && !cluster.restarts_to_open
                 && image(live) == image(&pod)
                 && restarted_at(live) == restarted_at(&pod)
                 && offset_jumps::in_template(live) >= cluster.offset_jumps
@@ -100,6 +103,16 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
             change: Change::Wanted,
         },
     }
+}
+
+/// Whether the brokers of an open cluster need a new template to admit their clients. Their versions decide, so that the older
+/// brokers of such a cluster keep running, and a tag that has moved to a newer image is noticed.
+pub(crate) fn restarts_to_open(observed: &Observed) -> bool {
+    let live = observed.workload.stateful_set.as_ref().and_then(template_of);
+    let pod = live.and_then(|template| template.spec.as_ref());
+    let mut brokers = observed.cluster.status.iter().flat_map(|status| &status.brokers);
+    observed.cluster.spec.authentication.kind == AuthenticationKind::None
+        && brokers.any(|broker| refuses_anonymous(broker, pod))
 }
 
 /// Whether the StatefulSet can be recreated without an unrequested restart. It may hold the only copy of an older operator's

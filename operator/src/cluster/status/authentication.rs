@@ -119,6 +119,10 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
                 names.external_service()
             ),
         ),
+        Trouble::AwaitsRestart => (
+            "Restarting",
+            "the brokers restart for the type None. Until then they have the type Audit, which admits everybody too".to_owned(),
+        ),
         Trouble::KeysUnreadable { failure, refuses_all_pods } => {
             let effect = if *refuses_all_pods { "no pod can authenticate" } else { "the broker gets no new keys" };
             let message = format!(

@@ -25,7 +25,7 @@ pub(super) fn finding(held: Option<&str>, finalized: Option<&str>) -> Option<Fin
 }
 
 /// The numbers of a version such as `v0.3.1`.
-pub(super) fn major_and_minor(release: &str) -> Option<(u32, u32)> {
+pub(crate) fn major_and_minor(release: &str) -> Option<(u32, u32)> {
     let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
     Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
 }

@@ -1,10 +1,10 @@
-//! Computes the condition BrokersConnected, which only clusters of several brokers have. Pure.
+//! Computes the condition BrokersConnected, which only clusters of several brokers have, and reports lost volumes. Pure.
 
 use felix_admin::{Member, MemberState};
 use felix_crds::{ConditionStatus, Finding};
 use k8s_openapi::api::core::v1::Pod;
 
-use super::{ClusterState, READY, workload};
+use super::{ClusterState, READY, health::AVAILABLE, workload};
 use crate::{
     brokers::ClusterView,
     cluster::{
@@ -23,10 +23,13 @@ pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 pub(super) const SEVERE: [&str; 5] = [
     "BrokerTooOld",
     "ListedAsLost",
-    "VolumeLost",
+    VOLUME_LOST,
     "VolumeRefused",
     "VolumesEmpty",
 ];
+
+/// The reason while a pod runs on another volume than the one with its broker's logs.
+pub(crate) const VOLUME_LOST: &str = "VolumeLost";
 
 /// The remedy for a pod that runs on another directory than before.
 const BRING_BACK: &str = "Bring that volume back: check what is mounted at its path on the node, and then delete the pod, but not its claim";
@@ -227,7 +230,7 @@ fn with_majority(
                 other.name, other.id
             );
         }
-        return Finding::no(BROKERS_CONNECTED, "VolumeLost", message);
+        return Finding::no(BROKERS_CONNECTED, VOLUME_LOST, message);
     }
     if !new.is_empty() {
         let message = format!("the cluster waits for {} to join. {check}", new.join(", "));
@@ -237,7 +240,7 @@ fn with_majority(
     if let Some(listed) = view
         .brokers
         .iter()
-        .find(|member| member.up && consent.lists(member))
+        .find(|member| member.up && consent.lists(&member.id))
     {
         let message = format!(
             "broker {} of pod {} runs, but annotation {LOST_BROKERS} lists it; remove it there, or its durable shards are given up \
@@ -253,16 +256,39 @@ fn with_majority(
     )
 }
 
+/// Makes Ready and Available False while the volume of a single broker is missing.
+pub(super) fn report_awaited_broker(
+    findings: &mut [Finding],
+    state: &ClusterState,
+    consent: LossConsent<'_>,
+) {
+    let Some(id) = &state.awaited_broker else { return };
+    let pod = consent.names.pod(0);
+    for finding in findings {
+        if finding.kind == READY {
+            let message = format!(
+                "pod {pod} has a new volume. The volume of its former broker {id} has the only copy of the streams, so clients wait. \
+                 {BRING_BACK}. If it is lost, give their records up for good: {}",
+                consent.command(id)
+            );
+            *finding = Finding::no(READY, VOLUME_LOST, message);
+        } else if finding.kind == AVAILABLE {
+            let message = format!("the Services route no client to pod {pod}, because it has a new volume");
+            *finding = Finding::no(AVAILABLE, "Down", message);
+        }
+    }
+}
+
 /// The message about what happens to the shards of a lost volume.
 fn after_loss(lost: &Member, view: &ClusterView, views: &Views, consent: LossConsent<'_>) -> String {
     let id = &lost.id;
-    let command = consent.command(lost);
+    let command = consent.command(id);
     if consent.is_missing_for(lost) {
         format!(
             "The volume of its former broker {id} has the only copy of durable shards, so the clients of these shards wait. \
              {BRING_BACK}. If it is lost, give their records up for good: {command}"
         )
-    } else if view.has_lost_most() && !consent.lists(lost) {
+    } else if view.has_lost_most() && !consent.lists(id) {
         format!(
             "At least half of the pods have new volumes, and the operator does not give up that many by itself. Former broker {id} \
              ran on another volume. {BRING_BACK}. If it is lost, give it up: {command}"

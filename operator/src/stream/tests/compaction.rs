@@ -54,3 +54,27 @@ async fn refused_compaction_names_the_remedy() {
         assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
     }
 }
+
+#[tokio::test]
+async fn a_compacted_stream_that_keeps_every_replaced_value_says_so() {
+    for (is_compacted, retention, is_told) in [
+        (true, json!({ "age": "forever" }), true),
+        (true, json!({ "age": "forever", "bytes": "1Gi" }), false),
+        (true, json!({}), false),
+        (false, json!({ "age": "forever" }), false),
+    ] {
+        let lab = lab(1).await;
+        let spec =
+            json!({ "clusterRef": { "name": "demo" }, "compacted": is_compacted, "retention": retention });
+        lab.edit(&path(NAME), "/spec", spec);
+        lab.reconcile(NAME).await;
+        assert_eq!(lab.ready(NAME), "Serving");
+        let conditions = lab.stream(NAME).status.unwrap().conditions;
+        let tells = |message: &str| message.contains("keeps every replaced value");
+        assert_eq!(
+            conditions.iter().any(|c| tells(&c.message)),
+            is_told,
+            "{retention}"
+        );
+    }
+}

@@ -160,3 +160,17 @@ async fn a_stream_warns_of_its_absent_broker_unless_that_is_restarted() {
         assert_eq!(event.unwrap()["type"], expected);
     }
 }
+
+#[tokio::test]
+async fn no_stream_is_created_on_a_broker_that_runs_without_its_disk() {
+    let lab = lab(1).await;
+    for (recorded, reason) in [("on the disk", "ClusterNotReady"), ("b", "Serving")] {
+        let mut cluster = lab.api.get(CLUSTER).unwrap();
+        cluster["status"] = json!({ "brokerClaims": [{ "id": recorded, "claimUID": "1" }] });
+        lab.api.put(CLUSTER, cluster);
+        pass(Duration::from_secs(60)).await;
+        lab.reconcile("stream-0").await;
+        assert_eq!(lab.ready("stream-0"), reason);
+        assert_eq!(lab.held.0.lock().unwrap().len(), usize::from(reason == "Serving"));
+    }
+}

@@ -74,7 +74,7 @@ async fn a_new_stream_waits_for_the_default_retention_and_shows_it() {
     lab.edit(
         CLUSTER,
         "/spec",
-        json!({ "storage": { "size": "1Gi" }, "limits": wanted }),
+        json!({ "storage": { "size": "1Gi" }, "authentication": { "type": "None" }, "limits": wanted }),
     );
     let durable = || json!({ "class": "durable" });
     write(&lab, NAME, durable()).await;

@@ -17,7 +17,7 @@ async fn three(view: impl Fn(usize) -> Value + Send + Sync + 'static) -> Lab {
     lab.edit(
         CLUSTER,
         "/spec",
-        json!({ "storage": { "size": "1Gi" }, "replicas": 3 }),
+        json!({ "storage": { "size": "1Gi" }, "authentication": { "type": "None" }, "replicas": 3 }),
     );
     for name in ["demo-broker-1", "demo-broker-2"] {
         let mut pod = lab.api.get(POD).unwrap();

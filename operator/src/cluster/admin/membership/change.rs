@@ -52,7 +52,7 @@ pub(crate) fn due(cluster: &ValidatedCluster, views: &Views, consent: LossConsen
     let mut changes: Vec<_> = kept.map(|member| (Change::Undrain, member)).collect();
     for member in view.replaced() {
         let may_go =
-            is_gone(member, cluster, views, view) && (!view.has_lost_most() || consent.lists(member));
+            is_gone(member, cluster, views, view) && (!view.has_lost_most() || consent.lists(&member.id));
         if !member.has_logs() {
             changes.push((Change::Forget, member));
         } else if may_go && !consent.is_missing_for(member) {

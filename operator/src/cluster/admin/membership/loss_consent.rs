@@ -24,26 +24,29 @@ pub(crate) struct LossConsent<'a> {
 impl LossConsent<'_> {
     /// Whether the member has durable shards that must not be given up.
     pub(crate) fn is_missing_for(&self, member: &Member) -> bool {
+        member.durable_shards > 0 && !self.is_given(&member.id, &member.name)
+    }
+
+    /// Whether the user has given up the broker with this ID, which ran in this pod.
+    pub(super) fn is_given(&self, id: &str, pod: &str) -> bool {
         let policy = self.object.spec.storage.replace_lost_volumes.as_ref();
-        let is_given = policy.is_some_and(|policy| policy.allow_durable_loss)
-            || self.lists(member)
-            || self.has_new_claim(member);
-        member.durable_shards > 0 && !is_given
+        policy.is_some_and(|policy| policy.allow_durable_loss)
+            || self.lists(id)
+            || self.has_new_claim(id, pod)
     }
 
     /// Whether the annotation names this very member. IDs are never reused, so it may stay once the member is replaced.
-    pub(crate) fn lists(&self, member: &Member) -> bool {
+    pub(crate) fn lists(&self, id: &str) -> bool {
         let listed = self.object.annotations().get(LOST_BROKERS);
-        listed.is_some_and(|ids| ids.split(',').any(|id| id.trim() == member.id))
+        listed.is_some_and(|ids| ids.split(',').any(|each| each.trim() == id))
     }
 
     /// The command that consents for this member.
-    pub(crate) fn command(&self, member: &Member) -> String {
+    pub(crate) fn command(&self, id: &str) -> String {
         format!(
-            "kubectl annotate felixcluster {} --namespace {} --overwrite {LOST_BROKERS}={}",
+            "kubectl annotate felixcluster {} --namespace {} --overwrite {LOST_BROKERS}={id}",
             self.names.cluster(),
             self.names.namespace(),
-            member.id
         )
     }
 
@@ -67,9 +70,9 @@ impl LossConsent<'_> {
 
     /// Whether a member's claim has another uid than the status has recorded. If the status has none, the claim counts
     /// as unchanged.
-    fn has_new_claim(&self, member: &Member) -> bool {
-        let recorded = self.recorded().find(|known| known.id == member.id);
-        let both = recorded.zip(self.claim_uid(&member.name));
+    fn has_new_claim(&self, id: &str, pod: &str) -> bool {
+        let recorded = self.recorded().find(|known| known.id == id);
+        let both = recorded.zip(self.claim_uid(pod));
         both.is_some_and(|(recorded, now)| recorded.claim_uid != *now)
     }
 
@@ -77,7 +80,7 @@ impl LossConsent<'_> {
         self.object.status.iter().flat_map(|status| &status.broker_claims)
     }
 
-    fn claim_uid(&self, pod: &str) -> Option<&String> {
+    pub(super) fn claim_uid(&self, pod: &str) -> Option<&String> {
         let claim = self.workload.claim(&self.names.claim(self.names.ordinal(pod)?))?;
         claim.metadata.uid.as_ref()
     }

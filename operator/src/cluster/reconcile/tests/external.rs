@@ -105,7 +105,7 @@ async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
         .refuse(&format!("DELETE {SERVICE}"), 403, "a webhook says no");
     let access = json!([{ "serviceAccount": "ops/*", "may": ["publish"] }]);
     let mut open = spec();
-    open["authentication"] = json!({ "access": access });
+    open["authentication"] = json!({ "type": "None", "access": access });
     open["image"] = json!({ "repository": "localhost/felix-broker", "tag": "older" });
     lab.edit(CLUSTER, "/spec", open);
     lab.edit(STATEFUL_SET, "/status/updateRevision", json!("two"));

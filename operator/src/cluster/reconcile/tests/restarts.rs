@@ -39,9 +39,14 @@ async fn an_upgrade_of_the_operator_restarts_nothing_until_the_spec_changes() {
     assert_eq!(lab.condition("Ready").status, ConditionStatus::True);
     let mut changed = spec();
     changed["tls"] = json!({ "managed": {}, "extraNames": ["felix.example.com"] });
+    changed["limits"] = json!({ "defaultRetentionBytes": "1Gi" });
     lab.edit(CLUSTER, "/spec", changed.clone());
     lab.settle().await;
-    assert_eq!(template(&lab), older, "certificates are not about pods");
+    assert_eq!(
+        template(&lab),
+        older,
+        "certificates and limits are not about pods"
+    );
     changed["config"] = json!({ "maxConnections": 7 });
     lab.edit(CLUSTER, "/spec", changed);
     lab.settle().await;

@@ -343,7 +343,7 @@ impl Case<'_> {
             let message = format!(
                 "It has the only copy of durable shards. Bring the node back, or give their records up: set \
                  spec.storage.replaceLostVolumes.allowDurableLoss to true, or run: {}",
-                consent.command(member)
+                consent.command(&member.id)
             );
             return Err(Finding::no(REPLACEABLE, "DurableShards", message));
         }

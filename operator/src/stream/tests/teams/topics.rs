@@ -57,6 +57,15 @@ async fn assert_adopted(lab: &Lab) {
 }
 
 #[tokio::test]
+async fn a_felixstream_without_a_class_adopts_a_topic_of_any_class() {
+    let lab = with_topic().await;
+    lab.edit_held("shop.orders", "/spec/class", json!("quorum"));
+    declare(&lab, "class", Value::Null);
+    assert_adopted(&lab).await;
+    assert_eq!(held(&lab).unwrap()["spec"]["class"], "quorum");
+}
+
+#[tokio::test]
 async fn a_new_topic_of_the_team_is_adopted_and_keeps_its_longer_retention() {
     let lab = with_topic().await;
     lab.edit_held(
