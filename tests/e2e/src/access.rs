@@ -32,6 +32,18 @@ impl Space {
         Ok(client.connect().await?)
     }
 
+    /// Copies the CA's ConfigMap of the cluster `demo` into another namespace, so that pods there can mount it.
+    ///
+    /// # Errors
+    /// If the cluster has no CA yet.
+    pub async fn copy_ca_to(&self, other: &Self) -> Result<()> {
+        let ca = json!({
+            "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "demo-ca" },
+            "data": { "ca.crt": self.ca_bundle("demo").await? },
+        });
+        other.apply_manifests(&ca.to_string()).await
+    }
+
     /// Merges `spec` into an object, and waits until the operator has applied it.
     ///
     /// # Errors

@@ -44,12 +44,13 @@ impl Kind {
     }
 }
 
-/// A FelixCluster that fits the test machine, with the storage class of `dev/kube` or the one that
+/// An open FelixCluster that fits the test machine, with the storage class of `dev/kube` or the one that
 /// FELIX_E2E_STORAGE_CLASS names; `more` is merged over its spec.
 #[must_use]
 pub fn cluster(name: &str, more: &Value) -> Value {
     let class = std::env::var("FELIX_E2E_STORAGE_CLASS").unwrap_or_else(|_| "felix-local".to_owned());
     let mut spec = json!({
+        "authentication": { "type": "None" },
         "storage": { "size": "64Mi", "className": class },
         "resources": {
             "requests": { "cpu": "50m", "memory": "128Mi" },
@@ -60,10 +61,10 @@ pub fn cluster(name: &str, more: &Value) -> Value {
     Kind::Cluster.object(name, &spec)
 }
 
-/// A FelixStream on that cluster; `more` is merged over its spec.
+/// A FelixStream of the class memory on that cluster; `more` is merged over its spec.
 #[must_use]
 pub fn stream(name: &str, cluster: &str, more: &Value) -> Value {
-    let mut spec = json!({ "clusterRef": { "name": cluster } });
+    let mut spec = json!({ "clusterRef": { "name": cluster }, "class": "memory" });
     merge(&mut spec, more);
     Kind::Stream.object(name, &spec)
 }

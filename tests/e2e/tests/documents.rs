@@ -194,7 +194,8 @@ fn manifests(page: &str) -> Result<Vec<String>> {
 fn refusal(old: &Value, new: &Value) -> Option<&'static str> {
     let field = |object: &Value, name, default| object["spec"].get(name).cloned().unwrap_or(default);
     let fixed = [
-        ("class", json!("memory")),
+        // The book's cluster has three brokers.
+        ("class", json!("quorum")),
         ("shards", json!(1)),
         ("clusterRef", Value::Null),
         ("streamName", Value::Null),

@@ -10,6 +10,7 @@ mod failover;
 mod kube_proxy;
 mod local_volumes;
 mod node_tuner;
+mod released_manifests;
 mod teams;
 
 /// Held by the one scenario that runs.

@@ -25,11 +25,7 @@ fn rules_let_pods_in_and_cut_them_off() -> Result<()> {
 }
 
 async fn another_namespace(space: &Space, shop: &Space) -> Result<()> {
-    let ca = json!({
-        "apiVersion": "v1", "kind": "ConfigMap", "metadata": { "name": "demo-ca" },
-        "data": { "ca.crt": space.ca_bundle("demo").await? },
-    });
-    shop.apply_manifests(&ca.to_string()).await?;
+    space.copy_ca_to(shop).await?;
     let account = format!("{}/default", shop.name);
     let pod = ClientPod::new(space);
     let refusal = pod.start(shop).await?.fails_with(&account).await?;

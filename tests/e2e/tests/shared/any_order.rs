@@ -34,13 +34,13 @@ fn a_program_waits_for_a_cluster_and_then_for_its_stream() -> Result<()> {
 async fn apply_all(space: &Space, steps: &[Step]) -> Result<()> {
     space.install_operator(&[]).await?;
     let manifest = MANIFEST.replace("demo.felix.svc", &format!("demo.{}.svc", space.name));
-    let closed = cluster("demo", &json!({ "authentication": { "type": "Token" } }));
+    let closed = cluster("demo", &json!({ "authentication": null }));
     let mut pods = Vec::new();
     for step in steps {
         match step {
             Cluster => space.apply(Kind::Cluster, &closed).await.map(drop)?,
             Stream => space
-                .apply(Kind::Stream, &stream("orders", "demo", &json!({})))
+                .apply(Kind::Stream, &stream("orders", "demo", &json!({ "class": null })))
                 .await
                 .map(drop)?,
             Program => {

@@ -11,6 +11,7 @@ mod closing;
 mod command_line;
 mod compacted;
 mod crash_points;
+mod defaults;
 mod draining;
 mod durable;
 mod examples;

@@ -24,12 +24,11 @@ fn a_closed_cluster_is_reached_from_outside() -> Result<()> {
         node_port(space).await.context("NodePort")?;
         let container = space.broker_container("demo").await?;
         load_balancer(space).await.context("LoadBalancer")?;
-        open_again(space).await.context("opening")?;
         ensure!(
             space.broker_container("demo").await? == container,
             "the broker was restarted"
         );
-        Ok(())
+        open_again(space).await.context("opening")
     })
 }
 
@@ -173,7 +172,8 @@ async fn report_address(space: &Space, field: &str, name: &str) -> Result<()> {
         .map(drop)
 }
 
-/// A cloud holds the Service with a finalizer while it takes its load balancer down.
+/// A cloud holds the Service with a finalizer while it takes its load balancer down. The broker then restarts, because its pod
+/// was made for a closed cluster.
 async fn open_again(space: &Space) -> Result<()> {
     let services = space.api::<Service>();
     let hold = async |finalizers: Value| {
