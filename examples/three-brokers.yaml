@@ -5,8 +5,6 @@ metadata:
   name: demo
 spec:
   replicas: 3
-  authentication:
-    type: Token
   storage:
     size: 1Gi # for each broker
 ---

@@ -5,7 +5,6 @@ kind: FelixCluster
 metadata: {name: demo, namespace: felix}
 spec:
   replicas: 3
-  authentication: {type: Token} # only pods of this namespace get in
   kafka: {}
   storage: {size: 1Gi}
 ---
@@ -14,13 +13,13 @@ kind: FelixStream
 metadata: {name: orders, namespace: felix}
 spec:
   clusterRef: {name: demo}
+  class: memory
 ---
 apiVersion: felix.dev/v1alpha1
 kind: FelixStream
 metadata: {name: payments, namespace: felix}
 spec:
   clusterRef: {name: demo}
-  class: quorum
   shards: 3
   retention: {bytes: 200Mi}
 ---
@@ -29,4 +28,5 @@ kind: FelixStream
 metadata: {name: benchmark, namespace: felix}
 spec:
   clusterRef: {name: demo}
+  class: memory
   slowSubscriber: {policy: drop_new, allowBlock: true}

@@ -54,7 +54,7 @@ def benchmark(name: str, records: int) -> tuple[Object, Object]:
         "latency": {"rows": [{"payloadBytes": 256, "fanout": 1, "batch": 1, "records": records}]},
     }
     return (
-        stream(FELIX, name, {"ringBytes": "8Mi", "slowSubscriber": {"allowBlock": True}}),
+        stream(FELIX, name, {"class": "memory", "ringBytes": "8Mi", "slowSubscriber": {"allowBlock": True}}),
         resource("felix.dev/v1alpha1", "FelixBenchmark", FELIX, name, spec=spec),
     )
 

@@ -50,7 +50,7 @@ def test_an_alert_fires_with_the_name_of_its_team() -> None:
         alerts = [alert for alert in ask("alerts")["alerts"] if alert["state"] == "firing"]
         return [alert for alert in alerts if alert["labels"]["alertname"] == "FelixRecordsDropped"]
 
-    with applied(common.stream(TEAM, "ticks", {"ringBytes": "8Mi"}), common.client(TEAM, "slow")):
+    with applied(common.stream(TEAM, "ticks", {"class": "memory", "ringBytes": "8Mi"}), common.client(TEAM, "slow")):
         await_condition(TEAM, "Ready", "felixstream/ticks", "pod/slow")
         # Nobody reads this subscriber's output.
         with started(common.in_pod(TEAM, "slow", "tail", name), subprocess.PIPE, subprocess.DEVNULL):
