@@ -130,7 +130,7 @@ fn findings(
     let progressing = progress(observed, state, &health, change);
     let progressing = shards::progress(progressing, observed, cluster, state);
     let mut findings = vec![
-        authentication::readiness(ready, applied.as_ref(), state),
+        with_open_services(authentication::readiness(ready, applied.as_ref(), state), cluster),
         storage::progress(progressing, &storage),
         health.available(),
         storage,
@@ -343,6 +343,18 @@ fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) 
     } else {
         diagnose(cluster, state, "a pod is starting")
     }
+}
+
+/// The Services follow the status, so they get their pods only in the reconcile after the one that has ended their wait.
+fn with_open_services(ready: Finding, cluster: &ValidatedCluster) -> Finding {
+    if ready.status == ConditionStatus::True && (cluster.awaits_authentication || cluster.awaits_volume) {
+        return Finding::no(
+            READY,
+            "Starting",
+            "the Services route no client to the brokers yet",
+        );
+    }
+    ready
 }
 
 fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: Change) -> Finding {
