@@ -411,7 +411,9 @@ impl Batch {
         if !record.fits(bytes, limit) {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
-        record.check_timestamp()?;
+        if record.has_wrong_unit() {
+            return Err(PushBatchError::TimestampUnit);
+        }
         let kept = record.check_retention(self.limits.retention);
         kept.map_err(|seconds| PushBatchError::BeyondRetention { seconds })?;
         if let Some(key) = record.key_bytes() {

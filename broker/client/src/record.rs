@@ -14,8 +14,6 @@ use felix_wire::{
     ShardId, Version, is_within_retention, needed_until, record_fits,
 };
 
-use crate::PushBatchError;
-
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
 #[derive(Clone, Debug)]
 pub enum Payload<'a> {
@@ -183,11 +181,8 @@ impl<'a> Record<'a> {
     }
 
     #[inline]
-    pub(crate) const fn check_timestamp(&self) -> Result<(), PushBatchError> {
-        if self.has_wrong_unit {
-            return Err(PushBatchError::TimestampUnit);
-        }
-        Ok(())
+    pub(crate) const fn has_wrong_unit(&self) -> bool {
+        self.has_wrong_unit
     }
 
     /// Fails with the seconds of `retention` if the record is scheduled for a time at which the stream may no longer have it.

@@ -466,9 +466,9 @@ impl State {
 
     #[inline]
     fn send(&mut self, record: &Record<'_>) -> Result<Ack, NotAccepted> {
-        record
-            .check_timestamp()
-            .map_err(|error| NotAccepted::Never(error.into()))?;
+        if record.has_wrong_unit() {
+            return Err(NotAccepted::Never(crate::PushBatchError::TimestampUnit.into()));
+        }
         // The broker's own refusal would also fail the other records of the batch, and the batches behind it.
         let kept = record.check_retention(self.retention());
         kept.map_err(|seconds| NotAccepted::Never(PublishError::beyond_retention(seconds)))?;
