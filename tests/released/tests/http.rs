@@ -21,8 +21,8 @@ async fn the_admin_api_answers_as_it_did() {
             let (status, answer) = admin(&broker, method, path, &exchange["body"]).await;
             let place = format!("{method} {path} {}", exchange["body"]);
             assert_eq!(exchange["status"], status, "{place}: {answer}");
-            // `atMs` is the time at which a stream has grown.
-            let varying = [VARYING_FIELDS, &["atMs"]].concat();
+            // `atMs` is the time at which a stream has grown. The version does not rise for a `PUT` that only omits a longer age.
+            let varying = [VARYING_FIELDS, &["atMs", "catalogueVersion"]].concat();
             let lost = lost(&exchange["answer"], &answer, &varying);
             assert!(lost.is_empty(), "{place}: {lost:#?}");
         }

@@ -98,13 +98,15 @@ mod tests {
     fn json_messages_of_the_last_release_are_read_and_sent_as_they_were() {
         let mut count = 0;
         for (name, rewrite) in MESSAGES {
-            for message in released(name) {
+            // That request has gone. A broker that still sends it gets an error, and refuses the growth that it has asked for.
+            let is_kept = |message: &Value| message[1]["Admin"].get("KeyedProducers").is_none();
+            for message in released(name).into_iter().filter(is_kept) {
                 let today = rewrite(message.to_string().as_bytes());
                 let today = today.unwrap_or_else(|error| panic!("{name} {message}: {error}"));
                 assert_readable(&message, &today, name);
                 count += 1;
             }
         }
-        assert_eq!(count, 71, "a file has no type in the list");
+        assert_eq!(count, 70, "a file has no type in the list");
     }
 }
