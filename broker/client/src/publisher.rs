@@ -411,9 +411,7 @@ impl Batch {
         if !record.fits(bytes, limit) {
             return Err(PushBatchError::RecordTooLarge { bytes, limit });
         }
-        if record.has_wrong_unit() {
-            return Err(PushBatchError::TimestampUnit);
-        }
+        check_units(record)?;
         let kept = record.check_retention(self.limits.retention);
         kept.map_err(|seconds| PushBatchError::BeyondRetention { seconds })?;
         if let Some(key) = record.key_bytes() {
@@ -473,6 +471,9 @@ pub enum PushBatchError {
         "timestamp counts nanoseconds since 1970, and this one seems to count seconds, milliseconds or microseconds; convert it, or use exact_timestamp for a time in early 1970"
     )]
     TimestampUnit,
+    /// The program has set the header `felix.deliver-at` itself, and not in milliseconds.
+    #[error("{}", felix_wire::MISREAD_DELIVER_AT)]
+    DeliverAtUnit,
     /// The record's key belongs to another shard than the batch.
     #[error(
         "the key belongs to shard {key_shard} and the batch goes to shard {batch_shard}; give records with different keys to Publisher::send, which makes batches for every shard"
@@ -504,6 +505,18 @@ impl From<NotAccepted> for TrySendError {
     }
 }
 
+/// Refuses a record with a time that would be misread.
+#[inline]
+pub(crate) fn check_units(record: &Record<'_>) -> Result<(), PushBatchError> {
+    if record.has_wrong_unit() {
+        return Err(PushBatchError::TimestampUnit);
+    }
+    if record.has_misread_deliver_at() {
+        return Err(PushBatchError::DeliverAtUnit);
+    }
+    Ok(())
+}
+
 impl From<PushBatchError> for PublishError {
     fn from(error: PushBatchError) -> Self {
         match error {
@@ -512,6 +525,7 @@ impl From<PushBatchError> for PublishError {
             PushBatchError::Full
             | PushBatchError::Record(_)
             | PushBatchError::TimestampUnit
+            | PushBatchError::DeliverAtUnit
             | PushBatchError::OtherShard { .. } => Self::Record {
                 reason: error.to_string(),
             },

@@ -11,7 +11,7 @@ use std::{
 use bytes::Bytes;
 use felix_wire::{
     BatchBuilder, DELIVER_AT_HEADER, GapReason, Header, Headers, ID_HEADER, Lost, Nanos, PushError, Reached,
-    ShardId, Version, is_within_retention, needed_until, record_fits,
+    ShardId, Version, has_misread_deliver_at, is_within_retention, needed_until, record_fits,
 };
 
 /// Bytes of a record to send, borrowed or owned. Created with `into()` from slices, arrays, strings, `Vec<u8>` and [`Bytes`].
@@ -183,6 +183,12 @@ impl<'a> Record<'a> {
     #[inline]
     pub(crate) const fn has_wrong_unit(&self) -> bool {
         self.has_wrong_unit
+    }
+
+    /// See [`has_misread_deliver_at`].
+    #[inline]
+    pub(crate) fn has_misread_deliver_at(&self) -> bool {
+        has_misread_deliver_at(self.wire_headers())
     }
 
     /// Fails with the seconds of `retention` if the record is scheduled for a time at which the stream may no longer have it.

@@ -466,9 +466,7 @@ impl State {
 
     #[inline]
     fn send(&mut self, record: &Record<'_>) -> Result<Ack, NotAccepted> {
-        if record.has_wrong_unit() {
-            return Err(NotAccepted::Never(crate::PushBatchError::TimestampUnit.into()));
-        }
+        crate::publisher::check_units(record).map_err(|error| NotAccepted::Never(error.into()))?;
         // The broker's own refusal would also fail the other records of the batch, and the batches behind it.
         let kept = record.check_retention(self.retention());
         kept.map_err(|seconds| NotAccepted::Never(PublishError::beyond_retention(seconds)))?;

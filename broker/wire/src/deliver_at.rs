@@ -1,6 +1,6 @@
 //! The time for which a record is scheduled: how its header is read, and whether a stream keeps the record for so long.
 
-use core::time::Duration;
+use core::{ops::Range, time::Duration};
 
 use bytes::{BufMut, Bytes, BytesMut};
 
@@ -11,6 +11,12 @@ use crate::record::{DEAD_LETTER_HEADER, DELIVER_AT_HEADER, Header};
 
 /// A job has to be due this long before retention may remove its record, so that a member can still take it.
 const RETENTION_MARGIN: Duration = Duration::from_secs(1);
+
+/// The years 2001 to 2286 in seconds, if they are read as milliseconds. The bounds are in nanoseconds.
+const SECONDS_AS_MILLIS: Range<u64> = 1_000_000_000_000_000..10_000_000_000_000_000;
+
+/// The error message for [`has_misread_deliver_at`].
+pub const MISREAD_DELIVER_AT: &str = "the header felix.deliver-at is no number, or seems to count seconds; give the milliseconds since 1970 as decimal digits";
 
 /// Tells a member of a shared group for how long it may postpone a job. It comes before the first jobs, and after each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -52,6 +58,17 @@ pub fn needed_until<'a>(headers: impl Iterator<Item = Header<'a>>) -> Option<Nan
     time
 }
 
+/// Whether a record that is published with these headers has a [`DELIVER_AT_HEADER`] that would be misread, so that its job would run at
+/// once: no number, or a present time in seconds. The time of a dead letter's source does not count.
+#[inline]
+pub fn has_misread_deliver_at<'a>(headers: impl Iterator<Item = Header<'a>>) -> bool {
+    let last = headers
+        .filter(|header| matches!(header.name, DELIVER_AT_HEADER | DEAD_LETTER_HEADER))
+        .last();
+    last.filter(|header| header.name == DELIVER_AT_HEADER)
+        .is_some_and(|header| parse(header.value).is_none_or(|time| SECONDS_AS_MILLIS.contains(&time.0)))
+}
+
 /// Whether a job is `due` before a retention of this `age` may remove its record, which was or will be stored at `stored`.
 pub fn is_within_retention(due: Nanos, stored: Nanos, age: Duration) -> bool {
     Duration::from_nanos(due.0.saturating_sub(stored.0)) + RETENTION_MARGIN <= age
@@ -70,6 +87,25 @@ mod tests {
 
     fn at(value: &str) -> (&str, &str) {
         (DELIVER_AT_HEADER, value)
+    }
+
+    #[test]
+    fn a_time_in_seconds_or_words_is_misread_unless_it_is_that_of_a_dead_letter() {
+        for (headers, is_misread) in [
+            (&[("trace", "soon")][..], false),
+            (&[at("0")], false),
+            (&[at("1800000000000")], false),
+            (&[at("1800000000")], true),
+            (&[at("2027-05-04T12:00Z")], true),
+            (&[at("soon"), at("1800000000000")], false),
+            (&[at("soon"), LETTER], false),
+        ] {
+            let each = headers.iter().map(|(name, value)| Header {
+                name,
+                value: value.as_bytes(),
+            });
+            assert_eq!(has_misread_deliver_at(each), is_misread, "{headers:?}");
+        }
     }
 
     #[test]

@@ -79,7 +79,9 @@ pub use compressed::{
 };
 pub use condition::{Condition, ParseVersionError, Version};
 pub use cut::{Cut, Cutter};
-pub use deliver_at::{Retention, deliver_at, is_within_retention, needed_until};
+pub use deliver_at::{
+    MISREAD_DELIVER_AT, Retention, deliver_at, has_misread_deliver_at, is_within_retention, needed_until,
+};
 pub use error::{ErrorCode, ErrorKind};
 pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};

@@ -4,7 +4,10 @@
 //! a record is part of the stored format.
 
 use bytes::{Bytes, BytesMut};
-use felix_wire::{BatchBuilder, FRAME_HEAD_LEN, MAX_KEY_BYTES, Nanos, Origin, PushError, needed_until};
+use felix_wire::{
+    BatchBuilder, FRAME_HEAD_LEN, MAX_KEY_BYTES, MISREAD_DELIVER_AT, Nanos, Origin, PushError,
+    has_misread_deliver_at, needed_until,
+};
 
 use super::{
     BatchLimits, MAX_HEADERS, NANOS_PER_MILLI, invalid,
@@ -63,6 +66,9 @@ impl Records<'_> {
             push(&mut builder, &content, timestamp, limits, self.sent_bytes)?;
             has_keys |= content.key.is_some();
             is_packed |= !content.packed.is_empty();
+            if has_misread_deliver_at(content.stored_headers()) {
+                return Err(invalid(MISREAD_DELIVER_AT));
+            }
             latest = latest.max(needed_until(content.stored_headers()));
         }
         match builder.seal(origin) {

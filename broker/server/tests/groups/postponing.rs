@@ -53,10 +53,14 @@ async fn only_a_group_waits_for_the_time_of_a_record_and_an_ordered_one_may_igno
     for record in [
         record(0).deliver_at(SystemTime::now() + 1000 * DAY),
         record(1).header(DELIVER_AT_HEADER, u64::MAX.to_string()),
-        record(2).header(DELIVER_AT_HEADER, "soon"),
+        record(2).header(DELIVER_AT_HEADER, "5"),
         record(3).deliver_at(SystemTime::UNIX_EPOCH - DAY),
     ] {
         within(publisher.send(record).await.unwrap()).await.unwrap();
+    }
+    for misread in ["soon", "1800000000"] {
+        let refused = within(publisher.send(record(4).header(DELIVER_AT_HEADER, misread))).await;
+        assert!(refused.unwrap_err().to_string().contains("give the milliseconds"));
     }
     assert_eq!(next_number(&mut subscription).await, 0);
     assert_eq!(number_and_attempt(&next_job(&ordered).await), (0, 1));

@@ -195,7 +195,7 @@ async fn a_producer_with_acks_0_gets_no_response_and_may_leave_at_once() {
 }
 
 #[tokio::test]
-async fn a_record_that_is_scheduled_beyond_the_retention_is_refused() {
+async fn a_record_that_is_scheduled_beyond_the_retention_or_in_another_unit_is_refused() {
     let (_broker, mut kafka) = broker_with(json!({"class": "durable"})).await;
     let scheduled = |number, millis: &'static str| {
         let mut records = batch(number..number + 1, 8);
@@ -203,13 +203,13 @@ async fn a_record_that_is_scheduled_beyond_the_retention_is_refused() {
         records[0].headers.insert(name, Some(millis.into()));
         records
     };
-    let response = kafka
-        .call(&kafka.produce_request(&scheduled(0, "9000000000000")), 8)
-        .await;
-    let refused = &response.responses[0].partition_responses[0];
-    assert_eq!(refused.error_code, ResponseError::InvalidRecord.code());
-    let message = refused.error_message.as_ref().unwrap();
-    assert!(message.contains("felix.deliver-at"), "{message}");
+    for time in ["9000000000000", "1800000000", "2027-05-04T12:00Z"] {
+        let response = kafka.call(&kafka.produce_request(&scheduled(0, time)), 8).await;
+        let refused = &response.responses[0].partition_responses[0];
+        assert_eq!(refused.error_code, ResponseError::InvalidRecord.code());
+        let message = refused.error_message.as_ref().unwrap();
+        assert!(message.contains("felix.deliver-at"), "{message}");
+    }
     kafka.produce(&scheduled(1, "1000")).await.unwrap();
     assert_eq!(kafka.read_all().await, [1]);
 }
