@@ -284,6 +284,11 @@ impl StreamSpec {
         };
         self.retention.age_seconds.unwrap_or(default)
     }
+
+    /// Whether the stream keeps records beyond that age while a group or a named subscription has yet to finish them.
+    pub fn keeps_unfinished(&self) -> bool {
+        self.class != StreamClass::Memory && self.compaction.is_none() && self.retention.age_seconds.is_none()
+    }
 }
 
 pub(crate) fn is_default<T: Default + PartialEq>(value: &T) -> bool {

@@ -18,10 +18,13 @@ pub(super) fn render(stream: &Stream) -> String {
         Scope::WithLog => spec.class != StreamClass::Memory,
         Scope::Compacted => spec.compaction.is_some(),
     });
-    table::render(
-        &["SETTING", "VALUE"],
-        fields.filter_map(|field| row(field, &in_force)),
-    )
+    let mut rows = Vec::from_iter(fields.filter_map(|field| row(field, &in_force)));
+    if stream.spec.keeps_unfinished()
+        && let Some(age) = rows.iter_mut().find(|row| row[0] == "retention-age")
+    {
+        age[1] += ", and longer for unfinished records";
+    }
+    table::render(&["SETTING", "VALUE"], rows.into_iter())
 }
 
 fn row(field: &Field, spec: &Value) -> Option<Vec<String>> {
@@ -71,6 +74,8 @@ mod tests {
             ),
             "{compacted}"
         );
+        let durable = rows(json!({"spec": {"class": "durable"}}));
+        assert!(durable.contains(&"retention-age 7d, and longer for unfinished records".to_owned()));
         assert!(!memory.contains("retention") && !compacted.contains("policy"));
     }
 }

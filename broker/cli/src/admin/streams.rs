@@ -244,15 +244,18 @@ fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {
     row
 }
 
-/// The age of the oldest record.
-fn oldest(shards: &[Shard], now: Timestamp) -> String {
+/// The age of the oldest record, in seconds.
+pub(super) fn oldest_age(shards: &[Shard], now: Timestamp) -> Option<u64> {
     let oldest = shards
         .iter()
         .filter(|shard| shard.records != Some(0))
         .filter_map(|shard| shard.oldest_record.as_ref()?.parse::<Timestamp>().ok())
         .min();
-    let age = oldest.map(|time| table::age(now.duration_since(time).as_secs().try_into().unwrap_or(0)));
-    cell(&age.into())
+    oldest.map(|time| now.duration_since(time).as_secs().try_into().unwrap_or(0))
+}
+
+fn oldest(shards: &[Shard], now: Timestamp) -> String {
+    cell(&oldest_age(shards, now).map(table::age).into())
 }
 
 /// The state of the first shard that is not open; otherwise whether any has damaged records.

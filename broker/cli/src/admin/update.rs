@@ -5,6 +5,7 @@ use felix_admin::{
     SlowSubscriberPolicy, Stream, StreamClass, StreamResponse, StreamSpec, paths,
 };
 use felix_fields::STREAM_FIELDS;
+use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
@@ -12,6 +13,7 @@ use super::{
     limits::or_none,
     no_such_stream,
     stream_changes::{OPERATOR_OWNER, OWNER, check_forever, to_usage_error, warn},
+    streams::oldest_age,
     typed,
 };
 use crate::{
@@ -38,7 +40,7 @@ pub(crate) async fn run(
     let name = &flags.name;
     let found = fetch(&api, name).await?.0.stream;
     flags.apply(&found.spec)?;
-    if flags.keeps_less(&found) && !flags.yes {
+    if !flags.yes && (flags.keeps_less(&found) || removes_unfinished(&api, flags, &found).await?) {
         let action = format!("make the stream {name} keep less, which may delete its oldest records");
         confirm::ask_for(&action, &connection.admin_address(), stop).await?;
     }
@@ -57,7 +59,7 @@ pub(crate) async fn run(
         .await?;
     }
     let stream = change(&api, flags, options, |stream| updated(flags, stream)).await?;
-    if flags.sets_retention_age() {
+    if flags.retention_age().is_some() {
         check_forever(stream.spec.retention, &stream)?;
     }
     warn(name, &stream.spec);
@@ -71,6 +73,15 @@ pub(crate) async fn run(
     };
     let text = format!("stream {name} {outcome} ({shards}{})", describe(&stream));
     output::result(&text, &json, options.json).await
+}
+
+/// Whether the new age removes records that the default has kept beyond its 7 days, because they are unfinished.
+async fn removes_unfinished(api: &Client, flags: &UpdateStream, stream: &Stream) -> Result<bool, Failure> {
+    let Some(age) = flags.retention_age().filter(|_| stream.spec.keeps_unfinished()) else {
+        return Ok(false);
+    };
+    let shards = api.shards(&stream.name).await?.shards;
+    Ok(oldest_age(&shards, Timestamp::now()).is_some_and(|oldest| oldest >= age))
 }
 
 /// What the user has to confirm before a stream gets this many shards.

@@ -155,8 +155,8 @@ impl UpdateStream {
         self.deletion_retention.is_some()
     }
 
-    pub(crate) const fn sets_retention_age(&self) -> bool {
-        self.retention_age.is_some()
+    pub(crate) const fn retention_age(&self) -> Option<u64> {
+        self.retention_age
     }
 
     pub(crate) const fn lifts_retention_bytes(&self) -> bool {
