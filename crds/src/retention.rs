@@ -32,8 +32,8 @@ const FOREVER_SECONDS: u64 = 36_600 * 86_400;
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RetentionSpec {
     /// How long records are kept: forever, or from 1m to 36500d in d, h, m and s, such as 7d or 1h30m. Without this field, they
-    /// are kept for 7 days, and beyond that until each group and named subscription has finished them; a stream that has a longer
-    /// retention keeps it. In a compacted stream, the age applies only to replaced values, and is 1h by default. With forever, such a
+    /// are kept for 7 days, and beyond that until each group and named subscription has finished them, apart from Kafka's consumer
+    /// groups; a stream that has a longer retention keeps it. In a compacted stream, the age applies only to replaced values, and is 1h by default. With forever, such a
     /// stream keeps every replaced value; its latest values stay without that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "age")]

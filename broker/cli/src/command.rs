@@ -127,7 +127,7 @@ pub(crate) struct Publish {
     /// Add a header to each record; may be repeated
     #[arg(long = "header", short = 'H', value_name = "NAME=VALUE", value_parser = values::header)]
     pub(crate) headers: Vec<(String, String)>,
-    /// Deliver the records to shared groups only after a delay such as 10m, or at a time such as 2026-05-04T12:00Z. Other readers get them at once
+    /// Deliver the records to groups only after a delay such as 10m, or at a time such as 2026-05-04T12:00Z. Subscriptions get them at once
     #[arg(long, value_name = "TIME", value_parser = values::later)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_at: Option<Timestamp>,

@@ -22,7 +22,7 @@ enum ShownIn {
 /// Each example with the command in whose help it stands, and what it does. A command also shows those of its subcommands.
 #[rustfmt::skip]
 const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
-    (ShownIn::Both, "", "Create a stream that keeps its records on disk", "streams create orders --class durable"),
+    (ShownIn::Both, "", "Create a stream that keeps its records on disk", "streams create orders"),
     (ShownIn::Both, "", "Publish a record", "publish orders two-beers --key table-4"),
     (ShownIn::Both, "", "Print the stored records, and then each new one", "tail orders --from earliest"),
     (ShownIn::Both, "", "Show the flags and examples of a command", "help tail"),
@@ -44,8 +44,8 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "reply", "Reply to each request with 4.20", "reply prices 4.20"),
     (ShownIn::Both, "streams show", "Show the shards and settings of a stream", "streams show orders"),
     (ShownIn::Both, "streams list", "List all streams", "streams list"),
-    (ShownIn::Both, "streams create", "Create a stream that keeps its records on disk for 30 days", "streams create payments --class durable --shards 4 --retention-age 30d"),
-    (ShownIn::Both, "streams create", "Create a stream that keeps the latest value of each key", "streams create menu --class durable --compacted"),
+    (ShownIn::Both, "streams create", "Create a stream that keeps its records on disk for 30 days", "streams create payments --shards 4 --retention-age 30d"),
+    (ShownIn::Both, "streams create", "Create a stream that keeps the latest value of each key", "streams create menu --compacted"),
     (ShownIn::Felix, "streams update", "Keep at most 10 GiB in each shard", "streams update payments --retention-bytes 10Gi"),
     (ShownIn::Felix, "streams limit", "Accept at most 10 MiB a second in each shard", "streams limit payments --publish-bytes-per-second 10Mi"),
     (ShownIn::Both, "streams delete", "Delete a stream without being asked", "streams delete payments --yes"),

@@ -241,7 +241,7 @@ def _accepted(found: Json, settings: Json) -> Stream:
 def _warn_of_none(settings: Json, stream: Stream) -> None:
     """`None` lifts the other limits, so a caller may expect that of the age too."""
     if settings.get("retention_age", 0) is None and stream.retention_age not in (None, _streams.FOREVER):
-        message = """stream "%s": with retention_age=None, its records expire after %s; give an age, or 'forever'"""
+        message = """stream "%s": with retention_age=None, its records expire after %s; to keep them for good, give 'forever'"""
         log.warning(message, stream.name, stream.retention_age)
 
 

@@ -36,7 +36,7 @@ use crate::{
 
 /// Why a client is refused in the mode `none`.
 const OTHER_MACHINE: &str = "this broker checks no tokens, so it serves only clients on its own machine; set its type of \
-    authentication to token, or let everybody in with its setting allow_anonymous (in a FelixCluster: authentication.type None)";
+    authentication to token, with an issuer of tokens and access rules (felix access set FILE), or let everybody in with its setting allow_anonymous (in a FelixCluster: authentication.type None)";
 
 /// A client that has sent `Hello`.
 pub struct Session {
