@@ -162,7 +162,8 @@ impl KnownStream {
         };
         let version = answers[0].response.version;
         let after_gap = answers::is_after_gap(&answers, &self.layout);
-        let record = answers::latest(&answers, &self.layout.growths).map_err(OpenFailure::Final)?;
+        let path = self.layout.growths.path_of(key, self.layout.partitioner);
+        let record = answers::latest(&answers, &self.layout.growths, &path).map_err(OpenFailure::Final)?;
         if after_gap && !self.has_warned.swap(true, Ordering::Relaxed) {
             let stream = self.layout.metadata.stream.as_str();
             tracing::warn!(
@@ -227,6 +228,7 @@ impl KnownStream {
                 shard,
                 offset: Offset(record.offset),
                 stored,
+                timestamp: record.timestamp,
                 is_compacted: response.is_compacted,
             };
             found = Some(Found { record, place });

@@ -1,5 +1,6 @@
 """A record with `if_unchanged` is stored only if its key has not changed since the version."""
 
+import json
 import pickle
 from concurrent.futures import ThreadPoolExecutor
 
@@ -167,11 +168,22 @@ def fill_shard_2(publisher: felix.Publisher) -> None:
         ack.result()
 
 
-@pytest.mark.parametrize("spec", [COMPACTED, {"class": "durable"}], ids=["compaction", "retention"])
-def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(
-    broker: Broker, client: felix.Client, spec: dict[str, object]
-) -> None:
-    key = keys_that_return(broker, client, spec)[0]
+def test_compaction_keeps_the_order_of_a_key_that_has_returned_to_its_shard(broker: Broker, client: felix.Client) -> None:
+    key = keys_that_return(broker, client, COMPACTED)[0]
+    publisher = client.publisher("seats")
+
+    def fill_until_compacted() -> bool:
+        fill_shard_2(publisher)
+        shard = json.loads(broker.request("GET", "streams/seats/shards"))["shards"][2]
+        # Less than half of what was written is left, so the key's record is only in a snapshot.
+        return bool(shard["nextOffset"] > 200 and shard["bytes"] < 4 << 20)
+
+    until(fill_until_compacted)
+    assert client.get("seats", key).value == client.table("seats")[key] == b"2"
+
+
+def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(broker: Broker, client: felix.Client) -> None:
+    key = keys_that_return(broker, client, {"class": "durable"})[0]
     publisher = client.publisher("seats")
     assert client.get("seats", key).value == client.table("seats")[key] == b"2"
 
@@ -181,7 +193,7 @@ def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(
 
     with pytest.raises(felix.FinalError, match="publish the key again"):
         until(fill_and_read)
-    with pytest.raises(felix.FinalError, match="publish the key again" if spec == COMPACTED else "needs a compacted stream"):
+    with pytest.raises(felix.FinalError, match="needs a compacted stream"):
         client.table("seats")
     publisher.publish("3", key=key)
     assert client.get("seats", key).value == b"3"

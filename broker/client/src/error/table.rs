@@ -10,7 +10,7 @@ use crate::record::Gap;
 
 /// Why the records of a key in several shards have no known order, and the remedy.
 pub(super) const UNORDERED: &str = "and their append times are equal or were dropped by compaction; publish the key again, which helps \
-    until it is compacted. For good, copy the values to a new stream whose producers all use one partitioner";
+    until it is compacted. For good, copy the values to a new stream whose producers all use Java's partitioner, which is murmur2_random in librdkafka";
 
 /// Why a [`Table`](crate::Table) could not be opened or has ended, or why its [`Changes`](crate::Changes) have ended.
 #[derive(Clone, Error)]

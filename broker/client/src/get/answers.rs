@@ -1,6 +1,6 @@
 //! Decides what a get returns, from the answers of the shards that it has asked. It is pure.
 
-use felix_wire::{GetResponse, Growths, Nanos};
+use felix_wire::{GetResponse, Growths, Nanos, ShardId};
 
 use crate::error::SubscribeError;
 use crate::key_order::Place;
@@ -29,12 +29,16 @@ pub(super) fn is_after_gap(answers: &[Answer], layout: &Layout) -> bool {
 }
 
 /// The key's latest record, or `None` if no shard has one. Fails if that is unknown, and the value depends on it.
-pub(super) fn latest(answers: &[Answer], growths: &Growths) -> Result<Option<Received>, SubscribeError> {
+pub(super) fn latest(
+    answers: &[Answer],
+    growths: &Growths,
+    path: &[ShardId],
+) -> Result<Option<Received>, SubscribeError> {
     let found = Vec::from_iter(answers.iter().filter_map(|answer| answer.found.as_ref()));
     let is_replaced = |one: &Found| {
         found
             .iter()
-            .any(|other| one.place.is_before(&other.place, growths))
+            .any(|other| one.place.is_before(&other.place, growths, path))
     };
     let candidates = Vec::from_iter(found.iter().filter(|one| !is_replaced(one)));
     let Some(Found { record, place }) = candidates.first() else {
@@ -68,7 +72,7 @@ fn may_have_removed_later(response: &GetResponse, place: &Place) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use felix_wire::{Incarnation, Offset, ShardId, Version};
+    use felix_wire::{Incarnation, Offset, Version};
 
     use super::*;
     use crate::key_order::tests::{compacted, exact};
@@ -114,7 +118,7 @@ mod tests {
     }
 
     fn shard_of_latest<const N: usize>(answers: [Answer; N]) -> Result<Option<u32>, SubscribeError> {
-        Ok(latest(&answers, &Growths::default())?.map(|record| record.shard))
+        Ok(latest(&answers, &Growths::default(), &[])?.map(|record| record.shard))
     }
 
     #[test]

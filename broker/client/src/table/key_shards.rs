@@ -105,6 +105,7 @@ impl KeyShards {
     fn compete(&mut self, layout: &Layout, key: &[u8], record: Candidate) -> bool {
         let (key_hash, growths) = (hash(key), &layout.growths);
         let Candidate { place, value } = record;
+        let path = growths.path_of(key, layout.partitioner);
         let candidates = self
             .candidates
             .entry(key_hash)
@@ -115,12 +116,13 @@ impl KeyShards {
                 self.warning
                     .get_or_insert_with(|| warning(key, rival.shard, place.shard));
             }
-            if place.is_before(&rival, growths) {
+            if place.is_before(&rival, growths, &path) {
                 return false;
             }
         }
-        candidates
-            .retain(|rival| rival.place.shard != place.shard && !rival.place.is_before(&place, growths));
+        candidates.retain(|rival| {
+            rival.place.shard != place.shard && !rival.place.is_before(&place, growths, &path)
+        });
         if candidates.iter().all(|rival| rival.value == value) {
             self.undecided.remove(&key_hash);
         } else {
@@ -161,9 +163,9 @@ impl KeyShards {
 fn warning(key: &[u8], one: ShardId, other: ShardId) -> String {
     let key = shown(key);
     format!(
-        "the key {key:?} is in shards {one} and {other}. The table takes the later record, but cannot be opened once compaction has \
-         dropped their append times. Give all producers the same partitioner, such as partitioner=murmur2_random in librdkafka, and \
-         stop them while you add shards"
+        "the key {key:?} is in shards {one} and {other}. The table takes the later record. Unless added shards have moved the key, \
+         it cannot be opened once compaction has dropped their append times. Give all producers Java's partitioner, which is \
+         partitioner=murmur2_random in librdkafka"
     )
 }
 

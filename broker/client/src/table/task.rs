@@ -208,6 +208,7 @@ impl Source {
                 shard: ShardId(record.shard),
                 offset: Offset(record.offset),
                 stored: batch.stored().append_time(),
+                timestamp: record.timestamp,
                 is_compacted: record.offset < horizon,
             };
             if keys.admit(subscription.layout(), key, value, place)? {
