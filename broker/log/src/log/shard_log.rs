@@ -88,6 +88,7 @@ struct Shared {
     spares: Spares,
     unwritten: Unwritten,
     retention: Retention,
+    retention_changed_at: Nanos,
     is_sealed: bool,
     is_learner: bool,
     next_snapshot: NextSnapshot,
@@ -213,6 +214,7 @@ impl ShardLog {
             spares: Spares::default(),
             unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
+            retention_changed_at: Nanos(0),
             is_sealed: false,
             is_learner: false,
             next_snapshot: NextSnapshot::default(),
@@ -338,7 +340,17 @@ impl ShardLog {
 
     /// Changes the retention, from the next tick on.
     pub fn set_retention(&self, retention: Retention) {
-        self.shared().retention = retention;
+        let now = self.disk.machine.wall_time();
+        let mut shared = self.shared();
+        if shared.retention != retention {
+            shared.retention_changed_at = now;
+        }
+        shared.retention = retention;
+    }
+
+    /// When the retention has last changed in this process; 0 if it has not.
+    pub fn retention_changed_at(&self) -> Nanos {
+        self.shared().retention_changed_at
     }
 
     /// The `state` of [`Self::status`]. This call is cheaper.

@@ -2,18 +2,24 @@
 
 use std::time::Duration;
 
-use serde_json::json;
+use serde_json::{Value, json};
 
 use super::{
     records::{from_the_start, named, publisher, receive_all, send},
     test_cluster::TestCluster,
 };
-use crate::support::{syncs::build_preloaded, within};
+use crate::support::{numbered, syncs::build_preloaded, within};
 
 async fn until_removed(cluster: &TestCluster, stream: &str) {
     let path = format!("streams/{stream}/shards");
     within(async {
-        while cluster.get(0, &path).await["shards"][0]["firstOffset"] == 0 {
+        let has_first = |shard: &Value| shard["firstOffset"] == 0;
+        while cluster.get(0, &path).await["shards"]
+            .as_array()
+            .unwrap()
+            .iter()
+            .any(has_first)
+        {
             tokio::time::sleep(Duration::from_millis(100)).await;
         }
     })
@@ -49,6 +55,9 @@ async fn after_eight_days_only_the_streams_with_a_consumer_and_no_age_have_their
         kept.push((stream, records));
     }
     let expiring = kept.split_off(4);
+    let topic = json!({ "class": "durable", "shards": 3, "partitioner": "kafka" });
+    cluster.put_stream(0, "topic", topic).await;
+    send(&publisher(&client, "topic").await, 0..30, 8).await;
     cluster.until_fully_replicated().await;
 
     let library = cluster.directory.path().join("clock.so");
@@ -68,8 +77,17 @@ async fn after_eight_days_only_the_streams_with_a_consumer_and_no_age_have_their
         until_removed(&cluster, stream).await;
     }
 
-    // The followers have to keep the records too.
+    // What the other shards have removed is older than a fresh value, although all that they still have is newer.
+    until_removed(&cluster, "topic").await;
     let client = cluster[0].client().await;
+    let topic = publisher(&client, "topic").await;
+    for key in 0..10 {
+        send(&topic, key..key + 1, 8).await;
+    }
+    let first = within(client.get("topic", numbered(0, 8))).await.unwrap();
+    assert_eq!(first.value.unwrap(), numbered(0, 8));
+
+    // The followers have to keep the records too.
     for (stream, records) in kept.clone() {
         receive_all(&mut from_the_start(&client, stream).await, records).await;
     }

@@ -146,11 +146,20 @@ async fn removed_until(context: &BrokerContext, shard: &ShardHandle) -> Nanos {
         .disk_reads
         .run_blocking(move || reader.first_time_from(first));
     // An empty log has no oldest batch.
-    oldest
-        .await
-        .ok()
-        .flatten()
-        .unwrap_or_else(|| shard.last_append_time())
+    let oldest = oldest.await.ok().flatten();
+    let until = oldest.unwrap_or_else(|| shard.last_append_time());
+    let retention = log.retention();
+    if retention.bytes.is_some() {
+        return until;
+    }
+    // In a quiet shard, the oldest batch is far younger than what the age has removed.
+    let age = u64::try_from(retention.age.as_nanos()).unwrap_or(u64::MAX);
+    // A former retention or a deletion may have removed younger records.
+    let removed_otherwise = log.retention_changed_at().max(deleted.last_time);
+    match context.clock.now().0.checked_sub(age) {
+        Some(expired) => until.min(Nanos(expired).max(removed_otherwise)),
+        None => until,
+    }
 }
 
 /// Fails if the client may have chosen the wrong shard for its key.
