@@ -7,7 +7,8 @@ import pytest
 from confluent_kafka import TopicPartition
 
 from brokers import running
-from clients import felix, felix_program
+from clients import felix, felix_program, tail
+from processes import output_of
 from stores import Store
 from test_growth import NAME, ORDERED, SHARED, expect_rounds, grow, publish_round
 from test_kafka_groups import committed, consumer
@@ -52,3 +53,24 @@ def test_an_expired_stream_comes_back_empty_with_its_consumers(stream_class: str
     with running(program, tmp_path / "next") as recovered:
         store.run(recovered, "restore", "URL", "--exclusive")
         expect_rounds(recovered, [4])
+
+
+def test_a_backup_with_a_waiting_dead_letter_does_not_expire(tmp_path: Path) -> None:
+    clock = tmp_path / "clock.so"
+    output_of(["cc", "-shared", "-fPIC", "-o", clock, Path(__file__).parents[2] / "broker/server/tests/support/clock.c"])
+    (tmp_path / "store").mkdir()
+    store = Store(f"file://{tmp_path}/store")
+    program = felix_program("felix-broker")
+    with running(program, tmp_path / "old", count=1) as old:
+        old.start(1, [f"LD_PRELOAD={clock}", "DAYS_AHEAD=-8"])
+        old.create_stream("letters", {"class": "durable"})
+        old.create_stream("plain", {"class": "durable"})
+        origin = '{"stream":"jobs","group":"g","shard":0,"offset":0}'
+        felix(old, "publish", "letters", "20 EUR", f"--header=felix.dead-letter={origin}")
+        felix(old, "publish", "plain", "20 EUR")
+        store.run(old, "backup", "URL")
+
+    with running(program, tmp_path / "new", count=1) as new:
+        store.run(new, "restore", "URL", "--exclusive")
+        counts = [sum("offset" in line for line in tail(new, stream)) for stream in ("letters", "plain")]
+        assert counts == [1, 0]

@@ -1,6 +1,7 @@
 //! Restores one stream: it begins a restore, uploads each shard, sets the offsets of Kafka's groups, and finishes.
 
 mod compression;
+mod dead_letters;
 mod existing;
 mod expiry;
 mod group_names;
@@ -34,7 +35,6 @@ use crate::{
     },
 };
 pub use existing::{difference, earlier_notes, is_restored};
-use expiry::Expired;
 use shard::{ShardUpload, Uploaded};
 
 /// How many shards are uploaded at once.
@@ -233,7 +233,7 @@ async fn read_point(
     // Retention goes by the clock of the brokers.
     let now = cluster.time().await?.unwrap_or_else(Timestamp::now);
     let restored = parse_spec(&spec(&point.entry, options)?)?;
-    match Expired::check(&point, &restored, now) {
+    match dead_letters::expired(store, &point, &restored, now).await? {
         Some(expired) if options.accepts_expired => expired.remove_records(&mut point),
         Some(expired) => return Err(expired.refusal()),
         None => {}

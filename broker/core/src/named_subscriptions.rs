@@ -268,6 +268,13 @@ impl NamedSubscriptions {
         })
     }
 
+    /// Whether the shard knows a name, and that has committed the record at `offset`.
+    pub fn has_committed(&self, name: &SubscriptionName, offset: Offset) -> bool {
+        self.entries
+            .get(name)
+            .is_some_and(|entry| offset < entry.state.committed)
+    }
+
     /// The lowest committed offset of any name.
     pub(crate) fn lowest_committed(&self) -> Option<Offset> {
         self.entries.values().map(|entry| entry.state.committed).min()

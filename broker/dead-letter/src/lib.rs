@@ -2,11 +2,13 @@
 //!
 //! A dead letter has the key, value, timestamp and headers of its record, and then [`DEAD_LETTER_HEADER`], which says where it came from.
 
+mod progress;
 mod stream;
 
 use felix_wire::{DEAD_LETTER_HEADER, Header, Incarnation, MAX_RECORD_HEADERS};
 use jiff::Timestamp;
 
+pub use progress::{has_waiting_letter, progress_name};
 pub use stream::{UnsuitableStream, check_stream};
 
 /// The field of the header's JSON that gives the length of a displaced header's name.

@@ -18,7 +18,6 @@ use std::time::Duration;
 
 use felix_client::{Client, Gap};
 use tokio::time::{Instant, sleep};
-use twox_hash::XxHash64;
 
 pub use choice::Choice;
 pub use error::Error;
@@ -87,11 +86,9 @@ pub enum Note {
 }
 
 impl Redrive {
-    /// The name under which the progress is stored. Each group has its own, because several may share a dead-letter stream.
+    /// The name under which the progress is stored.
     fn progress_name(&self) -> String {
-        let Self { stream, group, .. } = self;
-        let hash = XxHash64::oneshot(0, format!("{stream}/{group}").as_bytes());
-        format!("redrive.{group:.38}.{hash:016x}")
+        felix_dead_letter::progress_name(&self.stream, &self.group)
     }
 
     /// Repeats a request to the admin API through a failover.

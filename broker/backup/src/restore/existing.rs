@@ -7,7 +7,7 @@ use jiff::Timestamp;
 use serde_json::json;
 
 use super::{
-    changes, checks_no_tokens, expiry::Expired, jobs, retention, shard::is_after, source::ShardSource,
+    changes, checks_no_tokens, dead_letters, jobs, retention, shard::is_after, source::ShardSource,
     topic_note,
 };
 use crate::{
@@ -128,7 +128,7 @@ pub async fn earlier_notes(
         read => read?,
     };
     if let Ok(created_at) = stream.created_at.parse()
-        && let Some(expired) = Expired::check(&point, &stream.spec, created_at)
+        && let Some(expired) = dead_letters::expired(store, &point, &stream.spec, created_at).await?
     {
         expired.remove_records(&mut point);
     }

@@ -11,6 +11,7 @@ use crate::effect::{Effect, PublisherId};
 use crate::history::History;
 use crate::known_ids::KnownIds;
 use crate::limits::Limits;
+use crate::named_subscriptions::NamedSubscriptions;
 use crate::producers::{Forgotten, Producers};
 use crate::state_size::StateSize;
 use crate::summary::{FORGOTTEN, IDS, INHERITED_IDS, PRODUCERS, read_section, write_section};
@@ -169,6 +170,11 @@ impl ReplicatedState {
     /// See [`Shard::bytes_beside_records`].
     pub fn bytes_beside_records(&self, from: Offset, allowance: u64) -> u64 {
         self.control.bytes_beside_records(from, allowance)
+    }
+
+    /// See [`Shard::names`].
+    pub const fn names(&self) -> &NamedSubscriptions {
+        &self.control.named_subscriptions
     }
 
     /// See [`Shard::first_unfinished`].

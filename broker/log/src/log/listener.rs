@@ -30,6 +30,11 @@ pub trait LogListener: Send + Sync {
     fn first_unfinished(&self) -> Option<Offset> {
         None
     }
+    /// Whether a batch has a record that is unfinished although no consumer may wait for it. Under [`Retention::keeps_unfinished`],
+    /// the log asks this before the age removes a batch, and again at each tick until the answer is no. It may block.
+    fn is_unfinished(&self, _batch: &Batch) -> bool {
+        false
+    }
 
     /// The offset below which users have deleted all records. The log asks at each tick, and removes the segments that have no other
     /// record, whatever their age.

@@ -17,7 +17,8 @@ pub struct Retention {
     /// A segment is removed when the later segments hold at least this many bytes, apart from
     /// [those beside the records](crate::LogListener::bytes_beside_records).
     pub bytes: Option<u64>,
-    /// Whether `age` spares the records from the [first unfinished one](crate::LogListener::first_unfinished) on. `bytes` never does.
+    /// Whether `age` spares the records from the [first unfinished one](crate::LogListener::first_unfinished) on, and those from
+    /// the first [unfinished batch](crate::LogListener::is_unfinished) on. `bytes` never does.
     pub keeps_unfinished: bool,
 }
 

@@ -48,6 +48,8 @@ pub(crate) struct Segments {
     pub(crate) layout: Layout,
     /// See [`LogListener::deleted_below`](crate::LogListener::deleted_below).
     pub(crate) deleted_below: Offset,
+    /// Retention has read the batches below this offset, and none was [unfinished](crate::LogListener::is_unfinished).
+    pub(crate) finished_to: Offset,
     list: VecDeque<Segment>,
     bytes: u64,
     end: End,

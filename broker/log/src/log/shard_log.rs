@@ -11,6 +11,7 @@ mod space;
 mod spares;
 mod stall;
 mod truncate;
+mod unfinished;
 mod unwritten;
 mod write_slot;
 mod writer;

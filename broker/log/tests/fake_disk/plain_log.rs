@@ -1,7 +1,7 @@
 //! A log without a core or a model, to which a test appends batches of any kind.
 
 use std::sync::{
-    Arc,
+    Arc, Mutex,
     atomic::{AtomicU64, Ordering::Relaxed},
 };
 
@@ -10,7 +10,7 @@ use crc_fast::CrcAlgorithm;
 use felix_log::{
     BatchKind, End, Export, Import, LogListener, Machine, Replayed, Retention, ShardKey, ShardLog, Sizes,
 };
-use felix_wire::{BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
+use felix_wire::{Batch, BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
 
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
@@ -26,6 +26,8 @@ const KEY: ShardKey = ShardKey {
 struct Listener {
     deleted_below: AtomicU64,
     first_unfinished: AtomicU64,
+    /// The offsets of the unfinished batches.
+    unfinished: Mutex<Vec<Offset>>,
 }
 
 impl LogListener for Listener {
@@ -46,6 +48,10 @@ impl LogListener for Listener {
 
     fn first_unfinished(&self) -> Option<Offset> {
         Some(Offset(self.first_unfinished.load(Relaxed)))
+    }
+
+    fn is_unfinished(&self, batch: &Batch) -> bool {
+        self.unfinished.lock().unwrap().contains(&batch.base_offset())
     }
 
     fn deleted_below(&self) -> Offset {
@@ -110,6 +116,11 @@ impl PlainLog {
     /// It is 0 after a restart.
     pub(crate) fn set_first_unfinished(&self, offset: Offset) {
         self.listener.first_unfinished.store(offset.0, Relaxed);
+    }
+
+    /// There are none after a restart.
+    pub(crate) fn set_unfinished_batches(&self, offsets: &[u64]) {
+        *self.listener.unfinished.lock().unwrap() = offsets.iter().copied().map(Offset).collect();
     }
 
     pub(crate) fn restart(mut self, ending: ProcessExit) -> Self {

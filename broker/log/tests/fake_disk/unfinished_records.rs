@@ -52,8 +52,31 @@ fn an_old_segment_stays_until_its_last_record_is_finished() {
 }
 
 #[test]
+fn an_old_segment_stays_until_each_of_its_batches_is_finished() {
+    let mut plain = old_log();
+    for _ in 0..3 {
+        plain.append(records(10, 100));
+    }
+    plain.broker.settle();
+    plain.broker.tick_after(2 * HOUR);
+    plain.broker.settle();
+    plain.set_first_unfinished(Offset(u64::MAX));
+    for (batches, first) in [
+        (&[0, 20][..], 0),
+        (&[20], 20),
+        (&[40, 50], 30),
+        (&[50], 30),
+        (&[], 60),
+    ] {
+        plain.set_unfinished_batches(batches);
+        assert_eq!(first_after_retention(&plain), first, "{batches:?}");
+    }
+}
+
+#[test]
 fn a_size_a_deletion_and_an_age_that_was_set_remove_unfinished_records() {
     let plain = old_log();
+    plain.set_unfinished_batches(&[0, 10, 20]);
     plain.set_deleted_below(Offset(10));
     assert_eq!(first_after_retention(&plain), 10);
     plain.log.set_retention(Retention {

@@ -1,7 +1,7 @@
 //! How a replica takes the events of its log, and answers the log's queries.
 
 use bytes::Buf;
-use felix_core::Effect;
+use felix_core::{Effect, NamedSubscriptions};
 use felix_log::{End, Replayed};
 use felix_wire::Offset;
 
@@ -121,6 +121,11 @@ impl Replica {
     /// See [`Shard::bytes_beside_records`](felix_core::Shard::bytes_beside_records). Followers know them too.
     pub fn bytes_beside_records(&self, from: Offset, allowance: u64) -> u64 {
         self.log_state().state.bytes_beside_records(from, allowance)
+    }
+
+    /// The named subscriptions as they are committed. Followers know them too.
+    pub fn names(&self) -> &NamedSubscriptions {
+        self.log_state().state.names()
     }
 
     /// See [`Shard::first_unfinished`](felix_core::Shard::first_unfinished). Followers know it too.

@@ -7,7 +7,7 @@ pub(super) mod durable;
 pub(super) mod memory;
 pub(super) mod quorum;
 
-use felix_core::{ClientAccess, Effect, Publish, PublisherId, Shard, StateSize};
+use felix_core::{ClientAccess, Effect, NamedSubscriptions, Publish, PublisherId, Shard, StateSize};
 use felix_log::{BatchKind, End, ReserveError};
 use felix_replication::{LogEvent, Placement};
 use felix_wire::{IncomingBatch, Nanos, Offset, Term};
@@ -155,6 +155,14 @@ impl Backend {
         match self {
             Self::Memory(_) | Self::Durable(_) => self.core().deleted().below,
             Self::Quorum(quorum) => quorum.driver.replica().deleted_below(),
+        }
+    }
+
+    /// The named subscriptions, also in a follower.
+    pub(super) fn names(&self) -> &NamedSubscriptions {
+        match self {
+            Self::Memory(_) | Self::Durable(_) => self.core().names(),
+            Self::Quorum(quorum) => quorum.driver.replica().names(),
         }
     }
 

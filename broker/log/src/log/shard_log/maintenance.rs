@@ -4,13 +4,13 @@ use std::{io, mem, ops::Range, sync::Arc, time::Duration};
 
 use felix_wire::Offset;
 
-use super::{ShardLog, ShardState, Spares};
+use super::{ShardLog, ShardState, Spares, unfinished::READ_BYTES_PER_RUN};
 use crate::{
     base::{lock, machine::is_resource_exhausted},
     log::{
         listener::LogListener,
         recovery::{Recovered, recover},
-        retention::ClockReading,
+        retention::{ClockReading, Retention},
         segment_age::AgeProbe,
         segments::Segments,
         shard_log::writer::Writer,
@@ -194,7 +194,12 @@ impl ShardLog {
         }
     }
 
-    fn find_expired(&self, listener: &dyn LogListener) -> io::Result<Option<Range<Offset>>> {
+    /// `budget` is how many bytes it may still read to find unfinished batches.
+    fn find_expired(
+        &self,
+        listener: &dyn LogListener,
+        budget: &mut usize,
+    ) -> io::Result<Option<Range<Offset>>> {
         let now = self.disk.machine.monotonic_time();
         let mut retention = self.retention();
         if retention.keeps_unfinished
@@ -221,7 +226,20 @@ impl ShardLog {
             let probed = probe.probe_age(oldest, next, retention.age)?;
             self.shared().segments.replace_oldest(probed);
         }
-        Ok(self.segments(|segments| segments.expired(&retention, now)))
+        let expired_under = |retention| self.segments(|segments| segments.expired(&retention, now));
+        let without_age = Retention {
+            age: Duration::MAX,
+            ..retention
+        };
+        let expired = expired_under(retention);
+        if retention.keeps_unfinished
+            && let Some(offsets) = &expired
+            && expired_under(without_age).is_none()
+            && self.may_have_unfinished_batch(offsets, listener, budget)?
+        {
+            return Ok(None);
+        }
+        Ok(expired)
     }
 
     fn remove_expired(&self) -> io::Result<()> {
@@ -231,7 +249,8 @@ impl ShardLog {
         let horizon = self.horizon();
         let mut last_removed = self.shared().removing;
         self.finish_removal()?;
-        while let Some(offsets) = self.find_expired(&*listener)?
+        let mut budget = READ_BYTES_PER_RUN;
+        while let Some(offsets) = self.find_expired(&*listener, &mut budget)?
             && offsets.end <= listener.removal_limit()
             && (listener.may_remove_below(offsets.end) || self.shared().is_completely_full())
         {

@@ -1,9 +1,11 @@
 //! The slot as the only listener of its log. It passes each call on to its backend.
 
 use felix_admin::state_allowance;
+use felix_dead_letter::has_waiting_letter;
+use felix_kafka_protocol::unpack_any;
 use felix_log::{End, LogListener, Replayed, Retention};
 use felix_replication::LogEvent;
-use felix_wire::Offset;
+use felix_wire::{Batch, Offset};
 
 use super::ShardSlot;
 
@@ -61,6 +63,15 @@ impl LogListener for ShardSlot {
 
     fn first_unfinished(&self) -> Option<Offset> {
         self.lock().backend().first_unfinished()
+    }
+
+    fn is_unfinished(&self, batch: &Batch) -> bool {
+        !batch.is_control()
+            && unpack_any(batch).is_ok_and(|plain| {
+                has_waiting_letter(&plain, |name, offset| {
+                    self.lock().backend().names().has_committed(name, offset)
+                })
+            })
     }
 
     fn deleted_below(&self) -> Offset {
