@@ -393,7 +393,7 @@ pub enum SlowSubscriberPolicy {
 #[serde(rename_all = "camelCase")]
 pub struct Retention {
     /// Maximum age of records. Unless it is set, records stay for 7 days, and while a group or a named subscription has yet to finish
-    /// them. A compacted stream has one hour instead.
+    /// them. A dead letter stays until it is redriven or discarded. A compacted stream has one hour instead.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub age_seconds: Option<u64>,
     /// Maximum size of each shard; no limit unless set.

@@ -36,7 +36,7 @@ pub(crate) struct Settings {
     #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<u64>,
-    /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, and longer while a group or a named subscription has yet to finish them; 1h if compacted]
+    /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, and longer while a group or a named subscription has yet to finish them, or a dead letter waits for its redrive; 1h if compacted]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
     retention_age: Option<u64>,
     /// How much each shard of a durable or quorum stream keeps, for example 10Gi [default: what `felix limits` shows]
