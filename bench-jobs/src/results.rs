@@ -136,8 +136,9 @@ pub(crate) fn read(path: &Path) -> anyhow::Result<Vec<Line>> {
             path.display()
         );
     }
-    let bytes = felix_text::decode(&std::fs::read(path).with_context(reading)?);
-    let (lines, skipped) = parse(&path.display().to_string(), &bytes)?;
+    let bytes = std::fs::read(path).with_context(reading)?;
+    let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
+    let (lines, skipped) = parse(&path.display().to_string(), text.as_bytes())?;
     for message in skipped {
         felix_logging::eprintln!("felix-bench: {message}");
     }

@@ -124,7 +124,8 @@ impl Dialer {
     /// Trusts the certificate in `ca_pem`.
     pub(crate) fn new(ca_pem: &[u8]) -> anyhow::Result<Self> {
         let mut roots = rustls::RootCertStore::empty();
-        for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(ca_pem)) {
+        let (pem, ..) = encoding_rs::UTF_8.decode(ca_pem);
+        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
             roots.add(certificate.context("reading a certificate")?)?;
         }
         let mut config = rustls::ClientConfig::builder_with_provider(felix_tls::provider())

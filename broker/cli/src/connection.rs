@@ -253,7 +253,8 @@ fn addresses(text: &str) -> Result<String, &'static str> {
 }
 
 fn read(path: &Path, what: &str, flag: &str) -> Result<String, Failure> {
-    felix_text::read_to_string(path).map_err(|error| {
+    let text = std::fs::read(path).map(|bytes| encoding_rs::UTF_8.decode(&bytes).0.into_owned());
+    text.map_err(|error| {
         let path = path.display();
         Failure::permanent(format!(
             "{what} cannot be read from {path}: {error}; name its file with {flag}, or the broker's directory with --data-dir"

@@ -1,6 +1,5 @@
 //! Escapes untrusted bytes, such as records, so that they cannot control a terminal. This is done for pipes too, since most of them end at a terminal.
 
-use felix_text::BYTE_ORDER_MARK;
 use serde::{Serialize, de::IgnoredAny};
 
 /// Control characters, and those that break a line or change the direction of the text around them.
@@ -33,8 +32,9 @@ pub(crate) fn value(bytes: &[u8]) -> String {
     if escaped.len() == bytes.len() {
         return escaped;
     }
-    let json = str::from_utf8(bytes.strip_prefix(BYTE_ORDER_MARK).unwrap_or(bytes))
+    let json = str::from_utf8(bytes)
         .ok()
+        .map(|value| value.strip_prefix('\u{feff}').unwrap_or(value))
         .filter(|value| serde_json::from_str::<IgnoredAny>(value).is_ok());
     json.map_or(escaped, safe_json)
 }

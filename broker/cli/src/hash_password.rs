@@ -26,8 +26,10 @@ pub(crate) async fn run() -> Result<Exit, Failure> {
         .read_to_end(&mut input)
         .await;
     read.map_err(|error| Failure::permanent(format!("standard input cannot be read: {error}")))?;
-    let text = felix_text::decode_to_string(&input);
-    let password = Password::new(text.as_ref().map_or(&input[..], String::as_bytes));
+    let password = match encoding_rs::UTF_8.decode(&input) {
+        (text, _, false) => Password::new(text.as_bytes()),
+        (_, _, true) => Err(felix_password::InvalidPassword::NotText),
+    };
     let password = password.map_err(|error| Failure::permanent(error.to_string()))?;
     let hash = password
         .hash()

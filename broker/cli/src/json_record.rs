@@ -3,7 +3,6 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use felix_client::{DELIVER_AT_HEADER, Header, Nanos, Received, Record};
-use felix_text::BYTE_ORDER_MARK;
 use jiff::Timestamp;
 use serde::{
     Deserialize, Deserializer, Serialize,
@@ -181,7 +180,7 @@ fn text_or_json<'de, D: Deserializer<'de>>(input: D) -> Result<Option<String>, D
 
 /// Any line may begin with a byte order mark, as in concatenated files.
 fn without_mark(line: &[u8]) -> &[u8] {
-    line.strip_prefix(BYTE_ORDER_MARK).unwrap_or(line)
+    line.strip_prefix("\u{feff}".as_bytes()).unwrap_or(line)
 }
 
 /// The time for which a record is scheduled.

@@ -133,8 +133,8 @@ async fn read(path: &Path) -> std::io::Result<Vec<u8>> {
 /// Extracts the token, without the white space and byte order mark that editors and shells add. Other text is refused, so that a
 /// wrong file is not sent to the broker.
 fn token_in(text: &[u8]) -> Result<Bytes, String> {
-    let decoded = felix_text::decode(text);
-    let token = decoded.trim_ascii();
+    let (decoded, ..) = encoding_rs::UTF_8.decode(text);
+    let token = decoded.as_bytes().trim_ascii();
     if token.len() > MAX_TOKEN_BYTES || text.len() >= FILE_BYTES {
         Err(format!(
             "it is longer than {MAX_TOKEN_BYTES} bytes; ask for a token with fewer claims"

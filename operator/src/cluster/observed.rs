@@ -184,8 +184,9 @@ fn ours<K: kube::Resource>(object: Option<K>, cluster: &str) -> Option<K> {
     })
 }
 
-/// A text in a Secret, without byte order marks.
+/// A text in a Secret, without its byte order mark.
 pub(crate) fn secret_text(secret: Option<&Secret>, key: &str) -> Option<String> {
     let ByteString(bytes) = secret?.data.as_ref()?.get(key)?;
-    felix_text::decode_to_string(bytes)
+    let (text, _, is_malformed) = encoding_rs::UTF_8.decode(bytes);
+    (!is_malformed).then(|| text.into_owned())
 }

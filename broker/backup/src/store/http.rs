@@ -54,7 +54,8 @@ impl Http {
 }
 
 fn read_cas(path: &Path) -> Result<Vec<Certificate>, String> {
-    let pem = felix_text::read_to_string(path).map_err(|error| error.to_string())?;
+    let bytes = std::fs::read(path).map_err(|error| error.to_string())?;
+    let (pem, ..) = encoding_rs::UTF_8.decode(&bytes);
     match Certificate::from_pem_bundle(pem.as_bytes()) {
         Ok(cas) if !cas.is_empty() => Ok(cas),
         Ok(_) | Err(_) => Err("it has no certificate that can be read".to_owned()),

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use felix_text::BYTE_ORDER_MARK;
+use encoding_rs::{Encoding, UTF_8};
 use felix_wire::MAX_BATCH_BYTES;
 
 use crate::exit::Failure;
@@ -69,15 +69,15 @@ impl Lines {
 
     fn take_line(&mut self) -> Result<Vec<u8>, Failure> {
         let mut line = mem::take(&mut self.open);
-        if mem::take(&mut self.is_first) {
-            if felix_text::is_utf16(&line) {
+        if mem::take(&mut self.is_first)
+            && let Some((encoding, mark_bytes)) = Encoding::for_bom(&line)
+        {
+            if encoding != UTF_8 {
                 return Err(Failure::permanent(
                     "the input is in UTF-16; convert it with iconv -f UTF-16 -t UTF-8",
                 ));
             }
-            if line.starts_with(BYTE_ORDER_MARK) {
-                line.drain(..BYTE_ORDER_MARK.len());
-            }
+            line.drain(..mark_bytes);
         }
         Ok(line)
     }
@@ -112,7 +112,7 @@ mod tests {
 
     #[test]
     fn a_byte_order_mark_alone_is_no_record() {
-        assert!(cut(Format::Lines, BYTE_ORDER_MARK, 1).unwrap().is_empty());
+        assert!(cut(Format::Lines, "\u{feff}".as_bytes(), 1).unwrap().is_empty());
     }
 
     #[test]

@@ -65,7 +65,8 @@ pub(crate) fn tls_config(
     mut roots: RootCertStore,
 ) -> Result<Arc<QuicClientConfig>, ConnectError> {
     let unusable = |reason: String| ConnectError::Ca { reason };
-    for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(ca_pem)) {
+    let (pem, ..) = encoding_rs::UTF_8.decode(ca_pem);
+    for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         let certificate = certificate.map_err(|error| unusable(error.to_string()))?;
         roots
             .add(certificate)

@@ -11,11 +11,12 @@ impl Position {
     /// Reads what [`save`](Self::save) has written; `None` if there is no such file, as before the first run.
     pub fn load(path: impl AsRef<Path>) -> io::Result<Option<Self>> {
         let path = path.as_ref();
-        let text = match felix_text::read_to_string(path) {
-            Ok(text) => text,
+        let bytes = match fs::read(path) {
+            Ok(bytes) => bytes,
             Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
             Err(error) => return Err(named(path, error)),
         };
+        let (text, ..) = encoding_rs::UTF_8.decode(&bytes);
         let position = text.parse().map_err(|_| {
             let reason = "the file holds no position; delete it to start over";
             named(path, io::Error::new(ErrorKind::InvalidData, reason))

@@ -113,7 +113,11 @@ pub async fn embedded(config: EmbeddedConfig) -> Result<EmbeddedBroker, Embedded
         Some(path) => fs::read(path)?,
         None => Vec::new(),
     };
-    let admin_token = felix_text::read_to_string(&token_file)?.trim().to_owned();
+    let admin_token = encoding_rs::UTF_8
+        .decode(&fs::read(&token_file)?)
+        .0
+        .trim()
+        .to_owned();
     Ok(EmbeddedBroker {
         server,
         ca_pem,

@@ -70,12 +70,17 @@ impl AdminToken {
 }
 
 fn read(path: &PathBuf) -> Result<Vec<u8>, TokenError> {
-    let text = fs::read(path).map_err(|source| TokenError::File {
+    let unreadable = |source| TokenError::File {
         path: path.clone(),
         source,
-    })?;
-    let text = felix_text::decode(&text);
-    let token = text.trim_ascii();
+    };
+    let bytes = fs::read(path).map_err(unreadable)?;
+    let (text, _, false) = encoding_rs::UTF_8.decode(&bytes) else {
+        return Err(unreadable(io::Error::other(
+            "it is not text in UTF-8; write a random token there",
+        )));
+    };
+    let token = text.as_bytes().trim_ascii();
     if token.len() < MIN_TOKEN_BYTES {
         return Err(TokenError::TooShort { path: path.clone() });
     }

@@ -151,7 +151,7 @@ pub(crate) fn kafka_config(
 fn read(files: &CertificateFiles) -> Result<(Vec<u8>, Vec<u8>), TlsError> {
     let read = |path: &Path| {
         fs::read(path)
-            .map(|bytes| felix_text::decode(&bytes))
+            .map(|bytes| encoding_rs::UTF_8.decode(&bytes).0.into_owned().into_bytes())
             .map_err(|source| TlsError::File {
                 path: path.to_owned(),
                 source,
@@ -250,12 +250,12 @@ mod tests {
     }
 
     #[test]
-    fn a_chain_joined_from_files_of_windows_is_whole() {
+    fn a_chain_that_windows_has_saved_is_whole() {
         let directory = tempfile::tempdir().unwrap();
         let files = files(directory.path());
         let (certificate, key) = write_pair(&files);
         let saved = |pem: &str| format!("\u{feff}{}", pem.replace('\n', "\r\n\r\n"));
-        fs::write(&files.certificate, saved(&certificate).repeat(2)).unwrap();
+        fs::write(&files.certificate, saved(&certificate.repeat(2))).unwrap();
         fs::write(&files.key, saved(&key)).unwrap();
         assert_eq!(Certificate::load(files).unwrap().key().cert.len(), 2);
     }

@@ -174,10 +174,12 @@ fn read_trust(path: &Path) -> Result<Trust, PeerTlsError> {
     let read = || {
         let mut roots = RootCertStore::empty();
         let mut fingerprints = Vec::new();
-        for certificate in CertificateDer::pem_slice_iter(&felix_text::decode(&fs::read(path)?)) {
+        let bytes = fs::read(path)?;
+        let (pem, ..) = encoding_rs::UTF_8.decode(&bytes);
+        for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
             let certificate = certificate?;
             let hash = digest(&SHA256, &certificate);
-            fingerprints.push(hash.as_ref().iter().map(|byte| format!("{byte:02x}")).collect());
+            fingerprints.push(data_encoding::HEXLOWER.encode(hash.as_ref()));
             roots.add(certificate)?;
         }
         let verifier = WebPkiServerVerifier::builder_with_provider(Arc::new(roots), felix_tls::provider());

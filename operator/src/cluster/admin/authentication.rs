@@ -231,7 +231,10 @@ async fn wanted(
 
 /// The CA in a ConfigMap, if it is valid. It is checked here, because the broker would refuse all settings for one bad CA.
 fn ca_in(config_map: ConfigMap) -> Option<String> {
-    let pem = felix_text::decode_to_string(config_map.data?.get("ca.crt")?.as_bytes())?;
+    let pem = encoding_rs::UTF_8
+        .decode(config_map.data?.get("ca.crt")?.as_bytes())
+        .0
+        .into_owned();
     let mut roots = RootCertStore::empty();
     for certificate in CertificateDer::pem_slice_iter(pem.as_bytes()) {
         roots.add(certificate.ok()?).ok()?;

@@ -66,5 +66,8 @@ fn read_text(path: &Path) -> io::Result<String> {
     if input.take(MAX_FILE_BYTES).read_to_end(&mut bytes)? as u64 == MAX_FILE_BYTES {
         return Err(io::ErrorKind::FileTooLarge.into());
     }
-    felix_text::decode_to_string(&bytes).ok_or_else(|| io::Error::other("it is not text in UTF-8"))
+    match encoding_rs::UTF_8.decode(&bytes) {
+        (text, _, false) => Ok(text.into_owned()),
+        (_, _, true) => Err(io::Error::other("it is not text in UTF-8")),
+    }
 }

@@ -45,7 +45,13 @@ async fn read(request: Request) -> Result<(Parts, Bytes), ApiError> {
 }
 
 async fn parse<T: DeserializeOwned>(head: Parts, sent: Bytes) -> Result<T, ApiError> {
-    let decoded: Request = Request::from_parts(head, felix_text::decode(&sent).into());
+    let (text, _, false) = encoding_rs::UTF_8.decode(&sent) else {
+        return Err(ApiError::invalid(
+            "body",
+            "is not text in UTF-8; convert it with iconv".to_owned(),
+        ));
+    };
+    let decoded: Request = Request::from_parts(head, text.into_owned().into());
     match Json::from_request(decoded, &()).await {
         Ok(Json(value)) => Ok(value),
         Err(rejection) => Err(ApiError::invalid("body", rejection.body_text())),

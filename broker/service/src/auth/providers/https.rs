@@ -78,15 +78,15 @@ impl Https {
             );
             body.extend_from_slice(&data);
         }
-        Ok(felix_text::decode(&body))
+        Ok(encoding_rs::UTF_8.decode(&body).0.into_owned().into_bytes())
     }
 }
 
 /// The certificates in a PEM text that can be used as CAs.
 pub(crate) fn roots_in(pem: &str) -> RootCertStore {
     let mut roots = RootCertStore::empty();
-    let pem = felix_text::decode(pem.as_bytes());
-    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(&pem).map_while(Result::ok));
+    let (pem, ..) = encoding_rs::UTF_8.decode(pem.as_bytes());
+    roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem.as_bytes()).map_while(Result::ok));
     roots
 }
 

@@ -141,8 +141,9 @@ fn from_file(path: &Path) -> Result<BTreeMap<&'static str, Given>, SettingsError
         path: path.to_owned(),
         source,
     })?;
-    let text =
-        felix_text::decode_to_string(&bytes).ok_or_else(|| syntax("is not text in UTF-8".to_owned()))?;
+    let (text, _, false) = encoding_rs::UTF_8.decode(&bytes) else {
+        return Err(syntax("is not text in UTF-8".to_owned()));
+    };
     let document: serde_yaml::Value =
         serde_yaml::from_str(&text).map_err(|error| syntax(error.to_string()))?;
     if document.is_null() {

@@ -56,8 +56,8 @@ fn file(
     make: impl FnOnce() -> Result<String, rcgen::Error>,
 ) -> Result<String, TlsError> {
     let path: PathBuf = directory.join(name);
-    match felix_text::read_to_string(&path) {
-        Ok(text) => Ok(text),
+    match std::fs::read(&path) {
+        Ok(bytes) => Ok(encoding_rs::UTF_8.decode(&bytes).0.into_owned()),
         Err(error) if error.kind() == std::io::ErrorKind::NotFound => {
             let text = make()?;
             write(&path, &text, mode)?;
