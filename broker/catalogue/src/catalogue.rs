@@ -250,7 +250,7 @@ impl Catalogue {
     /// The first, empty document of a cluster.
     pub fn new(cluster_id: &str) -> Self {
         Self {
-            format: FIRST_FORMAT,
+            format: level_format(Release::PREVIOUS, false),
             cluster_id: cluster_id.to_owned(),
             version: 1,
             streams: BTreeMap::new(),
@@ -258,8 +258,8 @@ impl Catalogue {
             authentication: None,
             cluster: None,
             changes: BTreeMap::new(),
-            stores_groups: false,
-            finalized_level: None,
+            stores_groups: true,
+            finalized_level: Some(FinalizedLevel(Release::PREVIOUS)),
             limits: Limits::default(),
             restores: BTreeMap::new(),
             teams: Teams::default(),

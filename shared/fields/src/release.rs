@@ -25,6 +25,8 @@ pub enum Release {
 impl Release {
     /// The release of this program.
     pub const CURRENT: Self = Self::V0_8;
+    /// The last release. A cluster can be rolled from it, and back to it.
+    pub const PREVIOUS: Self = Self::V0_7;
     const ALL: [Self; 7] = [
         Self::V0_2,
         Self::V0_3,

@@ -18,7 +18,7 @@ const PUNCTUATED_NAMES: Requirement =
 /// needs no new field to prevent this one from opening its volumes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(try_from = "u32", into = "u32")]
-pub(super) struct FinalizedLevel(Release);
+pub(super) struct FinalizedLevel(pub(super) Release);
 
 impl TryFrom<u32> for FinalizedLevel {
     type Error = String;
@@ -154,12 +154,24 @@ impl Catalogue {
                 return Err(UpgradeError::Unreached(member.contact.name.clone()));
             }
         }
+        self.raise_to(release);
+        Ok(())
+    }
+
+    /// Raises a document of an older release to the previous one. A start does this before it opens a log, so brokers never serve
+    /// with older formats. It does not wait for absent brokers, since a lost volume would then lock the others.
+    pub fn raise_to_previous(&mut self) {
+        if !self.is_finalized(Release::PREVIOUS) {
+            self.raise_to(Release::PREVIOUS);
+        }
+    }
+
+    fn raise_to(&mut self, release: Release) {
         self.stores_groups = true;
-        self.finalized_level = (release > Release::V0_3).then_some(FinalizedLevel(release));
+        self.finalized_level = Some(FinalizedLevel(release));
         self.format = self.oldest_format();
         self.version += 1;
         self.raise_level(release.level());
-        Ok(())
     }
 
     /// Like [`Self::finalize_upgrade`], as a part of a change that has raised the version already.

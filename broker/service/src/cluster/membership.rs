@@ -93,7 +93,8 @@ async fn record_running(cluster: &Cluster, service: &CatalogueService, has_serve
     }
     let storage = service.streams().storage();
     let changed = service.update(|next| {
-        // Offset jumps are counted in the change that registers the start, because no log is opened before that.
+        // The raise and the offset jumps are part of the change that registers the start, because no log is opened before that.
+        next.raise_to_previous();
         if next
             .members()
             .get(&node_id)

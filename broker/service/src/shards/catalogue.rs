@@ -97,6 +97,7 @@ impl CatalogueService {
         let mut catalogue = self.current();
         let storage = self.streams.storage();
         let mut next = Catalogue::clone(&catalogue);
+        next.raise_to_previous();
         next.restart_streams(new_incarnation);
         storage.count_offset_jumps(&mut next, 0);
         if next.version() != catalogue.version() {
