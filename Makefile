@@ -30,13 +30,13 @@ test: ## the tests that need neither root nor Kubernetes
 test-all: ## make test, lint, the last release, the manual's examples, a real disk and Kubernetes (PART=test, lint, programs or kubernetes runs one)
 	@dev/test-all $(PART)
 
-test-long: ## explores new states within 90 minutes (PART=log runs one part, and PART=all adds the variants and checks of compatibility)
+test-long: ## the long checks, which take many hours (PART=simulations or PART=log runs a part or one check, and PART=--list names them)
 	@dev/test-long $(PART)
 
 lint: ## rustfmt, clippy, cargo-deny, shellcheck, actionlint, ruff, mypy, gofmt, go vet, helm lint, the book and its links
 	@dev/lint
 
-check: ## the short loop: clippy and quick tests of the changed crates and their dependents (ARGS=--suites runs more, ARGS=--list only prints)
+check: ## the short loop: clippy and quick tests of the changed crates; names the suites and long checks that the change calls for (ARGS=--suites or ARGS=--long runs them)
 	@dev/check/changed $(ARGS) $(BASE)
 
 unit: ## the Rust tests of make test

@@ -1,16 +1,17 @@
-# Runs the long forms of all checks, each part on a runner of its own.
+# Runs the long checks, each on a runner of its own. release.yml calls it too.
 name: Nightly
 on:
   schedule:
     - cron: "43 1 * * *"
+  workflow_call:
   workflow_dispatch:
 permissions:
   contents: read
 jobs:
-  parts:
+  list:
     runs-on: ubuntu-24.04
     outputs:
-      parts: ${{ steps.list.outputs.parts }}
+      checks: ${{ steps.list.outputs.checks }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -18,16 +19,16 @@ jobs:
       - id: list
         shell: bash # with pipefail
         run: |
-          parts=$(dev/test-long --list | jq --compact-output --null-input --raw-input '[inputs]')
-          echo "parts=$parts" >>"$GITHUB_OUTPUT"
+          checks=$(dev/test-long --list | awk '{ print $2 }' | jq --compact-output --null-input --raw-input '[inputs]')
+          echo "checks=$checks" >>"$GITHUB_OUTPUT"
   test:
-    needs: parts
+    needs: list
     runs-on: ubuntu-24.04
     timeout-minutes: 240 # the runners of a private repository have only two cores
     strategy:
       fail-fast: false
       matrix:
-        part: ${{ fromJSON(needs.parts.outputs.parts) }}
+        check: ${{ fromJSON(needs.list.outputs.checks) }}
     steps:
       - uses: actions/checkout@v6
         with:
@@ -37,11 +38,11 @@ jobs:
       - uses: ./.github/actions/dependencies
         with:
           build: full
-      - run: make test-long PART="$PART_NAME"
+      - run: make test-long PART="$CHECK"
         env:
-          PART_NAME: ${{ matrix.part }}
+          CHECK: ${{ matrix.check }}
       - name: Keep the logs of failed seeds
-        if: failure() && matrix.part == 'mixed'
+        if: failure() && matrix.check == 'mixed'
         uses: actions/upload-artifact@v6
         with:
           name: mixed
@@ -50,7 +51,7 @@ jobs:
             /tmp/felix-mixed-*/*.metrics
             /tmp/felix-mixed-*/*.files
       - name: Keep the samples and graphs of the soak test
-        if: always() && matrix.part == 'soak'
+        if: always() && matrix.check == 'soak'
         uses: actions/upload-artifact@v6
         with:
           name: soak

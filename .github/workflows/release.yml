@@ -1,5 +1,5 @@
 # Publishes the version of a tag. The jobs that build code can only read, and those that can write run nothing that was built.
-# No job uses the cache of dependencies, so that all that is published was compiled from its source in this run.
+# Only the long checks use the cache of dependencies, so that all that is published was compiled from its source in this run.
 name: Release
 on:
   push:
@@ -36,6 +36,11 @@ jobs:
           persist-credentials: false
       - uses: ./.github/actions/runner
       - run: FULL=1 make test
+  long-checks:
+    needs: check
+    uses: ./.github/workflows/nightly.yml
+    permissions:
+      contents: read
   build:
     needs: check
     strategy:
@@ -64,7 +69,7 @@ jobs:
           if-no-files-found: error
           retention-days: 7
   publish:
-    needs: [test, build]
+    needs: [test, long-checks, build]
     runs-on: ubuntu-24.04
     timeout-minutes: 30
     permissions:

@@ -54,7 +54,7 @@ run_parts() {
   for part; do [[ " ${parts[*]} " == *" $part "* ]] || fail "there is no part '$part'; there are: ${parts[*]}"; done
   need_rust
   begin_suite
-  for part; do go_on step "part $part" run_whole_part "$part"; done
+  for part; do go_on step "$part" run_whole_part "$part"; done
   end_suite
 }
 

@@ -10,7 +10,7 @@ from dataclasses import dataclass, field
 from pathlib import Path
 from typing import Any
 
-ROOT = Path(__file__).resolve().parents[3]
+from checks import LONG_CHECKS, ROOT, SUITES, Check
 
 AFFECT_ALL_CRATES = (
     ".cargo",
@@ -37,28 +37,6 @@ ALSO_READ = {
 INCLUDE = re.compile(r'(?:#\[path = |include(?:_str|_bytes)?!\(\s*)"([^"]+)"')
 # A string that looks like a path, up to the first placeholder within it.
 PATH = re.compile(r'"(?:\{\w*\})?/?([\w.-]+/[\w./-]*)["{]')
-
-
-@dataclass(frozen=True)
-class Suite:
-    """Tests of `make test` that cargo does not run, with the crates whose programs they start and the paths that they read."""
-
-    command: str
-    crates: Sequence[str] = ()
-    paths: Sequence[str] = ()
-
-
-SUITES = (
-    Suite("dev/check/python", ["felix-broker", "felix-python"], ["broker/python", "docs/src", "examples", "tests/released"]),
-    Suite("dev/check/kafka-clients", ["felix-broker", "felix-cli"], ["tests/kafka"]),
-    Suite("dev/check/backup", ["felix-broker", "felix-cli"], ["tests/backup", "tests/kafka", "tests/released"]),
-    Suite("dev/check/mixed", ["felix-broker", "felix-cli", "felix-python"], ["tests/kafka", "tests/mixed"]),
-    Suite("dev/check/dashboards", paths=["charts/dashboards", "charts/felix"]),
-    Suite("dev/check/figures", paths=["README.md", "dev/measure", "docs/internals", "docs/src"]),
-    Suite("dev/check/set-up", paths=["dev", "tests/set-up"]),
-    Suite("python3 -B broker/wire/tests/python/check.py", paths=["broker/wire/tests", "docs/internals/wire.md"]),
-    Suite("charts/felix/tests/run", paths=["charts", "crds/yaml", "docs/src/alerts.md", "examples", "tests/released"]),
-)
 
 
 @dataclass
@@ -178,11 +156,18 @@ def choose(crates: Sequence[Crate], paths: Sequence[str]) -> list[str]:
         lines.append(["tests: dev/unit", *package_flags(tested), "--lib", *program_flags(quick)])
     if slow:
         lines.append(["suite: dev/unit", *package_flags(slow), *program_flags(slow)])
+    affects_all_suites = any(is_within(path, AFFECT_ALL_SUITES) for path in paths)
     for suite in SUITES:
-        inputs = [suite.command, *suite.paths, *AFFECT_ALL_SUITES]
-        if changed.intersection(suite.crates) or any(is_within(path, inputs) for path in paths):
-            lines.append(["suite:", suite.command])
+        if affects_all_suites or covers(suite, changed, paths):
+            lines.extend(["suite:", command] for command in suite.run)
+    if long_checks := [check.name for check in LONG_CHECKS if covers(check, changed, paths)]:
+        lines.append(["long:", *long_checks])
     return [" ".join(line) for line in lines]
+
+
+def covers(check: Check, changed_crates: set[str], paths: Sequence[str]) -> bool:
+    places = [*check.scripts(), *check.paths, *(f"{module}.rs" for module in check.paths)]
+    return not changed_crates.isdisjoint(check.crates) or any(is_within(path, places) for path in paths)
 
 
 def package_flags(crates: Sequence[Crate]) -> list[str]:

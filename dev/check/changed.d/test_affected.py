@@ -2,7 +2,8 @@
 
 import pytest
 
-from affected import AFFECT_ALL_CRATES, AFFECT_ALL_SUITES, ALSO_READ, ROOT, START_PROCESSES, SUITES, choose, load_crates
+from affected import AFFECT_ALL_CRATES, AFFECT_ALL_SUITES, ALSO_READ, START_PROCESSES, choose, load_crates
+from checks import CHECKS, ROOT
 
 CRATES = load_crates()
 NAMES = {crate.name for crate in CRATES}
@@ -28,6 +29,7 @@ def test_a_changed_test_affects_only_its_crate() -> None:
     assert choose(CRATES, ["broker/core/tests/main.rs"]) == [
         "crates: felix-core",
         "tests: dev/unit -p felix-core --lib --test core",
+        "long: breaks",
     ]
 
 
@@ -77,7 +79,18 @@ def test_a_suite_follows_its_own_programs_and_files() -> None:
     assert "charts/felix/tests/run" in chosen("suite", "charts/felix/values.yaml")
 
 
+def test_a_change_calls_for_the_long_checks_that_cover_it() -> None:
+    assert chosen("long", "tests/backup/stores.py") == {"backup-stores"}
+    assert {"log", "ext4", "xfs", "breaks"} <= chosen("long", "broker/log/src/lib.rs")
+    assert chosen("long", "docs/src/groups.md") == set()
+
+
+def test_a_long_check_covers_its_scripts_and_the_files_of_its_modules() -> None:
+    assert chosen("long", "dev/check/soak") == {"soak"}
+    assert "volumes" in chosen("long", "operator/src/cluster/volumes.rs")
+
+
 def test_the_tables_name_what_exists() -> None:
-    assert START_PROCESSES.union(ALSO_READ, *(suite.crates for suite in SUITES)) <= NAMES
-    of_suites = [path for suite in SUITES for path in (suite.command.split()[-1], *suite.paths)]
-    assert [path for path in (*AFFECT_ALL_CRATES, *AFFECT_ALL_SUITES, *of_suites) if not (ROOT / path).exists()] == []
+    assert START_PROCESSES.union(ALSO_READ, *(check.crates for check in CHECKS)) <= NAMES
+    of_checks = [path for check in CHECKS for path in (*check.scripts(), *check.paths)]
+    assert [path for path in (*AFFECT_ALL_CRATES, *AFFECT_ALL_SUITES, *of_checks) if not (ROOT / path).exists()] == []
