@@ -155,7 +155,7 @@ NAMED = {
         [Moves("quorum", must_move=True), Moves("durable"), Jobs("quorum", transport="auto")],
         [Step([], 0), Step([Restart((2,), "SIGKILL")], 1), Step([Pause((1,))], 4), Step([Restart((3,), "SIGTERM")], 1)],
     ),
-    # A plain loop sends more than the link carries within the delivery timeout. Clients before 0.6.0 fail this.
+    # A plain loop sends more than the link carries within the delivery timeout.
     "send-loop": Plan(
         [WideStream(32, 1, "udp", 64 * KIB, may_fail=False), WideStream(32, 1, "tcp", 64 * KIB, may_fail=False)],
         [Step([SlowLink(500_000)], 0)],
