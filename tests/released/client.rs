@@ -1,5 +1,5 @@
 //! Publishes a record, and then prints the values of a stream, one in a line. `dev/check/older-broker --client` builds it with the
-//! client of that commit, so it uses only what the last release has.
+//! client of the last release, so it uses only what that release has.
 //!
 //! Its arguments are the broker's address, the file of its CA, the stream, the value to publish, and the number of records to print.
 
