@@ -1,16 +1,14 @@
-//! `felix-bench case`: one short measurement of a target (Felix, NATS, libzmq, channels or a relay) between a publisher and subscribers.
+//! `felix-bench case`: one short measurement of a target (Felix, NATS, libzmq or channels) between a publisher and subscribers.
 //!
 //! Subscribers connect first, then the publisher, which publishes until the measured window ends. Only deliveries inside the window
 //! count, so ramp-up and drain are left out. Afterwards every record must have arrived where its pattern sends it: once, unchanged
-//! and, except among workers, in order. Otherwise the run fails. In layout 1 everything runs in this process, on one runtime with two
-//! workers. In layout 2 the target, the publisher and the subscribers are three processes.
+//! and, except among workers, in order. Otherwise the run fails. The target, the publisher and the subscribers are three
+//! processes. Only channels run in this one.
 
 mod backlog;
 mod carried;
 mod ends;
-mod forwarder;
 mod idle;
-mod in_process;
 mod ip_path;
 mod outcome;
 pub(crate) mod roles;
@@ -19,7 +17,6 @@ mod usage;
 
 use std::net::SocketAddr;
 use std::path;
-use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,10 +34,10 @@ use crate::plan::{Case, Pattern, Target, Transport};
 use crate::servers;
 use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
-use crate::servers::cluster::Cluster;
+use crate::servers::brokers::{Brokers, Launch};
 use crate::servers::felix::{BrokerProcess, compression_ratio};
 use crate::servers::given::GivenStream;
-use crate::servers::process::{Server, broker_program};
+use crate::servers::process::Server;
 use crate::systems;
 use crate::systems::Rendezvous;
 use ends::{Delivered, Sent};
@@ -56,16 +53,16 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     let mut given = args.given.address.is_some().then(|| args.given.clone());
     if let Some(given) = &mut given {
         given.adapt(&mut case).await?;
-        case.check(args.layout()).map_err(anyhow::Error::msg)?;
+        case.check().map_err(anyhow::Error::msg)?;
     }
     let directory = folder_for(args.class, &args.data_dir)?;
     let ip_path = start_ip_path(args)?;
-    let outcome = if args.layout() == 1 {
-        run_in_process(&case, args, directory.path()).await?
+    let outcome = if case.target == Target::Channels {
+        run_channels(&case, args).await?
     } else {
         run_in_processes(&case, args, given, directory.path()).await?
     };
-    let mut object = outcome.object(&case, args.layout());
+    let mut object = outcome.object(&case);
     if let Some(path) = ip_path {
         object["path"] = path.counts();
     }
@@ -118,26 +115,12 @@ fn path_before(access: &mut Access, case: &Case, args: &CaseArgs) -> anyhow::Res
     Ok(Some(path))
 }
 
-/// Layout 1: everything in this process.
-async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) -> anyhow::Result<Outcome> {
+/// Everything in this process.
+async fn run_channels(case: &Case, args: &CaseArgs) -> anyhow::Result<Outcome> {
     let mut copies = Vec::new();
-    let mut running = None;
-    let mut path = None;
-    if case.target == Target::Channels {
-        for case in case.each_copy() {
-            let (senders, subscribers) = systems::channels::connect(&case);
-            copies.push((Publishers::new(senders, case.load()), subscribers, case));
-        }
-    } else {
-        let (mut access, server) = in_process::start(case, directory).await?;
-        running = Some(server);
-        path = path_before(&mut access, case, args)?;
-        let subscribers = systems::subscribers(case, &access).await?;
-        copies.push((
-            systems::publishers(case, &access).await?,
-            subscribers,
-            case.clone(),
-        ));
+    for case in case.each_copy() {
+        let (senders, subscribers) = systems::channels::connect(&case);
+        copies.push((Publishers::new(senders, case.load()), subscribers, case));
     }
     let window = ends::window(args.warmup, args.seconds);
     let usage = tokio::spawn(Processes::default().usage(window));
@@ -146,14 +129,11 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
         .join_all()
         .await;
     let (sent, delivered) = ends::total(copies.into_iter().collect::<Result<_, _>>()?)?;
-    if let Some(running) = running {
-        running.stop().await;
-    }
     Ok(Outcome {
         window,
         delivered,
         sent,
-        path: path.map(|path| path.counts()),
+        path: None,
         usage: usage.await??,
         compression_ratio: None,
         tcp_share: None,
@@ -161,7 +141,7 @@ async fn run_in_process(case: &Case, args: &CaseArgs, directory: &path::Path) ->
     })
 }
 
-/// Layout 2: a process each.
+/// A process each for the target, the publishers and the subscribers.
 async fn run_in_processes(
     case: &Case,
     args: &CaseArgs,
@@ -222,8 +202,8 @@ async fn run_in_processes(
     for copy in &mut copies {
         sent.push(copy.publishers.response::<Sent>(work).await?);
     }
-    if let (TargetProcess::Cluster(cluster), Some(way)) = (&target, args.cluster) {
-        cluster.check_way(way).await?;
+    if let Some(way) = args.cluster {
+        servers::cluster::check_way(target.brokers(), way).await?;
     }
     // The subscribers' processes end once they have responded, so their processor time is read first.
     let usage = usage.await??;
@@ -288,10 +268,8 @@ impl Clients {
 
 /// The target as a process.
 enum TargetProcess {
-    Role(Box<Role>),
     Servers(Vec<Server>),
-    Broker(Box<BrokerProcess>),
-    Cluster(Box<Cluster>),
+    Felix(Brokers),
 }
 
 impl TargetProcess {
@@ -302,21 +280,16 @@ impl TargetProcess {
             args.server_ip
         };
         match case.target {
-            Target::Relay | Target::RelayEnds => {
-                let mut role = Role::start(Name::Relay, args.workers, None).await?;
-                let access = role.ask(&(case, directory), Duration::ZERO).await?;
-                Ok((Self::Role(Box::new(role)), access))
-            }
             Target::Felix => {
-                let program = broker_program(args.broker.as_deref())?;
-                if args.cluster.is_some() || case.class == Class::Quorum {
-                    let cluster = Cluster::start(&program, &args.broker_arg, directory).await?;
-                    let access = cluster.prepare_case(case, args.cluster).await?;
-                    return Ok((Self::Cluster(Box::new(cluster)), access));
-                }
-                let broker = servers::felix::start(&program, ip, &args.broker_arg, case, directory).await?;
-                let access = broker.access();
-                Ok((Self::Broker(Box::new(broker)), access))
+                let launch = Launch {
+                    program: args.broker.as_deref(),
+                    flags: &args.broker_arg,
+                    ip,
+                    is_cluster: args.cluster.is_some() || case.class == Class::Quorum,
+                };
+                let brokers = Brokers::start(launch, directory).await?;
+                let access = brokers.prepare_case(case, args.cluster).await?;
+                Ok((Self::Felix(brokers), access))
             }
             Target::Nats | Target::NatsPlain | Target::JetStream => {
                 let program = servers::nats::nats_program(args.nats_server.as_deref())?;
@@ -329,27 +302,22 @@ impl TargetProcess {
 
     fn pids(&self) -> Vec<u32> {
         match self {
-            Self::Role(role) => Vec::from_iter(role.pid()),
             Self::Servers(servers) => servers.iter().filter_map(Server::pid).collect(),
-            Self::Broker(broker) => Vec::from_iter(broker.pid()),
-            Self::Cluster(cluster) => cluster.pids(),
+            Self::Felix(brokers) => brokers.pids(),
         }
     }
 
     fn brokers(&self) -> &[BrokerProcess] {
         match self {
-            Self::Role(_) | Self::Servers(_) => &[],
-            Self::Broker(broker) => slice::from_ref(broker),
-            Self::Cluster(cluster) => cluster.brokers(),
+            Self::Servers(_) => &[],
+            Self::Felix(brokers) => brokers.processes(),
         }
     }
 
     async fn kill(self) -> anyhow::Result<()> {
         match self {
-            Self::Role(role) => role.kill().await,
             Self::Servers(servers) => Server::kill_all(servers).await,
-            Self::Broker(broker) => broker.kill().await,
-            Self::Cluster(cluster) => cluster.kill().await,
+            Self::Felix(brokers) => brokers.kill().await,
         }
     }
 }

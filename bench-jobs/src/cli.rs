@@ -1,15 +1,10 @@
 //! The command line of `felix-bench`: the only place that names a flag, and the checks that need no network.
 
 mod case;
-mod compare;
-mod durable;
 pub(crate) mod exit;
 mod job;
 mod latency;
-mod limits;
-mod quorum;
 mod sweep;
-mod table;
 
 use std::path::PathBuf;
 
@@ -18,15 +13,10 @@ pub use felix_latency::{Class, PolicyChoice};
 
 use crate::host::loopback;
 pub use case::{CaseArgs, RoleArgs};
-pub use compare::{CompareArgs, CompareCase};
-pub use durable::{AcksTarget, DurableArgs, Measurement, Source, Table};
 pub use job::JobArgs;
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;
-pub use limits::{LimitsArgs, Probe};
-pub use quorum::{QuorumArgs, QuorumTarget};
 pub use sweep::{Shape, SweepArgs};
-pub use table::{PairsArgs, TableArgs};
 
 /// Measures Felix: publish to delivery latency and sustained rates, every delivery verified.
 #[derive(Debug, Parser)]
@@ -46,34 +36,17 @@ pub enum Command {
     Sweep(Box<SweepArgs>),
     /// Measure one case for a second or two: a broker, or what it is compared with.
     Case(Box<CaseArgs>),
-    /// A child process of a case in layout 2; it reads its requests from standard input.
+    /// A child process of a case; it reads its requests from standard input.
     #[command(hide = true)]
     Role(RoleArgs),
+    /// A child process of a sweep, which measures the system `disk`.
+    #[command(hide = true)]
+    Disk(DiskArgs),
     /// Print the events of `case --compression`, so that the clients of other systems can publish the same.
     #[command(hide = true)]
     Events,
     /// Turn result lines into one self-contained HTML page, or into CSV, Markdown and SVG.
     Report(ReportArgs),
-    /// A command for the developers of Felix.
-    #[command(flatten)]
-    Experiment(Experiment),
-}
-
-/// The commands that need the feature `experiments`. Every build parses their flags, so that one without the feature can say what it lacks.
-#[derive(Debug, Subcommand)]
-pub enum Experiment {
-    /// Measure what this machine allows: UDP and QUIC echoes, a relay and a fan-out that do nothing else, synced writes.
-    Limits(LimitsArgs),
-    /// Tell whether one build is slower than another.
-    Compare(CompareArgs),
-    /// Compare two commands by many short pairs in random order.
-    Pairs(PairsArgs),
-    /// Measure acks on many shards, reading a log, or a start after a crash.
-    Durable(DurableArgs),
-    /// Measure the acks of a quorum stream, or of what it is compared with.
-    Quorum(QuorumArgs),
-    /// Compare the broker with relays and NATS, case by case, and check the ratios against their bounds.
-    Table(Box<TableArgs>),
 }
 
 /// The name of a value in flags.
@@ -82,7 +55,7 @@ pub(crate) fn value_name(value: &impl ValueEnum) -> String {
     possible.map(|value| value.get_name().into()).unwrap_or_default()
 }
 
-fn seconds(text: &str) -> Result<f64, String> {
+pub(crate) fn seconds(text: &str) -> Result<f64, String> {
     let seconds: f64 = text
         .parse()
         .map_err(|_| format!("{text:?} is not a number of seconds"))?;
@@ -93,21 +66,17 @@ fn seconds(text: &str) -> Result<f64, String> {
     }
 }
 
-fn parse_size(text: &str) -> Result<usize, String> {
-    bounded(text, 1, 16 << 20)
-}
-
 fn clients(text: &str) -> Result<usize, String> {
     bounded(text, 1, 1000)
 }
 
 /// QUIC needs packets of 1,280 bytes.
-fn packet(text: &str) -> Result<u32, String> {
+pub(crate) fn packet(text: &str) -> Result<u32, String> {
     let bytes = bounded(text, 1280, loopback::USUAL_MTU as usize)?;
     u32::try_from(bytes).map_err(|error| error.to_string())
 }
 
-fn bounded(text: &str, min: usize, max: usize) -> Result<usize, String> {
+pub(crate) fn bounded(text: &str, min: usize, max: usize) -> Result<usize, String> {
     let number: usize = text
         .parse()
         .map_err(|_| format!("{text:?} is not a whole number"))?;
@@ -116,6 +85,20 @@ fn bounded(text: &str, min: usize, max: usize) -> Result<usize, String> {
     } else {
         Err(format!("must be between {min} and {max}"))
     }
+}
+
+/// `felix-bench disk`.
+#[derive(Clone, Debug, Args)]
+pub struct DiskArgs {
+    /// Bytes that are written for each sync.
+    #[arg(long, value_name = "BYTES", value_parser = |text: &str| bounded(text, 1, 16 << 20))]
+    pub write: usize,
+    /// Duration of the measurement, in seconds.
+    #[arg(long, value_name = "SECONDS", value_parser = seconds)]
+    pub seconds: f64,
+    /// Folder on the disk that is measured. It needs up to 2 GiB.
+    #[arg(long, value_name = "FOLDER")]
+    pub data_dir: PathBuf,
 }
 
 /// `felix-bench report`.

@@ -46,10 +46,6 @@ pub(crate) const WITHOUT_ZMQ: &str =
 pub enum Target {
     /// A Felix broker, with Felix clients.
     Felix,
-    /// A relay that forwards raw bytes between bare QUIC endpoints: no framing, parsing or verification.
-    Relay,
-    /// A forwarder that only assigns offsets to batches and forwards them, with Felix clients.
-    RelayEnds,
     /// NATS core over TLS, with its Rust client.
     Nats,
     /// NATS core without TLS.
@@ -70,11 +66,6 @@ impl Target {
     /// Whether something stands between publishers and subscribers.
     pub(crate) const fn has_server(self) -> bool {
         !matches!(self, Self::ZmqIpc | Self::ZmqTcp | Self::Channels)
-    }
-
-    /// Whether the target is a NATS server.
-    pub(crate) const fn is_nats(self) -> bool {
-        matches!(self, Self::Nats | Self::NatsPlain | Self::JetStream)
     }
 }
 
@@ -133,14 +124,12 @@ pub(crate) struct Case {
     pub(crate) target: Target,
     pub(crate) class: Class,
     pub(crate) pattern: Pattern,
-    #[serde(default)]
     pub(crate) keyed: Keyed,
     /// The number of topics that get records.
     pub(crate) topics: u64,
     /// Further subscriptions, each to a topic that gets none.
     pub(crate) idle: usize,
     /// Further connections, each with a publisher or a subscription on a stream that gets no records.
-    #[serde(default)]
     pub(crate) idle_connections: usize,
     /// Requested size of a value in bytes.
     pub(crate) payload: usize,
@@ -172,18 +161,13 @@ pub(crate) struct Case {
     /// NATS: records after which the client's buffer is flushed; 0 leaves it to the client.
     pub(crate) flush_every: u64,
     /// Core NATS: whether a batch is one message.
-    #[serde(default)]
     pub(crate) pack: bool,
-    /// Felix: whether the publisher discards its acks.
-    pub(crate) ignore_acks: bool,
     pub(crate) jetstream: JetStreamOptions,
     /// Bytes of values that the publisher may be ahead; `None` for the default.
     pub(crate) in_flight_bytes: Option<u64>,
     pub(crate) retention: Retention,
-    #[serde(default)]
     pub(crate) content: Content,
     /// Felix: the codec of the stream that is created.
-    #[serde(default)]
     pub(crate) compression: Option<Codec>,
     /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
@@ -331,16 +315,7 @@ impl Case {
     }
 
     /// Why it cannot be measured, if it cannot.
-    pub(crate) fn check(&self, layout: u8) -> Result<(), String> {
-        if self.target.is_nats() && layout == 1 {
-            return Err("NATS is a process of its own: measure it with --layout 2".into());
-        }
-        if matches!(self.target, Target::ZmqIpc | Target::ZmqTcp) && layout == 1 {
-            return Err("libzmq is measured between processes: use --layout 2".into());
-        }
-        if self.class == Class::Quorum && layout == 1 {
-            return Err("a quorum stream needs three processes: measure it with --layout 2".into());
-        }
+    pub(crate) fn check(&self) -> Result<(), String> {
         if self.class != Class::Memory && !matches!(self.target, Target::Felix | Target::JetStream) {
             return Err("only felix and jetstream have streams on disk: leave out --class".into());
         }
@@ -355,30 +330,15 @@ impl Case {
         if self.acked && self.batch > 1 {
             return Err("--acked measures single records: leave out --batch".into());
         }
-        if self.target == Target::Relay && self.rate.is_some() && !self.acked {
-            return Err("the raw relay has send times only with --acked: add it, or leave out --rate".into());
-        }
-        if self.transport != Transport::Udp && matches!(self.target, Target::Relay | Target::RelayEnds) {
-            return Err("the relays listen on UDP alone: leave out --transport".into());
-        }
-        if self.target == Target::Relay && self.publishers > 1 {
-            return Err("the raw relay has no records that many publishers could share a stream with".into());
-        }
-        Ok(self
-            .check_clients(layout)
-            .and_then(|()| self.check_pattern(layout))?)
+        Ok(self.check_clients().and_then(|()| self.check_pattern())?)
     }
 
-    fn check_clients(&self, layout: u8) -> Result<(), &'static str> {
-        let is_plain = !matches!(self.target, Target::Relay | Target::RelayEnds | Target::JetStream);
-        if (self.own_connections || self.copies > 1) && !is_plain {
-            return Err(
-                "the relays and JetStream have one publishing connection: leave out --own-connections and --copies",
-            );
+    fn check_clients(&self) -> Result<(), &'static str> {
+        if (self.own_connections || self.copies > 1) && self.target == Target::JetStream {
+            return Err("JetStream has one publishing connection: leave out --own-connections and --copies");
         }
-        let has_one_stream = self.class == Class::Quorum || (self.target == Target::Felix && layout == 1);
-        if self.copies > 1 && (has_one_stream || self.pattern != Pattern::Broadcast) {
-            return Err("--copies needs --pattern broadcast, and for Felix --layout 2 and no quorum stream");
+        if self.copies > 1 && (self.class == Class::Quorum || self.pattern != Pattern::Broadcast) {
+            return Err("--copies needs --pattern broadcast, and no quorum stream");
         }
         let has_acks = matches!(self.target, Target::Felix | Target::JetStream);
         if self.outstanding.is_some() && (!has_acks || self.pattern != Pattern::Broadcast) {
@@ -396,23 +356,13 @@ impl Case {
                 "--pack needs --target nats or nats-plain, --pattern broadcast, and batches of at most 1 MiB",
             );
         }
-        let is_single = !self.acked && self.batch == 1 && self.outstanding.is_none();
-        if self.ignore_acks
-            && !(is_single && self.class == Class::Memory && self.pattern == Pattern::Broadcast)
-        {
-            return Err(
-                "--ignore-acks sends single records to a memory stream: leave out --acked, --batch, --outstanding, --class and --pattern",
-            );
-        }
         if self.target == Target::JetStream {
             self.jetstream.check(self.class, &self.load())?;
         }
         Ok(())
     }
 
-    fn check_pattern(&self, layout: u8) -> Result<(), &'static str> {
-        let is_relay = matches!(self.target, Target::Relay | Target::RelayEnds);
-        let has_subjects = !is_relay && self.target != Target::JetStream;
+    fn check_pattern(&self) -> Result<(), &'static str> {
         if self.pattern != Pattern::Topics && (self.topics > 1 || self.idle > 0) {
             return Err("--topics and --idle are for subscribers with keys: add --pattern topics");
         }
@@ -422,9 +372,7 @@ impl Case {
             );
         }
         match self.pattern {
-            Pattern::Keyed if self.target != Target::Felix || layout != 2 => {
-                Err("--pattern keyed needs --target felix and --layout 2")
-            }
+            Pattern::Keyed if self.target != Target::Felix => Err("--pattern keyed needs --target felix"),
             Pattern::Keyed
                 if self.acked
                     || self.batch > 1
@@ -438,13 +386,10 @@ impl Case {
             Pattern::Keyed if self.keyed.backlog_mib.is_some() && self.class == Class::Memory => {
                 Err("--backlog-mib reads from the disk: use a stream of the class durable or quorum")
             }
-            Pattern::Work if is_relay => {
-                Err("the relays have no workers: use another --target, such as felix or jetstream")
-            }
             Pattern::Work if self.target == Target::JetStream && self.class == Class::Quorum => {
                 Err("JetStream's work queue is measured on one server: use --class memory or durable")
             }
-            Pattern::Topics | Pattern::Requests if !has_subjects => {
+            Pattern::Topics | Pattern::Requests if self.target == Target::JetStream => {
                 Err("topics and requests are compared with core NATS: use --target felix, nats or nats-plain")
             }
             Pattern::Topics if self.acked && self.topics > 1 => Err(
@@ -492,7 +437,6 @@ mod tests {
             near_shard: false,
             flush_every: 0,
             pack: false,
-            ignore_acks: false,
             jetstream: JetStreamOptions::default(),
             in_flight_bytes: None,
             retention: Retention::default(),
@@ -546,7 +490,7 @@ mod tests {
         let case = Case {
             batch: 1,
             acked: true,
-            ..case(Target::Relay)
+            ..case(Target::Felix)
         };
         assert_eq!((case.in_flight(), case.step()), (1, 1));
     }
@@ -554,40 +498,22 @@ mod tests {
     #[test]
     fn what_makes_no_sense_is_refused() {
         let bad = [
-            (1, case(Target::Nats)),
-            (
-                2,
-                Case {
-                    publishers: 64,
-                    ..case(Target::Felix)
-                },
-            ),
-            (
-                2,
-                Case {
-                    acked: true,
-                    ..case(Target::Felix)
-                },
-            ),
-            (
-                2,
-                Case {
-                    unanswered: 1,
-                    ..case(Target::Felix)
-                },
-            ),
-            (
-                2,
-                Case {
-                    publishers: 64,
-                    batch: 1,
-                    ..case(Target::Relay)
-                },
-            ),
+            Case {
+                publishers: 64,
+                ..case(Target::Felix)
+            },
+            Case {
+                acked: true,
+                ..case(Target::Felix)
+            },
+            Case {
+                unanswered: 1,
+                ..case(Target::Felix)
+            },
         ];
-        for (layout, case) in bad {
-            assert!(case.check(layout).is_err(), "{case:?}");
+        for case in bad {
+            assert!(case.check().is_err(), "{case:?}");
         }
-        assert_eq!(case(Target::NatsPlain).check(2), Ok(()));
+        assert_eq!(case(Target::NatsPlain).check(), Ok(()));
     }
 }

@@ -2,6 +2,7 @@
 //!
 //! Each run is a fresh `felix-bench case`, unless a stream is given. A run that fails is kept as failed, and is never repeated.
 
+pub(crate) mod disk;
 mod on_stream;
 mod plan;
 mod preset;
@@ -18,7 +19,7 @@ use felix_logging::{eprintln, println};
 use crate::case::{raise_open_file_limit, share};
 use crate::cli::exit::{Failure, bad_input};
 use crate::cli::{Shape, SweepArgs};
-use crate::host::disk;
+use crate::host::disk::folder_in;
 use crate::job::Job;
 use crate::job::summary::Outcome;
 use crate::plan::WITHOUT_ZMQ;
@@ -128,7 +129,7 @@ impl<'a> Session<'a> {
         }
         let runs = runs(&systems);
         if args.job.address.is_none() && runs.iter().any(|run| run.workload.class != Class::Memory) {
-            disk::folder_in(&args.data_dir)?;
+            folder_in(&args.data_dir)?;
         }
         if let Some(path) = &args.json {
             felix_latency::open_json_file(path)?;
@@ -215,8 +216,6 @@ fn check_installed(system: System, args: &SweepArgs) -> anyhow::Result<()> {
         System::Felix => broker_program(args.broker.as_deref())?,
         System::Nats | System::JetStream => nats_program(args.nats_server.as_deref())?.into(),
         System::ZmqIpc | System::ZmqTcp if !cfg!(feature = "zmq") => anyhow::bail!(WITHOUT_ZMQ),
-        // The command `limits` measures the disk.
-        System::Disk if !cfg!(feature = "experiments") => anyhow::bail!(crate::WITHOUT_EXPERIMENTS),
         System::ZmqIpc | System::ZmqTcp | System::Channels | System::Disk => return Ok(()),
     };
     // A bare name is looked up in PATH when the program is started.

@@ -6,7 +6,6 @@ mod felix;
 pub(crate) mod jetstream;
 #[cfg(feature = "nats")]
 pub(crate) mod nats;
-mod relay;
 #[cfg(feature = "zmq")]
 mod zmq;
 
@@ -72,10 +71,9 @@ impl Rendezvous {
 }
 
 /// Connects the publishers to a server.
-pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
+async fn publishers(case: &Case, access: &Access) -> anyhow::Result<Publishers> {
     match case.target {
-        Target::Felix | Target::RelayEnds => felix::publishers(case, &FelixStream::of(case, access)).await,
-        Target::Relay => relay::publishers(case, access).await,
+        Target::Felix => felix::publishers(case, &FelixStream::of(case, access)).await,
         #[cfg(feature = "nats")]
         Target::Nats | Target::NatsPlain => nats::publishers(case, access).await,
         #[cfg(feature = "nats")]
@@ -88,7 +86,7 @@ pub(crate) async fn publishers(case: &Case, access: &Access) -> anyhow::Result<P
 
 /// Connects all subscribers, in the order of their numbers. Each has a connection of its own, unless it is idle. Once this returns, the
 /// system knows of every one.
-pub(crate) async fn subscribers(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
+async fn subscribers(case: &Case, access: &Access) -> anyhow::Result<Vec<Subscriber>> {
     let open = |numbers| {
         let case = case.clone();
         let access = access.clone();
@@ -118,10 +116,7 @@ async fn on_one_connection(
     numbers: Range<usize>,
 ) -> anyhow::Result<Vec<Subscriber>> {
     match case.target {
-        Target::Felix | Target::RelayEnds => {
-            felix::subscribers(case, &FelixStream::of(case, access), numbers).await
-        }
-        Target::Relay => Ok(vec![relay::subscriber(case, access).await?]),
+        Target::Felix => felix::subscribers(case, &FelixStream::of(case, access), numbers).await,
         #[cfg(feature = "nats")]
         Target::Nats | Target::NatsPlain => nats::subscribers(case, access, numbers).await,
         #[cfg(feature = "nats")]

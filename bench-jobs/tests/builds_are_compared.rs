@@ -1,4 +1,4 @@
-//! `felix-bench compare`, and the scripts around it.
+//! `felix-experiments compare`, and the scripts around it.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
@@ -7,14 +7,12 @@ use serde_json::json;
 
 const BENCH: &str = env!("CARGO_BIN_EXE_felix-bench");
 
-/// A build whose `felix-bench case` always prints the same figures. Without a time of the broker, they are those of version 0.2.0.
-fn build(parent: &Path, name: &str, broker_time: Option<f64>, verified: bool) -> PathBuf {
-    let mut run = json!({
-        "payloadBytes": 256, "deliveriesPerSecond": 1000, "cpuSecondsPerGigabyte": 1.0 + broker_time.unwrap_or(1.0), "verified": verified,
+/// A build whose `felix-bench case` always prints the same figures.
+fn build(parent: &Path, name: &str, broker_time: f64, verified: bool) -> PathBuf {
+    let run = json!({
+        "payloadBytes": 256, "deliveriesPerSecond": 1000, "cpuSecondsPerGigabyte": 1.0 + broker_time,
+        "brokerCpuSecondsPerGigabyte": broker_time, "verified": verified,
     });
-    if let Some(time) = broker_time {
-        run["brokerCpuSecondsPerGigabyte"] = time.into();
-    }
     let program =
         format!("#!/bin/sh\nif [ \"$1\" = case ]; then echo '{run}'; else echo 'felix-bench 1.0'; fi");
     let folder = parent.join(name);
@@ -40,7 +38,7 @@ fn outcome(output: std::io::Result<Output>) -> (i32, String) {
 }
 
 fn compare(folder: &Path, flags: &str) -> (i32, String) {
-    let mut command = Command::new(BENCH);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_felix-experiments"));
     command
         .args(["compare", "--case", "throughput"])
         .args(flags.split(' '));
@@ -51,10 +49,9 @@ fn compare(folder: &Path, flags: &str) -> (i32, String) {
 fn the_exit_code_tells_the_verdict() {
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path();
-    build(folder, "usual", Some(1.0), true);
-    build(folder, "it's-costly", Some(1.25), true);
-    build(folder, "lossy", Some(1.0), false);
-    build(folder, "released", None, true);
+    build(folder, "usual", 1.0, true);
+    build(folder, "it's-costly", 1.25, true);
+    build(folder, "lossy", 1.0, false);
     for (flags, code, said) in [
         ("usual usual --pairs 14", 0, "No difference seen."),
         (
@@ -70,11 +67,6 @@ fn the_exit_code_tells_the_verdict() {
         ("usual it's-costly --pairs 3", 4, "Too little data"),
         ("usual lossy", 1, "a run of the candidate failed"),
         ("usual nowhere", 2, "nowhere/felix-bench does not exist"),
-        (
-            "released usual --pairs 14",
-            0,
-            "the baseline does not report the broker's",
-        ),
     ] {
         let (found, printed) = compare(folder, flags);
         assert!(

@@ -1,27 +1,16 @@
-//! `felix-bench case` as it is run by hand: every target in every layout that needs no more than this workspace, and NATS
+//! `felix-bench case` as it is run by hand: every target that needs no more than this workspace, and NATS
 //! where its client is built in.
 
 use crate::support::{SECONDS, broker, case, measured};
 
 #[test]
-fn felix_in_one_process() {
-    measured("--target felix --layout 1 --batch 64 --fanout 2");
-    let latency = measured("--target felix --layout 1 --acked --fanout 2");
-    assert!(latency["p50Nanoseconds"].as_u64() <= latency["p99Nanoseconds"].as_u64());
-    assert!(latency["latencies"].as_u64().unwrap() > 0);
-    measured("--target felix --layout 1 --publishers 8");
-}
-
-#[test]
 fn felix_in_three_processes() {
     let broker = broker();
-    measured(&format!(
-        "--target felix --layout 2 --batch 64 --fanout 2 --broker {broker}"
-    ));
-    measured(&format!("--target felix --layout 2 --acked --broker {broker}"));
-    measured(&format!(
-        "--target felix --layout 2 --publishers 8 --broker {broker}"
-    ));
+    measured(&format!("--target felix --batch 64 --fanout 2 --broker {broker}"));
+    let latency = measured(&format!("--target felix --acked --fanout 2 --broker {broker}"));
+    assert!(latency["p50Nanoseconds"].as_u64() <= latency["p99Nanoseconds"].as_u64());
+    assert!(latency["latencies"].as_u64().unwrap() > 0);
+    measured(&format!("--target felix --publishers 8 --broker {broker}"));
 }
 
 #[test]
@@ -60,7 +49,7 @@ fn felix_with_a_durable_stream() {
         "--target felix --class durable --data-dir {}",
         env!("CARGO_TARGET_TMPDIR")
     );
-    measured(&format!("{durable} --layout 1 --acked"));
+    measured(&format!("{durable} --acked --broker {}", broker()));
     let batches = measured(&format!("{durable} --batch 64 --broker {}", broker()));
     assert!(batches["acksPerSecond"].as_f64().unwrap() > 0.0, "{batches}");
 }
@@ -81,7 +70,7 @@ fn zstd_makes_a_quarter_to_a_sixth_of_the_events() {
             "{found}"
         );
     }
-    let refused = case("--target relay --compression lz4", SECONDS);
+    let refused = case("--target nats --compression lz4", SECONDS);
     assert!(String::from_utf8_lossy(&refused.stderr).contains("--compression needs --target felix"));
 }
 
@@ -96,47 +85,14 @@ fn felix_in_a_cluster() {
 }
 
 #[test]
-fn the_raw_relay() {
-    for layout in [1, 2] {
-        measured(&format!("--target relay --layout {layout} --batch 64 --fanout 2"));
-        let latency = measured(&format!("--target relay --layout {layout} --acked --fanout 2"));
-        assert!(latency["latencies"].as_u64().unwrap() > 0, "{latency}");
-    }
-}
-
-#[test]
-fn the_relay_with_our_ends() {
-    for layout in [1, 2] {
-        measured(&format!(
-            "--target relay-ends --layout {layout} --batch 64 --payload 1024 --fanout 2"
-        ));
-        measured(&format!(
-            "--target relay-ends --layout {layout} --acked --fanout 2"
-        ));
-        measured(&format!("--target relay-ends --layout {layout} --publishers 8"));
-        measured(&format!("--target relay-ends --layout {layout} --fanout 20"));
-    }
-}
-
-#[test]
 fn behind_a_proxy_that_loses_reorders_and_duplicates() {
-    let broker = broker();
-    for target in [
-        "felix --layout 1".to_owned(),
-        format!("felix --layout 2 --broker {broker}"),
-        "relay --layout 2".to_owned(),
-        "relay-ends --layout 2".to_owned(),
-    ] {
-        let object = measured(&format!(
-            "--target {target} --batch 64 --lost 5 --late 5 --twice 5"
-        ));
-        for fault in ["datagrams", "lost", "late", "twice"] {
-            assert!(object["path"][fault].as_u64().unwrap() > 0, "{fault} in {object}");
-        }
+    let object = measured(&format!(
+        "--target felix --batch 64 --lost 5 --late 5 --twice 5 --broker {}",
+        broker()
+    ));
+    for fault in ["datagrams", "lost", "late", "twice"] {
+        assert!(object["path"][fault].as_u64().unwrap() > 0, "{fault} in {object}");
     }
-    let nothing = measured("--target relay --layout 1 --batch 64 --through-path");
-    assert_eq!(nothing["path"]["lost"], 0, "{nothing}");
-    assert!(nothing["path"]["datagrams"].as_u64().unwrap() > 0, "{nothing}");
 }
 
 #[cfg(feature = "nats")]
@@ -155,13 +111,10 @@ fn nats_with_and_without_tls() {
 #[test]
 fn a_case_that_makes_no_sense_is_refused() {
     for (flags, remedy) in [
-        ("--target nats --layout 1", "--layout 2"),
         ("--target nats --lost 1", "leave out --lost"),
-        ("--target relay --class durable", "leave out --class"),
-        ("--target felix --class quorum --layout 1", "--layout 2"),
+        ("--target nats --class durable", "leave out --class"),
         ("--target felix --class quorum --lost 1", "plain loopback"),
-        ("--target relay --rate 10", "--acked"),
-        ("--target relay --late 34", "between 0 and 33"),
+        ("--target felix --late 34", "between 0 and 33"),
     ] {
         let output = case(flags, SECONDS);
         assert!(!output.status.success());

@@ -78,3 +78,11 @@ fn jetstream_delivers_what_it_takes_in_each_way() {
         assert_eq!(found["delivered"], found["published"], "{found}");
     }
 }
+
+#[test]
+fn the_disk_takes_small_and_large_commits() {
+    for bytes in [256, 100_000] {
+        let found = run_in_folder(&format!("disk --write {bytes} --seconds 0.05"));
+        assert!(found["syncedBytesPerSecond"].as_f64().unwrap() > 0.0, "{found}");
+    }
+}

@@ -1,15 +1,29 @@
-//! The commands `limits`, `durable` and `quorum`, as they are run by hand.
+//! `felix-experiments durable` and `table`, as they are run by hand.
 
-use crate::support::{broker, printed, run_in_folder};
+use serde_json::Value;
+
+use crate::support::{broker, lines, printed_by, run_program_in_folder};
+
+const EXPERIMENTS: &str = env!("CARGO_BIN_EXE_felix-experiments");
+
+#[track_caller]
+fn run_in_folder(line: &str) -> Value {
+    run_program_in_folder(EXPERIMENTS, line)
+}
 
 #[test]
-fn the_probes_sync() {
-    for (probe, bytes) in [("disk", 256), ("disk-append", 256), ("disk-append", 100_000)] {
-        let found = run_in_folder(&format!(
-            "limits --json --probe {probe} --write {bytes} --seconds 0.05"
-        ));
-        assert!(found["syncsPerSecond"].as_f64().unwrap() > 0.0, "{found}");
-    }
+fn the_table_runs_the_felix_bench_beside_it() {
+    let folder = tempfile::tempdir().unwrap();
+    let output = std::process::Command::new(EXPERIMENTS)
+        .args("table --only patterns/crowd/fanout --pairs 1 --mtu 65536 --broker".split(' '))
+        .arg(broker())
+        .current_dir(&folder)
+        .output()
+        .unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let lines = lines(&folder.path().join("table.jsonl"));
+    assert_eq!([&lines[0]["a"]["fanout"], &lines[0]["b"]["fanout"]], [10, 1]);
+    assert_eq!(lines[1]["measured"]["pairs"], 1);
 }
 
 #[test]
@@ -18,21 +32,7 @@ fn each_publisher_has_a_shard_of_its_own() {
         "durable acks --shards 66 --seconds 0.05 --broker {}",
         broker()
     ));
-    assert_eq!(found["shards"], 66);
     assert!(found["acksPerSecond"].as_f64().unwrap() > 0.0, "{found}");
-}
-
-#[cfg(target_os = "linux")]
-#[test]
-fn the_past_is_read_from_where_it_was_asked_for() {
-    let broker = broker();
-    for from in ["ring", "cache", "disk"] {
-        let found = run_in_folder(&format!(
-            "durable read --from {from} --log-mib 2 --seconds 0.05 --broker {broker}"
-        ));
-        assert_eq!(found["bytesReadFromLog"] == 0, from == "ring", "{found}");
-        assert!(found["ackP99Nanoseconds"].as_u64().unwrap() > 0, "{found}");
-    }
 }
 
 #[test]
@@ -41,15 +41,17 @@ fn a_log_that_is_kept_is_not_filled_again() {
     let fresh = run_in_folder(&line)["records"].as_u64().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let keeping = format!("{line} --keep --data-dir {}", folder.path().display());
-    assert_eq!(printed(&keeping)["records"], fresh);
-    let again = printed(&keeping)["records"].as_u64().unwrap();
+    assert_eq!(printed_by(EXPERIMENTS, &keeping)["records"], fresh);
+    let again = printed_by(EXPERIMENTS, &keeping)["records"].as_u64().unwrap();
     assert!(fresh < again && again < 2 * fresh, "{fresh}, then {again}");
 }
 
-/// Runs `felix-bench quorum` with one record in flight, and with batches.
+/// Runs a quorum stream with one record in flight, and with batches.
 fn three_replicas_acknowledge(target: &str) {
     for load in ["--batch 1", "--payload 4096 --batch 64 --batches-in-flight 4"] {
-        let found = run_in_folder(&format!("quorum --target {target} {load} --seconds 0.05"));
+        let found = run_in_folder(&format!(
+            "durable acks --class quorum --target {target} {load} --seconds 0.05"
+        ));
         for figure in ["acksPerSecond", "ackedBytesPerSecond", "ackP50Nanoseconds"] {
             assert!(found[figure].as_f64().unwrap() > 0.0, "{figure} in {found}");
         }
@@ -59,25 +61,6 @@ fn three_replicas_acknowledge(target: &str) {
 #[test]
 fn three_brokers_acknowledge() {
     three_replicas_acknowledge(&format!("felix --publishers 2 --broker {}", broker()));
-}
-
-#[test]
-fn the_sink_acknowledges() {
-    three_replicas_acknowledge("sink");
-}
-
-#[test]
-fn measurements_can_begin_with_retention_at_work() {
-    let broker = broker();
-    for command in [
-        "quorum --target sink --payload 4096 --batch 64 --batches-in-flight 4 --seconds 0.05",
-        "durable acks --shards 2 --payload 100000 --seconds 0.05",
-    ] {
-        let found = run_in_folder(&format!(
-            "{command} --transport tcp --retention-mib 1 --broker {broker}"
-        ));
-        assert!(found["acksPerSecond"].as_f64().unwrap() > 0.0, "{found}");
-    }
 }
 
 #[cfg(feature = "nats")]

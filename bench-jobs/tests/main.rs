@@ -5,8 +5,6 @@
 mod builds_are_compared;
 mod cases_are_measured;
 mod durable_streams_are_measured;
-#[cfg(not(feature = "experiments"))]
-mod experiments_are_missing;
 #[cfg(feature = "experiments")]
 mod experiments_run;
 mod intended_send_times;

@@ -74,10 +74,9 @@ fn nats_has_each_pattern() {
 fn a_pattern_that_makes_no_sense_is_refused() {
     for (flags, remedy) in [
         ("--target felix --idle 5", "add --pattern topics"),
-        ("--target relay --idle-connections 5", "use --target felix"),
-        ("--target relay --pattern work", "felix or jetstream"),
+        ("--target nats --idle-connections 5", "use --target felix"),
         ("--target jetstream --pattern work --class quorum", "one server"),
-        ("--target relay --pattern topics", "felix, nats or nats-plain"),
+        ("--target jetstream --pattern topics", "felix, nats or nats-plain"),
         ("--target felix --pattern topics --topics 2 --acked", "use --rate"),
         (
             "--target felix --pattern requests --class durable",

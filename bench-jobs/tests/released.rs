@@ -18,19 +18,50 @@ fn run(arguments: &[&str]) {
     assert!(output.status.success(), "{arguments:?}: {error}");
 }
 
+/// Whether a command line was only for the developers of Felix. The manual has never shown these.
+fn is_experiment(line: &str) -> bool {
+    let commands = ["compare", "durable", "limits", "pairs", "quorum", "table"];
+    let of_case = ["--layout", "--through-path", "--target relay"];
+    commands.iter().any(|command| line.starts_with(command)) || of_case.iter().any(|flag| line.contains(flag))
+}
+
 #[test]
 fn every_command_line_and_variable_is_taken() {
     let kept = text("felix-bench.txt");
-    assert!(kept.lines().count() > 20);
-    for line in kept.lines() {
+    let lines = Vec::from_iter(kept.lines().filter(|line| !is_experiment(line)));
+    assert!(lines.len() > 20);
+    for line in lines {
         let arguments = ["felix-bench"].into_iter().chain(line.split(' '));
         Cli::try_parse_from(arguments).unwrap_or_else(|error| panic!("{line}: {error}"));
     }
     let command = Cli::command();
-    for name in ["case", "table"] {
-        let mut arguments = command.find_subcommand(name).unwrap().get_arguments();
-        let variable = Some("FELIX_BENCH_NATS_SERVER".as_ref());
-        assert!(arguments.any(|argument| argument.get_env() == variable), "{name}");
+    let mut arguments = command.find_subcommand("case").unwrap().get_arguments();
+    let variable = Some("FELIX_BENCH_NATS_SERVER".as_ref());
+    assert!(arguments.any(|argument| argument.get_env() == variable));
+}
+
+/// No program writes these sections and this figure any more.
+#[test]
+fn results_of_former_experiments_are_shown() {
+    let page = tempfile::NamedTempFile::new().unwrap();
+    let results = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../tests/released/bench-experiments-1/results.jsonl"
+    );
+    run(&[
+        "report",
+        results,
+        "--all-sessions",
+        "--output",
+        page.path().to_str().unwrap(),
+    ]);
+    let text = fs::read_to_string(page.path()).unwrap();
+    for shown in [
+        "The limits of the machine",
+        "Against another build",
+        "total CPU time per record",
+    ] {
+        assert!(text.contains(shown), "{shown}\n{text}");
     }
 }
 

@@ -18,17 +18,7 @@ fn felix_connects_with_small_packets() {
         measured(&format!(
             "--target felix --mtu {mtu} --batch 64 --fanout 2 --broker {broker}"
         ));
-        measured(&format!("--target felix --mtu {mtu} --layout 1 --acked"));
-    }
-}
-
-#[test]
-fn relays_connect_with_small_packets() {
-    for mtu in PACKETS {
-        for target in ["relay", "relay-ends"] {
-            measured(&format!("--target {target} --mtu {mtu} --batch 64 --fanout 2"));
-            measured(&format!("--target {target} --mtu {mtu} --layout 1 --acked"));
-        }
+        measured(&format!("--target felix --mtu {mtu} --acked --broker {broker}"));
     }
 }
 

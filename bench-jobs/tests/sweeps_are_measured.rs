@@ -157,7 +157,6 @@ fn what_cannot_be_measured_is_refused_with_a_remedy() {
     for (flags, remedy) in [
         ("outstanding --systems channels", "add felix to --systems"),
         ("payload --broker /no/broker", "/no/broker does not exist"),
-        #[cfg(feature = "experiments")]
         (
             "shapes --systems disk --data-dir /no/folder",
             "--data-dir /no/folder must be",
@@ -170,8 +169,7 @@ fn what_cannot_be_measured_is_refused_with_a_remedy() {
     }
     for (flags, remedy) in [
         ("--target nats --outstanding 4", "felix or jetstream"),
-        ("--target felix --copies 2 --layout 1", "--layout 2"),
-        ("--target zmq-ipc --layout 1", "--layout 2"),
+        ("--target felix --copies 2 --class quorum", "no quorum stream"),
     ] {
         let output = case(flags, SECONDS);
         assert!(

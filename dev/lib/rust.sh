@@ -20,8 +20,8 @@ if is_full; then tested_profile=release; else tested_profile=dev; fi
 debug_build=(--locked --workspace)
 optimise_libraries=(--config "build.rustc-workspace-wrapper='$(cd "$(dirname "${BASH_SOURCE[0]}")" && pwd)/optimise-libraries'")
 debug_build+=("${optimise_libraries[@]}")
-# The quick set leaves out the benchmark's experiments. They are the workspace's only default feature, which dev/lint checks.
-is_full || debug_build+=(--no-default-features)
+# Only the whole set has the program felix-experiments. The feature changes no crate but felix-bench.
+! is_full || debug_build+=(--features felix-bench/experiments)
 # The same for single crates, which follow as `-p CRATE`. felix-features gives their dependencies the features of the workspace.
 # shellcheck disable=SC2034 # not every script uses it
 crate_build=(--locked -p felix-features "${optimise_libraries[@]}")
@@ -100,15 +100,20 @@ build_programs() {
 # cargo-auditable writes the list of its crates into each program, where scanners find it. It wraps the compiler only for this
 # workspace, so dependencies are shared with other builds. All shipped packages are named, so that the features are always the same.
 build_optimised() { # profile target...
-  local cargo=(cargo) features=() auditable=$cache/programs/auditable-$cargo_auditable_version
+  local cargo=(cargo) auditable=$cache/programs/auditable-$cargo_auditable_version
   if [ "$1" = release ]; then
     cached "$auditable" compile_cargo_auditable
     cargo+=(auditable)
-  else
-    features=(--no-default-features) # the demo needs none of the benchmark's experiments
   fi
   (cd "$root" && PATH=$auditable:$PATH FELIX_COMMIT=$(commit_of_checkout) "${cargo[@]}" build --quiet --locked --profile "$1" \
-    -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${features[@]}" "${@:2}" --message-format json-render-diagnostics)
+    -p felix-operator -p felix-broker -p felix-cli -p felix-bench "${@:2}" --message-format json-render-diagnostics)
+}
+
+# build_for_measuring ARGUMENT...: a release build of felix-broker, felix-bench and felix-experiments, with the client of NATS.
+build_for_measuring() {
+  need_rust
+  (cd "$root" && FELIX_COMMIT=$(commit_of_checkout) cargo build --quiet --locked --release -p felix-broker -p felix-bench \
+    --features felix-bench/experiments,felix-bench/nats "${zmq_feature[@]}" "$@" >&2)
 }
 
 # count_crates -p PACKAGE...: how many crates these need, with themselves.

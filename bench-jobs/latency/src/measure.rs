@@ -180,7 +180,7 @@ impl<'a> Bench<'a> {
                 Report::Here(pace.clone()),
             ),
             arrivals: Arrivals::new(options.progress.clone()),
-            pattern: Some(load.pattern()),
+            pattern: load.pattern(),
             load,
             timed: true,
             stop: CancellationToken::new(),

@@ -1,4 +1,4 @@
-//! What the publishers and the subscribers (the ends) of a case do and report, in either layout.
+//! What the publishers and the subscribers (the ends) of a case do and report.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -16,7 +16,7 @@ use hdrhistogram::Histogram;
 use serde::{Deserialize, Serialize};
 use tokio_util::sync::CancellationToken;
 
-use crate::plan::{Case, Pattern, Target};
+use crate::plan::{Case, Pattern};
 
 /// Percentiles of latencies in ns, as a case prints them.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
@@ -180,7 +180,7 @@ pub(super) fn begin(subscribers: Vec<Subscriber>, case: &Case, window: Window, r
         counted: Counted::In(window),
         marks: Marks::new(case.audience().independent_readers(), case.step(), report),
         arrivals: Arrivals::new(Arc::default()),
-        pattern: (case.target != Target::Relay).then(|| load.pattern()),
+        pattern: load.pattern(),
         load,
         timed: case.is_timed() && case.pattern != Pattern::Requests,
         stop: CancellationToken::new(),

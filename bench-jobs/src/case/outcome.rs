@@ -29,7 +29,7 @@ pub(super) struct Outcome {
 }
 
 impl Outcome {
-    pub(super) fn object(&self, case: &Case, layout: u8) -> Value {
+    pub(super) fn object(&self, case: &Case) -> Value {
         let sent = &self.sent;
         let delivered = &self.delivered;
         let published = sent.records();
@@ -38,7 +38,6 @@ impl Outcome {
             "target": case.target,
             "class": case.class,
             "pattern": case.pattern,
-            "layout": layout,
             "payloadBytes": case.payload,
             "batch": case.batch,
             "fanout": case.fanout,
@@ -56,7 +55,7 @@ impl Outcome {
             "faults": delivered.faults,
             "warnings": self.warnings(case, published),
         });
-        if matches!(case.target, Target::Felix | Target::Relay | Target::RelayEnds) {
+        if case.target == Target::Felix {
             object["transport"] = json!(case.transport);
         }
         if let Some(share) = self.tcp_share {

@@ -1,7 +1,6 @@
-//! What the child processes of a case in layout 2 do.
+//! What the child processes of a case do.
 
 use std::net::SocketAddr;
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use felix_latency::engine::events;
@@ -10,20 +9,10 @@ use felix_latency::engine::pace::{Pace, Report, STALL};
 use felix_latency::engine::payload::Content;
 use tokio::net::UdpSocket;
 
-use super::{ends, in_process};
+use super::ends;
 use crate::host::role::Parent;
 use crate::plan::Case;
 use crate::systems::Rendezvous;
-
-/// Serves as the target, and responds with its address.
-pub(crate) async fn relay(parent: &mut Parent) -> anyhow::Result<()> {
-    let (case, directory): (Case, PathBuf) = parent.request().await?;
-    let (access, running) = in_process::start(&case, &directory).await?;
-    parent.respond(Ok(access))?;
-    parent.until_closed().await?;
-    running.stop().await;
-    Ok(())
-}
 
 /// Connects, and responds with the address for the subscribers' progress. Then publishes until the end of the window that it is given.
 pub(crate) async fn publishers(parent: &mut Parent) -> anyhow::Result<()> {

@@ -84,7 +84,7 @@ pub(crate) async fn lead(order: &Order, job: &Job) -> Result<Value, String> {
     if (outcome.delivered.window_bytes == 0 || has_no_reply) && outcome.delivered.faults.none() {
         return Err("nothing arrived in the window: measure for longer".into());
     }
-    let mut object = outcome.object(&order.case, 2);
+    let mut object = outcome.object(&order.case);
     // The broker's processor time cannot be read from here.
     object["cpuSecondsPerGigabyte"] = Value::Null;
     object["publishedPerSecond"] = (outcome.sent.records() as f64 / outcome.sent.time.as_secs_f64()).into();

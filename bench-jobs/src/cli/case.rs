@@ -22,18 +22,10 @@ use crate::servers::given::GivenStream;
 const FLUSH_EVERY: u64 = 1024;
 
 /// Flags that choose another path between clients and server than that of `--packet-loss` and `--packet-delay`.
-const NOT_ON_IP_PATH: [&str; 7] = [
-    "lost",
-    "late",
-    "twice",
-    "through_path",
-    "cluster",
-    "server_ip",
-    "clients_network",
-];
+const NOT_ON_IP_PATH: [&str; 6] = ["lost", "late", "twice", "cluster", "server_ip", "clients_network"];
 
 /// Flags for the servers that a case starts, and for the path to them.
-const NOT_WITH_ADDRESS: [&str; 17] = [
+const NOT_WITH_ADDRESS: [&str; 16] = [
     "class",
     "shards",
     "compression",
@@ -47,13 +39,12 @@ const NOT_WITH_ADDRESS: [&str; 17] = [
     "lost",
     "late",
     "twice",
-    "through_path",
     "packet_loss",
     "packet_delay",
     "mtu",
 ];
 
-/// A process of a case in layout 2.
+/// A process of a case.
 #[derive(Clone, Debug, Args)]
 pub struct RoleArgs {
     /// Threads of its runtime.
@@ -81,7 +72,7 @@ pub struct CaseArgs {
     /// `--broker-arg=--memory-budget=4GiB`.
     #[arg(long, value_name = "SUBSCRIPTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 100_000))]
     pub idle: usize,
-    /// Felix in layout 2: further connections that send and get no record. Half of them have a publisher open on another stream, and
+    /// Felix: further connections that send and get no record. Half of them have a publisher open on another stream, and
     /// the others a subscription.
     #[arg(long, value_name = "CONNECTIONS", default_value_t = 0, value_parser = |text: &str| bounded(text, 0, 20_000), conflicts_with = "cluster")]
     pub idle_connections: usize,
@@ -92,14 +83,10 @@ pub struct CaseArgs {
     /// Folder in which the stream is kept during the run. A durable one needs up to 3 GiB, a quorum stream 5 GiB.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,
-    /// 1: all in this process, on a runtime of two workers. 2: target, publisher and subscribers are a process each.
-    /// Channels always have layout 1.
-    #[arg(long, value_name = "NUMBER", default_value_t = 2, value_parser = clap::value_parser!(u8).range(1..=2))]
-    pub layout: u8,
     /// Bytes of a record's value. The first 32 are the verification header.
     #[arg(long, value_name = "BYTES", default_value_t = 256, value_parser = payload)]
     pub payload: usize,
-    /// Felix in layout 2: the stream's codec. The values are then JSON events, of which zstd makes about a fifth, and rates count
+    /// Felix: the stream's codec. The values are then JSON events, of which zstd makes about a fifth, and rates count
     /// their uncompressed bytes.
     #[arg(long, value_enum, value_name = "CODEC", ignore_case = true)]
     pub compression: Option<Codec>,
@@ -129,9 +116,6 @@ pub struct CaseArgs {
     /// One record in flight: the next is sent when all subscribers have the last and it is acknowledged. Reports latencies.
     #[arg(long)]
     pub acked: bool,
-    /// Felix: send single records and discard their acks, as a publisher of core NATS has none. The client forms the batches.
-    #[arg(long)]
-    pub ignore_acks: bool,
     /// Records a second, of all publishers together. Each gets an intended send time, and its latency counts from there.
     #[arg(long, value_name = "RECORDS", value_parser = clap::value_parser!(u64).range(1..=RATE_MAX))]
     pub rate: Option<u64>,
@@ -147,9 +131,6 @@ pub struct CaseArgs {
     /// Percent of datagrams that arrive twice.
     #[arg(long, value_name = "PERCENT", default_value_t = 0.0, value_parser = percent)]
     pub twice: f64,
-    /// Use the lossy proxy between clients and target even without faults, to measure its own cost.
-    #[arg(long)]
-    pub through_path: bool,
     /// Percent of IP packets that are lost between clients and server, in each direction and with either transport. It runs in a
     /// network namespace, as with --mtu, whose default is then 1500, and needs /dev/net/tun.
     #[arg(long, value_name = "PERCENT", value_parser = percent, conflicts_with_all = NOT_ON_IP_PATH)]
@@ -161,8 +142,7 @@ pub struct CaseArgs {
     /// only; needs root or unprivileged user namespaces.
     #[arg(long, value_name = "BYTES", value_parser = packet)]
     pub mtu: Option<u32>,
-    /// Felix: clients ask for the same lane of the broker, with `Builder::near_shard`. No effect on other targets: a relay has one
-    /// thread, and NATS has no such choice.
+    /// Felix: clients ask for the same lane of the broker, with `Builder::near_shard`. No effect on other targets.
     #[arg(long)]
     pub near_shard: bool,
     /// Duration of the measurement, in seconds.
@@ -181,20 +161,20 @@ pub struct CaseArgs {
     /// all subscribers together. With `--pattern keyed` 32 MiB.
     #[arg(long, value_name = "BYTES", value_parser = clap::value_parser!(u64).range(1..=1 << 30))]
     pub in_flight: Option<u64>,
-    /// Layout 2: threads of the publisher, of the subscribers, and of a relay. The workers of `--pattern work` are set by --fanout.
+    /// Threads of the publisher, and of the subscribers. The workers of `--pattern work` are set by --fanout.
     /// Each 250 subscribers get at least one thread, as far as there are cores.
     #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = threads)]
     pub workers: usize,
-    /// Felix in layout 2: the broker's program. Without it, `felix-broker` beside this one.
+    /// Felix: the broker's program. Without it, `felix-broker` beside this one.
     #[arg(long, value_name = "FILE")]
     pub broker: Option<PathBuf>,
-    /// Felix in layout 2: start three brokers, and give clients the address of one that does not lead the shard.
-    #[arg(long, value_enum, value_name = "WAY", conflicts_with_all = ["lost", "late", "twice", "through_path", "clients_network", "server_ip"])]
+    /// Felix: start three brokers, and give clients the address of one that does not lead the shard.
+    #[arg(long, value_enum, value_name = "WAY", conflicts_with_all = ["lost", "late", "twice", "clients_network", "server_ip"])]
     pub cluster: Option<Way>,
-    /// Felix in layout 2: a further flag for the broker. May be repeated.
+    /// Felix: a further flag for the broker. May be repeated.
     #[arg(long, value_name = "FLAG", allow_hyphen_values = true)]
     pub broker_arg: Vec<String>,
-    /// Felix and NATS in layout 2: the address of this machine at which the server waits for clients.
+    /// Felix and NATS: the address of this machine at which the server waits for clients.
     #[arg(
         long,
         value_name = "IP",
@@ -202,7 +182,7 @@ pub struct CaseArgs {
         default_value = "127.0.0.1"
     )]
     pub server_ip: IpAddr,
-    /// Felix and NATS in layout 2: run publisher and subscribers in this network namespace, such as `/proc/PID/ns/net` of a pod.
+    /// Felix and NATS: run publisher and subscribers in this network namespace, such as `/proc/PID/ns/net` of a pod.
     /// Needs root, and a `--server-ip` that they reach from there.
     #[arg(
         long,
@@ -239,14 +219,6 @@ impl CaseArgs {
         Self::from_arg_matches(&command.try_get_matches_from(flags.split(' '))?)
     }
 
-    pub(crate) fn layout(&self) -> u8 {
-        if self.target == Target::Channels {
-            1
-        } else {
-            self.layout
-        }
-    }
-
     pub(crate) fn case(&self) -> Case {
         Case {
             target: self.target,
@@ -275,7 +247,6 @@ impl CaseArgs {
             near_shard: self.near_shard,
             flush_every: self.flush_every,
             pack: self.pack,
-            ignore_acks: self.ignore_acks,
             jetstream: self.jetstream,
             in_flight_bytes: self.in_flight,
             retention: self.retention,
@@ -292,7 +263,7 @@ impl CaseArgs {
             late: self.late / 100.0,
             twice: self.twice / 100.0,
         };
-        (self.through_path || faults != Faults::NONE).then_some(faults)
+        (faults != Faults::NONE).then_some(faults)
     }
 
     /// Whether IP packets are lost or delayed.
@@ -307,68 +278,57 @@ impl CaseArgs {
 
     /// Why it cannot be measured, if it cannot.
     pub(crate) fn check(&self) -> Result<(), String> {
-        if self.target.is_nats() && self.faults().is_some() {
-            return Err(
-                "NATS sends no datagrams: leave out --lost, --late, --twice and --through-path".into(),
-            );
-        }
-        if !self.target.has_server() && self.faults().is_some() {
-            return Err(
-                "libzmq and channels send no datagrams: leave out --lost, --late, --twice and --through-path"
-                    .into(),
-            );
-        }
-        let has_server = self.layout == 2 && (self.target == Target::Felix || self.target.is_nats());
-        if self.transport == Transport::Auto && self.layout != 2 {
-            return Err("--transport auto needs --layout 2".into());
+        let is_felix = self.target == Target::Felix;
+        if !is_felix && self.faults().is_some() {
+            return Err("only Felix sends datagrams: leave out --lost, --late and --twice".into());
         }
         if self.transport != Transport::Udp && self.faults().is_some() {
             return Err(
-                "--lost, --late, --twice and --through-path are for datagrams: with tcp or auto, use --packet-loss"
-                    .into(),
+                "--lost, --late and --twice are for datagrams: with tcp or auto, use --packet-loss".into(),
             );
         }
+        let has_server = self.target.has_server();
         if self.has_ip_path() && (!has_server || self.class == Class::Quorum) {
-            return Err(
-                "--packet-loss and --packet-delay need one server of Felix or NATS, in layout 2".into(),
-            );
+            return Err("--packet-loss and --packet-delay need one server of Felix or NATS".into());
         }
         if self.clients_network.is_some()
             && (!has_server || self.server_ip.is_loopback() || self.faults().is_some())
         {
-            return Err("--clients-network needs Felix or NATS in layout 2, no path, and a --server-ip that is not loopback".into());
+            return Err(
+                "--clients-network needs Felix or NATS, no path, and a --server-ip that is not loopback"
+                    .into(),
+            );
         }
-        if self.cluster.is_some() && (self.target != Target::Felix || self.layout != 2) {
-            return Err("--cluster needs --target felix and --layout 2".into());
+        if self.cluster.is_some() && !is_felix {
+            return Err("--cluster needs --target felix".into());
         }
-        if self.compression.is_some() && (self.target != Target::Felix || self.layout != 2) {
-            return Err("--compression needs --target felix and --layout 2".into());
+        if self.compression.is_some() && !is_felix {
+            return Err("--compression needs --target felix".into());
         }
         if self.cluster == Some(Way::PassedOn) && self.copies > 1 {
             return Err("--copies needs clients that reach each leader: use --cluster direct".into());
         }
         if self.class == Class::Quorum && (self.faults().is_some() || !self.server_ip.is_loopback()) {
-            return Err("--class quorum runs on plain loopback: leave out --server-ip, --lost, --late, --twice and --through-path".into());
-        }
-        let is_one_broker = self.target == Target::Felix && self.layout == 2 && self.class != Class::Quorum;
-        if self.idle_connections > 0 && !is_one_broker {
-            return Err("--idle-connections needs one broker: use --target felix and --layout 2, and no quorum stream".into());
-        }
-        let is_one_durable_broker = self.target == Target::Felix
-            && self.class == Class::Durable
-            && self.layout == 2
-            && self.cluster.is_none();
-        if self.retention.bytes().is_some() && !is_one_durable_broker {
             return Err(
-                "--retention-mib needs --target felix, --class durable and --layout 2, without --cluster"
+                "--class quorum runs on plain loopback: leave out --server-ip, --lost, --late and --twice"
                     .into(),
             );
         }
-        if self.given.address.is_none() {
-            return self.case().check(self.layout());
+        let is_one_broker = is_felix && self.class != Class::Quorum;
+        if self.idle_connections > 0 && !is_one_broker {
+            return Err(
+                "--idle-connections needs one broker: use --target felix, and no quorum stream".into(),
+            );
         }
-        if self.target != Target::Felix || self.layout != 2 || self.pattern == Pattern::Work {
-            return Err("--address needs --target felix, --layout 2, and another --pattern than work".into());
+        let is_one_durable_broker = is_felix && self.class == Class::Durable && self.cluster.is_none();
+        if self.retention.bytes().is_some() && !is_one_durable_broker {
+            return Err("--retention-mib needs --target felix and --class durable, without --cluster".into());
+        }
+        if self.given.address.is_none() {
+            return self.case().check();
+        }
+        if !is_felix || self.pattern == Pattern::Work {
+            return Err("--address needs --target felix, and another --pattern than work".into());
         }
         // The rest depends on the stream's class, which only the broker knows.
         Ok(())

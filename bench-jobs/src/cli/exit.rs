@@ -1,4 +1,4 @@
-//! The exit codes that all commands share. `compare` has further ones for its verdicts.
+//! The exit codes that all commands share. `felix-experiments compare` has further ones for its verdicts.
 
 /// A run failed, or results could not be written.
 pub(crate) const FAILED: u8 = 1;

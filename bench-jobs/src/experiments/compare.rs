@@ -1,4 +1,4 @@
-//! `felix-bench compare`: did a change make Felix slower? Runs cases with the programs of two builds, in pairs and in random order.
+//! `felix-experiments compare`: did a change make Felix slower? Runs cases with the programs of two builds, in pairs and in random order.
 
 mod output;
 mod sample;
@@ -13,7 +13,7 @@ use rand::{SeedableRng, rngs::StdRng};
 
 use super::shell::{self, quoted};
 use crate::cli::exit::{FAILED, Failure, bad_input};
-use crate::cli::{CompareArgs, CompareCase};
+use crate::experiments::cli::{CompareArgs, CompareCase};
 use crate::experiments::rounds::{Contender, Rounds};
 use crate::results::change::{Change, ChangeLine, KIND, Verdict};
 use crate::results::printed;
@@ -96,7 +96,7 @@ async fn measure(args: &CompareArgs, builds: &[Build; 2], seed: u64) -> Vec<Samp
     let mut cases: Vec<_> = args.cases().into_iter().map(start).collect();
     let runs = 2 * args.pairs * cases.len();
     eprintln!(
-        "felix-bench: {runs} runs, about {:.0} s",
+        "felix-experiments: {runs} runs, about {:.0} s",
         (runs as f64 * (warmup + args.seconds + AROUND_A_RUN)).ceil()
     );
     let mut random = StdRng::seed_from_u64(seed);
@@ -160,7 +160,7 @@ impl Build {
         })
     }
 
-    /// Each build measures itself, since the clients are part of it. The flags are those that version 0.2.0 has.
+    /// Each build measures itself, since the clients are part of it.
     fn contender(&self, case: CompareCase, warmup: f64, seconds: f64) -> Contender {
         let [bench, broker] = &self.programs;
         let flags = sample::flags(case);

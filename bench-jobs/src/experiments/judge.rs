@@ -12,6 +12,18 @@ use crate::results::statistics::{self, Spread};
 /// The confidence of the intervals of `table` and `pairs`.
 const USUAL_CONFIDENCE: f64 = 0.95;
 
+/// Whether the object of a `case`, or a result line of `latency`, says that its run is invalid.
+pub(crate) fn is_invalid(object: &Value) -> bool {
+    object["invalid"].is_string() || object["detail"]["invalid"].is_string()
+}
+
+/// The number above 0 at a path of an object, for example `result.rate`: a ratio needs one.
+pub(crate) fn figure(object: &Value, path: &str) -> anyhow::Result<f64> {
+    let number = object.pointer(&format!("/{}", path.replace('.', "/")));
+    let number = number.and_then(Value::as_f64).filter(|number| *number > 0.0);
+    number.with_context(|| format!("{path} is no number above 0"))
+}
+
 /// What both sides of a comparison printed, pair by pair.
 #[derive(Default)]
 pub(crate) struct Pairs(pub(crate) Vec<[Value; 2]>);
@@ -19,7 +31,7 @@ pub(crate) struct Pairs(pub(crate) Vec<[Value; 2]>);
 impl Pairs {
     /// The pairs without an invalid run.
     pub(crate) fn valid(&self) -> Self {
-        let valid = self.0.iter().filter(|pair| !pair.iter().any(printed::is_invalid));
+        let valid = self.0.iter().filter(|pair| !pair.iter().any(is_invalid));
         Self(valid.cloned().collect())
     }
 
@@ -30,7 +42,7 @@ impl Pairs {
 
     /// Judges the figure at a path, with the usual confidence. Every run must have it.
     pub(crate) fn ratio(&self, path: &str) -> anyhow::Result<Ratio> {
-        let both = |[a, b]: &[Value; 2]| Ok([printed::figure(a, path)?, printed::figure(b, path)?]);
+        let both = |[a, b]: &[Value; 2]| Ok([figure(a, path)?, figure(b, path)?]);
         let values: Vec<_> = self.0.iter().map(both).collect::<anyhow::Result<_>>()?;
         Ratio::of(&values, USUAL_CONFIDENCE).context("no pair counts")
     }

@@ -1,4 +1,4 @@
-//! `felix-bench pairs`: two commands compared on a machine whose speed drifts.
+//! `felix-experiments pairs`: two commands compared on a machine whose speed drifts.
 //!
 //! Both run shortly after one another, in random order, many times. The figure is the median of the pairs' ratios with a
 //! confidence interval: what changes from minute to minute hits both of a pair. Ratios of medians mislead on such a machine.
@@ -8,11 +8,10 @@ use rand::{SeedableRng, rngs::StdRng};
 use serde::Serialize;
 use serde_json::Value;
 
-use crate::cli::PairsArgs;
-use crate::experiments::judge::{Pairs, Ratio};
+use crate::experiments::cli::PairsArgs;
+use crate::experiments::judge::{Pairs, Ratio, figure, is_invalid};
 use crate::experiments::rounds::{Contender, Rounds};
 use crate::results;
-use crate::results::printed::{figure, is_invalid};
 
 /// What is read of one run.
 #[derive(Clone, Copy, Debug, PartialEq, Serialize)]

@@ -1,4 +1,4 @@
-//! `felix-bench table`: compares the broker with minimal relays and with NATS, case by case. It reports the ratios of alternating runs,
+//! `felix-experiments table`: compares the broker with NATS, case by case. It reports the ratios of alternating runs,
 //! their confidence intervals, and the bound that each ratio should meet.
 
 mod against;
@@ -8,7 +8,6 @@ mod cluster;
 mod commands;
 mod durable;
 mod figure;
-mod fio;
 mod lines;
 mod patterns;
 mod quorum;
@@ -18,17 +17,17 @@ mod transports;
 mod ways;
 mod weaker;
 
-use anyhow::{bail, ensure};
+use anyhow::bail;
 use felix_latency::environment::{Environment, LONG_VERSION};
 use felix_logging::{eprintln, println};
 
 use super::shell::quoted;
-use crate::cli::TableArgs;
+use crate::experiments::cli::TableArgs;
 use crate::host::child;
 use crate::host::disk;
 use crate::host::loopback;
 use crate::results::comparison::Section;
-use crate::servers::process::beside;
+use crate::servers::process::{beside, broker_program};
 use alternation::Table;
 use cases::{Comparison, Selection, in_rounds};
 use commands::Commands;
@@ -54,36 +53,17 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
         short: args.short,
         packets: packets(args)?,
     };
-    let references = args.reference.is_some() || args.reference_fanout.is_some();
-    if let Some(wish) = selection.fits_nothing()
-        && !references
-    {
+    if let Some(wish) = selection.fits_nothing() {
         bail!("--only {wish}: no comparison has such a name; --list without --only shows them all");
     }
-    let mut comparisons = selection.comparisons();
-    let mut rows = selection.rows();
-    if args.baseline.is_some() {
-        rows.clear();
-        // An older broker refuses the flags that it does not know.
-        comparisons.retain(|one| one.case.has_default_broker());
-        ensure!(
-            !comparisons.is_empty(),
-            "--baseline compares none of the cases that --only names; --list shows those that it does"
-        );
-    }
+    let comparisons = selection.comparisons();
+    let rows = selection.rows();
     if args.list {
         comparisons.iter().for_each(|one| println!("{}", one.name()));
         rows.iter().for_each(|(_, row)| println!("{}", row.name));
         return Ok(());
     }
-    let needs_fio = |row: &Row| row.commands.iter().copied().any(fio::is_its_command);
-    if rows.iter().any(|(_, row)| needs_fio(row)) && !fio::is_installed() {
-        eprintln!("felix-bench: the comparisons with fio are left out, because it is not installed");
-        rows.retain(|(_, row)| !needs_fio(row));
-    }
-    if args.broker.is_none() && (!rows.is_empty() || comparisons.iter().any(|one| one.layout == 2)) {
-        beside("felix-broker")?;
-    }
+    broker_program(args.broker.as_deref())?;
     if !rows.is_empty() {
         if disk::is_in_memory(&args.data_dir) {
             bail!(
@@ -95,7 +75,7 @@ pub(crate) async fn run(args: &TableArgs) -> anyhow::Result<()> {
         disk::folder_in(&args.data_dir)?;
     }
     eprintln!(
-        "felix-bench: {} comparisons, about {:.0} min",
+        "felix-experiments: {} comparisons, about {:.0} min",
         comparisons.len() + rows.len(),
         minutes(&comparisons, &rows, args).ceil()
     );
@@ -108,18 +88,14 @@ async fn measure(
     comparisons: &[Comparison],
     rows: &[(Section, &Row)],
 ) -> anyhow::Result<()> {
-    let program = quoted(&child::this_program()?);
-    let commands = Commands { args, program };
-    let mut groups = commands.references();
-    for comparisons in in_rounds(comparisons) {
-        match &args.baseline {
-            Some(folder) => groups.extend(commands.against_baseline(comparisons, folder)?),
-            None => groups.push(commands.case(comparisons)),
-        }
-    }
+    let commands = Commands {
+        args,
+        bench: quoted(&beside("felix-bench")?),
+        experiments: quoted(&child::this_program()?),
+    };
     let mut table = Table::new(args, args.seed.unwrap_or_else(rand::random));
-    for group in groups {
-        table.measure(group, pairs_of(args)).await?;
+    for comparisons in in_rounds(comparisons) {
+        table.measure(commands.case(comparisons), pairs_of(args)).await?;
     }
     for &(section, row) in rows {
         // The folder is removed afterwards, with all that the commands have kept there.
@@ -146,9 +122,9 @@ fn packets(args: &TableArgs) -> anyhow::Result<Vec<u32>> {
         return Ok(packets);
     }
     if !args.list
-        && let Err(error) = loopback::check(loopback::ETHERNET_MTU)
+        && let Err(error) = loopback::usable_options(loopback::ETHERNET_MTU)
     {
-        eprintln!("felix-bench: only measured with the large packets of loopback: {error:#}");
+        eprintln!("felix-experiments: only measured with the large packets of loopback: {error:#}");
         return Ok(vec![loopback::USUAL_MTU]);
     }
     Ok(vec![loopback::ETHERNET_MTU, loopback::USUAL_MTU])

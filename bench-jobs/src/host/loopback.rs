@@ -44,12 +44,8 @@ pub(crate) fn move_to(mtu: u32) -> anyhow::Result<()> {
     Err(error).context("starting this program in a network namespace")
 }
 
-/// Fails with the reason if no loopback with this MTU can be created.
-pub(crate) fn check(mtu: u32) -> anyhow::Result<()> {
-    usable_options(mtu).map(drop)
-}
-
-fn usable_options(mtu: u32) -> anyhow::Result<&'static [&'static str]> {
+/// The options with which `unshare` can create a loopback with this MTU. Fails with the reason if there are none.
+pub(crate) fn usable_options(mtu: u32) -> anyhow::Result<&'static [&'static str]> {
     let mut why = String::new();
     for options in OPTIONS {
         let tried = in_namespace(options, mtu)

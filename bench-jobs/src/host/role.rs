@@ -17,15 +17,10 @@ use super::child::{RESPONSE_TIMEOUT, this_program};
 /// What a child process does.
 #[derive(Clone, Copy, Debug, Deserialize, Serialize)]
 pub(crate) enum Name {
-    /// The target of a case, if that is a relay.
-    Relay,
     /// The publishers of a case.
     Publishers,
     /// All subscribers of a case.
     Subscribers,
-    /// One process of the sink.
-    #[cfg(feature = "experiments")]
-    Sink,
 }
 
 /// The parent, as the child sees it.
@@ -118,11 +113,6 @@ impl Role {
         let response: Result<T, String> =
             serde_json::from_str(&line).with_context(|| format!("reading {line:?}"))?;
         response.map_err(anyhow::Error::msg)
-    }
-
-    /// Sends it SIGKILL and waits until it is gone.
-    pub(crate) async fn kill(mut self) -> anyhow::Result<()> {
-        self.child.kill().await.context("killing a role")
     }
 
     pub(crate) fn pid(&self) -> Option<u32> {

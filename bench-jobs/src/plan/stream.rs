@@ -56,7 +56,7 @@ impl From<Codec> for Compression {
 /// `--retention-mib`: a small retention that is at work before the measurement begins, so that segments are recycled.
 #[derive(Clone, Copy, Debug, Default, Args, Deserialize, Serialize)]
 pub struct Retention {
-    /// Felix and the sink: each shard keeps only this many MiB. Twice as much is published before the warm-up, so that retention is
+    /// Felix: each shard keeps only this many MiB. Twice as much is published before the warm-up, so that retention is
     /// at work.
     #[arg(long, value_name = "MIB", value_parser = clap::value_parser!(u64).range(1..=1024))]
     pub retention_mib: Option<u64>,

@@ -1,6 +1,5 @@
-//! A result line of the kind `change`: one figure of one case of `felix-bench compare`. Pure.
+//! A result line of the kind `change`: one figure of one case of `felix-experiments compare`. Pure.
 
-use felix_latency::units::{count, time};
 use serde::{Deserialize, Serialize};
 
 use super::Header;
@@ -39,7 +38,7 @@ pub(crate) struct Change {
     pub(crate) verdict: Verdict,
     /// Why the case could not be measured.
     pub(crate) failure: Option<String>,
-    /// What a reader should know about the case: pairs that were left out, figures that a build lacks, and warnings.
+    /// What a reader should know about the case: pairs that were left out, and warnings.
     pub(crate) remarks: Vec<String>,
 }
 
@@ -73,7 +72,7 @@ pub(crate) enum Figure {
     BrokerCpu,
     /// That of publisher and subscribers.
     ClientsCpu,
-    /// The sum of both, where a build does not report them separately.
+    /// The sum of both. Only stored results have it.
     TotalCpu,
 }
 
@@ -102,16 +101,6 @@ impl Figure {
     /// Whether more is better. All other figures are times, in nanoseconds.
     pub(crate) fn is_rate(self) -> bool {
         self == Self::Rate
-    }
-
-    /// A value of this figure for people.
-    pub(crate) fn describe(self, value: f64) -> String {
-        let whole = value.round() as u64;
-        if self.is_rate() {
-            format!("{}/s", count(whole))
-        } else {
-            time(whole)
-        }
     }
 }
 

@@ -1,4 +1,4 @@
-//! A result line of the kind `comparison`: one line of `felix-bench table`, which is one figure of Felix divided by that of something
+//! A result line of the kind `comparison`: one line of `felix-experiments table`, which is one figure of Felix divided by that of something
 //! else. Pure.
 
 use serde::{Deserialize, Serialize};
@@ -57,9 +57,9 @@ pub(crate) enum Section {
     Transports,
     /// Three brokers against one.
     Cluster,
-    /// Felix against relays that only forward, and the benchmark's probes against other programs.
+    /// Felix against relays that only forward, and the benchmark's probes against other programs. Only stored results have it.
     Limits,
-    /// This build against another.
+    /// This build against another. Only stored results have it.
     Baseline,
 }
 

@@ -1,4 +1,4 @@
-//! The table that commands print, for a terminal or in Markdown, and the remarks in and below it. Pure.
+//! The table that commands print for a terminal, and the remarks in and below it. Pure.
 
 use std::collections::BTreeSet;
 
@@ -38,16 +38,6 @@ impl TextTable {
         };
         self.0.iter().map(line).collect()
     }
-
-    pub(crate) fn markdown(self) -> String {
-        let mut lines = Vec::from_iter(self.0.iter().map(|cells| markdown_row(cells)));
-        lines.insert(1, format!("|{}\n", "---|".repeat(self.0[0].len())));
-        lines.concat()
-    }
-}
-
-pub(crate) fn markdown_row(cells: &[String]) -> String {
-    format!("| {} |\n", cells.join(" | "))
 }
 
 /// A line for each warning, each once.

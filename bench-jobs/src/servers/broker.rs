@@ -12,9 +12,7 @@ use tempfile::TempDir;
 use crate::cli::{Class, JobArgs, LatencyArgs};
 use crate::host::disk;
 use crate::plan::stream::stream_spec;
-use crate::servers::cluster::Cluster;
-use crate::servers::felix::BrokerProcess;
-use crate::servers::process::broker_program;
+use crate::servers::brokers::{Brokers, Launch};
 
 /// How results name the brokers that were started for a quorum stream.
 pub(crate) const OWN_CLUSTER: &str = "three brokers";
@@ -37,8 +35,7 @@ pub(crate) struct Broker {
 /// The brokers that a run has started.
 enum Started {
     Embedded(Box<EmbeddedBroker>),
-    Process(Box<BrokerProcess>),
-    Cluster(Box<Cluster>),
+    Processes(Brokers),
 }
 
 impl Broker {
@@ -47,12 +44,10 @@ impl Broker {
         if let Some(broker) = Self::at_address(&args.job)? {
             return Ok(broker);
         }
-        if args.class == Class::Quorum {
-            return Self::cluster(args).await;
-        }
-        match &args.broker {
-            Some(program) if !args.embedded => Self::process(program, args).await,
-            _ => Self::embedded(&args.job.stream, args.class, &args.data_dir).await,
+        if args.class == Class::Quorum || (args.broker.is_some() && !args.embedded) {
+            Self::processes(args).await
+        } else {
+            Self::embedded(&args.job.stream, args.class, &args.data_dir).await
         }
     }
 
@@ -73,7 +68,7 @@ impl Broker {
     }
 
     /// A broker with its stream in this process, on this runtime. A durable stream is kept below `data_dir`.
-    pub(crate) async fn embedded(stream: &str, class: Class, data_dir: &Path) -> anyhow::Result<Self> {
+    async fn embedded(stream: &str, class: Class, data_dir: &Path) -> anyhow::Result<Self> {
         let folder = folder_for(class, data_dir)?;
         let config = EmbeddedConfig {
             data_dir: Some(folder.path().into()),
@@ -90,37 +85,27 @@ impl Broker {
         Ok(Self::own(started, folder, address, ca_pem))
     }
 
-    /// A broker in a process of its own, so that it does not share the runtime of its clients.
-    async fn process(program: &Path, args: &LatencyArgs) -> anyhow::Result<Self> {
+    /// The leader of the stream, in a process of its own, so that it does not share the runtime of its clients.
+    async fn processes(args: &LatencyArgs) -> anyhow::Result<Self> {
         let folder = folder_for(args.class, &args.data_dir)?;
-        let broker =
-            BrokerProcess::start(&broker_program(Some(program))?, &[], &folder.path().join("data")).await?;
-        broker
+        let brokers = Brokers::start(Launch::new(args.broker.as_deref(), args.class), folder.path()).await?;
+        let leader = brokers
             .create_stream(&args.job.stream, &stream_spec(args.class))
             .await?;
-        let access = broker.access();
-        let started = Started::Process(Box::new(broker));
-        Ok(Self::own(started, folder, access.address, access.ca_pem()?))
-    }
-
-    /// The leader of a quorum stream on three brokers, which are processes of their own.
-    async fn cluster(args: &LatencyArgs) -> anyhow::Result<Self> {
-        let folder = disk::folder_in(&args.data_dir)?;
-        let cluster = Cluster::start(&broker_program(args.broker.as_deref())?, &[], folder.path()).await?;
-        let access = cluster.access_at(
-            cluster
-                .create_stream(&args.job.stream, &stream_spec(Class::Quorum))
-                .await?,
-        );
-        let started = Started::Cluster(Box::new(cluster));
-        Ok(Self::own(started, folder, access.address, access.ca_pem()?))
+        let access = brokers.access_at(leader);
+        Ok(Self::own(
+            Started::Processes(brokers),
+            folder,
+            access.address,
+            access.ca_pem()?,
+        ))
     }
 
     fn own(started: Started, folder: TempDir, address: SocketAddr, ca_pem: Vec<u8>) -> Self {
-        let name = match started {
+        let name = match &started {
             Started::Embedded(_) => "embedded",
-            Started::Process(_) => OWN_PROCESS,
-            Started::Cluster(_) => OWN_CLUSTER,
+            Started::Processes(brokers) if brokers.processes().len() == 1 => OWN_PROCESS,
+            Started::Processes(_) => OWN_CLUSTER,
         };
         Self {
             address: address.to_string(),
@@ -152,16 +137,6 @@ impl Broker {
         matches!(self.started, Some((Started::Embedded(_), _)))
     }
 
-    /// Where it listens, `host:port`.
-    pub(crate) fn address(&self) -> &str {
-        &self.address
-    }
-
-    /// What its clients trust.
-    pub(crate) fn ca_pem(&self) -> &[u8] {
-        &self.ca_pem
-    }
-
     /// Stops the broker if it is ours.
     pub(crate) async fn stop(self) {
         // The folder is removed only after the brokers have ended.
@@ -170,8 +145,7 @@ impl Broker {
         };
         let killed = match started {
             Started::Embedded(broker) => return broker.shutdown().await,
-            Started::Process(broker) => broker.kill().await,
-            Started::Cluster(cluster) => cluster.kill().await,
+            Started::Processes(brokers) => brokers.kill().await,
         };
         if let Err(error) = killed {
             tracing::warn!(%error, "a broker did not stop");

@@ -1,13 +1,12 @@
 //! `felix-broker` as a child process.
 
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, ensure};
 use felix_admin::PutStream;
 use felix_broker::FullStreamSpec;
-use felix_latency::cpu;
 use http_body_util::Full;
 use hyper::Request;
 use serde::Deserialize;
@@ -15,10 +14,7 @@ use tokio::net::TcpStream;
 
 use super::process::Server;
 use crate::host::http::exchange;
-use crate::plan::Case;
-use crate::plan::stream::{IDLE_STREAM, stream_of};
 use crate::servers::access::Access;
-use crate::servers::filling::{FILLING, fill};
 
 /// Timeout for a request to the admin API.
 const ADMIN_TIMEOUT: Duration = Duration::from_secs(60);
@@ -45,12 +41,13 @@ pub(crate) struct BrokerProcess {
 
 impl BrokerProcess {
     /// Starts a broker on a data directory, with `more` flags, and waits until it listens.
-    pub(crate) async fn start(program: &Path, more: &[String], data: &Path) -> anyhow::Result<Self> {
-        Self::start_at(program, Ipv4Addr::LOCALHOST.into(), more, data).await
-    }
-
-    async fn start_at(program: &Path, ip: IpAddr, more: &[String], data: &Path) -> anyhow::Result<Self> {
-        // Behind a simulated path, clients seem to be on another machine. An older broker ignores this variable.
+    pub(super) async fn start(
+        program: &Path,
+        ip: IpAddr,
+        more: &[String],
+        data: &Path,
+    ) -> anyhow::Result<Self> {
+        // Behind a simulated path, clients seem to be on another machine. A broker of 0.7.0 ignores this variable.
         let variables = [("OPTIONAL_FELIX_ALLOW_ANONYMOUS", "true")];
         let arguments = broker_arguments(ip, data, more);
         let (server, listening) = Server::start(program, arguments, &variables, listening).await?;
@@ -62,7 +59,7 @@ impl BrokerProcess {
     }
 
     /// Creates a stream, unless it exists.
-    pub(crate) async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<()> {
+    pub(super) async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<()> {
         let request = PutStream {
             owner: "felix-bench".to_owned(),
             catalogue_version: None,
@@ -116,45 +113,14 @@ impl BrokerProcess {
         value.with_context(|| format!("the broker has no metric {name}"))
     }
 
-    /// Processor time that it has used so far.
-    pub(crate) fn cpu(&self) -> anyhow::Result<Duration> {
-        cpu::of(self.server.pid().context("the broker has ended")?)
-    }
-
     /// Sends it SIGKILL and waits until it is gone.
-    pub(crate) async fn kill(self) -> anyhow::Result<()> {
+    pub(super) async fn kill(self) -> anyhow::Result<()> {
         self.server.kill().await
     }
 
     fn ca(&self) -> PathBuf {
         self.data.join("tls/ca.crt")
     }
-}
-
-/// Starts a broker with its data in `directory`, and makes the streams of a case.
-pub(crate) async fn start(
-    program: &Path,
-    ip: IpAddr,
-    more: &[String],
-    case: &Case,
-    directory: &Path,
-) -> anyhow::Result<BrokerProcess> {
-    let broker = BrokerProcess::start_at(program, ip, more, &directory.join("data")).await?;
-    for copy in 0..case.copies {
-        let stream = stream_of(copy);
-        broker.create_stream(&stream, &case.stream_spec()).await?;
-        if let records @ 1.. = case.retention.filling(FILLING.value_bytes) {
-            let client = broker.access().client(case.transport).connect().await?;
-            fill(client.publisher(&stream).open().await?, records).await?;
-            client.close().await;
-        }
-    }
-    if case.idle_connections > 0 {
-        broker
-            .create_stream(IDLE_STREAM, &FullStreamSpec::memory())
-            .await?;
-    }
-    Ok(broker)
 }
 
 /// The uncompressed bytes that were published to these brokers, divided by the bytes that they stored.
@@ -169,7 +135,7 @@ pub(crate) async fn compression_ratio(brokers: &[BrokerProcess]) -> anyhow::Resu
     Ok(plain / stored)
 }
 
-/// The bytes that the brokers have exchanged with clients over UDP and over TCP. Brokers of 0.5.0 count neither.
+/// The bytes that the brokers have exchanged with clients over UDP and over TCP.
 pub(crate) async fn transport_bytes(brokers: &[BrokerProcess]) -> anyhow::Result<[f64; 2]> {
     let mut sums = [0.0; 2];
     for broker in brokers {
@@ -207,13 +173,15 @@ fn listening(line: &str) -> Option<Listening> {
 
 #[cfg(test)]
 mod tests {
+    use std::net::Ipv4Addr;
+
     use super::*;
 
     const HERE: IpAddr = IpAddr::V4(Ipv4Addr::LOCALHOST);
 
     #[test]
     fn a_brokers_log_says_where_it_listens() {
-        let line = r#"{"timestamp":"t","level":"INFO","fields":{"message":"the broker serves","version":"0.1.0",
+        let line = r#"{"timestamp":"t","level":"INFO","fields":{"message":"the broker serves","version":"0.8.0",
             "quic":"127.0.0.1:41","metrics":"127.0.0.1:42","admin":"127.0.0.1:43"},"target":"felix_broker"}"#;
         let quic = "127.0.0.1:41".parse().unwrap();
         let admin = "127.0.0.1:43".parse().unwrap();

@@ -12,9 +12,6 @@ pub(crate) const FILLING: Load = Load {
     ..Load::new(1, 4096)
 };
 
-/// Records of the filling in one MiB.
-pub(crate) const RECORDS_PER_MIB: u64 = (1 << 20) / FILLING.value_bytes as u64;
-
 /// Publishes a number of filler records and waits for their acks.
 pub(crate) async fn fill(publisher: Publisher, records: u64) -> anyhow::Result<()> {
     let mut publishers = Publishers::new([FelixSender::new(publisher, true)], FILLING);

@@ -16,7 +16,7 @@ use crate::plan::{Case, Pattern, Transport};
 /// How clients reach it.
 #[derive(Clone, Debug, Args, Deserialize, Serialize)]
 pub struct GivenStream {
-    /// Felix in layout 2: measure the running broker at `host:port`, and start none.
+    /// Felix: measure the running broker at `host:port`, and start none.
     #[arg(long, value_name = "HOST:PORT", requires = "ca")]
     pub address: Option<String>,
     /// PEM file with the certificate authority that the brokers' certificates must chain to.

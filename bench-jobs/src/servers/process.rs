@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use tokio::io::{AsyncBufReadExt, BufReader};
 use tokio::process::{Child, Command};
 
@@ -72,7 +72,10 @@ impl Server {
 
 /// The broker's program: the one that the user has named, or else the one beside this program.
 pub(crate) fn broker_program(named: Option<&Path>) -> anyhow::Result<PathBuf> {
-    named.map_or_else(|| beside("felix-broker"), |program| Ok(program.into()))
+    match named {
+        Some(program) => Ok(program.into()),
+        None => beside("felix-broker").map_err(|error| anyhow!("{error}, or name it with --broker")),
+    }
 }
 
 /// The program of this name beside this one.
@@ -82,9 +85,6 @@ pub(crate) fn beside(name: &str) -> anyhow::Result<PathBuf> {
     if path.is_file() {
         Ok(path)
     } else {
-        bail!(
-            "{} does not exist: build it, or name it with --broker",
-            path.display()
-        )
+        bail!("{} does not exist: build it", path.display())
     }
 }

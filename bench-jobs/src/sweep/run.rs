@@ -57,10 +57,7 @@ fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<Os
             .in_flight()
             .min((case.load().unanswered as u64 + 1) * case.batch);
         let bytes = records * case.value_bytes() as u64;
-        (
-            format!("limits --json --probe disk-append --write {bytes}"),
-            [None, None],
-        )
+        (format!("disk --write {bytes}"), [None, None])
     } else {
         let warmup = warmup(seconds);
         let workers = args.workers;
@@ -83,7 +80,7 @@ fn arguments(run: &Run, args: &SweepArgs, seconds: f64) -> anyhow::Result<Vec<Os
     Ok(arguments)
 }
 
-/// The result line of a run, from the object that `case` or `limits` has printed.
+/// The result line of a run, from the object that `case` or `disk` has printed.
 pub(crate) fn line(run: &Run, header: Header, seconds: f64, object: &Value) -> SweepLine {
     let workload = &run.workload;
     let mut invalid = object["invalid"].as_str().map(String::from);

@@ -1,4 +1,4 @@
-//! Felix clients of a broker, or of the forwarder that stands in for one. Plain publishing and subscribing are part of the engine.
+//! Felix clients of a broker. Plain publishing and subscribing are part of the engine.
 
 mod keyed;
 
@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail, ensure};
 use felix_client::{
-    Builder, Client, GroupEvent, Member, Position, Publisher, Record, Requester, SlowPolicy, Start,
-    SubscribeBuilder,
+    Builder, Client, GroupEvent, Member, Position, Record, Requester, SlowPolicy, Start, SubscribeBuilder,
 };
 use felix_latency::Class;
 use felix_latency::engine::felix::FelixSender;
@@ -135,30 +134,9 @@ pub(super) async fn publishers(case: &Case, stream: &FelixStream) -> anyhow::Res
         Publishers::new(requesters.into_iter().cycle().take(own), case.load())
     } else if case.pattern == Pattern::Keyed {
         keyed::publishers(case, senders.into_iter().map(|sender| sender.publisher))
-    } else if case.ignore_acks {
-        let senders = senders.into_iter().map(|sender| IgnoringAcks(sender.publisher));
-        Publishers::new(senders.cycle().take(own), case.load())
     } else {
         Publishers::new(senders.into_iter().cycle().take(own), case.load())
     })
-}
-
-/// Discards each ack. A record that was refused shows as a loss at the subscribers.
-#[derive(Clone)]
-struct IgnoringAcks(Publisher);
-
-impl Sender for IgnoringAcks {
-    type Pending = ();
-
-    async fn send(&mut self, mut batch: Outgoing<'_>) -> anyhow::Result<()> {
-        let record = Record::new(batch.value(batch.sequences.start));
-        drop(self.0.send(record).await?);
-        Ok(())
-    }
-
-    async fn wait(&mut self, (): ()) -> anyhow::Result<u64> {
-        Ok(0)
-    }
 }
 
 #[derive(Clone)]

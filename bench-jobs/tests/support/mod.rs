@@ -107,20 +107,31 @@ pub(crate) fn broker() -> String {
     broker.display().to_string()
 }
 
-/// Runs a command with a folder for its data, which it must leave empty. Returns the object that it prints.
+/// Runs a command of `felix-bench` with a folder for its data, which it must leave empty. Returns the object that it prints.
 #[track_caller]
 pub(crate) fn run_in_folder(line: &str) -> Value {
+    run_program_in_folder(env!("CARGO_BIN_EXE_felix-bench"), line)
+}
+
+/// The same for any program.
+#[track_caller]
+pub(crate) fn run_program_in_folder(program: &str, line: &str) -> Value {
     let folder = tempfile::tempdir().unwrap();
-    let object = printed(&format!("{line} --data-dir {}", folder.path().display()));
+    let object = printed_by(program, &format!("{line} --data-dir {}", folder.path().display()));
     assert_eq!(folder.path().read_dir().unwrap().count(), 0, "{line}");
     object
 }
 
-/// Runs a command, which must succeed. Returns the object that it prints.
+/// Runs a command of `felix-bench`, which must succeed. Returns the object that it prints.
 #[track_caller]
 pub(crate) fn printed(line: &str) -> Value {
-    let mut command = Command::new(env!("CARGO_BIN_EXE_felix-bench"));
-    let output = command.args(line.split(' ')).output().unwrap();
+    printed_by(env!("CARGO_BIN_EXE_felix-bench"), line)
+}
+
+/// The same for any program.
+#[track_caller]
+pub(crate) fn printed_by(program: &str, line: &str) -> Value {
+    let output = Command::new(program).args(line.split(' ')).output().unwrap();
     let out = String::from_utf8_lossy(&output.stdout);
     let err = String::from_utf8_lossy(&output.stderr);
     assert!(output.status.success(), "{line}\n{out}\n{err}");

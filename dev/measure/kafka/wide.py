@@ -9,7 +9,7 @@ from tempfile import TemporaryDirectory
 
 from group_client import GroupClient
 from measure import elapsed, main, say, settle, setup_of
-from processes import Command, RunError, output_of
+from processes import Command, RunError
 from real_kafka import Tools
 from results import Load, Results, Run, Sample, Shape
 from wide_plan import CLIENTS, LOW_RATE, OWN, REPLICAS, WIDE_FORMS, HalfRates, Turn, needs_warming, retention_bytes, rival, turns
@@ -113,8 +113,6 @@ class Comparison:
 
 def measure(options: argparse.Namespace) -> Results:
     check_options(options)
-    if OWN in options.clients and "keyed" not in output_of([options.programs / "felix-bench", "case", "--help"]):
-        raise RunError("this felix-bench lacks `case --pattern keyed`: take a newer one, or --clients franz-go,java")
     tools, form = Tools(options.java, options.jars), WIDE_FORMS[options.form]
     shape = Shape(**{name: getattr(options, name) or default for name, default in asdict(form.shape).items()})
     setup = replace(setup_of(options, tools), shape=shape)

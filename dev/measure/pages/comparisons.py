@@ -1,4 +1,4 @@
-"""A figure of Felix beside that of something else, from `felix-bench table` or from the comparison with Kafka. Pure."""
+"""A figure of Felix beside that of something else, from `felix-experiments table` or from the comparison with Kafka. Pure."""
 
 import statistics
 from collections.abc import Iterable, Iterator
@@ -24,7 +24,7 @@ Line = dict[str, Any]
 
 UNITS = {"bytesPerSecond": "B/s", "perSecond": "1/s", "nanoseconds": "ns", "secondsPerGigabyte": "s/GB", "records": "records"}
 
-# A workload of `felix-bench table` leaves its class to the heading of its section.
+# A workload of `felix-experiments table` leaves its class to the heading of its section.
 CLASSES = {"memory": "in memory, ", "durable": "durable, ", "quorum": "quorum, "}
 
 
@@ -151,7 +151,7 @@ def of_kafka(results: Results) -> Iterator[Comparison]:
 
 
 def of_disk(name: str, lines: list[Line]) -> Comparison:
-    """From `felix-bench pairs`. Fio has a writer for each replica, and its figure is that of one writer."""
+    """From `felix-experiments pairs`. Fio has a writer for each replica, and its figure is that of one writer."""
     is_batches = name.endswith("batches")
     felix, fio = ({number: line[side]["figure"] for number, line in enumerate(lines)} for side in "ab")
     spread = ratio(felix, fio)

@@ -1,4 +1,4 @@
-//! Publishing and subscribing with the Felix client, to a broker or to the forwarder that stands in for one.
+//! Publishing and subscribing with the Felix client.
 
 use felix_client::{Ack, BatchDelivery, Publisher, Record, SubscribeError, Subscription};
 

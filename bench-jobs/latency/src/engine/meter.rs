@@ -71,8 +71,8 @@ pub struct Shared {
     pub marks: Marks,
     /// Counts the deliveries of all subscribers.
     pub arrivals: Arrivals,
-    /// The pattern of the values; `None` if the target carries only bytes, not records.
-    pub pattern: Option<Arc<Pattern>>,
+    /// The pattern of the values.
+    pub pattern: Arc<Pattern>,
     /// What is published.
     pub load: Load,
     /// Whether latencies are recorded.
@@ -83,8 +83,6 @@ pub struct Shared {
 
 /// How the deliveries of a subscriber are verified.
 enum Check {
-    /// They are only bytes.
-    Bytes,
     Alone(Verifier),
     /// Together with those of the other members, so that a record which two of them get is found.
     InGroup(Arc<Mutex<Verifier>>),
@@ -92,11 +90,10 @@ enum Check {
 
 impl Check {
     #[inline]
-    fn with<T>(&mut self, use_it: impl FnOnce(&mut Verifier) -> T) -> Option<T> {
+    fn with<T>(&mut self, use_it: impl FnOnce(&mut Verifier) -> T) -> T {
         match self {
-            Self::Bytes => None,
-            Self::Alone(verifier) => Some(use_it(verifier)),
-            Self::InGroup(verifier) => Some(use_it(&mut verifier.lock())),
+            Self::Alone(verifier) => use_it(verifier),
+            Self::InGroup(verifier) => use_it(&mut verifier.lock()),
         }
     }
 }
@@ -150,18 +147,17 @@ pub struct Totals {
 impl Meter {
     /// The meters of this many subscribers, idle ones included.
     pub(super) fn for_each(subscribers: usize, shared: &Arc<Shared>) -> Vec<Self> {
-        let verifier = || Some(Verifier::new(shared.pattern.clone()?, shared.load.publishers));
+        let verifier = || Verifier::new(shared.pattern.clone(), shared.load.publishers);
         let group = match shared.audience.routing {
-            Routing::Group => verifier().map(|verifier| Arc::new(Mutex::new(verifier.in_any_order()))),
-            Routing::Keyed(keys) => verifier().map(|verifier| Arc::new(Mutex::new(verifier.with_keys(keys)))),
+            Routing::Group => Some(Arc::new(Mutex::new(verifier().in_any_order()))),
+            Routing::Keyed(keys) => Some(Arc::new(Mutex::new(verifier().with_keys(keys)))),
             Routing::Broadcast | Routing::Topics(_) => None,
         };
         let meter = |number| Self {
             shared: shared.clone(),
-            check: match (&group, verifier()) {
-                (Some(group), _) => Check::InGroup(group.clone()),
-                (None, Some(verifier)) => Check::Alone(verifier.of_topic(shared.audience.topic_of(number))),
-                (None, None) => Check::Bytes,
+            check: match &group {
+                Some(group) => Check::InGroup(group.clone()),
+                None => Check::Alone(verifier().of_topic(shared.audience.topic_of(number))),
             },
             latency: (shared.timed && number < shared.audience.subscribers).then(latency_histogram),
             own_publishers: shared.load.own_publishers(),
@@ -202,7 +198,7 @@ impl Meter {
     /// A record arrived.
     #[inline]
     pub fn record(&mut self, shard: u32, value: &[u8], now_ns: u64) {
-        if let Some(Some(stamp)) = self.check.with(|verifier| verifier.take(shard, value)) {
+        if let Some(stamp) = self.check.with(|verifier| verifier.take(shard, value)) {
             self.verified(stamp, value, now_ns);
         }
     }
@@ -210,7 +206,7 @@ impl Meter {
     /// A record of [`Routing::Keyed`] arrived.
     #[inline]
     pub fn keyed_record(&mut self, shard: u32, key: Option<&[u8]>, value: &[u8], now_ns: u64) {
-        if let Some(Some(stamp)) = self.check.with(|verifier| verifier.take_keyed(shard, key, value)) {
+        if let Some(stamp) = self.check.with(|verifier| verifier.take_keyed(shard, key, value)) {
             self.verified(stamp, value, now_ns);
         }
     }
@@ -222,47 +218,17 @@ impl Meter {
             Counted::In(window) => (window.contains(now_ns), window.contains(stamp.intended_ns)),
             Counted::From(first) => (stamp.sequence >= first, false),
         };
-        self.count(value.len() as u64, counts, now_ns);
-        if !self.own_publishers.contains(&stamp.publisher) {
-            self.remote += 1;
-        } else if counts || was_due {
-            self.time(stamp.intended_ns, now_ns);
-        }
-    }
-
-    /// Bytes arrived that belong to no record.
-    #[inline]
-    pub fn bytes(&mut self, bytes: u64, now_ns: u64) {
-        self.count(bytes, self.is_in_window(now_ns), now_ns);
-    }
-
-    /// Records the latency of a raw message that was sent at `sent_ns` and has fully arrived.
-    #[inline]
-    pub fn message(&mut self, sent_ns: u64, now_ns: u64) {
-        if self.is_in_window(now_ns) {
-            self.time(sent_ns, now_ns);
-        }
-    }
-
-    /// Whether raw bytes count. They have no sequence number, so only a window can exclude them.
-    fn is_in_window(&self, now_ns: u64) -> bool {
-        match self.shared.counted {
-            Counted::In(window) => window.contains(now_ns),
-            Counted::From(_) => true,
-        }
-    }
-
-    fn count(&mut self, bytes: u64, counts: bool, now_ns: u64) {
-        self.received_bytes += bytes;
+        self.received_bytes += value.len() as u64;
         if counts {
-            self.counted_bytes += bytes;
+            self.counted_bytes += value.len() as u64;
             self.last_ns = now_ns;
         }
-    }
-
-    fn time(&mut self, sent_ns: u64, now_ns: u64) {
-        if let Some(latency) = &mut self.latency {
-            latency.saturating_record(now_ns.saturating_sub(sent_ns).max(1));
+        if !self.own_publishers.contains(&stamp.publisher) {
+            self.remote += 1;
+        } else if (counts || was_due)
+            && let Some(latency) = &mut self.latency
+        {
+            latency.saturating_record(now_ns.saturating_sub(stamp.intended_ns).max(1));
         }
     }
 
@@ -306,21 +272,6 @@ impl Meter {
     fn received(&self) -> u64 {
         self.received_bytes / self.value_bytes() as u64
     }
-
-    fn faults(&mut self, published: &[u64]) -> Faults {
-        if let Some(faults) = self.check.with(|verifier| verifier.finish(published)) {
-            return faults;
-        }
-        let value_bytes = self.value_bytes() as u64;
-        let published = published.iter().sum::<u64>() * value_bytes;
-        let missing = published.saturating_sub(self.received_bytes);
-        let beyond = self.received_bytes.saturating_sub(published);
-        Faults {
-            lost: missing.div_ceil(value_bytes),
-            duplicates: beyond.div_ceil(value_bytes),
-            ..Faults::default()
-        }
-    }
 }
 
 impl Totals {
@@ -360,8 +311,10 @@ impl Totals {
                 .for_each(|one| got.latency.add(one).unwrap_or_default());
             got.records += meter.received();
             if number == 0 || !matches!(meter.check, Check::InGroup(_)) {
-                got.foreign += meter.check.with(|verifier| verifier.foreign()).unwrap_or(0);
-                got.faults = got.faults.plus(meter.faults(published));
+                got.foreign += meter.check.with(|verifier| verifier.foreign());
+                got.faults = got
+                    .faults
+                    .plus(meter.check.with(|verifier| verifier.finish(published)));
             }
         }
         got
@@ -376,11 +329,11 @@ mod tests {
 
     const LOAD: Load = Load::new(7, 256);
 
-    fn meter(counted: Counted, records: bool) -> Meter {
-        meters(Audience::broadcast(1), counted, records).remove(0)
+    fn meter(counted: Counted) -> Meter {
+        meters(Audience::broadcast(1), counted).remove(0)
     }
 
-    fn meters(audience: Audience, counted: Counted, records: bool) -> Vec<Meter> {
+    fn meters(audience: Audience, counted: Counted) -> Vec<Meter> {
         let report = Report::Here(Arc::new(Pace::new(1, STALL)));
         Meter::for_each(
             audience.subscribers,
@@ -389,7 +342,7 @@ mod tests {
                 counted,
                 marks: Marks::new(1, 1, report),
                 arrivals: Arrivals::new(Arc::default()),
-                pattern: records.then(|| LOAD.pattern()),
+                pattern: LOAD.pattern(),
                 load: LOAD,
                 timed: true,
                 stop: CancellationToken::new(),
@@ -405,7 +358,7 @@ mod tests {
     #[test]
     fn what_counts_is_told_by_time_or_by_sequence_and_everything_is_verified() {
         for (counted, last_ns) in [(Counted::In(WINDOW), 190), (Counted::From(2), 250)] {
-            let mut meter = meter(counted, true);
+            let mut meter = meter(counted);
             let mut values = LOAD.pattern().values(0);
             for (sequence, now) in [(0, 90), (1, 110), (2, 190), (3, 250)] {
                 meter.record(0, values.write(sequence, now - 5), now);
@@ -422,7 +375,7 @@ mod tests {
 
     #[test]
     fn a_record_that_was_due_in_the_window_is_timed_however_late_it_comes() {
-        let mut meter = meter(Counted::In(WINDOW), true);
+        let mut meter = meter(Counted::In(WINDOW));
         meter.record(0, LOAD.pattern().values(0).write(0, 150), 650);
         let got = Totals::of(&mut [meter], &[1]);
         assert_eq!((got.counted_bytes, got.latency.max()), (0, 500));
@@ -441,7 +394,7 @@ mod tests {
             counted: Counted::From(0),
             marks: Marks::new(1, 1, Report::Here(pace.clone())),
             arrivals: Arrivals::new(Arc::default()),
-            pattern: Some(load.pattern()),
+            pattern: load.pattern(),
             load,
             timed: true,
             stop: CancellationToken::new(),
@@ -464,7 +417,7 @@ mod tests {
             subscribers: 2,
             before: 0,
         };
-        let mut members = meters(group, Counted::From(0), true);
+        let mut members = meters(group, Counted::From(0));
         let mut values = LOAD.pattern().values(0);
         for (member, sequence) in [(0, 3), (1, 1), (0, 0), (1, 3)] {
             members[member].record(0, values.write(sequence, 0), 1);
@@ -479,17 +432,6 @@ mod tests {
             }
         );
         assert_eq!((got.records, got.counted_bytes_of_each), (3, vec![2 * 256, 256]));
-    }
-
-    #[test]
-    fn bytes_without_records_are_counted_to_the_last() {
-        let mut meter = meter(Counted::In(WINDOW), false);
-        meter.bytes(256 * 3 + 255, 150);
-        assert_eq!(meter.faults(&[4]).lost, 1);
-        meter.bytes(1, 160);
-        assert!(meter.faults(&[4]).none());
-        meter.bytes(1, 170);
-        assert_eq!(meter.faults(&[4]).duplicates, 1);
     }
 
     #[test]

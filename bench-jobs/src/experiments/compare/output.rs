@@ -1,6 +1,9 @@
 //! The verdicts of `compare` for people: as text for a terminal, and as Markdown for a comment. Pure.
 
-use crate::results::change::{Change, RULE, Verdict, conclusion, notes};
+use felix_latency::units::{count, time};
+
+use crate::experiments::markdown;
+use crate::results::change::{Change, Figure, RULE, Verdict, conclusion, notes};
 use crate::results::text_table::TextTable;
 
 const HEADING: [&str; 9] = [
@@ -27,9 +30,9 @@ pub(super) fn markdown(changes: &[Change], conditions: &str) -> String {
         if matches!(change.verdict, Verdict::Better | Verdict::Worse) {
             cells[HEADING.len() - 1] = format!("**{}**", change.words());
         }
-        cells
+        markdown::row(&cells)
     };
-    let table = TextTable::new(&HEADING, changes.iter().map(row)).markdown();
+    let table = markdown::heading(&HEADING) + &String::from_iter(changes.iter().map(row));
     let notes: String = notes(changes)
         .iter()
         .map(|note| format!("- {}\n", note.replace('\n', " ")))
@@ -43,8 +46,8 @@ pub(super) fn markdown(changes: &[Change], conditions: &str) -> String {
 fn cells(change: &Change) -> Vec<String> {
     let figures = change.measured.map_or([const { None }; 5], |measured| {
         [
-            Some(change.figure.describe(measured.baseline)),
-            Some(change.figure.describe(measured.candidate)),
+            Some(describe(change.figure, measured.baseline)),
+            Some(describe(change.figure, measured.candidate)),
             Some(format!("{:.3}", measured.ratio)),
             measured
                 .interval
@@ -62,4 +65,14 @@ fn cells(change: &Change) -> Vec<String> {
     cells.extend(figures.map(|figure| figure.unwrap_or_else(|| "-".into())));
     cells.extend([change.pairs.to_string(), change.words().into()]);
     cells
+}
+
+/// A value of a figure for people.
+fn describe(figure: Figure, value: f64) -> String {
+    let whole = value.round() as u64;
+    if figure.is_rate() {
+        format!("{}/s", count(whole))
+    } else {
+        time(whole)
+    }
 }

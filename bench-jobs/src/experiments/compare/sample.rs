@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use crate::cli::CompareCase;
+use crate::experiments::cli::CompareCase;
 use crate::experiments::judge::Pairs;
 use crate::results::change::Figure;
 
@@ -68,12 +68,7 @@ impl Sample {
             CompareCase::Latency => &[Figure::P50, Figure::P99],
             CompareCase::Throughput | CompareCase::Fanout => &[Figure::Rate],
         };
-        let cost: &[Figure] = if self.sides_without_broker_time().is_empty() {
-            &[Figure::BrokerCpu, Figure::ClientsCpu]
-        } else {
-            &[Figure::TotalCpu]
-        };
-        [speed, cost].concat()
+        [speed, &[Figure::BrokerCpu, Figure::ClientsCpu]].concat()
     }
 
     /// The figure of candidate and baseline, in each pair that has it.
@@ -90,20 +85,7 @@ impl Sample {
         let left_out = (left_out > 0).then(|| {
             format!("{left_out} of {all} pairs are left out, since a run was invalid or delivered nothing in its window")
         });
-        let lacking = self.sides_without_broker_time().into_iter().map(|side| {
-            format!("the {side} does not report the broker's and the clients' CPU time separately, so their total is compared")
-        });
-        left_out
-            .into_iter()
-            .chain(lacking)
-            .chain(self.all.warnings())
-            .collect()
-    }
-
-    /// Version 0.2.0 reports only the processor time of all processes together.
-    fn sides_without_broker_time(&self) -> Vec<&'static str> {
-        let lacks = |side: &usize| self.counted().any(|pair| pair[*side].get(BROKER_TIME).is_none());
-        (0..2).filter(lacks).map(|side| SIDES[side]).collect()
+        left_out.into_iter().chain(self.all.warnings()).collect()
     }
 }
 

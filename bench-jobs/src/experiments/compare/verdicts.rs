@@ -74,7 +74,7 @@ mod tests {
     use statrs::distribution::{ContinuousCDF, Normal};
 
     use super::*;
-    use crate::cli::{CompareArgs, CompareCase};
+    use crate::experiments::cli::{CompareArgs, CompareCase};
 
     /// A simulated machine. Its speed drifts from pair to pair, and one figure in 30 is twice as large.
     struct Machine {

@@ -1,115 +1,107 @@
-//! Publishers that each have a shard of their own and one record in flight, and the time that their acks take.
+//! Measures the rate and the latency of acks without subscribers.
 
-use std::path::Path;
+mod felix;
+#[cfg(feature = "nats")]
+mod jetstream;
 
-use anyhow::Context;
-use felix_broker::FullStreamSpec;
-use felix_latency::engine::felix::FelixSender;
-use felix_latency::engine::load::Load;
-use felix_wire::{ShardId, shard_of_key};
-use serde_json::Value;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, ensure};
+use felix_latency::clock::now_ns;
+use felix_latency::cpu;
+use felix_latency::engine::load::{Load, Until};
+use felix_latency::engine::publishers::{Outgoing, Publishers, Sender, Span};
+use serde_json::{Value, json};
 
 use super::setup::Setup;
-use crate::cli::Class;
-use crate::experiments::acks::{self, InOrder};
-use crate::plan::stream::Retention;
-use crate::servers::access::Access;
-use crate::servers::cluster::Cluster;
-use crate::servers::felix::BrokerProcess;
+use crate::experiments::cli::{AcksArgs, AcksTarget};
 
-/// Maximum number of shards that share a stream and a connection. Brokers of every release take that many.
-const SHARDS_OF_A_STREAM: u16 = 64;
+/// Duration of the warm-up, unless the measurement is shorter.
+const WARMUP: Duration = Duration::from_millis(500);
 
-/// As many brokers as the class needs.
-enum Brokers {
-    One(Box<BrokerProcess>),
-    Three(Box<Cluster>),
+/// Timeout for the last acks.
+const ACK_TIMEOUT: Duration = Duration::from_secs(60);
+
+/// Starts the target, and returns its figures as a JSON object.
+pub(super) async fn run(setup: Setup<'_>, args: AcksArgs, seconds: f64) -> anyhow::Result<Value> {
+    args.check().map_err(anyhow::Error::msg)?;
+    let time = Duration::from_secs_f64(seconds);
+    match args.target {
+        AcksTarget::Felix => felix::measure(setup, args, time).await,
+        #[cfg(feature = "nats")]
+        AcksTarget::JetStream => jetstream::measure(setup, args, time).await,
+        #[cfg(not(feature = "nats"))]
+        AcksTarget::JetStream => anyhow::bail!(crate::plan::WITHOUT_NATS),
+    }
 }
 
-impl Brokers {
-    async fn start(program: &Path, data: &Path, class: Class) -> anyhow::Result<Self> {
-        Ok(match class {
-            Class::Memory | Class::Durable => {
-                Self::One(BrokerProcess::start(program, &[], data).await?.into())
-            }
-            Class::Quorum => Self::Three(Cluster::start(program, &[], data).await?.into()),
-        })
-    }
+/// A sender that fails unless its batches are stored in the order in which they were sent.
+struct InOrder<S> {
+    sender: S,
+    /// The lowest position that the next batch may have.
+    next: u64,
+    /// Whether it must have just that position.
+    consecutive: bool,
+}
 
-    async fn create_stream(&self, name: &str, spec: &FullStreamSpec) -> anyhow::Result<Access> {
-        match self {
-            Self::One(broker) => broker.create_stream(name, spec).await.map(|()| broker.access()),
-            Self::Three(cluster) => Ok(cluster.access_at(cluster.create_stream(name, spec).await?)),
-        }
-    }
-
-    fn pids(&self) -> Vec<u32> {
-        match self {
-            Self::One(broker) => Vec::from_iter(broker.pid()),
-            Self::Three(cluster) => cluster.pids(),
-        }
-    }
-
-    async fn kill(self) -> anyhow::Result<()> {
-        match self {
-            Self::One(broker) => broker.kill().await,
-            Self::Three(cluster) => cluster.kill().await,
+impl<S> InOrder<S> {
+    /// Positions may be skipped, unless `consecutive` is set.
+    fn new(sender: S, consecutive: bool) -> Self {
+        Self {
+            sender,
+            next: 0,
+            consecutive,
         }
     }
 }
 
-/// Each publisher of the load gets a shard.
-pub(super) async fn measure(
-    setup: Setup<'_>,
-    class: Class,
+impl<S: Sender> Sender for InOrder<S> {
+    type Pending = S::Pending;
+
+    fn send(&mut self, batch: Outgoing<'_>) -> impl Future<Output = anyhow::Result<S::Pending>> + Send {
+        self.sender.send(batch)
+    }
+
+    async fn wait(&mut self, pending: S::Pending) -> anyhow::Result<u64> {
+        let position = self.sender.wait(pending).await?;
+        let next = self.next;
+        ensure!(
+            position == next || (position > next && !self.consecutive),
+            "a batch was stored out of order, at {position} instead of {next}"
+        );
+        self.next = position + 1;
+        Ok(position)
+    }
+}
+
+/// Returns the figures as a JSON object. `pids` are the processes of the system.
+async fn measure(
+    senders: Vec<InOrder<impl Sender>>,
     load: Load,
-    retention: Retention,
+    pids: &[u32],
+    time: Duration,
 ) -> anyhow::Result<Value> {
-    let brokers = Brokers::start(setup.program, setup.data, class).await?;
-    let senders = open(
-        setup,
-        &brokers,
-        &retention.spec(class),
-        load.publishers.try_into()?,
-    )
-    .await?;
-    // Each new leader of a quorum shard skips an offset.
-    let consecutive = class != Class::Quorum;
-    let senders = senders
-        .into_iter()
-        .map(|sender| InOrder::new(sender, consecutive));
-    let object = acks::measure(senders.collect(), load, retention, &brokers.pids(), setup.time).await?;
-    brokers.kill().await?;
-    Ok(object)
-}
-
-/// Creates streams with the given total number of shards, and a sender for each shard.
-async fn open(
-    setup: Setup<'_>,
-    brokers: &Brokers,
-    spec: &FullStreamSpec,
-    all: u16,
-) -> anyhow::Result<Vec<FelixSender>> {
-    let mut senders = Vec::with_capacity(all.into());
-    for first in (0..all).step_by(SHARDS_OF_A_STREAM.into()) {
-        let stream = format!("felix-bench-{first}");
-        let shards = SHARDS_OF_A_STREAM.min(all - first);
-        let spec = FullStreamSpec {
-            shards,
-            ..spec.clone()
-        };
-        let access = brokers.create_stream(&stream, &spec).await?;
-        let client = setup.client(&access, &stream).connect().await?;
-        let publisher = client.publisher(&stream).open().await?;
-        for shard in 0..shards {
-            let key = (0..u32::MAX)
-                .map(u32::to_le_bytes)
-                .find(|key| shard_of_key(key, shards.into()) == ShardId(shard.into()));
-            senders.push(FelixSender {
-                keys: vec![key.context("no key leads to the shard")?.into()],
-                ..FelixSender::new(publisher.clone(), false)
-            });
-        }
-    }
-    Ok(senders)
+    let mut publishers = Publishers::new(senders, load);
+    let span = |time: Duration| Span::unpaced(Until::Time(now_ns() + time.as_nanos() as u64));
+    let stalled = "the last acks did not come: is the disk of --data-dir full?";
+    let warmup = publishers.publish(span(WARMUP.min(time)));
+    tokio::time::timeout(WARMUP + ACK_TIMEOUT, warmup)
+        .await
+        .context(stalled)??;
+    let used_before = cpu::of_all(pids)? + cpu::time();
+    let began = Instant::now();
+    let published = tokio::time::timeout(time + ACK_TIMEOUT, publishers.publish(span(time))).await;
+    let latency = published.context(stalled)??.ack_latency;
+    let seconds = began.elapsed().as_secs_f64();
+    let used = (cpu::of_all(pids)? + cpu::time()).saturating_sub(used_before);
+    let records = latency.len() * load.batch;
+    let bytes = records * load.value_bytes as u64;
+    Ok(json!({
+        "seconds": seconds,
+        "acksPerSecond": records as f64 / seconds,
+        "ackedBytesPerSecond": bytes as f64 / seconds,
+        "ackP50Nanoseconds": latency.value_at_quantile(0.5),
+        "ackP99Nanoseconds": latency.value_at_quantile(0.99),
+        "cpuSecondsPerGigabyte": cpu::seconds_per_gigabyte(used, bytes),
+    }))
 }

@@ -3,7 +3,6 @@
 #[cfg(feature = "nats")]
 mod jetstream;
 
-use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, bail, ensure};
@@ -13,9 +12,9 @@ use felix_latency::engine::pace::STALL;
 use serde_json::{Value, json};
 
 use super::setup::Setup;
-use crate::cli::{Class, Table};
+use crate::cli::Class;
+use crate::experiments::cli::Table;
 use crate::plan::stream::{STREAM, stream_spec};
-use crate::servers::felix::BrokerProcess;
 
 const VALUE_BYTES: usize = 100;
 const UPDATES_PER_KEY: u64 = 3;
@@ -60,16 +59,11 @@ struct Joined {
     time: Duration,
 }
 
-pub(super) async fn measure(
-    setup: Setup<'_>,
-    keys: u64,
-    from: Table,
-    nats_server: Option<&Path>,
-) -> anyhow::Result<Value> {
+pub(super) async fn measure(setup: Setup<'_>, keys: u64, from: Table) -> anyhow::Result<Value> {
     let joined = match from {
         Table::Felix => felix(setup, keys).await?,
         Table::JetstreamLast | Table::JetstreamAll => {
-            let program = crate::servers::nats::nats_program(nats_server)?;
+            let program = crate::servers::nats::nats_program(setup.nats_server)?;
             #[cfg(not(feature = "nats"))]
             bail!("{} cannot be measured by this build", program.display());
             #[cfg(feature = "nats")]
@@ -88,20 +82,20 @@ pub(super) async fn measure(
 
 /// The subscriber joins right after the last ack, whatever compaction has still to do.
 async fn felix(setup: Setup<'_>, keys: u64) -> anyhow::Result<Joined> {
-    let broker = BrokerProcess::start(setup.program, &[], setup.data).await?;
+    let brokers = setup.start_brokers(Class::Durable).await?;
     let spec = FullStreamSpec {
         compaction: Some(Compaction::default()),
         ..stream_spec(Class::Durable)
     };
-    broker.create_stream(STREAM, &spec).await?;
-    let client = setup.client(&broker.access(), STREAM).connect().await?;
+    let access = brokers.create_stream(STREAM, &spec).await?.access();
+    let client = setup.connect(&access).await?;
     let publisher = client.publisher(STREAM).open().await?;
     for (key, value) in updates(keys) {
         drop(publisher.send(Record::new(&value[..]).key(key)).await?);
     }
     publisher.close().await?;
 
-    let client = setup.client(&broker.access(), STREAM).connect().await?;
+    let client = setup.connect(&access).await?;
     let mut table = LatestUpdates::new(keys);
     let mut records = 0;
     let began = Instant::now();
@@ -120,6 +114,6 @@ async fn felix(setup: Setup<'_>, keys: u64) -> anyhow::Result<Joined> {
         }
     }
     let time = began.elapsed();
-    broker.kill().await?;
+    brokers.kill().await?;
     Ok(Joined { table, records, time })
 }

@@ -44,8 +44,6 @@ impl Against {
     pub(super) const fn target(target: Target) -> Self {
         match target {
             Target::Felix => Self::named("felix", "Felix"),
-            Target::Relay => Self::named("relay", "a relay of raw bytes"),
-            Target::RelayEnds => Self::named("relay-ends", "a relay with Felix clients"),
             Target::Nats => NATS,
             Target::NatsPlain => Self::named("nats-plain", "core NATS without TLS")
                 .differs("Felix always encrypts, and NATS without TLS does not."),

@@ -10,11 +10,11 @@ use super::describe_run;
 use super::lines::{self, HEADING, Names, Runs};
 use super::sides::Sides;
 use super::ways::{self, Way};
-use crate::cli::TableArgs;
+use crate::experiments::cli::TableArgs;
 use crate::experiments::judge::Pairs;
+use crate::experiments::markdown;
 use crate::experiments::rounds::{Round, Rounds};
 use crate::results::comparison::ComparisonLine;
-use crate::results::text_table::{TextTable, markdown_row};
 use crate::results::{self, Header, PAIR_KIND};
 
 /// The table as it grows.
@@ -43,7 +43,7 @@ impl Compared {
 
 impl<'a> Table<'a> {
     pub(super) fn new(args: &'a TableArgs, seed: u64) -> Self {
-        let heading = TextTable::new(&HEADING, []).markdown();
+        let heading = markdown::heading(&HEADING);
         Self {
             args,
             header: Header::new("comparison"),
@@ -132,7 +132,7 @@ impl<'a> Table<'a> {
             if let Some(why) = &line.failure {
                 eprintln!("{}: {why}", line.name);
             }
-            let row = markdown_row(&cells);
+            let row = markdown::row(&cells);
             print!("{row}");
             self.text += &row;
             results::append(&self.args.json, &line)?;

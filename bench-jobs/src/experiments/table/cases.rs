@@ -6,7 +6,7 @@ use super::against::Against;
 use super::figure::Figure;
 use super::lines::Names;
 use super::row::Row;
-use super::{cluster, durable, fio, patterns, quorum, transports, weaker};
+use super::{cluster, durable, patterns, quorum, transports, weaker};
 use crate::host::loopback::{ETHERNET_MTU, USUAL_MTU};
 use crate::plan::{Target, Transport};
 use crate::results::comparison::Section;
@@ -23,20 +23,18 @@ pub(super) struct TableCase {
 
 impl TableCase {
     /// Whether the broker runs with its default settings.
-    pub(super) fn has_default_broker(&self) -> bool {
+    fn has_default_broker(&self) -> bool {
         !self.flags.contains("--broker-arg")
     }
 }
 
 use Figure::{Bytes, Deliveries, P50, P99};
-use Target::{JetStream, Nats, NatsPlain, Relay, RelayEnds};
+use Target::{JetStream, Nats, NatsPlain};
 
-/// Bounds of batches against raw relay, relay with our ends, and NATS with and without acknowledgements.
+/// Bounds of batches against NATS with and without acknowledgements.
 macro_rules! rates {
-    ($relay:literal, $ends:literal, $nats:literal $(, $plain:literal)?) => {
+    ($nats:literal $(, $plain:literal)?) => {
         &[
-            (Relay, Bytes, $relay),
-            (RelayEnds, Bytes, $ends),
             (Nats, Bytes, $nats),
             (JetStream, Bytes, $nats),
             $((NatsPlain, Bytes, $plain))?
@@ -45,10 +43,6 @@ macro_rules! rates {
 }
 
 const LATENCIES: &[(Target, Figure, f64)] = &[
-    (Relay, P50, 1.2),
-    (Relay, P99, 1.5),
-    (RelayEnds, P50, 1.1),
-    (RelayEnds, P99, 1.3),
     (Nats, P50, 0.9),
     (Nats, P99, 0.9),
     (JetStream, P50, 1.0),
@@ -60,31 +54,31 @@ pub(super) const CASES: &[TableCase] = &[
         name: "1to1-256",
         title: "batches of 64 records of 256 B, 1 subscriber",
         flags: "--payload 256 --batch 64",
-        bounds: rates!(0.70, 0.92, 2.0, 1.0),
+        bounds: rates!(2.0, 1.0),
     },
     TableCase {
         name: "1to1-1024",
         title: "batches of 64 records of 1 KiB, 1 subscriber",
         flags: "--payload 1024 --batch 64",
-        bounds: rates!(0.80, 0.92, 1.5, 1.0),
+        bounds: rates!(1.5, 1.0),
     },
     TableCase {
         name: "1to1-4096",
         title: "batches of 64 records of 4 KiB, 1 subscriber",
         flags: "--payload 4096 --batch 64",
-        bounds: rates!(0.85, 0.92, 1.5, 1.0),
+        bounds: rates!(1.5, 1.0),
     },
     TableCase {
         name: "1to10-1024",
         title: "batches of 64 records of 1 KiB, summed over 10 subscribers",
         flags: "--payload 1024 --batch 64 --fanout 10",
-        bounds: rates!(0.75, 0.92, 1.5, 1.0),
+        bounds: rates!(1.5, 1.0),
     },
     TableCase {
         name: "1to10-4096",
         title: "batches of 64 records of 4 KiB, summed over 10 subscribers",
         flags: "--payload 4096 --batch 64 --fanout 10",
-        bounds: rates!(0.85, 0.92, 1.5),
+        bounds: rates!(1.5),
     },
     TableCase {
         name: "acked-1to1",
@@ -102,61 +96,27 @@ pub(super) const CASES: &[TableCase] = &[
         name: "1to500",
         title: "single records of 256 B, summed over 500 subscribers",
         flags: "--payload 256 --fanout 500",
-        bounds: &[(RelayEnds, Deliveries, 0.8), (Nats, Deliveries, 1.0)],
+        bounds: &[(Nats, Deliveries, 1.0)],
     },
     TableCase {
         name: "64publishers",
         title: "64 publishers on one shard, each with one record of 256 B in flight",
         flags: "--payload 256 --publishers 64",
-        bounds: &[
-            (RelayEnds, Deliveries, 0.9),
-            (Nats, Deliveries, 1.0),
-            (JetStream, Deliveries, 1.0),
-        ],
+        bounds: &[(Nats, Deliveries, 1.0), (JetStream, Deliveries, 1.0)],
     },
     TableCase {
         name: "64publishers-ahead",
         title: "64 publishers on one shard, each up to 64 records of 256 B ahead of its acks",
         flags: "--payload 256 --publishers 64 --unanswered 64",
-        bounds: &[
-            (RelayEnds, Deliveries, 0.9),
-            (Nats, Deliveries, 1.0),
-            (JetStream, Deliveries, 1.0),
-        ],
+        bounds: &[(Nats, Deliveries, 1.0), (JetStream, Deliveries, 1.0)],
+    },
+    TableCase {
+        name: "acked-busy-poll",
+        title: "one record of 256 B in flight, 1 subscriber, near_shard, lanes busy poll for 200 µs",
+        flags: "--payload 256 --acked --near-shard --broker-arg=--busy-poll-us=200",
+        bounds: &[(Nats, P50, 0.9), (Nats, P99, 0.9)],
     },
 ];
-
-/// Only in layout 2, where the broker has threads of its own.
-const BUSY_POLLING: &[TableCase] = &[TableCase {
-    name: "acked-busy-poll",
-    title: "one record of 256 B in flight, 1 subscriber, near_shard, lanes busy poll for 200 µs",
-    flags: "--payload 256 --acked --near-shard --broker-arg=--busy-poll-us=200",
-    bounds: &[(Nats, P50, 0.9), (Nats, P99, 0.9)],
-}];
-
-/// Cases behind a proxy that loses, reorders and duplicates datagrams. Only in layout 2, where the proxy has a process of its own.
-const PATHS: &[TableCase] = &[
-    TableCase {
-        name: "path-0.1",
-        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 0.1 % lost, 0.1 % late, 0.1 % twice",
-        flags: "--payload 1024 --batch 64 --lost 0.1 --late 0.1 --twice 0.1",
-        bounds: THROUGH_PATH,
-    },
-    TableCase {
-        name: "path-1",
-        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 1 % lost, 1 % late, 1 % twice",
-        flags: "--payload 1024 --batch 64 --lost 1 --late 1 --twice 1",
-        bounds: THROUGH_PATH,
-    },
-    TableCase {
-        name: "path-5",
-        title: "batches of 64 records of 1 KiB, 1 subscriber; of the datagrams 5 % lost, 5 % late, 5 % twice",
-        flags: "--payload 1024 --batch 64 --lost 5 --late 5 --twice 5",
-        bounds: THROUGH_PATH,
-    },
-];
-
-const THROUGH_PATH: &[(Target, Figure, f64)] = &[(Relay, Bytes, 0.9), (RelayEnds, Bytes, 0.9)];
 
 /// Names of the main cases, which `--short` runs. Only these are also measured with small packets.
 const MAIN_CASES: [&str; 6] = [
@@ -189,10 +149,9 @@ const PACKED: Against = Against::named("nats-packed", "core NATS without TLS, 64
 /// The ways of core NATS with batches. A long backlog of small messages slows its client down.
 const BACKLOGS: &[&str] = &["up to 8 MiB in flight", "1 MiB in flight"];
 
-/// One comparison: the broker and one other, in one layout, on one network.
+/// One comparison: the broker and one other, on one network.
 pub(super) struct Comparison {
     pub(super) case: &'static TableCase,
-    pub(super) layout: u8,
     /// Bytes of the loopback's packets.
     pub(super) packet: u32,
     pub(super) transport: Transport,
@@ -204,11 +163,6 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Its name for `--only` and in messages.
-    pub(super) fn name(&self) -> String {
-        self.name_against(self.opponent().id)
-    }
-
     fn opponent(&self) -> Against {
         if self.is_packed {
             PACKED
@@ -217,9 +171,9 @@ impl Comparison {
         }
     }
 
-    /// The name of the same case with another opponent.
-    pub(super) fn name_against(&self, other: &str) -> String {
-        let mut name = format!("layout{}/{}/{other}", self.layout, self.case.name);
+    /// Its name for `--only` and in messages. The published results have this prefix, and the pages of figures find them by it.
+    pub(super) fn name(&self) -> String {
+        let mut name = format!("layout2/{}/{}", self.case.name, self.opponent().id);
         if self.packet != USUAL_MTU {
             name += &format!("/mtu{}", self.packet);
         }
@@ -234,13 +188,8 @@ impl Comparison {
     pub(super) fn names(&self) -> Names {
         Names {
             name: self.name(),
-            section: if self.against.is_nats() {
-                Section::Memory
-            } else {
-                Section::Limits
-            },
+            section: Section::Memory,
             title: self.case.title,
-            layout: self.layout,
             mtu: self.packet,
             transport: self.transport,
             against: self.opponent(),
@@ -249,7 +198,7 @@ impl Comparison {
 
     /// The ways in which the other is measured: their names if there are several, and the further flags of each.
     pub(super) fn ways(&self) -> (&'static [&'static str], &'static [&'static str]) {
-        if !self.against.is_nats() || !self.case.flags.contains("--batch") {
+        if !self.case.flags.contains("--batch") {
             (&[], &[""])
         } else if self.is_packed {
             (BACKLOGS, &[" --pack", " --pack --in-flight 1048576"])
@@ -275,7 +224,7 @@ impl Comparison {
 
     /// Whether both are measured in the same rounds, where a command that they share runs once.
     fn shares_runs_with(&self, other: &Self) -> bool {
-        self.packet == other.packet && self.layout == other.layout && self.case.name == other.case.name
+        self.packet == other.packet && self.case.name == other.case.name
     }
 }
 
@@ -294,10 +243,8 @@ impl Selection<'_> {
     pub(super) fn comparisons(&self) -> Vec<Comparison> {
         let mut comparisons = Vec::new();
         for &packet in &self.packets {
-            for (layout, cases) in [(1, CASES), (2, CASES), (2, BUSY_POLLING), (2, PATHS)] {
-                let one = |case| comparisons_of(case, layout, packet);
-                comparisons.extend(cases.iter().flat_map(one).filter(|one| self.holds(one)));
-            }
+            let all = CASES.iter().flat_map(|case| comparisons_of(case, packet));
+            comparisons.extend(all.filter(|one| self.holds(one)));
         }
         comparisons
     }
@@ -320,17 +267,14 @@ impl Selection<'_> {
     }
 
     fn holds(&self, comparison: &Comparison) -> bool {
-        let shown = comparison.layout == 2 && MAIN_CASES.contains(&comparison.case.name);
+        let shown = MAIN_CASES.contains(&comparison.case.name);
         let wanted = if self.short {
             shown
                 && comparison.case.has_default_broker()
                 && matches!(comparison.against, Nats | JetStream)
                 && comparison.transport == Transport::Udp
-        } else if comparison.packet == USUAL_MTU {
-            true
         } else {
-            // The clients' share of the cost does not depend on the MTU.
-            shown && comparison.against != RelayEnds
+            shown || comparison.packet == USUAL_MTU
         };
         wanted && is_asked_for(&comparison.name(), self.only)
     }
@@ -356,32 +300,24 @@ fn all_rows() -> impl Iterator<Item = (Section, &'static Row)> {
         (Section::WeakerPromise, weaker::ROWS),
         (Section::Patterns, patterns::ROWS),
         (Section::Transports, transports::ROWS),
-        (Section::Limits, fio::ROWS),
     ];
     sections
         .into_iter()
         .flat_map(|(section, rows)| rows.iter().map(move |row| (section, row)))
 }
 
-fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Iterator<Item = Comparison> {
-    // NATS is a process of its own, so it cannot be measured in layout 1.
-    let others = [Relay, RelayEnds, Nats, NatsPlain, JetStream]
-        .into_iter()
-        .filter(move |against| layout == 2 || !against.is_nats());
+fn comparisons_of(case: &'static TableCase, packet: u32) -> impl Iterator<Item = Comparison> {
     let comparison = move |transport, against, figures| Comparison {
         case,
-        layout,
         packet,
         transport,
         against,
         is_packed: false,
         figures,
     };
-    let tcp_bounds = OVER_TCP
-        .iter()
-        .find(|(name, ..)| *name == case.name && layout == 2);
+    let tcp_bounds = OVER_TCP.iter().find(|(name, ..)| *name == case.name);
     let is_ethernet = packet == ETHERNET_MTU;
-    let over_udp = others.map(move |against| {
+    let over_udp = [Nats, NatsPlain, JetStream].into_iter().map(move |against| {
         let has_bound = !(is_ethernet && tcp_bounds.is_some() && matches!(against, Nats | NatsPlain));
         let bounds = case.bounds.iter().filter(|(other, ..)| *other == against);
         let figures = bounds.map(|&(_, figure, bound)| (figure, has_bound.then_some(bound)));
@@ -409,7 +345,7 @@ fn comparisons_of(case: &'static TableCase, layout: u8, packet: u32) -> impl Ite
         });
     let packed = [Transport::Udp, Transport::Tcp]
         .into_iter()
-        .filter(move |_| layout == 2 && PACKED_CASES.contains(&case.name))
+        .filter(move |_| PACKED_CASES.contains(&case.name))
         .map(move |transport| Comparison {
             is_packed: true,
             ..comparison(transport, NatsPlain, vec![(Bytes, None)])
@@ -440,7 +376,8 @@ mod tests {
     use clap::Parser;
 
     use super::*;
-    use crate::cli::{Cli, Command, Experiment, value_name};
+    use crate::cli::{Cli, Command, value_name};
+    use crate::experiments::cli::{DurableArgs, Experiment, Measurement};
 
     fn comparisons(only: &[&str], short: bool) -> Vec<Comparison> {
         let only: Vec<_> = only.iter().map(|&text| text.into()).collect();
@@ -457,8 +394,7 @@ mod tests {
         for comparison in comparisons(&[], false) {
             for way in comparison.ways().1 {
                 let line = format!(
-                    "felix-bench case --layout {} --target {} {}{way}",
-                    comparison.layout,
+                    "felix-bench case --target {} {}{way}",
                     value_name(&comparison.against),
                     comparison.case.flags
                 );
@@ -473,17 +409,18 @@ mod tests {
     #[test]
     fn every_row_has_the_commands_that_its_lines_need() {
         for (_, row) in all_rows() {
-            for command in row
-                .commands
-                .iter()
-                .filter(|command| !fio::is_its_command(command))
-            {
-                let line = format!("felix-bench {command} --seconds 1 --data-dir data");
-                let command = Cli::try_parse_from(line.split(' ')).unwrap().command;
-                if let Command::Experiment(Experiment::Quorum(args)) = &command {
+            for command in row.commands {
+                let line = format!("program {command} --seconds 1 --data-dir data");
+                if command.starts_with("case ") {
+                    let Command::Case(args) = Cli::try_parse_from(line.split(' ')).unwrap().command else {
+                        panic!("not a case: {line}")
+                    };
                     assert_eq!(args.check(), Ok(()), "{line}");
-                }
-                if let Command::Case(args) = &command {
+                } else if let Experiment::Durable(DurableArgs {
+                    measurement: Measurement::Acks(args),
+                    ..
+                }) = Experiment::try_parse_from(line.split(' ')).unwrap()
+                {
                     assert_eq!(args.check(), Ok(()), "{line}");
                 }
             }
@@ -493,15 +430,10 @@ mod tests {
     }
 
     #[test]
-    fn the_table_has_two_layouts_two_networks_and_nats_as_a_process() {
+    fn the_table_has_two_networks() {
         let all = comparisons(&[], false);
-        let of = |packet, layout, nats| {
-            let one = |one: &&Comparison| (one.packet, one.layout, one.against.is_nats());
-            all.iter().filter(|it| one(it) == (packet, layout, nats)).count()
-        };
-        assert_eq!((of(USUAL_MTU, 1, false), of(USUAL_MTU, 2, false)), (17, 23));
-        assert_eq!((of(USUAL_MTU, 1, true), of(USUAL_MTU, 2, true)), (0, 44));
-        assert_eq!((of(ETHERNET_MTU, 1, false), of(ETHERNET_MTU, 2, true)), (0, 35));
+        let of = |packet| all.iter().filter(|one| one.packet == packet).count();
+        assert_eq!((of(USUAL_MTU), of(ETHERNET_MTU)), (44, 35));
     }
 
     #[test]
@@ -531,8 +463,8 @@ mod tests {
              layout2/1to1-256/nats layout2/1to1-256/nats/tcp layout2/1to1-256/nats/auto"
         );
         assert_eq!(
-            only(&["layout1,1to500", "layout1,/relay/,1to10-1"]),
-            "layout1/1to10-1024/relay layout1/1to500/relay-ends"
+            only(&["1to500", "/jetstream/,1to10-4"]),
+            "layout2/1to10-4096/jetstream layout2/1to500/nats"
         );
         assert!(only(&["nothing"]).is_empty());
     }

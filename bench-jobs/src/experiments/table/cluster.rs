@@ -1,34 +1,11 @@
 //! What shards in a cluster of three brokers are compared with. Pure.
 
 use super::against::Against;
-use super::figure::Figure::{Bytes, P50};
+use super::figure::Figure::Bytes;
 use super::row::{Ratio, Row};
 use super::sides::Sides::Runs;
 
 pub(super) const ROWS: &[Row] = &[
-    Row {
-        name: "cluster/batches",
-        title: "a client at the leader, batches of 64 records of 1 KiB",
-        commands: &[
-            "case --target felix --payload 1024 --batch 64 --near-shard --cluster direct",
-            "case --target felix --payload 1024 --batch 64 --near-shard",
-            "case --target felix --payload 1024 --batch 64 --near-shard --cluster passed-on",
-        ],
-        lines: &[
-            Ratio {
-                against: Against::plain("one broker"),
-                sides: Runs { own: 0, other: 1 },
-                figure: Bytes,
-                bound: Some(0.95),
-            },
-            Ratio {
-                against: Against::named("through another broker", "a client that another broker forwards"),
-                sides: Runs { own: 0, other: 2 },
-                figure: Bytes,
-                bound: None,
-            },
-        ],
-    },
     Row {
         name: "cluster/sum",
         title: "batches of 64 records of 1 KiB, summed over three memory streams with a broker and a subscriber each",
@@ -44,28 +21,5 @@ pub(super) const ROWS: &[Row] = &[
             figure: Bytes,
             bound: None,
         }],
-    },
-    Row {
-        name: "cluster/acked",
-        title: "a client at the leader, one record of 256 B in flight",
-        commands: &[
-            "case --target felix --payload 256 --acked --near-shard --cluster direct",
-            "case --target felix --payload 256 --acked --near-shard",
-            "case --target felix --payload 256 --acked --near-shard --cluster passed-on",
-        ],
-        lines: &[
-            Ratio {
-                against: Against::plain("one broker"),
-                sides: Runs { own: 0, other: 1 },
-                figure: P50,
-                bound: None,
-            },
-            Ratio {
-                against: Against::named("through another broker", "a client that another broker forwards"),
-                sides: Runs { own: 0, other: 2 },
-                figure: P50,
-                bound: None,
-            },
-        ],
     },
 ];

@@ -19,10 +19,6 @@ pub(super) enum Figure {
     Acks,
     /// Bytes of values acknowledged a second.
     AckedBytes,
-    /// Publish to ack, median.
-    AckP50,
-    /// Publish to ack, 99th percentile.
-    AckP99,
     /// From the start of a broker to its first ack.
     Start,
     /// From subscribing until the subscriber has the latest record of each key.
@@ -37,10 +33,6 @@ pub(super) enum Figure {
     CostOfDelivered,
     /// The standard deviation of the workers' counts.
     Deviation,
-    /// What the log adds to the median time to an ack.
-    AddedTime,
-    /// Writes to the disk a second, each with its sync.
-    Syncs,
 }
 
 impl Figure {
@@ -54,8 +46,6 @@ impl Figure {
             Self::P99 => ("p99Nanoseconds", Nanoseconds, "p99 latency"),
             Self::Acks => ("acksPerSecond", PerSecond, "records acknowledged"),
             Self::AckedBytes => ("ackedBytesPerSecond", BytesPerSecond, "throughput"),
-            Self::AckP50 => ("ackP50Nanoseconds", Nanoseconds, "median time to the ack"),
-            Self::AckP99 => ("ackP99Nanoseconds", Nanoseconds, "p99 time to the ack"),
             Self::Start => ("startNanoseconds", Nanoseconds, "time"),
             Self::CaughtUp => ("caughtUpNanoseconds", Nanoseconds, "time until it is caught up"),
             Self::Replies => ("repliesPerSecond", PerSecond, "replies"),
@@ -75,8 +65,6 @@ impl Figure {
                 Records,
                 "standard deviation of the workers' counts",
             ),
-            Self::AddedTime => ("p50Nanoseconds", Nanoseconds, "time that the log adds to an ack"),
-            Self::Syncs => ("syncsPerSecond", PerSecond, "syncs"),
         }
     }
 
@@ -96,11 +84,9 @@ impl Figure {
     pub(super) fn describe(self, value: f64) -> String {
         match self {
             Self::Bytes | Self::AckedBytes => format!("{:.0} MB/s", value / 1e6),
-            Self::Deliveries | Self::Acks | Self::Replies | Self::Syncs => format!("{value:.0}/s"),
-            Self::P50 | Self::AddedTime => format!("p50 {}", time(value as u64)),
+            Self::Deliveries | Self::Acks | Self::Replies => format!("{value:.0}/s"),
+            Self::P50 => format!("p50 {}", time(value as u64)),
             Self::P99 => format!("p99 {}", time(value as u64)),
-            Self::AckP50 => format!("ack p50 {}", time(value as u64)),
-            Self::AckP99 => format!("ack p99 {}", time(value as u64)),
             Self::Start | Self::CaughtUp => time(value as u64),
             Self::Cost => format!("{value:.2} s a GB"),
             Self::CostOfPublished => format!("{} a published record", time(value as u64)),

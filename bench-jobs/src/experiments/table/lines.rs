@@ -10,9 +10,8 @@ use crate::plan::Transport;
 use crate::results::Header;
 use crate::results::comparison::{ComparisonLine, Measured, Section};
 
-pub(super) const HEADING: [&str; 11] = [
+pub(super) const HEADING: [&str; 10] = [
     "case",
-    "layout",
     "against",
     "Felix",
     "the other",
@@ -30,7 +29,6 @@ pub(super) struct Names {
     pub(super) section: Section,
     /// The workload.
     pub(super) title: &'static str,
-    pub(super) layout: u8,
     pub(super) mtu: u32,
     /// That of Felix.
     pub(super) transport: Transport,
@@ -78,12 +76,11 @@ pub(super) fn line(
     bound: Option<f64>,
     runs: Result<&Runs, &str>,
 ) -> (ComparisonLine, Vec<String>) {
-    let one_process = if names.layout == 1 { ", in one process" } else { "" };
     let mut line = ComparisonLine {
         header,
         name: names.name.clone(),
         section: names.section,
-        workload: format!("{}{one_process}", names.workload()),
+        workload: names.workload(),
         figure: figure.words().into(),
         against: names.against.words.into(),
         unit: figure.unit(),
@@ -108,7 +105,6 @@ pub(super) fn line(
     let best = best.map_or_else(String::new, |(way, _)| in_brackets(way));
     let mut cells = vec![
         format!("{}{remarks}", names.case()),
-        names.layout.to_string(),
         format!("{}{best}", names.against.id),
     ];
     cells.extend(figures);

@@ -133,6 +133,12 @@ pub(super) const ROWS: &[Row] = &[
                 figure: P50,
                 bound: None,
             },
+            Ratio {
+                against: NATS,
+                sides: Runs { own: 0, other: 2 },
+                figure: Replies,
+                bound: None,
+            },
         ],
     },
     Row {

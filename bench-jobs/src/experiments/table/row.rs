@@ -10,7 +10,7 @@ pub(super) struct Row {
     pub(super) name: &'static str,
     /// The workload, for people who do not know the benchmark.
     pub(super) title: &'static str,
-    /// Arguments of `felix-bench`.
+    /// Arguments of `felix-bench` if they begin with `case`, and otherwise of this program.
     pub(super) commands: &'static [&'static str],
     /// Each becomes a line of the table.
     pub(super) lines: &'static [Ratio],

@@ -5,17 +5,16 @@ use std::path::Path;
 use serde_json::{Value, json};
 
 use super::against::Against;
-use super::commands::{Compared, Group, rate_of};
+use super::commands::{Compared, Group};
 use super::figure::Figure;
 use super::lines::{Names, Runs};
 use super::sides::Sides;
 use super::*;
 use crate::experiments::judge::Pairs;
+use crate::experiments::markdown;
 use crate::experiments::rounds::Contender;
 use crate::plan::{Target, Transport};
 use crate::results::comparison::ComparisonLine;
-use crate::results::printed;
-use crate::results::text_table::markdown_row;
 use crate::results::{self, Header, Line};
 
 fn args(directory: &Path) -> TableArgs {
@@ -30,9 +29,6 @@ fn args(directory: &Path) -> TableArgs {
         data_dir: directory.into(),
         output: directory.join("table.md"),
         json: directory.join("table.jsonl"),
-        reference: None,
-        reference_fanout: None,
-        baseline: None,
         broker: None,
         nats_server: None,
         seed: Some(1),
@@ -42,12 +38,11 @@ fn args(directory: &Path) -> TableArgs {
 fn names(name: &str) -> Names {
     Names {
         name: name.into(),
-        section: Section::Limits,
+        section: Section::Patterns,
         title: if name == "x" { "case x" } else { "case y" },
-        layout: 2,
         mtu: loopback::USUAL_MTU,
         transport: Transport::Udp,
-        against: Against::target(Target::Relay),
+        against: Against::target(Target::Nats),
     }
 }
 
@@ -68,7 +63,7 @@ fn text_of(figure: Figure, pairs: &[[Value; 2]]) -> String {
         pairs: Pairs(pairs.into()),
         ways: Vec::new(),
     };
-    markdown_row(&lines::line(Header::new("comparison"), &names("x"), figure, None, Ok(&runs)).1)
+    markdown::row(&lines::line(Header::new("comparison"), &names("x"), figure, None, Ok(&runs)).1)
 }
 
 #[tokio::test]
@@ -77,19 +72,19 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     let args = args(directory.path());
     let mut table = Table::new(&args, 1);
     let own = r#"echo '{"deliveredBytesPerSecond": 9e8, "cpuSecondsPerGigabyte": 2}'"#;
-    let relay = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
+    let nats = r#"echo '{"deliveredBytesPerSecond": 1e9, "cpuSecondsPerGigabyte": 1}'"#;
     let compared = [
         ("x", Sides::Runs { own: 0, other: 1 }),
         ("y", Sides::Runs { own: 0, other: 2 }),
     ];
     table
-        .measure(group(&[own, relay, "exit 1"], &compared), 3)
+        .measure(group(&[own, nats, "exit 1"], &compared), 3)
         .await
         .unwrap();
     let text = std::fs::read_to_string(&args.output).unwrap();
-    let line = "| case x | 2 | relay | 900 MB/s | 1000 MB/s | 0.900 | 0.900 to 0.900 | 2.000 (2.000 to 2.000) | ≥ 0.80 | yes |";
+    let line = "| case x | nats | 900 MB/s | 1000 MB/s | 0.900 | 0.900 to 0.900 | 2.000 (2.000 to 2.000) | ≥ 0.80 | yes |";
     assert!(text.contains(line), "{text}");
-    assert!(text.contains("| case y | 2 | relay | not measured"), "{text}");
+    assert!(text.contains("| case y | nats | not measured"), "{text}");
     let runs = std::fs::read_to_string(&args.json).unwrap();
     assert_eq!(runs.matches(r#""comparison":"x""#).count(), 3, "{runs}");
     let [x, y] = &result_lines(&args.json)[..] else {
@@ -97,7 +92,7 @@ async fn comparisons_become_lines_with_their_bounds_and_keep_their_runs() {
     };
     assert_eq!(
         (x.against.as_str(), x.figure.as_str()),
-        ("a relay of raw bytes", "throughput")
+        ("core NATS with TLS", "throughput")
     );
     assert_eq!((x.meets_bound(), y.meets_bound()), (Some(true), None));
     assert!(y.failure.as_ref().unwrap().contains("exit status: 1"));
@@ -132,7 +127,7 @@ async fn felix_is_divided_by_the_best_way_and_a_way_that_fails_is_named() {
     assert_eq!((measured.ratio, measured.pairs), (2.0, 3));
     assert_eq!(measured.ways, [("fast".into(), 4.0), ("slow".into(), 1.0)]);
     let text = std::fs::read_to_string(&args.output).unwrap();
-    assert!(text.contains("| relay (fast) |"), "{text}");
+    assert!(text.contains("| nats (fast) |"), "{text}");
     let runs_of_the_slow_way = std::fs::read_to_string(&log).unwrap().matches('1').count();
     assert_eq!(runs_of_the_slow_way, 2);
 
@@ -218,8 +213,12 @@ async fn all_transports_are_divided_by_the_same_runs_of_nats() {
         short: false,
         packets: vec![loopback::ETHERNET_MTU],
     };
-    let program = format!("sh {}", quoted(&program));
-    let group = Commands { args: &args, program }.case(&selection.comparisons());
+    let commands = Commands {
+        args: &args,
+        bench: format!("sh {}", quoted(&program)),
+        experiments: String::new(),
+    };
+    let group = commands.case(&selection.comparisons());
     Table::new(&args, 1).measure(group, 3).await.unwrap();
     let of = |line: &ComparisonLine| (line.transport, line.measured.as_ref().unwrap().ratio, line.bound);
     assert_eq!(
@@ -259,14 +258,6 @@ fn the_table_says_which_udp_buffers_were_granted() {
     let directory = tempfile::tempdir().unwrap();
     let said = describe_run(&args(directory.path()), 1);
     assert!(said.contains("UDP buffers granted"), "{said}");
-}
-
-#[test]
-fn references_print_json_or_a_rate() {
-    let rate = |output| rate_of(output).map(|object| printed::figure(&object, Figure::Bytes.path()).unwrap());
-    assert_eq!(rate("relay bulk chunk=65536 mtu=4096 525 MB/s\n").unwrap(), 525e6);
-    assert_eq!(rate("text\n{\"deliveredBytesPerSecond\": 7}\n").unwrap(), 7.0);
-    assert!(rate("nothing").is_err());
 }
 
 #[test]

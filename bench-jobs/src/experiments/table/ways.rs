@@ -2,8 +2,8 @@
 //! Pure.
 
 use super::figure::Figure;
+use crate::experiments::judge;
 use crate::experiments::rounds::Round;
-use crate::results::printed;
 use crate::results::statistics;
 
 /// The rounds in which every way runs, so that one disturbed run cannot rule out the best.
@@ -31,7 +31,7 @@ impl Way {
 pub(super) fn ranked(first: usize, names: &[&'static str], figure: Figure, rounds: &[Round]) -> Vec<Way> {
     let way = |(index, &name): (usize, &&'static str)| {
         let runs = rounds.iter().filter_map(|round| round.objects[index].as_ref());
-        let rates = runs.filter_map(|run| printed::figure(run, figure.path()).ok());
+        let rates = runs.filter_map(|run| judge::figure(run, figure.path()).ok());
         Way {
             index,
             name,

@@ -3,12 +3,12 @@
 //!
 //! The first command of each row measures Felix. The others measure NATS, and the fastest of them counts.
 
-use super::against::{Against, NATS};
+use super::against::Against;
 use super::durable::{BATCHES, MANY_PUBLISHERS, ONE_RECORD};
-use super::figure::Figure::{AckedBytes, Acks, Bytes};
+use super::figure::Figure::{AckedBytes, Acks};
 use super::quorum;
 use super::row::{Ratio, Row};
-use super::sides::Sides::{Best, Runs};
+use super::sides::Sides::Best;
 
 /// The share of NATS's rate that Felix has to reach.
 const BOUND: Option<f64> = Some(0.8);
@@ -18,36 +18,7 @@ const PERIODIC_SYNC: Against = Against::named("jetstream-periodic", "JetStream t
      can too. Felix syncs first.",
 );
 
-const CORE_NATS: Against = Against::named(NATS.id, "core NATS, which has no acks").differs(
-    "The Felix publisher does not wait for its acks, but the broker still sends them. Both encrypt.",
-);
-
-const WITHOUT_ACKS: &[Ratio] = &[Ratio {
-    against: CORE_NATS,
-    sides: Runs { own: 0, other: 1 },
-    figure: Bytes,
-    bound: BOUND,
-}];
-
 pub(super) const ROWS: &[Row] = &[
-    Row {
-        name: "weaker/no-acks/256",
-        title: "memory, single records of 256 B, acks ignored",
-        commands: &[
-            "case --target felix --payload 256 --ignore-acks",
-            "case --target nats --payload 256",
-        ],
-        lines: WITHOUT_ACKS,
-    },
-    Row {
-        name: "weaker/no-acks/4096",
-        title: "memory, single records of 4 KiB, acks ignored",
-        commands: &[
-            "case --target felix --payload 4096 --ignore-acks",
-            "case --target nats --payload 4096",
-        ],
-        lines: WITHOUT_ACKS,
-    },
     Row {
         name: "weaker/periodic/batches",
         title: "durable, batches of 64 records of 4 KiB",
@@ -122,9 +93,9 @@ pub(super) const ROWS: &[Row] = &[
         title: "quorum, batches of 64 records of 4 KiB",
         commands: &[
             quorum::BATCHES,
-            "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic",
-            "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest fast",
-            "quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest atomic",
+            "durable acks --class quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic",
+            "durable acks --class quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest fast",
+            "durable acks --class quorum --target jetstream --payload 4096 --batch 64 --batches-in-flight 32 --sync periodic --ingest atomic",
         ],
         lines: &[Ratio {
             against: PERIODIC_SYNC,

@@ -1,4 +1,4 @@
-//! The section of a report with the verdicts of `felix-bench compare`. Pure.
+//! The section of a report with the verdicts of `felix-experiments compare`. Pure.
 
 use crate::report::figure::{Figure, Unit};
 use crate::report::model::{Block, Cell, Table, Tone};

@@ -1,4 +1,4 @@
-//! The lines of `felix-bench table` in a report: ratios as bars with their confidence intervals, and where the sides differ. Pure.
+//! The lines of `felix-experiments table` in a report: ratios as bars with their confidence intervals, and where the sides differ. Pure.
 
 use felix_latency::units::grouped as digits;
 

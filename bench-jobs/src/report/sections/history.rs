@@ -60,7 +60,7 @@ pub(super) fn blocks(runs: &[Run<'_, ResultLine>]) -> Vec<Block> {
     vec![
         Block::Text(format!(
             "Each commit shows its latest run. The median of those before is taken over up to {BEFORE_MAX} commits with the same \
-             machine and settings. Runs at different times differ by the state of the machine too: felix-bench compare tells \
+             machine and settings. Runs at different times differ by the state of the machine too: felix-experiments compare tells \
              whether a change is the cause."
         )),
         Block::Table(table(

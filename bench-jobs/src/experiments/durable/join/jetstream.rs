@@ -13,7 +13,8 @@ use bytes::Bytes;
 use futures::StreamExt;
 
 use super::{Joined, LatestUpdates, updates};
-use crate::cli::{Class, Table};
+use crate::cli::Class;
+use crate::experiments::cli::Table;
 use crate::plan::jetstream::{JetStreamOptions, SyncPolicy};
 use crate::servers::nats::JetStreamServers;
 use crate::servers::process::Server;

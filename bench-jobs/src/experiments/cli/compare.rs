@@ -4,20 +4,20 @@ use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
 
-use super::{bounded, seconds};
+use crate::cli::{bounded, seconds};
 
-/// `felix-bench compare`.
+/// `felix-experiments compare`.
 #[derive(Clone, Debug, Args)]
 #[command(
     after_help = "Exit codes: 0 nothing is worse, 1 a run failed, 2 bad flags, 3 a figure is worse, 4 too little data."
 )]
-pub struct CompareArgs {
+pub(crate) struct CompareArgs {
     /// Folder with `felix-bench` and `felix-broker` of the build before the change.
     #[arg(value_name = "BASELINE")]
-    pub baseline: PathBuf,
+    pub(crate) baseline: PathBuf,
     /// Folder with those of the build after it.
     #[arg(value_name = "CANDIDATE")]
-    pub candidate: PathBuf,
+    pub(crate) candidate: PathBuf,
     /// The cases, with commas between them.
     #[arg(
         long,
@@ -27,22 +27,22 @@ pub struct CompareArgs {
         value_delimiter = ',',
         default_value = "latency,throughput"
     )]
-    pub case: Vec<CompareCase>,
+    pub(crate) case: Vec<CompareCase>,
     /// Pairs of runs for each case. More pairs find smaller differences; a verdict needs about 15.
     #[arg(long, value_name = "PAIRS", default_value_t = Self::PAIRS, value_parser = |text: &str| bounded(text, 1, 10_000))]
-    pub pairs: usize,
+    pub(crate) pairs: usize,
     /// How long each run measures, in seconds. Its warm-up takes half as long.
     #[arg(long, value_name = "SECONDS", default_value_t = 0.1, value_parser = seconds)]
-    pub seconds: f64,
+    pub(crate) seconds: f64,
     /// Write the table to this file as Markdown, for a comment.
     #[arg(long, value_name = "FILE")]
-    pub markdown: Option<PathBuf>,
+    pub(crate) markdown: Option<PathBuf>,
     /// Append one JSON line per figure to this file.
     #[arg(long, value_name = "FILE")]
-    pub json: Option<PathBuf>,
+    pub(crate) json: Option<PathBuf>,
     /// Repeats the order of a former run.
     #[arg(long, value_name = "NUMBER")]
-    pub seed: Option<u64>,
+    pub(crate) seed: Option<u64>,
 }
 
 impl CompareArgs {
@@ -58,7 +58,7 @@ impl CompareArgs {
 
 /// A workload of `compare`, on a memory stream.
 #[derive(Clone, Copy, Debug, Eq, PartialEq, ValueEnum)]
-pub enum CompareCase {
+pub(crate) enum CompareCase {
     /// One record of 256 B in flight, one subscriber.
     Latency,
     /// Batches of 64 records of 256 B at full speed, one subscriber.
