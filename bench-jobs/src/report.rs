@@ -73,7 +73,7 @@ fn write_formats(report: &Report, args: &ReportArgs) -> anyhow::Result<()> {
         println!("page -> {}", path.display());
     }
     if let Some(folder) = &args.csv {
-        write_folder(folder, "csv", &csv::files(report))?;
+        write_folder(folder, "csv", &csv::files(report)?)?;
     }
     if let Some(folder) = &args.svg {
         let files = report.charts().map(|chart| (chart.id.clone(), svg::file(chart)));

@@ -202,10 +202,7 @@ fn hash(programs: &[PathBuf]) -> anyhow::Result<String> {
             hash.update(&buffer[..read]);
         }
     }
-    Ok(hash.finish().as_ref()[..8]
-        .iter()
-        .map(|byte| format!("{byte:02x}"))
-        .collect())
+    Ok(data_encoding::HEXLOWER.encode(&hash.finish().as_ref()[..8]))
 }
 
 fn modified(path: &Path) -> anyhow::Result<SystemTime> {

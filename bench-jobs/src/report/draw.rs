@@ -27,19 +27,7 @@ fn colour_class(colour: usize) -> String {
     format!("c{}", colour % COLOURS)
 }
 
-/// Escapes text for HTML and SVG, including attributes. XML has no way to write control characters, so they become spaces.
+/// Escapes the content of an element. XML has no way to write control characters, so they become spaces.
 pub(super) fn escape(text: &str) -> String {
-    let mut out = String::with_capacity(text.len());
-    for letter in text.chars() {
-        match letter {
-            '&' => out.push_str("&amp;"),
-            '<' => out.push_str("&lt;"),
-            '>' => out.push_str("&gt;"),
-            '"' => out.push_str("&quot;"),
-            '\'' => out.push_str("&#39;"),
-            other if other.is_control() => out.push(' '),
-            other => out.push(other),
-        }
-    }
-    out
+    maud::html! { (text.replace(char::is_control, " ")) }.into_string()
 }

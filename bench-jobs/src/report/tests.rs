@@ -364,7 +364,7 @@ fn every_format_escapes_text_from_outside_and_has_every_table() {
     let with_headlines = tables(&report).count() + 1;
     assert_eq!(page.matches("<table ").count() + 1, with_headlines);
     assert_eq!(document.matches("\n|-").count(), with_headlines);
-    assert_eq!(csv::files(&report).len(), with_headlines);
+    assert_eq!(csv::files(&report).unwrap().len(), with_headlines);
 }
 
 #[test]
@@ -446,7 +446,7 @@ fn the_short_form_leads_with_nats_without_tls_names_its_wins_and_links_its_table
     ];
     assert_says(&page, &expected);
     assert!(!page.contains('|'), "{page}");
-    assert_eq!(csv::files(&short)[0].0, "comparison-felix-and-nats");
+    assert_eq!(csv::files(&short).unwrap()[0].0, "comparison-felix-and-nats");
     let bars = short.charts().next().unwrap().plot.figures();
     assert_eq!(Vec::from_iter(bars.iter().map(|bar| bar.value)), [0.7, 0.9, 5.0]);
 }

@@ -1,6 +1,9 @@
 //! The table that commands print for a terminal, and the remarks in and below it. Pure.
 
 use std::collections::BTreeSet;
+use std::io::Write;
+
+use tabwriter::TabWriter;
 
 /// A heading and rows, each with a cell for each column.
 pub(crate) struct TextTable(Vec<Vec<String>>);
@@ -23,20 +26,20 @@ impl TextTable {
         self
     }
 
-    /// Each column is as wide as its cells.
+    /// Each column is as wide as its cells, and the heading is underlined.
     pub(crate) fn aligned(mut self) -> String {
-        let width = |column: usize| self.0.iter().map(|cells| cells[column].chars().count()).max();
-        let widths = Vec::from_iter((0..self.0[0].len()).filter_map(width));
-        self.0
-            .insert(1, widths.iter().map(|width| "-".repeat(*width)).collect());
-        let line = |cells: &Vec<String>| {
-            let padded = cells
-                .iter()
-                .zip(&widths)
-                .map(|(cell, &width)| format!("{cell:width$}"));
-            format!("{}\n", Vec::from_iter(padded).join("  ").trim_end())
-        };
-        self.0.iter().map(line).collect()
+        let underline = |name: &String| "-".repeat(name.chars().count());
+        self.0.insert(1, self.0[0].iter().map(underline).collect());
+        let mut aligned = Vec::new();
+        let mut writer = TabWriter::new(&mut aligned);
+        let written = self
+            .0
+            .iter()
+            .try_for_each(|cells| writeln!(writer, "{}", cells.join("\t")));
+        // Writing to memory cannot fail.
+        written.and_then(|()| writer.flush()).unwrap_or_default();
+        let text = String::from_utf8_lossy(&aligned);
+        text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect()
     }
 }
 

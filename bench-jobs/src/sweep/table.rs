@@ -107,7 +107,7 @@ fan-in: 1 subscriber, 256 B, full speed
   libzmq ipc: not encrypted, no acks, may lose records
 
 publishers  system      records/s  range of the trials  notes
-----------  ----------  ---------  -------------------  -------------
+----------  ------      ---------  -------------------  -----
 1           libzmq ipc  5
 8           Felix       20         10 to 30
 8           libzmq ipc  -                               1 of 1 FAILED

@@ -4,8 +4,8 @@ use crate::report::figure::Figure;
 use crate::report::model::{Block, Cell, Report, Table};
 
 /// The id and the text of each file.
-pub(in crate::report) fn files(report: &Report) -> Vec<(String, String)> {
-    let named = |table: &Table| (table.id.clone(), file(table));
+pub(in crate::report) fn files(report: &Report) -> anyhow::Result<Vec<(String, String)>> {
+    let named = |table: &Table| Ok((table.id.clone(), file(table)?));
     let tables = report.blocks().filter_map(|block| match block {
         Block::Table(table) => Some(named(table)),
         Block::Headlines(headlines) => Some(named(&Table::of_headlines(headlines))),
@@ -19,7 +19,7 @@ pub(in crate::report) fn files(report: &Report) -> Vec<(String, String)> {
     tables.collect()
 }
 
-fn file(table: &Table) -> String {
+fn file(table: &Table) -> anyhow::Result<String> {
     let mut lines = vec![Vec::new(); table.rows.len() + 1];
     for (column, name) in table.columns.iter().enumerate() {
         // A column that would be empty is left out.
@@ -41,7 +41,9 @@ fn file(table: &Table) -> String {
             Some(figure(cell)?.unit.symbol().to_owned()).filter(|unit| !unit.is_empty())
         });
     }
-    lines.iter().map(|line| line.join(",") + "\n").collect()
+    let mut writer = csv::Writer::from_writer(Vec::new());
+    lines.iter().try_for_each(|line| writer.write_record(line))?;
+    Ok(String::from_utf8(writer.into_inner()?)?)
 }
 
 fn figure(cell: &Cell) -> Option<&Figure> {
@@ -52,17 +54,12 @@ fn figure(cell: &Cell) -> Option<&Figure> {
     }
 }
 
-/// Quotes a text where RFC 4180 needs it. An apostrophe keeps a spreadsheet from taking it for a formula.
+/// An apostrophe keeps a spreadsheet from taking a text for a formula.
 fn text(text: &str) -> String {
-    let guard = if text.trim_start().starts_with(['=', '+', '-', '@']) {
-        "'"
+    if text.trim_start().starts_with(['=', '+', '-', '@']) {
+        format!("'{text}")
     } else {
-        ""
-    };
-    if text.contains([',', '"', '\n', '\r']) {
-        format!("\"{guard}{}\"", text.replace('"', "\"\""))
-    } else {
-        format!("{guard}{text}")
+        text.into()
     }
 }
 
@@ -86,6 +83,6 @@ mod tests {
             folded: false,
         };
         let expected = "System,Trials,p50,p50 low,p50 high,p50 unit\n\"a, \"\"b\"\"\",3,1234,1000,2000,ns\n'=1+1,0,,,,\n";
-        assert_eq!(file(&table), expected);
+        assert_eq!(file(&table).unwrap(), expected);
     }
 }

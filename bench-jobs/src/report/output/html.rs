@@ -1,8 +1,10 @@
 //! A report as one HTML page. Nothing is fetched, and no script runs. Pure.
 
-use crate::report::draw::{self, bars, escape, lines};
+use maud::{DOCTYPE, Markup, PreEscaped, html};
+
+use crate::report::draw::{self, bars, lines};
 use crate::report::figure::Figure;
-use crate::report::model::{Bar, Block, Cell, Chart, Headline, Lines, Plot, Report, Section, Table, Tone};
+use crate::report::model::{Bar, Block, Cell, Chart, Lines, Plot, Report, Table, Tone};
 
 const STYLE: &str = include_str!("page.css");
 
@@ -14,73 +16,59 @@ const COMPACT_COLUMNS_MAX: usize = 4;
 
 /// The whole page.
 pub(in crate::report) fn page(report: &Report) -> String {
-    let date = escape(&report.date);
-    let summary: String = report.summary.iter().map(block).collect();
-    let link = |one: &Section| format!(r##"<a href="#{}">{}</a>"##, one.id, escape(&one.title));
-    let links: String = report.sections.iter().map(link).collect();
-    let sections: String = report.sections.iter().map(section).collect();
-    format!(
-        r#"<!doctype html>
-<html lang="en">
-<head>
-<meta charset="utf-8">
-<meta name="viewport" content="width=device-width, initial-scale=1">
-<link rel="icon" href="data:,">
-<title>Felix benchmark, {date}</title>
-<style>
-{}{}{STYLE}</style>
-</head>
-<body>
-<main>
-<header>
-<h1>Felix benchmark <span>{date}</span></h1>
-{summary}<nav aria-label="Sections">{links}</nav>
-</header>
-{sections}</main>
-</body>
-</html>
-"#,
-        draw::PALETTE,
-        draw::STYLE
-    )
-}
-
-fn section(section: &Section) -> String {
-    let blocks: String = section.blocks.iter().map(block).collect();
-    let id = &section.id;
-    let title = escape(&section.title);
-    format!("<section id=\"{id}\">\n<h2>{title}</h2>\n{blocks}</section>\n")
-}
-
-fn block(block: &Block) -> String {
-    let html = match block {
-        Block::Answer(text) => format!(r#"<p class="answer">{}</p>"#, prose(text)),
-        Block::Heading(text) => format!("<h3>{}</h3>", escape(text)),
-        Block::Text(text) => format!("<p>{}</p>", prose(text)),
-        Block::Notice(tone, text) => format!(r#"<p class="notice {}">{}</p>"#, class(*tone), prose(text)),
-        Block::Headlines(all) => format!(
-            r#"<dl class="headlines">{}</dl>"#,
-            all.iter().map(headline).collect::<String>()
-        ),
-        Block::Charts(all) => format!(
-            r#"<div class="charts">{}</div>"#,
-            all.iter().map(chart).collect::<String>()
-        ),
-        Block::Table(one) => table(one),
-        Block::Facts(facts) => {
-            let fact = |(name, value): &(String, String)| {
-                format!("<div><dt>{}</dt><dd>{}</dd></div>", escape(name), escape(value))
-            };
-            format!(
-                r#"<dl class="facts">{}</dl>"#,
-                facts.iter().map(fact).collect::<String>()
-            )
+    let page = html! {
+        (DOCTYPE)
+        html lang="en" {
+            head {
+                meta charset="utf-8";
+                meta name="viewport" content="width=device-width, initial-scale=1";
+                link rel="icon" href="data:,";
+                title { "Felix benchmark, " (report.date) }
+                style { (PreEscaped([draw::PALETTE, draw::STYLE, STYLE].concat())) }
+            }
+            body { main {
+                header {
+                    h1 { "Felix benchmark " span { (report.date) } }
+                    @for one in &report.summary { (block(one)) }
+                    nav aria-label="Sections" {
+                        @for one in &report.sections { a href={ "#" (one.id) } { (one.title) } }
+                    }
+                }
+                @for section in &report.sections {
+                    section id=(section.id) {
+                        h2 { (section.title) }
+                        @for one in &section.blocks { (block(one)) }
+                    }
+                }
+            } }
         }
     };
-    html + "\n"
+    page.into_string() + "\n"
 }
 
-/// Escapes a sentence, and keeps each number on one line with its unit.
+fn block(block: &Block) -> Markup {
+    match block {
+        Block::Answer(text) => html! { p class="answer" { (prose(text)) } },
+        Block::Heading(text) => html! { h3 { (text) } },
+        Block::Text(text) => html! { p { (prose(text)) } },
+        Block::Notice(tone, text) => html! { p class={ "notice " (class(*tone)) } { (prose(text)) } },
+        Block::Headlines(all) => html! {
+            dl class="headlines" {
+                @for one in all {
+                    div { dt { (one.name) } dd { (figure(&one.figure)) p { (prose(&one.conditions)) } } }
+                }
+            }
+        },
+        Block::Charts(all) => html! { div class="charts" { @for one in all { (chart(one)) } } },
+        Block::Table(one) if one.folded => html! { details { summary { (one.title) } (table(one)) } },
+        Block::Table(one) => table(one),
+        Block::Facts(facts) => html! {
+            dl class="facts" { @for (name, value) in facts { div { dt { (name) } dd { (value) } } } }
+        },
+    }
+}
+
+/// Keeps each number of a sentence on one line with its unit.
 fn prose(text: &str) -> String {
     const UNITS: [&str; 11] = [
         "B", "KiB", "MiB", "kB", "MB", "GB", "µs", "ms", "s", "million", "%",
@@ -96,7 +84,7 @@ fn prose(text: &str) -> String {
         }
         tied.push_str(word);
     }
-    escape(&tied)
+    tied
 }
 
 fn class(tone: Tone) -> &'static str {
@@ -107,97 +95,81 @@ fn class(tone: Tone) -> &'static str {
     }
 }
 
-fn figure(figure: &Figure) -> String {
-    let spread = figure
-        .spread_text()
-        .map(|spread| format!(" <small>{spread}</small>"));
-    format!("<b>{}</b>{}", figure.text(), spread.unwrap_or_default())
+fn figure(figure: &Figure) -> Markup {
+    html! {
+        b { (figure.text()) }
+        @if let Some(spread) = figure.spread_text() { " " small { (spread) } }
+    }
 }
 
-fn headline(headline: &Headline) -> String {
-    format!(
-        "<div><dt>{}</dt><dd>{}<p>{}</p></dd></div>",
-        escape(&headline.name),
-        figure(&headline.figure),
-        prose(&headline.conditions)
-    )
+fn chart(chart: &Chart) -> Markup {
+    html! {
+        figure id={ "chart-" (chart.id) } {
+            figcaption { b { (chart.title) } " " (prose(&chart.caption)) }
+            @match &chart.plot {
+                Plot::Lines(lines) => { (line_chart(lines, &chart.title)) }
+                Plot::Bars(bars) => { (bar_chart(bars)) }
+            }
+        }
+    }
 }
 
-fn chart(chart: &Chart) -> String {
-    let title = escape(&chart.title);
-    let plot = match &chart.plot {
-        Plot::Lines(lines) => line_chart(lines, &title),
-        Plot::Bars(bars) => bar_chart(bars),
-    };
-    format!(
-        "\n<figure id=\"chart-{}\"><figcaption><b>{title}</b> {}</figcaption>{plot}</figure>",
-        chart.id,
-        prose(&chart.caption)
-    )
-}
-
-fn line_chart(chart: &Lines, title: &str) -> String {
+fn line_chart(chart: &Lines, title: &str) -> Markup {
     let drawing = lines::draw(chart);
     let (width, height) = lines::SYMBOL_PIXELS;
-    let entry = |(symbol, name): &(String, String)| {
-        format!(
-            r#"<li><svg width="{width}" height="{height}" aria-hidden="true">{symbol}</svg>{}</li>"#,
-            escape(name)
-        )
-    };
-    let legend: String = drawing.legend.iter().map(entry).collect();
     let (left, right) = drawing.margins;
-    format!(
-        r#"<ul class="legend">{legend}</ul><div class="plot" style="margin-inline:{left}px {right}px"><svg role="img" aria-label="{title}">{}</svg></div>"#,
-        drawing.plot
-    )
+    html! {
+        ul class="legend" {
+            @for (symbol, name) in &drawing.legend {
+                li { svg width=(width) height=(height) aria-hidden="true" { (PreEscaped(symbol)) } (name) }
+            }
+        }
+        div class="plot" style=(format!("margin-inline:{left}px {right}px")) {
+            svg role="img" aria-label=(title) { (PreEscaped(&drawing.plot)) }
+        }
+    }
 }
 
-fn bar_chart(chart: &[Bar]) -> String {
-    let row = |(bar, shapes): (&Bar, String)| {
-        format!(
-            r#"<li><span>{}</span><span class="value"><small>{}</small> <b>{}</b></span><svg height="{}" aria-hidden="true">{shapes}</svg><small class="remark">{}</small></li>"#,
-            prose(&bar.label),
-            bars::small_print(bar),
-            bars::value(bar),
-            bars::BAR_PIXELS,
-            prose(&bar.remark)
-        )
-    };
-    let rows: String = chart.iter().zip(bars::draw(chart)).map(row).collect();
-    format!(r#"<ul class="bars">{rows}</ul>"#)
+fn bar_chart(chart: &[Bar]) -> Markup {
+    html! {
+        ul class="bars" {
+            @for (bar, shapes) in chart.iter().zip(bars::draw(chart)) {
+                li {
+                    span { (prose(&bar.label)) }
+                    span class="value" { small { (bars::small_print(bar)) } " " b { (bars::value(bar)) } }
+                    svg height=(bars::BAR_PIXELS) aria-hidden="true" { (PreEscaped(shapes)) }
+                    small class="remark" { (prose(&bar.remark)) }
+                }
+            }
+        }
+    }
 }
 
 /// On a narrow screen each row becomes a card. Browsers then drop the table's semantics, hence the explicit roles.
-fn table(table: &Table) -> String {
-    let classes: Vec<&str> = (0..table.columns.len())
-        .map(|column| column_class(table, column))
-        .collect();
-    let heading = |(name, class): (&String, &&str)| {
-        format!(
-            r#"<th role="columnheader" scope="col" class="{class}">{}</th>"#,
-            escape(name)
-        )
-    };
-    let headings: String = table.columns.iter().zip(&classes).map(heading).collect();
-    let row = |row: &Vec<Cell>| {
-        let named = row.iter().zip(&table.columns).zip(&classes).enumerate();
-        let cells = named.map(|(column, ((one, name), class))| cell(one, name, class, column < table.keys));
-        format!("<tr role=\"row\">{}</tr>\n", cells.collect::<String>())
-    };
-    let rows: String = table.rows.iter().map(row).collect();
-    let title = escape(&table.title);
+fn table(table: &Table) -> Markup {
+    let classes = Vec::from_iter((0..table.columns.len()).map(|column| column_class(table, column)));
+    let columns = || table.columns.iter().zip(&classes);
     let is_compact = table.columns.len() <= COMPACT_COLUMNS_MAX && !table.rows.iter().flatten().any(is_long);
     let layout = if is_compact { "compact" } else { "cards" };
-    let html = format!(
-        "<div class=\"table\"><table role=\"table\" class=\"{layout}\" id=\"table-{}\" aria-label=\"{title}\">\
-         <thead role=\"rowgroup\"><tr role=\"row\">{headings}</tr></thead>\n<tbody role=\"rowgroup\">\n{rows}</tbody></table></div>",
-        table.id
-    );
-    if table.folded {
-        format!("<details><summary>{title}</summary>{html}</details>")
-    } else {
-        html
+    html! {
+        div class="table" {
+            table role="table" class=(layout) id={ "table-" (table.id) } aria-label=(table.title) {
+                thead role="rowgroup" {
+                    tr role="row" {
+                        @for (name, class) in columns() { th role="columnheader" scope="col" class=(class) { (name) } }
+                    }
+                }
+                tbody role="rowgroup" {
+                    @for row in &table.rows {
+                        tr role="row" {
+                            @for (column, (one, (name, class))) in row.iter().zip(columns()).enumerate() {
+                                (cell(one, name, class, column < table.keys))
+                            }
+                        }
+                    }
+                }
+            }
+        }
     }
 }
 
@@ -213,18 +185,13 @@ fn column_class(table: &Table, column: usize) -> &'static str {
     }
 }
 
-fn cell(cell: &Cell, name: &str, class: &str, is_key: bool) -> String {
+fn cell(cell: &Cell, name: &str, column_class: &str, is_key: bool) -> Markup {
     let content = match cell {
-        Cell::Empty => "–".into(),
-        Cell::Text(text) => prose(text),
+        Cell::Empty => html! { "–" },
+        Cell::Text(text) => html! { (prose(text)) },
         Cell::Figure(one) => figure(one),
         Cell::Verdict(tone, word, reasons) => {
-            format!(
-                r#"<b class="{}">{}</b> <small>{}</small>"#,
-                self::class(*tone),
-                escape(word),
-                prose(reasons)
-            )
+            html! { b class=(class(*tone)) { (word) } " " small { (prose(reasons)) } }
         }
     };
     let length = if *cell == Cell::Empty {
@@ -234,13 +201,11 @@ fn cell(cell: &Cell, name: &str, class: &str, is_key: bool) -> String {
     } else {
         ""
     };
-    let (tag, role) = if is_key {
-        ("th", "rowheader")
-    } else {
-        ("td", "cell")
-    };
-    format!(
-        r#"<{tag} role="{role}" class="{class}{length}" data-name="{}">{content}</{tag}>"#,
-        escape(name)
-    )
+    html! {
+        @if is_key {
+            th role="rowheader" class={ (column_class) (length) } data-name=(name) { (content) }
+        } @else {
+            td role="cell" class={ (column_class) (length) } data-name=(name) { (content) }
+        }
+    }
 }
