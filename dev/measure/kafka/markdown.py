@@ -23,6 +23,7 @@ from results import (
     brokers_text,
     ratio,
 )
+from tables import bullets, markdown_table
 from wide_plan import CLIENTS, LOW_RATE, REPLICAS, WideSide
 
 RATE: Figure = "megabytes_per_second"
@@ -277,12 +278,7 @@ def ratio_text(spread: Spread | None) -> str:
 
 
 def table(header: list[str], rows: list[list[str]]) -> str:
-    lines = [f"| {' | '.join(cells)} |" for cells in [header, *rows]]
-    return "\n".join([lines[0], "|---|" + "--:|" * (len(header) - 1), *lines[1:]])
-
-
-def bullets(items: list[str]) -> str:
-    return "\n".join(f"- {item}" for item in items)
+    return markdown_table(header, (column > 0 for column in range(len(header))), rows)
 
 
 def paragraphs(*texts: str) -> str:

@@ -7,7 +7,7 @@ import shutil
 import signal
 import sys
 import time
-from collections.abc import Callable, Iterator
+from collections.abc import Callable, Iterator, Mapping
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack
 from dataclasses import replace
@@ -194,8 +194,7 @@ def felix_sides(options: argparse.Namespace, data: Path) -> list[Side]:
     return sides
 
 
-def run_once(side: Side, brokers: int, load: Load, times: Times, data: Path) -> Sample:
-    settle(data)
+def run_once(side: Side, brokers: int, load: Load, times: Times) -> Sample:
     try:
         return side.measure(brokers, load, times)
     except RunError as error:
@@ -203,15 +202,25 @@ def run_once(side: Side, brokers: int, load: Load, times: Times, data: Path) -> 
         return Sample(failure=str(error))
 
 
+def take_round(sides: Mapping[str, Callable[[], Sample]], cold_runs_max: int, data: Path) -> Iterator[tuple[str, Sample]]:
+    """Each side runs until it has a warm run, in random order, so that a slow phase of the machine affects all of them."""
+
+    def settled(side: str) -> Sample:
+        settle(data)
+        return sides[side]()
+
+    for side in random.sample(list(sides), len(sides)):
+        yield side, first_warm(partial(settled, side), cold_runs_max)
+
+
 def take_turns(sides: list[Side], form: Form, data: Path) -> Iterator[Run]:
     """A run that fails is kept and not repeated, because that would hide a loss."""
     for number in range(form.rounds):
         say(f"round {number + 1} of {form.rounds}")
         for load, brokers in product(form.times, BROKERS):
-            for side in random.sample(sides, len(sides)):
-                if load in side.loads:
-                    run = partial(run_once, side, brokers, load, form.times[load], data)
-                    yield Run(side.name, brokers, load, number, first_warm(run, form.cold_runs_max))
+            runs = {side.name: partial(run_once, side, brokers, load, form.times[load]) for side in sides if load in side.loads}
+            for name, sample in take_round(runs, form.cold_runs_max, data):
+                yield Run(name, brokers, load, number, sample)
 
 
 def measure(options: argparse.Namespace) -> Results:

@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import random
 import sys
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
@@ -14,8 +13,8 @@ from tempfile import TemporaryDirectory
 from brokers import running
 from cluster import Cluster, compiler_threads
 from go_client import Client
-from measure import elapsed, main, say, settle, setup_of
-from plan import BROKERS, Times, first_warm, is_warm
+from measure import elapsed, main, say, setup_of, take_round
+from plan import BROKERS, Times, is_warm
 from real_kafka import Tools
 from results import FELIX_LISTENER, KAFKA_DEFAULT, KAFKA_SYNCED, Figure, Results, Run, Sample
 from share_plan import JOB_BYTES, SHARE_FORMS, WARM_UP_CYCLE, WORKLOADS, Workload, kafka_settings
@@ -83,9 +82,8 @@ def measure(options: argparse.Namespace) -> Results:
         for number in range(results.setup.rounds):
             say(f"round {number + 1} of {results.setup.rounds}")
             for load, workload in WORKLOADS.items():
-                for side in random.sample(list(sides), len(sides)):
-                    settle(data)
-                    sample = first_warm(partial(sides[side], workload, form.times), form.cold_runs_max)
+                runs = {side: partial(run, workload, form.times) for side, run in sides.items()}
+                for side, sample in take_round(runs, form.cold_runs_max, data):
                     results.runs.append(Run(side, options.brokers, load, number, sample))
     return results
 

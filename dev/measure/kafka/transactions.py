@@ -2,7 +2,6 @@
 
 import argparse
 import json
-import random
 import sys
 import time
 from collections.abc import Sequence
@@ -14,8 +13,8 @@ from tempfile import TemporaryDirectory
 from brokers import running
 from cluster import Cluster, compiler_threads
 from go_client import Client
-from measure import main, say, settle, setup_of
-from plan import BROKERS, FORMS, PAYLOAD_BYTES, Times, first_warm, is_warm
+from measure import main, say, setup_of, take_round
+from plan import BROKERS, FORMS, PAYLOAD_BYTES, Times, is_warm
 from real_kafka import Tools
 from results import FELIX_LISTENER, KAFKA_SYNCED, Figure, Results, Run, Sample, brokers_text
 from sides import CLASSES
@@ -95,9 +94,8 @@ def measure(options: argparse.Namespace) -> Results:
             }
             for number in range(form.rounds):
                 say(f"{brokers_text(brokers)}: round {number + 1} of {form.rounds}")
-                for side in random.sample(list(sides), len(sides)):
-                    settle(data)
-                    results.runs.append(Run(side, brokers, "transactions", number, first_warm(sides[side], form.cold_runs_max)))
+                for side, sample in take_round(sides, form.cold_runs_max, data):
+                    results.runs.append(Run(side, brokers, "transactions", number, sample))
     return results
 
 

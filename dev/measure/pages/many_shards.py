@@ -6,7 +6,8 @@ from itertools import product
 
 from comparisons import Comparison, has_busy_warning
 from results import KAFKA_DEFAULT, LOAD_OF, Figure, Results
-from text import bullets, paragraphs, quoted, ratio_text, size, span, table
+from tables import bullets
+from text import paragraphs, quoted, ratio_text, size, span, table
 from wide_plan import CLIENTS, OWN, REPLICAS, WideSide
 from wide_targets import Quotient, Target, beside_kafka, targets
 

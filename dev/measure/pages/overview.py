@@ -13,7 +13,8 @@ from measured import ARCHIVE, Measured
 from method import LATER, NOT_MEASURED, machine
 from plan import BROKERS, FORMS
 from results import Figure, Results, Spread, brokers_text
-from text import amount, bullets, capitalized, digits, factor, listed, paragraphs, quoted, ratio_text, span, table
+from tables import bullets
+from text import amount, capitalized, digits, factor, listed, paragraphs, quoted, ratio_text, span, table
 
 AUTO = "layout2/1to1-1024/nats/auto"
 UDP = "layout2/1to1-1024/nats"

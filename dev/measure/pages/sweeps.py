@@ -4,7 +4,8 @@ from dataclasses import dataclass
 
 from measured import Measured, Row
 from method import NOT_MEASURED, trials
-from text import bullets, capitalized, factor, listed, paragraphs, size, span
+from tables import bullets
+from text import capitalized, factor, listed, paragraphs, size, span
 
 FELIX = "Felix"
 LIBZMQ_TCP = "libzmq over TCP"

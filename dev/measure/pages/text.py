@@ -4,6 +4,7 @@ import re
 from collections.abc import Iterable, Sequence
 
 from results import Spread
+from tables import markdown_table
 
 NO_BREAK = "\N{NO-BREAK SPACE}"
 
@@ -75,18 +76,9 @@ def table(header: Sequence[str], rows: Iterable[Sequence[str]]) -> str:
     """A name that ends with a colon heads numbers. They are aligned to the right, and never wrapped. No rows give no table."""
     numeric = [name.endswith(":") for name in header]
     lines = [
-        " | ".join(cell.replace(" ", NO_BREAK) if is_number else cell for cell, is_number in zip(row, numeric, strict=True))
-        for row in rows
+        [cell.replace(" ", NO_BREAK) if is_number else cell for cell, is_number in zip(row, numeric, strict=True)] for row in rows
     ]
-    if not lines:
-        return ""
-    names = " | ".join(name.removesuffix(":") for name in header)
-    alignment = "|".join("--:" if is_number else "---" for is_number in numeric)
-    return "\n".join([f"| {names} |", f"|{alignment}|", *(f"| {line} |" for line in lines)])
-
-
-def bullets(items: Iterable[str]) -> str:
-    return "\n".join(f"- {item}" for item in items if item)
+    return markdown_table([name.removesuffix(":") for name in header], numeric, lines) if lines else ""
 
 
 def paragraphs(*parts: str) -> str:
