@@ -41,7 +41,7 @@ def test_two_workers_do_each_job_once(client: str, mode: str, brokers: Brokers, 
 
 @pytest.mark.parametrize("client", CLIENTS)
 def test_the_first_group_of_a_cluster_needs_no_setting(client: str, tmp_path: Path) -> None:
-    """Nothing has finalized the upgrade yet, and the group begins at the latest record."""
+    """The group begins at the latest record."""
     with running(felix_program("felix-broker"), tmp_path, count=1) as brokers:
         brokers.create_stream("jobs", {"class": "durable"})
         with ShareGroup(brokers.bootstrap(), brokers.ca, "jobs", tmp_path / "history") as group:

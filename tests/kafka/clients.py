@@ -51,12 +51,6 @@ def felix(brokers: Brokers, *arguments: str, given: str = "") -> str:
     return run([felix_program("felix"), *arguments], given, brokers.cli_variables())
 
 
-def finalize_upgrade(brokers: Brokers) -> None:
-    """A stream that grows does that. franz-go gets topic ids only afterwards."""
-    for shards in (1, 2):
-        brokers.create_stream("grown", {"class": "durable", "shards": shards})
-
-
 def tail(brokers: Brokers, topic: str, token: str = "") -> list[dict[str, Any]]:
     """All records of the stream, as Felix's own protocol reads them."""
     command: Command = [felix_program("felix"), "tail", topic, "--from", "earliest", "--exit", "--json"]

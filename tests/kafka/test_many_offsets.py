@@ -1,4 +1,4 @@
-"""With a large memory budget, the coordinator holds more offsets than the 12 MiB of older releases."""
+"""With a large memory budget, the coordinator holds hundreds of thousands of offsets. With a smaller one, it warns."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,8 +20,8 @@ LIMITS = (KafkaError.INVALID_COMMIT_OFFSET_SIZE, KafkaError.GROUP_MAX_SIZE_REACH
 
 @pytest.fixture
 def large(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Brokers]:
-    count, *flags = request.param
-    with running(felix_program("felix-broker"), tmp_path, count, ["--memory-budget=4GiB", *flags]) as brokers:
+    count, budget = request.param
+    with running(felix_program("felix-broker"), tmp_path, count, [f"--memory-budget={budget}"]) as brokers:
         for topic in TOPICS:
             brokers.call("PUT", f"streams/{topic}", {"owner": "test", "spec": SPEC})
         yield brokers
@@ -63,7 +63,7 @@ def expect_all_offsets(brokers: Brokers, count: int, number: int = 1) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [[1]], indirect=True)
+@pytest.mark.parametrize("large", [(1, "4GiB")], indirect=True)
 def test_one_broker_keeps_them_through_retention_and_a_kill(large: Brokers) -> None:
     """The groups have 307,200 offsets."""
     assert commit(large, 300) == 300
@@ -74,10 +74,9 @@ def test_one_broker_keeps_them_through_retention_and_a_kill(large: Brokers) -> N
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [[3]], indirect=True)
+@pytest.mark.parametrize("large", [(3, "4GiB")], indirect=True)
 def test_a_replica_gets_them_in_a_raft_snapshot(large: Brokers) -> None:
-    """It has 39 MiB, which is more than older releases take in one message."""
-    # These finalize the upgrade, which needs all brokers.
+    """The snapshot has 39 MiB."""
     assert commit(large, 15, LONG_METADATA) == 15
     large.kill(3)
     assert commit(large, 45, LONG_METADATA) == 45
@@ -92,7 +91,7 @@ def test_a_replica_gets_them_in_a_raft_snapshot(large: Brokers) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [[1, "--hold-formats-at=0.5"]], indirect=True)
-def test_held_formats_keep_the_former_limit_and_the_broker_warns(large: Brokers) -> None:
-    assert 140 < commit(large, 300) < 150
+@pytest.mark.parametrize("large", [(1, "1GiB")], indirect=True)
+def test_the_broker_warns_of_groups_that_fill_their_room(large: Brokers) -> None:
+    assert 0 < commit(large, 100, LONG_METADATA) < 100
     wait_for("the warning", lambda: "% of their room" in (large.folder / "1.log").read_text())

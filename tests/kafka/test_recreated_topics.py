@@ -5,7 +5,7 @@ from collections.abc import Iterator
 import pytest
 
 from brokers import Brokers, running
-from clients import Driver, felix_program, finalize_upgrade, tail
+from clients import Driver, felix_program, tail
 from test_idle_producers import CLASSES, OTHERS, PYTHON
 
 # If kafka-go refreshes its metadata while the topic is deleted, it refuses records itself until its next refresh.
@@ -15,7 +15,6 @@ CLIENTS = [client for client in PYTHON + OTHERS if client != "kafka-go"]
 @pytest.fixture(scope="module")
 def three_brokers(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Brokers]:
     with running(felix_program("felix-broker"), tmp_path_factory.mktemp("recreated")) as brokers:
-        finalize_upgrade(brokers)
         yield brokers
 
 

@@ -10,7 +10,7 @@ import pytest
 from confluent_kafka import Consumer, TopicPartition
 
 from brokers import Brokers, running, wait_for
-from clients import SHARDS, Driver, felix, felix_program, finalize_upgrade, librdkafka_settings
+from clients import SHARDS, Driver, felix, felix_program, librdkafka_settings
 
 TOPIC = "orders"
 VALUES = range(100)
@@ -66,7 +66,6 @@ def test_a_running_consumer_goes_on_at_the_restored_offsets(client: str, lost: s
     (tmp_path / "store").mkdir()
     url = f"file://{tmp_path}/store"
     with running(felix_program("felix-broker"), tmp_path / "brokers") as brokers:
-        finalize_upgrade(brokers)
         brokers.create_stream(TOPIC, {"class": "quorum", "shards": SHARDS, "partitioner": "kafka"})
         Driver("librdkafka", brokers, TOPIC).produce(VALUES)
         with closing(Consumer(librdkafka_settings(brokers) | {"group.id": TOPIC})) as outsider:

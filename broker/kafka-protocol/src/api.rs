@@ -108,17 +108,3 @@ apis! {
     ShareAcknowledge = 79, 1..=2, flexible from 0;
     DescribeShareGroupOffsets = 90, 0..=1, flexible from 0;
 }
-
-impl ApiKey {
-    /// Whether the API is advertised only once all brokers have share groups.
-    pub const fn is_of_share_groups(self) -> bool {
-        matches!(
-            self,
-            Self::ShareGroupHeartbeat
-                | Self::ShareGroupDescribe
-                | Self::ShareFetch
-                | Self::ShareAcknowledge
-                | Self::DescribeShareGroupOffsets
-        )
-    }
-}

@@ -133,39 +133,28 @@ fn the_number_of_headers_is_bounded() {
 
 #[test]
 fn readers_of_felix_see_all_headers_of_a_record_that_fits() {
-    let unpacked = BatchLimits {
-        may_pack: false,
-        ..LIMITS
-    };
     for count in [1, 63, 64] {
         let mut headers = attempts(count);
         headers[0].1 = None;
         let sent = kafka_record(None, Some(b"v"), &headers);
-        let [before, after] = [unpacked, LIMITS].map(|limits| store(&sent, limits).unwrap());
-        assert_eq!(stored_headers(&before), stored_headers(&after)[..count]);
-        assert_eq!(fetch(&after) == sent, count < 64);
+        let stored = store(&sent, LIMITS).unwrap();
+        let expected = headers.iter().map(|(name, value)| Header {
+            name,
+            value: value.as_deref().unwrap_or_default(),
+        });
+        assert_eq!(stored_headers(&stored)[..count], Vec::from_iter(expected));
+        assert_eq!(fetch(&stored) == sent, count < 64);
     }
 }
 
 #[test]
-fn what_must_not_be_packed_is_refused() {
-    let unpacked = BatchLimits {
-        may_pack: false,
-        ..LIMITS
-    };
+fn a_compacted_topic_refuses_a_key_that_would_be_packed() {
     let compacted = BatchLimits {
         is_compacted: true,
         ..LIMITS
     };
     let long_key = kafka_record(Some(&vec![7; MAX_KEY_BYTES + 1]), Some(b"v"), &attempts(0));
-    for (sent, limits) in [
-        (&kafka_record(None, Some(b"v"), &attempts(65)), unpacked),
-        (&kafka_record(None, None, &attempts(0)), unpacked),
-        (&long_key, unpacked),
-        (&long_key, compacted),
-    ] {
-        assert_eq!(store(sent, limits), Err(ErrorCode::InvalidRecord));
-    }
+    assert_eq!(store(&long_key, compacted), Err(ErrorCode::InvalidRecord));
 }
 
 #[test]

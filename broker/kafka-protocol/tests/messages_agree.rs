@@ -105,7 +105,6 @@ fn api_versions() {
         let response: theirs::ApiVersionsResponse = written(
             &ApiVersionsResponse {
                 error: ErrorCode::None,
-                has_share_groups: true,
             },
             version,
         );

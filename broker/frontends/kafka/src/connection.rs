@@ -428,7 +428,6 @@ fn unsupported(context: &KafkaContext, mut request: Request) -> Result<Response,
     request.header.version = 0;
     let response = ApiVersionsResponse {
         error: ErrorCode::UnsupportedVersion,
-        has_share_groups: false,
     };
     Ok(request.respond(&response))
 }

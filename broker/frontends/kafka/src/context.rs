@@ -91,7 +91,7 @@ impl KafkaContext {
         &self.broker.metrics().kafka
     }
 
-    /// What a stream with this spec takes, once the upgrade allows packed headers, and unless its topic has a lower limit.
+    /// What a stream with this spec takes, unless its topic has a lower limit.
     pub(super) fn batch_limits(&self, spec: &StreamSpec) -> BatchLimits {
         let (batch_bytes, batch_setting) = batch_limit(&self.broker, spec);
         BatchLimits {

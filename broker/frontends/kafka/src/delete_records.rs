@@ -101,14 +101,7 @@ async fn delete(
         who: who.as_deref(),
         agent: &format!("kafka/{}", client.id),
     };
-    let deleted = deletion::delete(context, &partition.reader, below, deleter).await;
-    deleted.map_err(|error| {
-        if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {
-            Refusal::new(ErrorCode::PolicyViolation, error.message)
-        } else {
-            error.into()
-        }
-    })?;
+    deletion::delete(context, &partition.reader, below, deleter).await?;
     // The first offset is lower if the offsets just before `below` have no record.
     Ok(partition.to_kafka(partition.reader.offsets()?.start.max(below)))
 }

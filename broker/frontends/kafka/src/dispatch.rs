@@ -51,7 +51,6 @@ pub(super) async fn dispatch(
             login.note_software(&request.decode().await?);
             Ok(request.respond(&ApiVersionsResponse {
                 error: ErrorCode::None,
-                has_share_groups: share::check_available(login.context()).is_ok(),
             }))
         }
         ApiKey::SaslHandshake => login.handshake(request).await,

@@ -93,7 +93,7 @@ pub(super) async fn find_coordinator(
 
 async fn coordinator(client: &Client, request: &FindCoordinatorRequest) -> Result<Broker, Refusal> {
     if !request.is_group {
-        transactions::check_available(client)?;
+        transactions::check_any_right(client)?;
     }
     let context = &client.broker;
     let unavailable = |error: RequestError| Refusal::new(ErrorCode::CoordinatorNotAvailable, error.message);

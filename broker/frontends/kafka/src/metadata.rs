@@ -31,7 +31,6 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
         // The response may have megabytes, and counts like a read of the log until it is sent.
         context.disk_reads().wait_for_capacity().await;
     }
-    topic_ids::allow_name_ids(client).await;
     let is_listing = request.topics.is_none();
     let mut names = request.topics.unwrap_or_else(|| permitted_topics(client));
     let mut pending = PendingTopics::catch_up(client, &names).await;
@@ -55,10 +54,9 @@ pub(super) async fn metadata(client: &Client, request: MetadataRequest) -> Metad
             .map(|shard| partition(&catalogue, &brokers, &stream, shard))
             .collect())
     };
-    let tells_ids = topic_ids::are_told(client);
     let by_name = names.into_iter().map(|name| {
         let partitions = describe(&name).map_err(|refusal| pending.explain(client, &name, refusal.code));
-        let id = if tells_ids && partitions.is_ok() {
+        let id = if partitions.is_ok() {
             topic_ids::of(client, &catalogue, &name)
         } else {
             TopicId::NONE

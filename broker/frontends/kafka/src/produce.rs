@@ -13,7 +13,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_broker_service::{
-    Feature, Phase, RequestError, access::Action, publish::Unfit, read::timestamp_search::is_too_far_ahead,
+    Phase, RequestError, access::Action, publish::Unfit, read::timestamp_search::is_too_far_ahead,
 };
 use felix_catalogue::Partitioner;
 use felix_kafka_protocol::{
@@ -44,8 +44,6 @@ const TIMEOUT: RangeInclusive<Duration> = Duration::from_secs(1)..=Duration::fro
 const HOLD_TIMEOUT: Duration = Duration::from_secs(2);
 /// How often a waiting request checks whether it has to give up.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
-/// How long a batch waits for the catalogue to allow packed headers. Without a majority that would take until the request's timeout.
-const FINALIZE_TIMEOUT: Duration = Duration::from_secs(1);
 /// kafkajs chooses the partitions of records without keys anew at each retry. It can be recognized only by this version of Produce,
 /// and by naming no software.
 const KAFKAJS_VERSION: i16 = 7;
@@ -135,14 +133,6 @@ fn check_request(client: &Client, version: i16, acks: i16) -> Result<(), Refusal
     }
 }
 
-/// Whether a batch may have a packed header.
-enum Packing {
-    Allowed,
-    /// A broker is older, or holds its formats. Null values of headers become empty, as in release 0.4.0. A batch that needs more than
-    /// that gets this refusal.
-    Unavailable(Refusal),
-}
-
 /// One batch on its way to its shard.
 #[derive(Clone, Copy)]
 struct Offer<'a> {
@@ -163,25 +153,8 @@ impl Offer<'_> {
         publishers.adopt_if_unknown(&publisher, &batch)?;
         self.wait_for(until_admitted(&publisher), None).await?;
         let stream = publisher.partition.reader.stream();
-        let mut limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));
-        let mut converted = self.convert(&publisher, &batch, limits)?;
-        if converted.is_packed
-            && let Packing::Unavailable(refusal) = self
-                .wait_for(self.allow_packing(), Some(converted.batch.len() as u64))
-                .await?
-        {
-            drop(converted);
-            limits.may_pack = false;
-            converted = self
-                .convert(&publisher, &batch, limits)
-                .map_err(|_| refusal.clone())?;
-            let topic = felix_access::printable(self.topic);
-            let message = format_args!(
-                "null values of headers in stream {topic} become empty: {}",
-                refusal.message
-            );
-            self.client.context.warn("null_headers", message);
-        }
+        let limits = *self.limits.get_or_init(|| batch_limits(self.client, stream));
+        let converted = self.convert(&publisher, &batch, limits)?;
         let held = Some(converted.batch.len() as u64);
         let shards = if converted.has_keys {
             self.wait_for(keep_key_order(&publisher), held).await?
@@ -225,35 +198,6 @@ impl Offer<'_> {
             .check(&converted.batch, converted.needed_until)
             .map_err(invalid_record)?;
         Ok(converted)
-    }
-
-    /// Finalizes the upgrade, because a broker of 0.4.0 would not unpack the header for its consumers. An outage must not change a
-    /// record, so the producer retries for as long as it lasts.
-    async fn allow_packing(self) -> Result<Packing, Refusal> {
-        let gate = self.client.broker.upgrade_gate();
-        // Boxed, so that the task of each connection stays small.
-        let finalizing = Box::pin(gate.finalize_upgrade(Feature::PackedHeaders));
-        let reason = match time::timeout(FINALIZE_TIMEOUT, finalizing).await {
-            Ok(Ok(())) => return Ok(Packing::Allowed),
-            Ok(Err(error)) if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress => {
-                let message = format!(
-                    "{}; until then a record has at most 64 headers with names of 1 to 255 bytes, a key below 64 KiB, and a key or a value",
-                    error.message
-                );
-                return Ok(Packing::Unavailable(Refusal::new(
-                    ErrorCode::InvalidRecord,
-                    message,
-                )));
-            }
-            Ok(Err(error)) => error.message,
-            Err(_) => "the first packed header changes the catalogue, which does not answer".into(),
-        };
-        let topic = felix_access::printable(self.topic);
-        let message = format_args!(
-            "a Kafka producer of stream {topic} has to retry: {reason}; start or remove the brokers that are down, or set hold_formats_at (spec.holdFormatsAt in Kubernetes) to 0.4.0, which makes null values of headers empty"
-        );
-        self.client.context.warn("packed_headers", message);
-        Err(Refusal::new(ErrorCode::RequestTimedOut, reason))
     }
 
     /// Checks a batch, and finds its partition and publisher.

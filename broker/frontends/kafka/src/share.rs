@@ -11,11 +11,8 @@ mod session;
 mod settings;
 mod settlements;
 
-use felix_catalogue::Requirement;
 use felix_kafka_protocol::{ErrorCode, Refusal, share::MAX_MEMBER_ID_BYTES};
 use felix_wire::SubscriptionName;
-
-use crate::context::KafkaContext;
 
 pub(super) use acknowledge::acknowledge;
 pub(super) use describe::{describe_groups, describe_offsets, list_groups};
@@ -23,12 +20,6 @@ pub(super) use fetch::fetch;
 pub(super) use heartbeat::heartbeat;
 pub(super) use registry::{OwnSession, Sessions};
 pub(super) use settings::{alter_settings, describe_settings};
-
-/// Fails while a broker is older, or holds its formats. The requests of share groups are not advertised then.
-pub(super) fn check_available(context: &KafkaContext) -> Result<(), Refusal> {
-    let checked = context.broker.upgrade_gate().check(Requirement::SHARE_GROUPS);
-    checked.map_err(|error| Refusal::new(ErrorCode::UnsupportedVersion, error.message))
-}
 
 fn group_name(group_id: &str) -> Result<SubscriptionName, Refusal> {
     SubscriptionName::new(group_id).map_err(|error| {

@@ -1,42 +1,17 @@
-//! The ids of topics: when clients are told them, and which topic an id stands for.
+//! The ids of topics: which id a client is told, and which topic an id stands for.
 //!
-//! Running clients have to outlive a restore, a recreation of their topic and a rollback, as they did before topics had ids. So a client
-//! that refuses a changed id gets [name ids](TopicId::name_id), and only once no rollback can take them away.
+//! Running clients have to outlive a restore and a recreation of their topic. So a client that refuses a changed id gets
+//! [name ids](TopicId::name_id).
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_broker_service::{Feature, routing::SHORT_TIMEOUT};
 use felix_catalogue::Catalogue;
 use felix_kafka_protocol::TopicId;
-use felix_wire::ErrorCode;
-use tokio::time::timeout;
 
 use super::{
     client::{Client, stream_name},
-    share,
     topics::pending::try_catch_up,
 };
-
-/// Lets a client get name ids wherever it could be a share consumer. That of franz-go cannot fetch without an id, and keeps the one from
-/// its first metadata. This finalizes only the upgrade to 0.6.0, so a rollback to that release stays possible and keeps the ids.
-pub(super) async fn allow_name_ids(client: &Client) {
-    if client.peer.gets_name_ids && !are_told(client) && share::check_available(&client.context).is_ok() {
-        let finalized = client.broker.upgrade_gate().finalize_upgrade(Feature::TopicIds);
-        // Without a majority, the client still has to get its metadata.
-        timeout(SHORT_TIMEOUT, Box::pin(finalized)).await.ok();
-    }
-}
-
-/// False while a broker is older, or formats are held for a rollback. Older brokers tell no id, and franz-go ignores their metadata
-/// for a topic whose id it has seen. A broker that is only down must not take the ids away.
-pub(super) fn are_told(client: &Client) -> bool {
-    let gate = client.broker.upgrade_gate();
-    if client.peer.gets_name_ids {
-        return gate.is_finalized(Feature::TopicIds);
-    }
-    let checked = gate.check(Feature::TopicIds);
-    !checked.is_err_and(|error| error.refusal.code == ErrorCode::UpgradeInProgress)
-}
 
 /// The id by which this client knows a topic.
 pub(super) const fn seen_by(client: &Client, id: TopicId) -> TopicId {

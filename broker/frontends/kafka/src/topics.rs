@@ -12,12 +12,9 @@ pub(super) mod settings;
 
 use felix_access::Mode;
 use felix_admin::KAFKA_OWNER;
-use felix_broker_service::{
-    Feature, RequestError,
-    streams::{CatalogueError, PutError},
-};
-use felix_catalogue::{ChangeError, StreamEntry, TopicExtras};
-use felix_kafka_protocol::{ApiKey, ErrorCode, Refusal, topic_settings::protects_records};
+use felix_broker_service::streams::CatalogueError;
+use felix_catalogue::{ChangeError, StreamEntry};
+use felix_kafka_protocol::{ApiKey, ErrorCode, Refusal};
 use felix_wire::StreamName;
 
 use super::client::Client;
@@ -56,52 +53,6 @@ pub(super) fn report(client: &Client, api: ApiKey, topic: &str, refusal: &Refusa
     }
 }
 
-/// Checks what [`allow_extras`] needs, and changes nothing.
-fn check_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    let checked = client.broker.upgrade_gate().check(Feature::TopicSettings);
-    checked.or_else(|error| do_without(extras, error))
-}
-
-/// Finalizes the upgrade as far as it can, also for a topic without extra settings. Kafka's clients need that sooner or later, and
-/// then a broker may be down.
-async fn allow_extras(client: &Client, extras: &TopicExtras) -> Result<(), Refusal> {
-    let gate = client.broker.upgrade_gate();
-    let Err(error) = gate.finalize_upgrade(Feature::DeclaredTopics).await else {
-        return Ok(());
-    };
-    // A broker that is down comes back, so the client retries and loses no setting.
-    let refusal = upgrade_refusal(error);
-    if refusal.code == ErrorCode::RequestTimedOut
-        && (!extras.settings.is_empty() || extras.replicas.is_some())
-    {
-        return Err(refusal);
-    }
-    let finalized = gate.finalize_upgrade(Feature::TopicSettings).await;
-    finalized.or_else(|error| do_without(extras, error))
-}
-
-/// A topic does without the extra settings that cannot be stored, unless its records depend on them.
-fn do_without(extras: &TopicExtras, error: RequestError) -> Result<(), Refusal> {
-    if !protects_records(&extras.settings) {
-        return Ok(());
-    }
-    let Refusal { code, message, .. } = upgrade_refusal(error);
-    let message = format!(
-        "{message}; until then, leave out min.compaction.lag.ms, and set cleanup.policy to either compact or delete"
-    );
-    Err(Refusal::new(code, message))
-}
-
-/// A client retries unless a broker is too old.
-pub(super) fn upgrade_refusal(error: RequestError) -> Refusal {
-    let code = if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {
-        ErrorCode::PolicyViolation
-    } else {
-        ErrorCode::RequestTimedOut
-    };
-    Refusal::new(code, error.message)
-}
-
 pub(super) fn refusal(error: CatalogueError) -> Refusal {
     let code = match &error {
         CatalogueError::Change(ChangeError::Invalid(invalid)) => match invalid.field {
@@ -120,13 +71,6 @@ pub(super) fn refusal(error: CatalogueError) -> Refusal {
         message.push_str("; a topic's setting for maxBytes is felix.max.bytes");
     }
     Refusal::new(code, message)
-}
-
-fn put_refusal(failed: PutError) -> Refusal {
-    match failed.upgrade {
-        Some(upgrade) => upgrade_refusal(upgrade),
-        None => refusal(failed.error),
-    }
 }
 
 fn manual_assignment() -> Refusal {

@@ -6,7 +6,7 @@ pub(super) mod admin;
 pub(super) mod awaited_offsets;
 
 use felix_access::Right;
-use felix_broker_service::{Feature, access::Action};
+use felix_broker_service::access::Action;
 use felix_catalogue::{Catalogue, StreamClass};
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
@@ -34,25 +34,18 @@ use super::{
     topics::pending::try_catch_up,
 };
 
-/// Refuses a client without any right, and every client under a hold. It finalizes no upgrade, because tools look for the coordinator too.
-pub(super) fn check_available(client: &Client) -> Result<(), Refusal> {
+/// Refuses a client without any right.
+pub(super) fn check_any_right(client: &Client) -> Result<(), Refusal> {
+    if has_any_right(client) {
+        return Ok(());
+    }
+    let message = "a transactional id needs the right to publish to a stream; add a rule to its spec.access";
+    client.context.warn("transactions", message);
     // Clients give up at this error, and retry most others without end.
-    let fatal = ErrorCode::TransactionalIdAuthorizationFailed;
-    let refusal = if has_any_right(client) {
-        match client.broker.upgrade_gate().check(Feature::Transactions) {
-            Ok(()) => return Ok(()),
-            Err(error) if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress => {
-                Refusal::new(fatal, error.message)
-            }
-            Err(error) => Refusal::new(ErrorCode::CoordinatorNotAvailable, error.message),
-        }
-    } else {
-        let message =
-            "a transactional id needs the right to publish to a stream; add a rule to its spec.access";
-        Refusal::new(fatal, message)
-    };
-    client.context.warn("transactions", &refusal.message);
-    Err(refusal)
+    Err(Refusal::new(
+        ErrorCode::TransactionalIdAuthorizationFailed,
+        message,
+    ))
 }
 
 /// A transaction may have only records or only offsets, and its producer may start before its topics exist.
@@ -127,7 +120,7 @@ pub(super) async fn init_producer_id(
         current: request.current,
         connection: client.peer.connection,
     };
-    let outcome = match check_available(client) {
+    let outcome = match check_any_right(client) {
         Ok(()) => answer(client, client.context.coordinator.init_producer(&init).await)?,
         Err(refusal) => Err(refusal.code),
     };

@@ -47,8 +47,6 @@ impl Decode for ApiVersionsRequest {
 pub struct ApiVersionsResponse {
     /// Whether the request's version is known.
     pub error: ErrorCode,
-    /// Whether the APIs of share groups are listed.
-    pub has_share_groups: bool,
 }
 
 impl Encode for ApiVersionsResponse {
@@ -60,8 +58,7 @@ impl Encode for ApiVersionsResponse {
         } else {
             &[ApiKey::ApiVersions]
         };
-        let is_listed = |api: &&ApiKey| self.has_share_groups || !api.is_of_share_groups();
-        out.structs(Vec::from_iter(apis.iter().filter(is_listed)), |out, api| {
+        out.structs(apis, |out, api| {
             out.i16(api.code());
             out.i16(*api.versions().start());
             out.i16(*api.versions().end());

@@ -31,7 +31,6 @@ pub(super) struct Records<'a> {
 pub(super) struct Built {
     pub(super) bytes: Bytes,
     pub(super) has_keys: bool,
-    pub(super) is_packed: bool,
     pub(super) needed_until: Option<Nanos>,
 }
 
@@ -55,7 +54,6 @@ impl Records<'_> {
         let mut rest = self.bytes;
         let mut content = Content::default();
         let mut has_keys = false;
-        let mut is_packed = false;
         let mut latest = None;
         for index in 0..self.count {
             let deltas = take_record(&mut rest, &mut content)
@@ -65,7 +63,6 @@ impl Records<'_> {
             make_fit(&mut content, limits)?;
             push(&mut builder, &content, timestamp, limits, self.sent_bytes)?;
             has_keys |= content.key.is_some();
-            is_packed |= !content.packed.is_empty();
             if has_misread_deliver_at(content.stored_headers()) {
                 return Err(invalid(MISREAD_DELIVER_AT));
             }
@@ -75,7 +72,6 @@ impl Records<'_> {
             Some(sealed) if rest.is_empty() => Ok(Built {
                 bytes: sealed.batch(),
                 has_keys,
-                is_packed,
                 needed_until: latest,
             }),
             Some(_) | None => Err(invalid("bytes follow the batch's last record")),
@@ -117,11 +113,7 @@ fn make_fit(content: &mut Content<'_>, limits: &BatchLimits) -> Result<(), Refus
             "a key of a compacted topic has at most {MAX_KEY_BYTES} bytes"
         )));
     }
-    if limits.may_pack {
-        content.pack();
-    } else if !content.fits() {
-        return Err(invalid("a record needs a packed header"));
-    }
+    content.pack();
     Ok(())
 }
 

@@ -59,7 +59,7 @@ pub(super) struct Content<'a> {
 impl Content<'_> {
     /// Whether a record of Felix holds it, if the null values of headers become empty.
     #[inline]
-    pub(super) fn fits(&self) -> bool {
+    fn fits(&self) -> bool {
         (self.key.is_some() || self.value.is_some())
             && !self.has_long_key()
             && self.headers.len() <= MAX_RECORD_HEADERS

@@ -43,8 +43,6 @@ pub struct Converted {
     pub payload: Payload,
     /// Whether any record has a key.
     pub has_keys: bool,
-    /// Whether any record has a packed header.
-    pub is_packed: bool,
     /// The latest [`needed_until`](felix_wire::needed_until) of its records.
     pub needed_until: Option<Nanos>,
 }
@@ -155,7 +153,6 @@ impl<'a> RecordBatch<'a> {
             ),
             batch,
             has_keys: built.has_keys,
-            is_packed: built.is_packed,
             needed_until: built.needed_until,
         })
     }

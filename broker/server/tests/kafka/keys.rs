@@ -3,17 +3,14 @@
 use std::{fs, path::Path};
 
 use felix_client::{PublishError, Record, Start};
-use felix_wire::{
-    BatchBuilder, ErrorCode, Frame, KeyFilter, KeyPattern, Nanos, Origin, Partitioner, ProducerId, Sequence,
-};
-use hyper::Method;
+use felix_wire::Partitioner;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use super::client::{batch, broker_with};
 use crate::{
     authentication::setup::{get, put, put_stream, start},
-    support::{STREAM, client_of, next_number, process, wire, within},
+    support::{STREAM, client_of, next_number, within},
 };
 
 fn keyed(number: u64) -> Vec<kafka_protocol::records::Record> {
@@ -75,67 +72,6 @@ async fn a_publisher_stops_when_its_stream_comes_back_with_another_partitioner()
         within(send()).await,
         Err(PublishError::ShardsChanged { .. })
     ));
-}
-
-#[tokio::test]
-async fn older_clients_are_refused_only_where_they_would_go_wrong() {
-    let (broker, _) = broker_with(json!({"shards": 2, "partitioner": "kafka"})).await;
-    let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
-    let (mut send, mut recv) = wire::publisher(&connection).await;
-    let mut with_key = BatchBuilder::new(bytes::BytesMut::new(), 1000);
-    with_key.push(Nanos(1), Some(b"a"), [].into_iter(), b"").unwrap();
-    let origin = Origin {
-        producer: ProducerId(7),
-        sequence: Sequence(1),
-        ..Origin::default()
-    };
-    send.write_all(&wire::batch(7, 0, b"")).await.unwrap();
-    send.write_all(with_key.seal(origin).unwrap().frame())
-        .await
-        .unwrap();
-    assert_eq!(
-        wire::responses(&mut recv, 2).await,
-        [Ok(0), Err(ErrorCode::UnsupportedVersion)]
-    );
-
-    for (pattern, is_refused) in [
-        (KeyPattern::Key("a".into()), true),
-        (KeyPattern::Prefix("a".into()), false),
-    ] {
-        let mut first = wire::subscribe(None, 0);
-        if let Frame::Subscribe(subscribe) = &mut first {
-            subscribe.filter = Some(KeyFilter::new([pattern]).unwrap());
-        }
-        let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-        send.write_all(&wire::encoded(&first)).await.unwrap();
-        let response = wire::read_frame(&mut recv).await;
-        assert_eq!(
-            matches!(&response, Frame::Error(error) if error.message.contains("0.4.0")),
-            is_refused,
-            "{response:?}"
-        );
-    }
-}
-
-#[tokio::test]
-async fn the_partitioner_waits_for_the_end_of_an_upgrade() {
-    let directory = tempfile::tempdir().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let flags = [
-        "--kafka-plaintext",
-        "--kafka-bind=127.0.0.1:0",
-        "--hold-formats-at=0.3",
-    ];
-    let broker = process::start_with(directory.path(), [any; 3], &flags).await;
-    let body = json!({"owner": "test", "spec": {"class": "memory", "partitioner": "kafka"}});
-    let (status, response) = broker
-        .api()
-        .call(Method::PUT, "/api/v1/streams/a", Some(body))
-        .await;
-    assert!(
-        status == 409 && response.to_string().contains("remove hold_formats_at"),
-        "{response}"
-    );
 }
 
 #[tokio::test]

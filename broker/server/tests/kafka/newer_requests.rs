@@ -1,6 +1,6 @@
 //! What only newer versions of requests have: topic ids, several groups in one request, and the states of groups.
 
-use felix_broker::{EmbeddedBroker, settings::Settings};
+use felix_broker::EmbeddedBroker;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::{
     access::{client_as, closed_broker},
-    client::{Kafka, batch, broker_of, broker_with, topic},
+    client::{Kafka, batch, broker_with, topic},
     consoles::{configured, new_topic},
     member::Member,
     offsets::broker_in,
@@ -74,24 +74,14 @@ async fn franz_go(broker: &EmbeddedBroker, version: &'static str) -> Kafka {
 }
 
 #[tokio::test]
-async fn franz_go_gets_ids_at_once_where_it_could_be_a_share_consumer() {
-    let (broker, _) = broker_with(json!({})).await;
-    let mut kafka = franz_go(&broker, "v1.22.3").await;
-    assert!(!describe(&mut kafka, by_name()).await.topic_id.is_nil());
-}
-
-#[tokio::test]
-async fn franz_go_gets_no_id_that_a_rollback_or_a_recreation_would_change() {
-    let set = |settings: &mut Settings| {
-        settings.kafka_manage_topics = Some(true);
-        settings.hold_formats_at = "0.6.0".parse().ok();
-    };
-    let (broker, kafka) = broker_of(set, json!({"class": "durable"})).await;
-    let mut admin = Member::new(kafka, "");
+async fn franz_go_gets_no_id_that_a_recreation_would_change() {
+    let (broker, mut admin) = managed_broker().await;
     let mut current = franz_go(&broker, "v1.22.3").await;
     let mut older = franz_go(&broker, "v1.9.0").await;
-    assert!(describe(&mut current, by_name()).await.topic_id.is_nil());
-    assert!(!describe(&mut older, by_name()).await.topic_id.is_nil());
+    let id = describe(&mut admin.kafka, by_name()).await.topic_id;
+    assert_eq!(describe(&mut older, by_name()).await.topic_id, id);
+    let name_id = describe(&mut current, by_name()).await.topic_id;
+    assert!(!name_id.is_nil() && name_id != id);
 
     let creation = CreateTopicsRequest::default().with_topics(vec![new_topic("new", 1, -1)]);
     let id = current.call(&creation, 7).await.topics[0].topic_id;
@@ -117,14 +107,6 @@ async fn a_memory_stream_keeps_its_id_at_a_restart() {
     within(broker.shutdown()).await;
     let (_broker, mut kafka) = broker_in(directory.path(), None).await;
     assert_eq!(describe(&mut kafka, by_name()).await.topic_id, id);
-}
-
-#[tokio::test]
-async fn topics_have_no_ids_while_formats_are_held() {
-    let hold = |settings: &mut Settings| settings.hold_formats_at = "0.5.0".parse().ok();
-    let (_broker, mut kafka) = broker_of(hold, json!({})).await;
-    let found = describe(&mut kafka, by_name()).await;
-    assert_eq!((found.error_code, found.topic_id.is_nil()), (0, true));
 }
 
 #[tokio::test]

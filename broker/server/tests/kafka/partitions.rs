@@ -1,6 +1,5 @@
 //! CreatePartitions, and where groups begin in added partitions.
 
-use felix_broker::settings::Settings;
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -12,7 +11,7 @@ use serde_json::json;
 
 use super::{
     access::{client_as, closed_broker},
-    client::{Kafka, batch, broker_of, broker_with, outcome},
+    client::{Kafka, batch, broker_with, outcome},
     consoles::{configured, create, new_topic},
     member::{Member, NO_OFFSET},
     topics::{managed_broker, settings},
@@ -61,22 +60,7 @@ async fn a_topic_grows_to_any_higher_total_and_keeps_its_settings() {
 }
 
 #[tokio::test]
-async fn a_hold_or_a_missing_right_refuses_more_partitions() {
-    let hold = |settings: &mut Settings| {
-        settings.kafka_manage_topics = Some(true);
-        settings.hold_formats_at = "0.5.0".parse().ok();
-    };
-    let (_broker, kafka) = broker_of(hold, json!({})).await;
-    let mut admin = Member::new(kafka, "");
-    create(&mut admin, new_topic("new", 2, 1)).await.unwrap();
-    for validate_only in [true, false] {
-        let request = asking("new", 4).with_validate_only(validate_only);
-        assert_eq!(
-            grow(&mut admin, request).await,
-            Err(ResponseError::PolicyViolation)
-        );
-    }
-
+async fn a_missing_right_refuses_more_partitions() {
     let broker = closed_broker().await;
     let mut producer = Member::new(client_as(&broker, CHECKOUT).await, "");
     for topic in [STREAM, "missing"] {

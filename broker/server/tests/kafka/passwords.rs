@@ -3,7 +3,6 @@
 use std::{fs, path::Path};
 
 use felix_broker::EmbeddedBroker;
-use hyper::Method;
 use kafka_protocol::{
     ResponseError,
     messages::{FetchResponse, ResponseHeader, SaslAuthenticateRequest, SaslHandshakeRequest},
@@ -15,12 +14,9 @@ use super::{
     access::closed_broker,
     client::{Kafka, batch},
 };
-use crate::{
-    authentication::setup::{
-        BOTH, CHECKOUT, HOUR, NOW, counted, document, get, hello, put, set_document, set_rules, start, token,
-        until, with,
-    },
-    support::process,
+use crate::authentication::setup::{
+    BOTH, CHECKOUT, HOUR, NOW, counted, document, get, hello, put, set_document, set_rules, start, token,
+    until, with,
 };
 
 const FIRST: &str = "correct horse battery";
@@ -165,9 +161,8 @@ async fn audit_tolerates_a_wrong_password_until_tokens_are_required() {
 }
 
 #[tokio::test]
-async fn an_invalid_user_is_refused_with_its_field_and_finalizes_nothing() {
+async fn an_invalid_user_is_refused_with_its_field() {
     let broker = closed_broker().await;
-    let before = get(&broker, "broker").await["finalizedRelease"].take();
     let ann = ("ann", FIRST_HASH);
     let issuer = json!([{"name": "password", "url": "https://127.0.0.1:1", "audience": "felix"}]);
     let group = json!([{"group": "password:all", "may": BOTH}]);
@@ -190,38 +185,7 @@ async fn an_invalid_user_is_refused_with_its_field_and_finalizes_nothing() {
         assert_eq!(response["field"], field, "{response}");
         assert!(!response.to_string().contains(FIRST));
     }
-    assert_eq!(get(&broker, "broker").await["finalizedRelease"], before);
     set_document(&broker, with_users("token", &[ann])).await;
-    assert_ne!(get(&broker, "broker").await["finalizedRelease"], before);
-}
-
-#[tokio::test]
-async fn users_wait_while_formats_are_held() {
-    let directory = tempfile::tempdir().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let command = process::command_of(&process::program());
-    let broker = process::start_by(command, directory.path(), [any; 3], &["--hold-formats-at=0.3"]).await;
-    let api = broker.api();
-    let put = async |users: &[(&str, &str)]| {
-        let spec = with(
-            with_users("token", users),
-            "access",
-            json!([{"user": "password:ann", "may": BOTH}]),
-        );
-        api.call(Method::PUT, "/api/v1/authentication", Some(json!({"spec": spec})))
-            .await
-    };
-    let (status, response) = put(&[("ann", FIRST_HASH)]).await;
-    assert!(
-        status == 409 && response.to_string().contains("remove hold_formats_at"),
-        "{response}"
-    );
-    assert_eq!(put(&[]).await.0, 200);
-    let stored = fs::read_to_string(directory.path().join("catalogue.json")).unwrap();
-    assert!(
-        !stored.contains("users") && !stored.contains("finalizedLevel"),
-        "{stored}"
-    );
 }
 
 #[tokio::test]

@@ -2,13 +2,12 @@
 
 use std::time::Duration;
 
-use felix_broker::{EmbeddedBroker, settings::Settings};
+use felix_broker::EmbeddedBroker;
 use felix_client::{DEAD_LETTER_HEADER, Delivery, Start};
 use kafka_protocol::{
     ResponseError,
     messages::{
-        ApiKey, ApiVersionsRequest, DescribeShareGroupOffsetsRequest, ListGroupsRequest,
-        ShareGroupDescribeRequest,
+        DescribeShareGroupOffsetsRequest, ListGroupsRequest, ShareGroupDescribeRequest,
         describe_share_group_offsets_request::DescribeShareGroupOffsetsRequestGroup,
     },
 };
@@ -312,26 +311,6 @@ async fn no_lock_is_renewed_after_its_member_has_ended() {
     first.acknowledge(&jobs, RENEW).await.unwrap();
     delete(&mut admin, "jobs").await.unwrap();
     first.acknowledge(&jobs, RENEW).await.unwrap_err();
-}
-
-#[tokio::test]
-async fn held_formats_hide_and_refuse_share_groups() {
-    let hold = |settings: &mut Settings| {
-        settings.hold_formats_at = "0.6.0".parse().ok();
-        settings.kafka_manage_topics = Some(true);
-    };
-    let (broker, mut kafka) = broker_of(hold, json!({"class": "durable"})).await;
-    let advertised = kafka.call(&ApiVersionsRequest::default(), 2).await.api_keys;
-    assert!(
-        advertised
-            .iter()
-            .all(|api| api.api_key < ApiKey::ShareGroupHeartbeat as i16)
-    );
-    configure(&mut kafka, GROUP, &[EARLIEST]).await.unwrap_err();
-    let mut consumer = consumer(&broker, "first").await;
-    assert_eq!(consumer.join().await, Err(ResponseError::UnsupportedVersion));
-    assert_eq!(consumer.fetch(1, 0).await, Err(ResponseError::UnsupportedVersion));
-    assert_eq!(get(&broker, "streams/orders/groups").await["groups"], json!([]));
 }
 
 #[tokio::test]

@@ -2,13 +2,11 @@
 
 use std::time::Duration;
 
-use felix_broker::{StreamSpec, settings::Settings};
-use felix_catalogue::Release;
+use felix_broker::StreamSpec;
 use felix_client::{DEAD_LETTER_HEADER, Delivery, Record, Start};
-use kafka_protocol::ResponseError;
 use serde_json::json;
 
-use super::client::{EARLIEST, batch, broker_of, broker_with};
+use super::client::{EARLIEST, batch, broker_with};
 use crate::{
     authentication::setup::put,
     groups::workers::{next_job, open},
@@ -93,25 +91,4 @@ async fn check_dead_letter(header_count: usize) {
     let mut headers = kafka.fetch(earliest).await.unwrap().records.remove(0).headers;
     assert_eq!(headers.pop().unwrap().0.as_str(), DEAD_LETTER_HEADER);
     assert!(headers.iter().eq(&sent[0].headers), "{header_count}");
-}
-
-#[tokio::test]
-async fn held_formats_keep_the_limits_of_their_release() {
-    let hold = |settings: &mut Settings| settings.hold_formats_at = Some(Release::V0_4);
-    let (broker, mut kafka) = broker_of(hold, json!({"class": "durable"})).await;
-    for (name, shards) in [("_schemas", 1), ("wide", 65)] {
-        let body = json!({"owner": "test", "spec": {"class": "memory", "shards": shards}});
-        let (status, response) = put(&broker, &format!("streams/{name}"), body).await;
-        assert!(
-            status == 409 && response.to_string().contains("remove hold_formats_at"),
-            "{response}"
-        );
-    }
-    assert_eq!(
-        kafka.produce(&with_headers(65)).await,
-        Err(ResponseError::InvalidRecord)
-    );
-    assert_eq!(kafka.produce(&with_headers(1)).await, Ok(0));
-    let headers = kafka.fetch(0).await.unwrap().records.remove(0).headers;
-    assert_eq!(Vec::from_iter(headers.into_values()), [Some("".into())]);
 }

@@ -8,8 +8,8 @@ use futures::future::join_all;
 use kafka_protocol::{
     ResponseError,
     messages::{
-        AlterConfigsRequest, CreateTopicsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest,
-        MetadataRequest, TopicName, alter_configs_request,
+        AlterConfigsRequest, DescribeConfigsRequest, IncrementalAlterConfigsRequest, MetadataRequest,
+        TopicName, alter_configs_request,
         describe_configs_request::DescribeConfigsResource,
         incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig},
         metadata_request::MetadataRequestTopic,
@@ -248,64 +248,6 @@ async fn the_default_size_cuts_no_topic_that_says_what_it_needs() {
 }
 
 #[tokio::test]
-async fn a_topic_does_without_its_extra_settings_while_formats_are_held() {
-    let hold = |settings: &mut felix_broker::settings::Settings| {
-        settings.kafka_manage_topics = Some(true);
-        settings.hold_formats_at = "0.4.0".parse().ok();
-    };
-    let (broker, kafka) = broker_of(hold, json!({})).await;
-    let mut admin = Member::new(kafka, "");
-    let windows = configured(new_topic("windows", 1, 1), "cleanup.policy", "compact,delete");
-    let topics = vec![windows, new_topic("wide", 100, 1), new_topic("_schemas", 1, 1)];
-    let refused = ResponseError::PolicyViolation;
-    for validate_only in [true, false] {
-        let request = CreateTopicsRequest::default()
-            .with_topics(topics.clone())
-            .with_validate_only(validate_only);
-        let results = admin.call(&request).await.topics;
-        let codes = Vec::from_iter(results.iter().map(|topic| topic.error_code));
-        assert_eq!(codes, [refused.code(); 3]);
-    }
-    let topic = configured(new_topic("new", 1, 1), "retention.ms", "90000");
-    create(&mut admin, topic).await.unwrap();
-    let both = change("new", "cleanup.policy", APPEND, "compact");
-    assert_eq!(alter(&mut admin, both).await, Err(refused));
-    alter(&mut admin, change("new", "segment.ms", SET, "5"))
-        .await
-        .unwrap();
-    assert_eq!(settings(&mut admin, "new").await, ["retention.ms=90000"]);
-    alter(&mut admin, change("new", "compression.type", SET, "zstd"))
-        .await
-        .unwrap();
-    assert_eq!(stream(&broker, "new").await["spec"]["compression"], Value::Null);
-}
-
-#[tokio::test]
-async fn a_topic_is_stored_as_in_release_0_5_while_formats_are_held_for_that() {
-    let hold = |settings: &mut felix_broker::settings::Settings| {
-        settings.kafka_manage_topics = Some(true);
-        settings.hold_formats_at = "0.5.0".parse().ok();
-    };
-    let (broker, kafka) = broker_of(hold, json!({})).await;
-    let mut admin = Member::new(kafka, "");
-    let topic = configured(new_topic("new", 1, 1), "cleanup.policy", "delete, compact");
-    create(&mut admin, configured(topic, "min.insync.replicas", "1"))
-        .await
-        .unwrap();
-    alter(&mut admin, change("new", "retention.ms", SET, "1000"))
-        .await
-        .unwrap();
-    assert_eq!(
-        stream(&broker, "new").await["topicSettings"],
-        json!({"cleanup.policy": "compact,delete"})
-    );
-    assert_eq!(
-        settings(&mut admin, "new").await,
-        ["cleanup.policy=compact,delete", "retention.ms=60000"]
-    );
-}
-
-#[tokio::test]
 async fn a_change_of_the_spec_updates_the_declared_value() {
     let (broker, mut admin) = managed_broker().await;
     let topic = configured(new_topic("new", 1, 1), "retention.ms", "1000");
@@ -339,20 +281,17 @@ async fn a_topic_that_is_being_restored_is_not_there_yet() {
 }
 
 #[tokio::test]
-async fn any_topic_finalizes_the_upgrade() {
-    let (broker, mut admin) = managed_broker().await;
-    create(&mut admin, new_topic("new", 1, 1)).await.unwrap();
-    assert_eq!(get(&broker, "broker").await["finalizedRelease"], "0.6.0");
-}
-
-#[tokio::test]
 async fn refused_names_do_not_use_up_the_automatic_creations() {
-    let hold = |settings: &mut felix_broker::settings::Settings| {
-        settings.kafka_auto_create_topics = Some(true);
-        settings.hold_formats_at = "0.4.0".parse().ok();
-    };
-    let (_broker, mut kafka) = broker_of(hold, json!({})).await;
-    let mut names = Vec::from_iter((10..26).map(|number| format!("_{number}")));
+    let (broker, mut kafka) = broker_of(
+        |settings| settings.kafka_auto_create_topics = Some(true),
+        json!({}),
+    )
+    .await;
+    let mut names = Vec::from_iter((10..26).map(|number| format!("being-restored-{number}")));
+    for name in &names {
+        let restore = json!({"spec": {"class": "durable"}, "ends": [0]});
+        assert_eq!(put(&broker, &format!("restores/{name}"), restore).await.0, 200);
+    }
     names.push("plain".to_owned());
     let codes = ask_for(&mut kafka, &names, true).await;
     assert_eq!(codes.iter().filter(|code| **code == 0).count(), 1);

@@ -1,7 +1,5 @@
 //! Who may use transactions, and what tools are told of them.
 
-use std::fs;
-
 use kafka_protocol::{
     ResponseError,
     messages::{
@@ -13,15 +11,11 @@ use kafka_protocol::{
 
 use super::{
     access::client_as,
-    client::{Kafka, outcome, plaintext},
+    client::outcome,
     transactions::broker_with_producer,
     transactor::{COMMIT, Transactor, read_settled},
 };
-use crate::{
-    authentication::setup::{start, until},
-    quotas::teams::broker_with_teams,
-    support::{STREAM, within},
-};
+use crate::{authentication::setup::until, quotas::teams::broker_with_teams, support::STREAM};
 
 /// The producer ids of the open transactions whose id matches.
 async fn list_open(tool: &mut Transactor, pattern: &'static str) -> Result<Vec<i64>, ResponseError> {
@@ -124,37 +118,4 @@ async fn an_id_belongs_to_its_identity_and_readers_do_not_see_those_of_others() 
     shop.end(COMMIT).await.unwrap();
     assert_eq!(read_settled(&mut reports.member.kafka).await, [0]);
     assert_eq!(shop.member.committed().await, Ok(1));
-}
-
-#[tokio::test]
-async fn a_hold_refuses_transactions_and_the_first_id_finalizes_the_upgrade() {
-    let directory = tempfile::tempdir().unwrap();
-    let start = |hold: &'static str| {
-        start(|config| {
-            plaintext(config);
-            config.data_dir = Some(directory.path().to_owned());
-            config.settings.hold_formats_at = hold.parse().ok();
-        })
-    };
-    let level = || {
-        let stored = fs::read(directory.path().join("catalogue.json")).unwrap();
-        serde_json::from_slice::<serde_json::Value>(&stored).unwrap()["finalizedLevel"].as_u64()
-    };
-    let broker = start("0.5.0").await;
-    let mut producer = Transactor::new(Kafka::of(&broker).await, "bank");
-    let errors = [producer.coordinator().await.err(), producer.init().await.err()];
-    assert_eq!(
-        errors,
-        [Some(ResponseError::TransactionalIdAuthorizationFailed); 2]
-    );
-    assert_eq!(list_open(&mut producer, "").await, Ok(vec![]));
-    within(broker.shutdown()).await;
-
-    let broker = start("").await;
-    let mut tool = Transactor::new(Kafka::of(&broker).await, "bank");
-    tool.coordinator().await.unwrap();
-    until(async || describe(&mut tool).await == Err(ResponseError::TransactionalIdNotFound)).await;
-    assert!(level() < Some(6));
-    tool.init().await.unwrap();
-    assert_eq!(level(), Some(6));
 }

@@ -344,28 +344,17 @@ async fn a_coordinator_that_was_paused_tells_no_old_offset() {
 }
 
 #[tokio::test]
-async fn groups_wait_while_formats_are_held() {
+async fn members_of_the_consumer_protocol_survive_a_kill() {
     let mut cluster = TestCluster::new();
-    start_alone(&mut cluster, &["--hold-formats-at=0.3"]).await;
-    let found = member_at(&cluster, 0).await.coordinator().await;
-    assert_eq!(found, Err(ResponseError::CoordinatorNotAvailable));
-    assert_eq!(cluster.get(0, "streams").await["streams"], json!([]));
-}
-
-#[tokio::test]
-async fn the_consumer_protocol_waits_while_formats_are_held_and_its_members_survive_a_kill() {
-    let mut cluster = TestCluster::new();
-    start_alone(&mut cluster, &["--hold-formats-at=0.5"]).await;
+    start_alone(&mut cluster, &[]).await;
     cluster.put_stream(0, STREAM, json!({})).await;
     let mut member = member_at(&cluster, 0).await;
     resume(&cluster, 0, &mut member).await;
-    assert_eq!(member.consume().await, Err(ResponseError::UnsupportedVersion));
-    for _ in 0..2 {
-        cluster.kill(0).await;
-        start_alone(&mut cluster, &[]).await;
-        resume(&cluster, 0, &mut member).await;
-        assert_eq!((member.consume().await, member.generation), (Ok(1), 1));
-    }
+    assert_eq!((member.consume().await, member.generation), (Ok(1), 1));
+    cluster.kill(0).await;
+    start_alone(&mut cluster, &[]).await;
+    resume(&cluster, 0, &mut member).await;
+    assert_eq!((member.consume().await, member.generation), (Ok(1), 1));
 }
 
 /// In the sample, the group `billing` has one static member, and has committed offset 3 of the memory stream `orders`. The group `gone` was deleted.

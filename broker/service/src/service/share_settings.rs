@@ -6,7 +6,7 @@ use felix_wire::SubscriptionName;
 use crate::{context::BrokerContext, shards::catalogue::CatalogueError};
 
 /// Gives a group the settings that `decide` makes of its present ones. The inner error is that of `decide`, which is called again if
-/// another broker has changed the catalogue meanwhile. The caller has finalized the upgrade.
+/// another broker has changed the catalogue meanwhile.
 pub async fn change_share_settings<E>(
     context: &BrokerContext,
     group: &SubscriptionName,

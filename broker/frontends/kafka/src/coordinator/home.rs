@@ -5,7 +5,7 @@
 use std::sync::Arc;
 
 use felix_broker_service::{
-    BrokerContext, Feature, RequestError,
+    BrokerContext, RequestError,
     routing::ELECTION_TIMEOUT,
     streams::{CatalogueService, NewStream, PutMode, Stream, StreamManager},
 };
@@ -51,7 +51,6 @@ pub(crate) async fn leader(context: &BrokerContext) -> Result<u64, RequestError>
 
 /// Creates the quorum stream if the cluster can have one. Otherwise creates the durable one, unless it exists.
 pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> {
-    context.upgrade_gate().finalize_upgrade(Feature::Kafka).await?;
     let new = NewStream {
         name: QUORUM,
         owner: OWNER,

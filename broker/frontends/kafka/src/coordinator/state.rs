@@ -351,8 +351,6 @@ impl CoordinatorState {
         group_id: &str,
         mut decide: impl FnMut(&mut Groups, Now) -> Result<(Vec<TableChange>, u64), ErrorCode>,
     ) -> Result<(), ErrorCode> {
-        // Boxed, so that the task of each connection stays small.
-        Box::pin(self.allow_large_table()).await;
         let mut refusal = Ok(());
         let synced = self.sync_after(|groups, now| match decide(groups, now) {
             Ok((changes, room)) => {

@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 
 use felix_admin::{Transaction, TransactionShard, TransactionState};
 use felix_broker_service::{
-    Feature, RequestError,
+    RequestError,
     routing::{
         Serve,
         requests::{AbortTransaction, ListTransactions},
@@ -20,8 +20,7 @@ use super::{Coordinator, home};
 impl Coordinator {
     /// The unfinished transactions from the oldest on, without their waiting readers.
     pub async fn list_transactions(&self) -> Result<Vec<Transaction>, RequestError> {
-        // An older coordinator would not understand the request.
-        if !self.context.upgrade_gate().is_finalized(Feature::Transactions) || !home::exists(&self.context) {
+        if !home::exists(&self.context) {
             return Ok(Vec::new());
         }
         self.request(home::leader(&self.context).await?, &ListTransactions)

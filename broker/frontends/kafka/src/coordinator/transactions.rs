@@ -3,7 +3,7 @@
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
 use felix_broker_service::{
-    Feature, RequestError,
+    RequestError,
     routing::{
         Serve,
         requests::{FenceProducer, MarkerKind},
@@ -44,27 +44,9 @@ impl Coordinator {
         self.next_connection.fetch_add(1, SeqCst)
     }
 
-    /// Finalizes the upgrade that transactions need.
-    async fn allow_transactions(&self) -> Result<(), RequestError> {
-        Box::pin(
-            self.context
-                .upgrade_gate()
-                .finalize_upgrade(Feature::Transactions),
-        )
-        .await
-    }
-
     /// Takes an InitProducerId with a transactional id.
     pub(crate) async fn init_producer(&self, request: &Init) -> Result<ProducerIdAndEpoch, Refused> {
         request.check()?;
-        self.allow_transactions().await.map_err(|error| {
-            if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {
-                // Clients give up at this error, and retry most others without end.
-                ErrorCode::TransactionalIdAuthorizationFailed
-            } else {
-                ErrorCode::CoordinatorNotAvailable
-            }
-        })?;
         let kafka = rand::random_range(0..i64::MAX);
         let in_shards = shard_producer(kafka.cast_unsigned(), &request.id.owner);
         let unused = ProducerIds { kafka, in_shards };

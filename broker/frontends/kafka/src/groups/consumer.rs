@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use felix_broker_service::Feature;
 use felix_catalogue::Catalogue;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
@@ -53,9 +52,6 @@ async fn take_heartbeat(
         Some(pattern) => Some(matching_topics(client, group_id, &Pattern::new(&pattern)?, &catalogue).await),
         None => None,
     };
-    if is_joining {
-        finalize_upgrade(client).await?;
-    }
     // Only a client that joins has shown its right to the whole group.
     let team = client.session.team().filter(|_| is_joining);
     let outcome = loaded.with_room(group_id, team.as_deref(), |groups, now, room| {
@@ -140,23 +136,6 @@ async fn matching_topics(
         yield_now().await;
     }
     matched
-}
-
-/// Kafka also answers `UnsupportedVersion` until all its brokers have the protocol.
-async fn finalize_upgrade(client: &Client) -> Result<(), Refusal> {
-    let finalized = client
-        .broker
-        .upgrade_gate()
-        .finalize_upgrade(Feature::ConsumerProtocol)
-        .await;
-    finalized.map_err(|error| {
-        client.context.warn("consumer protocol", &error.message);
-        if error.refusal.code == felix_wire::ErrorCode::UpgradeInProgress {
-            Refusal::new(ErrorCode::UnsupportedVersion, error.message)
-        } else {
-            Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message)
-        }
-    })
 }
 
 pub(crate) async fn describe_groups(

@@ -46,7 +46,7 @@ fn explain_field(client: &Client, stream: &Stream) -> String {
     let catalogue = client.broker.catalogue().current();
     let entry = catalogue.streams().get(stream.name().as_str());
     let owner = entry.and_then(|entry| entry.owner.as_deref());
-    let remedy = compression::remedy(client, stream.name(), owner, &stream.spec(), Compression::Zstd);
+    let remedy = compression::remedy(stream.name(), owner, &stream.spec(), Compression::Zstd);
     format!("its field compression is none: {remedy}")
 }
 

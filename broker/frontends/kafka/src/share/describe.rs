@@ -5,7 +5,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_broker_service::routing::requests::SharePosition;
-use felix_catalogue::Requirement;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
     messages::{
@@ -39,11 +38,7 @@ pub(crate) async fn list_groups(
     loaded: &CoordinatorState,
     request: &ListGroupsRequest,
 ) -> Result<Vec<ListedGroup>, ErrorCode> {
-    let may_exist = client
-        .broker
-        .upgrade_gate()
-        .is_finalized(Requirement::SHARE_GROUPS);
-    if !may_exist || !request.matches_type(GROUP_TYPE) {
+    if !request.matches_type(GROUP_TYPE) {
         return Ok(Vec::new());
     }
     let mut has_members = BTreeMap::new();

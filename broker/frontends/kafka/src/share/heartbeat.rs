@@ -7,7 +7,7 @@ use felix_broker_service::{
     groups::{GroupPresence, presence_of_group},
     routing::SHORT_TIMEOUT,
 };
-use felix_catalogue::{Catalogue, Requirement};
+use felix_catalogue::Catalogue;
 use felix_core::MAX_GROUPS;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
@@ -21,7 +21,7 @@ use felix_kafka_protocol::{
 use felix_wire::{GroupKind, StreamName, SubscriptionName};
 use tokio::time::{Instant, timeout_at};
 
-use super::{check_available, check_member_id, dead_letters, group_name, settings};
+use super::{check_member_id, dead_letters, group_name, settings};
 use crate::{
     client::Client,
     coordinator::CoordinatorState,
@@ -70,7 +70,6 @@ async fn take_heartbeat(
         check_any(client)?;
         check_dead_letters(client, &group, &topics)?;
         check_groups(client, &group, &topics).await?;
-        finalize_upgrade(client).await?;
     }
     let assigned = assignment(client, &client.broker.catalogue().current(), &topics);
     let heartbeat = Heartbeat {
@@ -88,9 +87,8 @@ async fn take_heartbeat(
     outcome.inspect_err(|refusal| loaded.record_limit(&refusal.code))
 }
 
-/// The coordinator's state, if this broker has it and share groups are available.
+/// The coordinator's state, if this broker has it.
 pub(super) fn coordinator(client: &Client) -> Result<Arc<CoordinatorState>, Refusal> {
-    check_available(&client.context)?;
     let loaded = client.context.coordinator.loaded();
     if matches!(loaded, Err(ErrorCode::NotCoordinator)) {
         wrong_broker::note(client);
@@ -194,17 +192,4 @@ async fn check_groups(
         }
     }
     Ok(())
-}
-
-/// The leaders would do this too, but could not tell the member why they fail.
-async fn finalize_upgrade(client: &Client) -> Result<(), Refusal> {
-    let finalized = client
-        .broker
-        .upgrade_gate()
-        .finalize_upgrade(Requirement::SHARE_GROUPS)
-        .await;
-    finalized.map_err(|error| {
-        client.context.warn("share groups", &error.message);
-        Refusal::new(ErrorCode::CoordinatorLoadInProgress, error.message)
-    })
 }

@@ -14,7 +14,7 @@ use felix_kafka_protocol::{
 use parking_lot::Mutex;
 use tokio::{sync::OwnedMutexGuard, time::sleep};
 
-use super::{check_available, check_member_id, group_name, session::ShareSession};
+use super::{check_member_id, group_name, session::ShareSession};
 use crate::{client::Client, context::KafkaContext};
 
 /// The interval at which a session without a request ends its locks, and renews its lease for isolated records.
@@ -75,7 +75,6 @@ impl InUse {
     }
 
     async fn open(client: &Client, named: &SessionRef) -> Result<Self, Refusal> {
-        check_available(&client.context)?;
         let group = group_name(&named.group_id)?;
         check_member_id(&named.member_id)?;
         // If a request still has the former session, that ends when this one takes its place in a shard.

@@ -1,7 +1,6 @@
 //! The settings of share groups in DescribeConfigs, AlterConfigs and IncrementalAlterConfigs.
 
 use felix_broker_service::{access::Action, groups::change_share_settings};
-use felix_catalogue::Requirement;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{alter_configs::AlteredResource, describe_configs::Config},
@@ -12,12 +11,12 @@ use felix_kafka_protocol::{
 };
 use felix_wire::StreamName;
 
-use super::{check_available, group_name};
+use super::group_name;
 use crate::{
     client::{Client, stream_name},
     context::KafkaContext,
     groups::rights::are_enforced,
-    topics::{may_manage, pending::try_catch_up, refusal, upgrade_refusal},
+    topics::{may_manage, pending::try_catch_up, refusal},
 };
 
 const NOT_MANAGED: &str = "Kafka's clients may not change the settings of groups here; set kafka_manage_topics (spec.kafka.manageTopics in Kubernetes)";
@@ -32,7 +31,6 @@ pub(super) fn read(context: &KafkaContext, group_id: &str) -> Settings {
 }
 
 pub(crate) fn describe_settings(client: &Client, group_id: &str) -> Result<Vec<Config>, ErrorCode> {
-    check_available(&client.context).map_err(|_| ErrorCode::InvalidRequest)?;
     if are_enforced(client) && client.session.group_denial(group_id, None).is_some() {
         return Err(ErrorCode::GroupAuthorizationFailed);
     }
@@ -87,17 +85,12 @@ async fn alter(
         };
         settings::changed(kept, &resource.changes)
     };
-    // A request that fails anyway must not prevent a rollback.
     if let Some(topic) = Settings::read(&decide(Declared::new())?).dead_letters {
         check_dead_letter_topic(client, &topic).await?;
     }
-    let gate = client.broker.upgrade_gate();
     if validate_only {
-        return gate.check(Requirement::SHARE_GROUPS).map_err(upgrade_refusal);
+        return Ok(());
     }
-    gate.finalize_upgrade(Requirement::SHARE_GROUPS)
-        .await
-        .map_err(upgrade_refusal)?;
     change_share_settings(&client.broker, &group, decide)
         .await
         .map_err(refusal)??;

@@ -1,10 +1,8 @@
 //! AlterConfigs and IncrementalAlterConfigs.
 
 use felix_admin::KAFKA_OWNER;
-use felix_broker_service::streams::{StreamManager, topics::storable};
-use felix_catalogue::{
-    ChangeError, Compression, PutOutcome, Requirement, StreamEntry, StreamSpec, TopicExtras,
-};
+use felix_broker_service::streams::StreamManager;
+use felix_catalogue::{ChangeError, Compression, PutOutcome, StreamEntry, StreamSpec, TopicExtras};
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
@@ -16,9 +14,7 @@ use felix_kafka_protocol::{
     topic_settings::Changes,
 };
 
-use super::{
-    allow_extras, check_extras, compression, may_manage, owned_by_another, refusal, report, settings,
-};
+use super::{compression, may_manage, owned_by_another, refusal, report, settings};
 use crate::{
     client::{Client, stream_name},
     share,
@@ -80,9 +76,8 @@ async fn alter(
     let entry = entry.ok_or_else(|| refusal(ChangeError::NotFound.into()))?;
     let facts = settings::facts(client, &entry.spec, None);
     settings::warn_of_message_bytes(client, &name, &resource.changes, &facts);
-    let gate = broker.upgrade_gate();
-    let may_compress = gate.check(Requirement::COMPRESSION).is_ok();
-    let decided = decide(client, api, entry, &resource.changes, may_compress)?;
+    let decide = |entry: &StreamEntry| decide(client, api, entry, &resource.changes);
+    let decided = decide(entry)?;
     let spec = decided.as_ref().map_or(&entry.spec, |(spec, _)| spec);
     compression::warn_if_ignored(client, &name, entry.owner.as_deref(), spec, &resource.changes);
     let Some((spec, extras)) = decided else {
@@ -95,20 +90,10 @@ async fn alter(
         .await
         .map_err(invalid)?;
     if validate_only {
-        StreamManager::new(&client.broker)
+        return StreamManager::new(broker)
             .check_budget(name.as_str(), &spec, &extras)
-            .map_err(refusal)?;
-        return check_extras(client, &extras);
+            .map_err(refusal);
     }
-    allow_extras(client, &extras).await?;
-    let may_compress = gate.is_finalized(Requirement::COMPRESSION);
-    let decide = |entry: &StreamEntry| -> Result<_, Refusal> {
-        let Some((spec, extras)) = decide(client, api, entry, &resource.changes, may_compress)? else {
-            return Ok(None);
-        };
-        let extras = storable(broker, name.as_str(), &spec, extras);
-        Ok(Some((spec, extras)))
-    };
     let changed = StreamManager::new(broker)
         .change_topic(name.as_str(), KAFKA_OWNER, decide)
         .await;
@@ -125,7 +110,6 @@ fn decide(
     api: ApiKey,
     entry: &StreamEntry,
     changes: &Changes,
-    may_compress: bool,
 ) -> Result<Option<(StreamSpec, TopicExtras)>, Refusal> {
     let before = settings::read(entry);
     let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
@@ -151,9 +135,7 @@ fn decide(
         requested.max_bytes = after.max_bytes();
     }
     let (mut spec, extras) = settings::write(requested, after, entry.topic_replicas, changes);
-    if may_compress {
-        spec.compression = settings::compression(&spec, compression, changes);
-    }
+    spec.compression = settings::compression(&spec, compression, changes);
     let is_same = has_same_settings && spec.compression == entry.spec.compression;
     let lifts_default = extras.lifts_default_retention && entry.default_retention_bytes.is_some();
     if is_same && !lifts_default {

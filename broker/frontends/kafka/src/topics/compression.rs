@@ -1,7 +1,7 @@
 //! Tells the operator why a stream lacks the `compression` that Kafka's clients expect, and how to set it.
 
 use felix_admin::KAFKA_OWNER;
-use felix_catalogue::{Compression, Requirement, StreamSpec};
+use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka_protocol::topic_settings::Changes;
 use felix_wire::StreamName;
 
@@ -22,7 +22,7 @@ pub(super) fn warn_if_ignored(
 ) {
     let asked = settings::asked_compression(spec.compression, changes);
     if asked != spec.compression {
-        let remedy = remedy(client, name, owner, spec, asked);
+        let remedy = remedy(name, owner, spec, asked);
         let message = format_args!("compression.type has no effect on the topic {name}: {remedy}");
         client.context.warn("compression_type", message);
     }
@@ -30,7 +30,6 @@ pub(super) fn warn_if_ignored(
 
 /// How the field of a stream with this owner and spec can become `wanted`, or why it cannot.
 pub(crate) fn remedy(
-    client: &Client,
     name: &StreamName,
     owner: Option<&str>,
     spec: &StreamSpec,
@@ -39,11 +38,7 @@ pub(crate) fn remedy(
     if spec.compaction.is_some() {
         return "a compacted stream cannot have the field compression; size its volumes for that".to_owned();
     }
-    let steps = steps(name.as_str(), owner, wanted);
-    match client.broker.upgrade_gate().check(Requirement::COMPRESSION) {
-        Ok(()) => steps,
-        Err(refused) => format!("{}; then {steps}", refused.message),
-    }
+    steps(name.as_str(), owner, wanted)
 }
 
 fn steps(name: &str, owner: Option<&str>, wanted: Compression) -> String {

@@ -4,13 +4,11 @@ use std::{collections::BTreeSet, time::Duration};
 
 use felix_admin::KAFKA_OWNER;
 use felix_broker_service::{
-    Feature,
     access::Action,
-    streams::{NewStream, PutMode, StreamManager, topics::storable},
+    streams::{NewStream, PutMode, StreamManager},
 };
 use felix_catalogue::{
-    ChangeError, Compression, Partitioner, PutOutcome, REPLICATION_FACTOR, Requirement, StreamClass,
-    StreamSpec,
+    ChangeError, Compression, Partitioner, PutOutcome, REPLICATION_FACTOR, StreamClass, StreamSpec,
 };
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
@@ -20,10 +18,7 @@ use felix_kafka_protocol::{
 use felix_wire::StreamName;
 use tokio::time::Instant;
 
-use super::{
-    allow_extras, check_extras, compression, is_open, manual_assignment, may_manage, put_refusal, refusal,
-    report, settings, upgrade_refusal,
-};
+use super::{compression, is_open, manual_assignment, may_manage, refusal, report, settings};
 use crate::{
     client::{Client, stream_name},
     topic_ids,
@@ -157,27 +152,15 @@ async fn create(
         .map(str::to_owned);
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
-    let gate = client.broker.upgrade_gate();
-    gate.check(Feature::Kafka).map_err(upgrade_refusal)?;
-    for requirement in spec.requirements_with_name(name.as_str()) {
-        gate.check(requirement).map_err(upgrade_refusal)?;
-    }
     if validate_only {
         StreamManager::new(&client.broker)
             .check_budget(name.as_str(), &spec, &extras)
             .map_err(refusal)?;
-        return check_extras(client, &extras).map(|()| created);
+        return Ok(created);
     }
-    allow_extras(client, &extras).await?;
-    gate.finalize_upgrade(Feature::Kafka)
-        .await
-        .map_err(upgrade_refusal)?;
     // As in Kafka, a topic keeps the compression of its producers by default.
-    if gate.is_finalized(Requirement::COMPRESSION) {
-        spec.compression = settings::compression(&spec, Compression::Zstd, &topic.configs);
-    }
+    spec.compression = settings::compression(&spec, Compression::Zstd, &topic.configs);
     compression::warn_if_ignored(client, name, Some(KAFKA_OWNER), &spec, &topic.configs);
-    let extras = storable(&client.broker, name.as_str(), &spec, extras);
     let new = NewStream {
         name: name.as_str(),
         owner: KAFKA_OWNER,
@@ -187,7 +170,7 @@ async fn create(
     let (outcome, catalogue) = StreamManager::new(&client.broker)
         .put(new)
         .await
-        .map_err(put_refusal)?;
+        .map_err(|failed| refusal(failed.error))?;
     if outcome != PutOutcome::Created {
         return Err(already_exists(name));
     }
@@ -196,9 +179,7 @@ async fn create(
         let facts = settings::facts(client, &entry.spec, entry.default_retention_bytes);
         created.configs = settings::read(entry).describe(&facts);
     }
-    if topic_ids::are_told(client) {
-        created.id = topic_ids::of(client, &catalogue, name.as_str());
-    }
+    created.id = topic_ids::of(client, &catalogue, name.as_str());
     Ok(created)
 }
 

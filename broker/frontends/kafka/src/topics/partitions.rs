@@ -15,7 +15,7 @@ use felix_kafka_protocol::{
 };
 use tokio::time::{Instant, timeout_at};
 
-use super::{manual_assignment, may_manage, owned_by_another, put_refusal, refusal, report};
+use super::{manual_assignment, may_manage, owned_by_another, refusal, report};
 use crate::client::{Client, stream_name};
 
 /// A request waits this long for former growths to complete. Kafka has no such phase, so its clients would not try again.
@@ -83,7 +83,7 @@ async fn grow(
         if let CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Fewer { .. })) = failed.error {
             return Refusal::new(ErrorCode::InvalidPartitions, failed.error.to_string());
         }
-        put_refusal(failed)
+        refusal(failed.error)
     })?;
     if !validate_only {
         client.session.log_managed(&name, "changed");

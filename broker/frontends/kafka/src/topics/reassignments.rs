@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use felix_admin::KAFKA_OWNER;
-use felix_broker_service::{Feature, streams::StreamManager};
+use felix_broker_service::streams::StreamManager;
 use felix_catalogue::{
     ChangeError, PutOutcome, REPLICATION_FACTOR, StreamClass, StreamEntry, StreamSpec, TopicExtras,
     kafka_node_id,
@@ -20,7 +20,7 @@ use felix_kafka_protocol::{
     },
 };
 
-use super::{may_manage, owned_by_another, refusal, report, upgrade_refusal};
+use super::{may_manage, owned_by_another, refusal, report};
 use crate::client::{Client, stream_name};
 
 /// A partition's number and its new replicas.
@@ -69,11 +69,6 @@ async fn reassign(client: &Client, topic: &str, assignments: &[Assignment]) -> R
     if decide(entry)?.is_none() {
         return Ok(());
     }
-    broker
-        .upgrade_gate()
-        .finalize_upgrade(Feature::DeclaredTopics)
-        .await
-        .map_err(upgrade_refusal)?;
     let changed = StreamManager::new(broker)
         .change_topic(topic, KAFKA_OWNER, decide)
         .await;

@@ -79,7 +79,7 @@ pub(crate) fn only_codec(client: &Client, stream: &Stream) -> Option<u8> {
     topic_settings::only_codec(stored(entry)?, codec(entry.spec.compression))
 }
 
-/// The field `compression` of a topic after these changes, if it was `before` and the upgrade allows it.
+/// The field `compression` of a topic after these changes, if it was `before`.
 pub(super) fn compression(spec: &StreamSpec, before: Compression, changes: &Changes) -> Compression {
     if spec.compaction.is_some() {
         return Compression::None;

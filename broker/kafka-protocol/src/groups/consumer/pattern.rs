@@ -30,7 +30,7 @@ impl Pattern {
         let translated = re2::translate(pattern).map_err(|error| error.to_string());
         let compiled = translated.and_then(|translated| compile(&translated, syntax::Config::new()));
         compiled
-            .or_else(|reason| compile_as_in_0_6(pattern).ok_or(reason))
+            .or_else(|reason| compile_untranslated(pattern).ok_or(reason))
             .map(Self)
             .map_err(invalid)
     }
@@ -57,8 +57,8 @@ fn compile(pattern: &str, syntax: syntax::Config) -> Result<Regex, String> {
     })
 }
 
-/// Release 0.6.0 took the library's own syntax, so a running member may have a pattern that RE2 refuses, such as `a++`.
-fn compile_as_in_0_6(pattern: &str) -> Option<Regex> {
+/// A stored member may have a pattern in the library's own syntax that RE2 refuses, such as `a++`.
+fn compile_untranslated(pattern: &str) -> Option<Regex> {
     let pattern = without_quotations(pattern);
     let ascii = syntax::Config::new().unicode(false).utf8(false);
     // Within the anchors, a pattern such as `a)|(b` would be valid.
@@ -107,7 +107,7 @@ mod tests {
             (r"\\Q|a", "a", "Q"),
             ("(?P<1st>a)(?ii)(?)b", "aB", "Ab"),
             ("z.hler-ä", "zähler-ä", "zähler-a"),
-            // RE2 refuses this one, but 0.6.0 took it.
+            // RE2 refuses this one, but a stored member may have it.
             ("(?x) a++", "aa", "b"),
         ] {
             let compiled = Pattern::new(pattern).unwrap();

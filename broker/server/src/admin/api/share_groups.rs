@@ -4,7 +4,7 @@ use axum::{
     extract::{Path, Query, State, rejection::QueryRejection},
     http::StatusCode,
 };
-use felix_catalogue::{Requirement, ShareSettings};
+use felix_catalogue::ShareSettings;
 use felix_kafka_protocol::{share::settings, topic_settings::Operation};
 use felix_wire::SubscriptionName;
 
@@ -30,8 +30,6 @@ pub(super) async fn restore(
     );
     let checked = settings::changed(ShareSettings::new(), &changes)
         .map_err(|refusal| ApiError::invalid("body", refusal.message.into_owned()))?;
-    let gate = api.broker.upgrade_gate();
-    gate.finalize_upgrade(Requirement::SHARE_GROUPS).await?;
     let put = api.node.change_catalogue(|next| {
         next.restore(&name, &incarnation)?;
         if next.share_settings(&group).is_some() {

@@ -1,6 +1,5 @@
 //! How much room the groups have, and the warnings before it is used up.
 
-use felix_broker_service::Feature;
 use felix_core::{MAX_TABLE_BYTES, Table};
 use felix_kafka_protocol::{ErrorCode, groups::Usage};
 
@@ -10,10 +9,6 @@ use crate::coordinator::home;
 /// Maximum memory of the members and the table, however large the budget is. An entry is smaller in a summary than in memory. The rest of
 /// the summary's limit is left for members that were admitted and are not stored yet.
 const MAX_MEMORY_BYTES: u64 = MAX_TABLE_BYTES - (16 << 20);
-/// Maximum size of a table in a summary for releases before 0.6.0.
-const SMALL_TABLE_BYTES: u64 = 12 << 20;
-/// A table of this size finalizes the upgrade, before any warning is due.
-const FINALIZING_BYTES: u64 = SMALL_TABLE_BYTES / 4 * 3;
 /// As in the alert `FelixKafkaGroupsNearlyFull`.
 const WARNING_RATIO: f64 = 0.8;
 
@@ -27,29 +22,6 @@ impl CoordinatorState {
     pub(super) fn free_bytes(&self, groups: &Groups) -> u64 {
         let below_limit = MAX_MEMORY_BYTES.saturating_sub(self.used_bytes(groups));
         below_limit.min(self.table.room())
-    }
-
-    /// Maximum size of the table in a summary.
-    pub(super) fn max_stored_bytes(&self) -> u64 {
-        if self.context.upgrade_gate().is_finalized(Feature::LargeTable) {
-            MAX_TABLE_BYTES
-        } else {
-            SMALL_TABLE_BYTES
-        }
-    }
-
-    /// Lifts the limit of older releases when the table comes near it.
-    pub(super) async fn allow_large_table(&self) {
-        let stored = self.table.read(Table::stored_bytes);
-        if stored.is_ok_and(|bytes| bytes > FINALIZING_BYTES)
-            && let Err(error) = self
-                .context
-                .upgrade_gate()
-                .finalize_upgrade(Feature::LargeTable)
-                .await
-        {
-            self.context.warn("limit of Kafka's groups", error.message);
-        }
     }
 
     /// Sets the gauges, warns of a table or a team's share that is nearly full, and fits the stream's retention to the table.
@@ -66,9 +38,7 @@ impl CoordinatorState {
             bytes: self.used_bytes(groups),
             groups: groups.count(),
         };
-        let of_all = used
-            .ratio(free)
-            .max(stored as f64 / self.max_stored_bytes() as f64);
+        let of_all = used.ratio(free).max(stored as f64 / MAX_TABLE_BYTES as f64);
         let mut ratios = vec![(String::new(), of_all)];
         for (team, used) in groups.teams() {
             ratios.push((team.clone(), used.ratio(used.room_of_team(free))));

@@ -2,7 +2,7 @@
 
 use felix_broker_service::{fatal, metrics::Limit, table::ControlStateError};
 use felix_catalogue::Catalogue;
-use felix_core::{Table, TableChange};
+use felix_core::{MAX_TABLE_BYTES, Table, TableChange};
 use felix_kafka_protocol::groups::{stored, stored::Key};
 
 use super::{CoordinatorState, Groups, commits, without_metadata};
@@ -101,7 +101,7 @@ impl CoordinatorState {
         let (before, stored) = self
             .table
             .read(|table| (table.memory_bytes(), table.stored_bytes()))?;
-        let room = room.min(self.max_stored_bytes().saturating_sub(stored));
+        let room = room.min(MAX_TABLE_BYTES.saturating_sub(stored));
         let is_appended = self.table.try_change(changes, room)?;
         groups.count_entries(group_id, before, self.table.read(Table::memory_bytes)?);
         Ok(is_appended)
