@@ -526,10 +526,7 @@ fn the_largest_transaction_is_loaded_again() {
 
 #[test]
 fn the_stored_sample_is_read() {
-    let bytes = |hex: &str| {
-        let byte = |at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap();
-        Vec::from_iter((0..hex.len()).step_by(2).map(byte))
-    };
+    let bytes = |hex: &str| data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap();
     let mut world = World::default();
     for line in include_str!("../../../../tests/released/kafka-transactional-ids-1/entries.hex").lines() {
         let (key, value) = line.split_once(' ').unwrap();

@@ -2,10 +2,11 @@
 
 use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use felix_broker_service::{
     BrokerContext,
     routing::{
-        PEER_TIMEOUT, Serve, request_leader,
+        Serve, request_leader,
         requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers},
     },
     streams::Stream,
@@ -29,9 +30,14 @@ use super::CoordinatorState;
 const SHARDS_PER_REQUEST: usize = 128;
 /// Half of the requests that a link serves at once. Markers that wait for a slow disk must not hold up all others.
 const REQUESTS_PER_PEER: usize = 32;
-/// The pause before markers are sent again doubles from the first of these to the second.
-const FIRST_PAUSE: Duration = Duration::from_millis(20);
+/// Timeout for a request's turn among those. The markers are then sent again, to the broker that leads their shards by then.
+const TURN_TIMEOUT: Duration = Duration::from_secs(2);
 const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+/// The pauses before markers are sent again.
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(20))
+    .with_max_delay(LONGEST_PAUSE)
+    .without_max_times();
 
 pub(super) struct MarkerSender {
     context: Arc<BrokerContext>,
@@ -78,7 +84,7 @@ impl MarkerSender {
     pub(super) async fn write(&self, markers: &Markers, kind: MarkerKind) -> Result<(), ErrorCode> {
         let context = &*self.context;
         let mut missing = Vec::from_iter(&markers.partitions);
-        let mut pause = FIRST_PAUSE;
+        let mut pauses = PAUSES.build();
         loop {
             let mut by_leader = BTreeMap::<_, Vec<_>>::new();
             for partition in std::mem::take(&mut missing) {
@@ -109,8 +115,7 @@ impl MarkerSender {
             if missing.is_empty() {
                 return Ok(());
             }
-            sleep(pause).await;
-            pause = LONGEST_PAUSE.min(2 * pause);
+            sleep(pauses.next().unwrap_or(LONGEST_PAUSE)).await;
         }
     }
 
@@ -147,7 +152,7 @@ impl MarkerSender {
         }
         let unused = || Arc::new(Semaphore::new(REQUESTS_PER_PEER));
         let permits = Arc::clone(self.permits.lock().entry(leader).or_insert_with(unused));
-        let _permit = timeout(PEER_TIMEOUT, permits.acquire()).await.ok()?;
+        let _permit = timeout(TURN_TIMEOUT, permits.acquire()).await.ok()?;
         request_leader(&self.context, leader, request).await.ok()
     }
 }

@@ -332,13 +332,7 @@ fn added_partitions_wait_for_room_while_the_others_are_read() {
 /// member `a` has a pattern, and has yet to give up two partitions for `b`.
 #[test]
 fn the_first_format_opens() {
-    let bytes = |hex: &str| {
-        Vec::from_iter(
-            (0..hex.len())
-                .step_by(2)
-                .map(|at| u8::from_str_radix(&hex[at..at + 2], 16).unwrap()),
-        )
-    };
+    let bytes = |hex: &str| data_encoding::HEXLOWER.decode(hex.as_bytes()).unwrap();
     let mut world = World::new();
     for line in include_str!("../../../../../tests/released/kafka-groups-2/entries.hex").lines() {
         let (key, value) = line.split_once(' ').unwrap();
