@@ -24,7 +24,7 @@ mod replays;
 mod search_by_time;
 pub(crate) mod share_consumer;
 mod share_groups;
-pub(crate) mod sizes;
+mod sizes;
 mod teams;
 mod topics;
 mod transaction_coordinator;

@@ -13,7 +13,7 @@ use crate::{
     support::{STREAM, TIMEOUT, client_of, next, next_number, publish, within},
 };
 
-pub(crate) fn with_headers(count: usize) -> Vec<kafka_protocol::records::Record> {
+fn with_headers(count: usize) -> Vec<kafka_protocol::records::Record> {
     let mut records = batch(0..1, 8);
     let headers = (0..count).map(|number| (number.to_string().into(), None));
     records[0].headers.extend(headers);

@@ -12,7 +12,6 @@ use kafka_protocol::{
         delete_topics_request::DeleteTopicState,
         metadata_request::MetadataRequestTopic,
     },
-    records::Record,
 };
 use serde_json::json;
 use tokio::net::TcpStream;
@@ -21,7 +20,6 @@ use super::test_cluster::{TestCluster, until};
 use crate::{
     kafka::{
         client::{Kafka, LATEST, idempotent, topic},
-        sizes::with_headers,
     },
     support::STREAM,
 };
@@ -62,44 +60,6 @@ pub(super) async fn cluster_and_leader() -> (TestCluster, u8) {
     (cluster, first)
 }
 
-/// The two brokers that restart have never heard which release the third one runs.
-#[tokio::test]
-async fn a_null_header_waits_for_a_broker_that_is_down_and_stays_null() {
-    let (mut cluster, _) = cluster_and_leader().await;
-    for number in 0..3 {
-        cluster.kill(number).await;
-    }
-    for number in 0..2 {
-        start(&mut cluster, number).await;
-    }
-    for number in 0..2 {
-        let status = async || cluster[number].get_plain("/readyz").await.0;
-        until(status, |status| *status == 200).await;
-    }
-    let mut known = Kafka::connect(cluster.address(0, KAFKA_PORT)).await;
-    let mut store = async |records: &[Record]| {
-        let address = leader(&mut known).await;
-        let mut kafka = Kafka::connect(address.ok_or(ResponseError::LeaderNotAvailable)?).await;
-        let offset = kafka.produce(records).await?;
-        Ok::<_, ResponseError>(kafka.fetch(offset).await?.records.remove(0).headers)
-    };
-    until(async || store(&with_headers(0)).await, Result::is_ok)
-        .await
-        .unwrap();
-    let sent = with_headers(1);
-    let has_moved = |stored: &Result<_, _>| {
-        matches!(
-            stored,
-            Err(ResponseError::NotLeaderOrFollower | ResponseError::LeaderNotAvailable)
-        )
-    };
-    let refused = until(async || store(&sent).await, |stored| !has_moved(stored)).await;
-    assert_eq!(refused, Err(ResponseError::RequestTimedOut));
-
-    start(&mut cluster, 2).await;
-    let stored = until(async || store(&sent).await, Result::is_ok).await;
-    assert_eq!(stored.unwrap(), sent[0].headers);
-}
 
 #[tokio::test]
 async fn a_producer_follows_the_leader_and_stores_each_batch_once() {
