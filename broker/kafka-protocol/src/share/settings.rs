@@ -194,6 +194,9 @@ fn parse_reset(value: &str) -> Option<Reset> {
 }
 
 /// A duration of ISO 8601 in days, hours, minutes and seconds, such as `P1DT12H`.
+///
+/// The catalogue stores the text, so this grammar is a stored format. jiff has another one: it refuses `P1.5D`, and takes `P1W`, which
+/// the last release would read as `latest`.
 fn parse_duration(text: &str) -> Option<Duration> {
     let text = text
         .strip_prefix('P')
@@ -255,12 +258,24 @@ mod tests {
     }
 
     #[test]
+    fn a_stored_duration_may_have_a_fraction_in_any_unit() {
+        for (text, seconds) in [("P1.5D", 129_600), ("pt1.5h30m", 7200)] {
+            let stored = Declared::from([(START.to_owned(), format!("by_duration:{text}"))]);
+            assert_eq!(
+                Settings::read(&stored).reset,
+                Reset::Back(Duration::from_secs(seconds))
+            );
+        }
+    }
+
+    #[test]
     fn a_refusal_names_the_setting() {
         for (name, value) in [
             (START, "none"),
             (START, "by_duration:P"),
             (START, "by_duration:PT-1H"),
             (START, "by_duration:P1H"),
+            (START, "by_duration:P1W"),
             (LOCK, "999"),
             (LIMIT, "1"),
             (DEAD_LETTERS, "a b"),
