@@ -32,3 +32,4 @@ pub use connection::{Accepted, serve};
 pub use context::{KafkaContext, RequestMemory, TopicSwitches};
 pub use coordinator::Coordinator;
 pub use external::External;
+pub use topics::settings::topic_settings_of;

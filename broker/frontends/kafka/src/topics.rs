@@ -13,7 +13,7 @@ pub(super) mod settings;
 use felix_access::Mode;
 use felix_admin::KAFKA_OWNER;
 use felix_broker_service::streams::CatalogueError;
-use felix_catalogue::{ChangeError, StreamEntry};
+use felix_catalogue::{Catalogue, ChangeError, PutStream, StreamEntry, StreamSpec, TopicExtras};
 use felix_kafka_protocol::{ApiKey, ErrorCode, Refusal};
 use felix_wire::StreamName;
 
@@ -51,6 +51,31 @@ pub(super) fn report(client: &Client, api: ApiKey, topic: &str, refusal: &Refusa
         let message = format_args!("{api} is refused for the topic {topic}: {reason}");
         client.context.warn("topics", message);
     }
+}
+
+/// Checks that a topic could get this spec within its team's budget, and changes nothing.
+fn check_budget(
+    client: &Client,
+    name: &StreamName,
+    spec: StreamSpec,
+    extras: &TopicExtras,
+) -> Result<(), Refusal> {
+    if spec.team.is_none() {
+        return Ok(());
+    }
+    let put = PutStream {
+        name: name.as_str(),
+        owner: KAFKA_OWNER,
+        expected_version: None,
+        spec,
+        incarnation: "",
+        now_ms: 0,
+    };
+    let mut trial = Catalogue::clone(&client.broker.catalogue().current());
+    trial
+        .put_topic(put, extras, &[])
+        .map_err(|error| refusal(error.into()))?;
+    Ok(())
 }
 
 pub(super) fn refusal(error: CatalogueError) -> Refusal {

@@ -18,9 +18,7 @@ use tokio::net::TcpStream;
 
 use super::test_cluster::{TestCluster, until};
 use crate::{
-    kafka::{
-        client::{Kafka, LATEST, idempotent, topic},
-    },
+    kafka::client::{Kafka, LATEST, idempotent, topic},
     support::STREAM,
 };
 
@@ -59,7 +57,6 @@ pub(super) async fn cluster_and_leader() -> (TestCluster, u8) {
     let first = cluster.stable_leaders(STREAM).await[0];
     (cluster, first)
 }
-
 
 #[tokio::test]
 async fn a_producer_follows_the_leader_and_stores_each_batch_once() {

@@ -14,7 +14,7 @@ use felix_kafka_protocol::{
     topic_settings::Changes,
 };
 
-use super::{compression, may_manage, owned_by_another, refusal, report, settings};
+use super::{check_budget, compression, may_manage, owned_by_another, refusal, report, settings};
 use crate::{
     client::{Client, stream_name},
     share,
@@ -90,9 +90,7 @@ async fn alter(
         .await
         .map_err(invalid)?;
     if validate_only {
-        return StreamManager::new(broker)
-            .check_budget(name.as_str(), &spec, &extras)
-            .map_err(refusal);
+        return check_budget(client, &name, spec, &extras);
     }
     let changed = StreamManager::new(broker)
         .change_topic(name.as_str(), KAFKA_OWNER, decide)

@@ -18,7 +18,7 @@ use felix_kafka_protocol::{
 use felix_wire::StreamName;
 use tokio::time::Instant;
 
-use super::{compression, is_open, manual_assignment, may_manage, refusal, report, settings};
+use super::{check_budget, compression, is_open, manual_assignment, may_manage, refusal, report, settings};
 use crate::{
     client::{Client, stream_name},
     topic_ids,
@@ -153,9 +153,7 @@ async fn create(
     spec.check()
         .map_err(|error| refusal(ChangeError::Invalid(error).into()))?;
     if validate_only {
-        StreamManager::new(&client.broker)
-            .check_budget(name.as_str(), &spec, &extras)
-            .map_err(refusal)?;
+        check_budget(client, name, spec, &extras)?;
         return Ok(created);
     }
     // As in Kafka, a topic keeps the compression of its producers by default.

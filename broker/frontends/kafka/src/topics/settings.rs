@@ -1,27 +1,76 @@
 //! Converts between a stream's entry in the catalogue and the settings of its topic.
 
-use felix_broker_service::streams::{
-    Stream,
-    topics::{codec, stored},
-};
+use felix_admin::KAFKA_OWNER;
+use felix_broker_service::streams::Stream;
 use felix_catalogue::{
-    Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamSpec, TopicExtras,
+    Compaction, Compression, Partitioner, RetentionSpec, StreamClass, StreamEntry, StreamSpec, TopicExtras,
 };
 use felix_kafka_protocol::{
     BatchLimits, topic_settings,
-    topic_settings::{Changes, StreamFacts, TopicSettings},
+    topic_settings::{Changes, Cleanup, Declared, MAX_AGE_SECONDS, StreamFacts, TopicSettings},
 };
 use felix_wire::StreamName;
 
 use crate::client::Client;
 
-pub(crate) use felix_broker_service::streams::topics::read;
-
 const _: () = assert!(
     topic_settings::MIN_AGE_SECONDS == felix_catalogue::MIN_AGE_SECONDS
-        && topic_settings::MAX_AGE_SECONDS == felix_catalogue::MAX_AGE_SECONDS
+        && MAX_AGE_SECONDS == felix_catalogue::MAX_AGE_SECONDS
         && topic_settings::MIN_RETENTION_BYTES == felix_catalogue::MIN_RETENTION_BYTES
 );
+
+/// The settings beside its spec. They do not apply to a stream that another owner has adopted, because nobody could change them.
+fn stored(entry: &StreamEntry) -> Option<&Declared> {
+    (entry.owner.as_deref() == Some(KAFKA_OWNER)).then_some(&entry.topic_settings)
+}
+
+/// The settings that a stream has as a topic.
+pub(crate) fn read(entry: &StreamEntry) -> TopicSettings {
+    from_spec(
+        &entry.requested_spec(),
+        stored(entry).cloned().unwrap_or_default(),
+    )
+}
+
+/// The settings that a stream has stored as a topic, with the values that changes of its spec have given them.
+pub fn topic_settings_of(entry: &StreamEntry) -> Declared {
+    if entry.topic_settings.is_empty() {
+        return Declared::new();
+    }
+    let mut declared = from_spec(&entry.requested_spec(), entry.topic_settings.clone()).declared;
+    declared.retain(|name, _| entry.topic_settings.contains_key(name));
+    declared
+}
+
+/// The codec that a stream's field `compression` names.
+const fn codec(compression: Compression) -> Option<felix_wire::Compression> {
+    match compression {
+        Compression::None => None,
+        Compression::Zstd => Some(felix_wire::Compression::Zstd),
+        Compression::Lz4 => Some(felix_wire::Compression::Lz4),
+    }
+}
+
+fn from_spec(spec: &StreamSpec, stored: Declared) -> TopicSettings {
+    // A memory stream keeps what fits into its ring, however old it is.
+    let retention = if spec.class.has_logs() {
+        spec.retention.unwrap_or_default()
+    } else {
+        RetentionSpec {
+            age_seconds: Some(MAX_AGE_SECONDS),
+            bytes: Some(spec.ring_bytes),
+        }
+    };
+    let cleanup = Cleanup {
+        is_compacted: spec.compaction.is_some(),
+        age_seconds: retention.age_seconds,
+        bytes: retention.bytes,
+        deletion_seconds: spec.deletion_expiry(),
+    };
+    let mut settings = TopicSettings::read(cleanup, codec(spec.compression), stored);
+    settings.follow_max_bytes(spec.max_bytes);
+    settings
+}
 
 /// The facts of a stream with this spec, to which the cluster's default size may apply.
 pub(crate) fn facts(client: &Client, spec: &StreamSpec, default_retention_bytes: Option<u64>) -> StreamFacts {
@@ -126,4 +175,24 @@ pub(super) fn write(
         lifts_default_retention: topic_settings::states_retention(changes),
     };
     (spec, extras)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use felix_catalogue::FileStore;
+
+    use super::*;
+
+    /// The sample stores only the settings that say more than its spec.
+    #[test]
+    fn a_stored_topic_gets_its_other_settings_from_its_spec() {
+        let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../tests/released/catalogue-topics");
+        let catalogue = FileStore::read(&sample).unwrap().unwrap();
+        assert_eq!(
+            serde_json::json!(read(&catalogue.streams()["counter-windows"]).declared),
+            serde_json::json!({"cleanup.policy": "compact,delete", "retention.ms": "172800000", "segment.bytes": "52428800"})
+        );
+    }
 }
