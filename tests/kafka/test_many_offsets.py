@@ -1,4 +1,4 @@
-"""With a large memory budget, the coordinator holds hundreds of thousands of offsets. With a smaller one, it warns."""
+"""With a large memory budget, the coordinator holds hundreds of thousands of offsets. It warns before its room is used up."""
 
 from collections.abc import Iterator
 from pathlib import Path
@@ -20,8 +20,7 @@ LIMITS = (KafkaError.INVALID_COMMIT_OFFSET_SIZE, KafkaError.GROUP_MAX_SIZE_REACH
 
 @pytest.fixture
 def large(request: pytest.FixtureRequest, tmp_path: Path) -> Iterator[Brokers]:
-    count, budget = request.param
-    with running(felix_program("felix-broker"), tmp_path, count, [f"--memory-budget={budget}"]) as brokers:
+    with running(felix_program("felix-broker"), tmp_path, request.param, ["--memory-budget=4GiB"]) as brokers:
         for topic in TOPICS:
             brokers.call("PUT", f"streams/{topic}", {"owner": "test", "spec": SPEC})
         yield brokers
@@ -63,7 +62,7 @@ def expect_all_offsets(brokers: Brokers, count: int, number: int = 1) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [(1, "4GiB")], indirect=True)
+@pytest.mark.parametrize("large", [1], indirect=True)
 def test_one_broker_keeps_them_through_retention_and_a_kill(large: Brokers) -> None:
     """The groups have 307,200 offsets."""
     assert commit(large, 300) == 300
@@ -74,7 +73,7 @@ def test_one_broker_keeps_them_through_retention_and_a_kill(large: Brokers) -> N
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [(3, "4GiB")], indirect=True)
+@pytest.mark.parametrize("large", [3], indirect=True)
 def test_a_replica_gets_them_in_a_raft_snapshot(large: Brokers) -> None:
     """The snapshot has 39 MiB."""
     assert commit(large, 15, LONG_METADATA) == 15
@@ -91,7 +90,8 @@ def test_a_replica_gets_them_in_a_raft_snapshot(large: Brokers) -> None:
 
 
 @pytest.mark.long
-@pytest.mark.parametrize("large", [(1, "1GiB")], indirect=True)
+@pytest.mark.parametrize("large", [1], indirect=True)
 def test_the_broker_warns_of_groups_that_fill_their_room(large: Brokers) -> None:
-    assert 0 < commit(large, 100, LONG_METADATA) < 100
+    """No budget gives them more than 80 MiB."""
+    assert 45 < commit(large, 100, LONG_METADATA) < 100
     wait_for("the warning", lambda: "% of their room" in (large.folder / "1.log").read_text())
