@@ -29,7 +29,6 @@ use crate::{
     formats::{
         frame::{FramedBatch, SegmentKey},
         paths::ShardKey,
-        segment_header::guard_against_imitation,
     },
 };
 use direct::DirectSegments;
@@ -265,9 +264,6 @@ pub(crate) fn write_at_locations(
     key: Option<SegmentKey>,
     batches: &[FramedBatch],
 ) -> io::Result<()> {
-    if key.is_none() {
-        guard_against_imitation(segment, batches)?;
-    }
     batches
         .chunk_by(|one, next| one.after() == next.location)
         .try_for_each(|run| {

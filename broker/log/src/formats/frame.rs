@@ -103,14 +103,9 @@ pub(crate) fn of_hard_state(hard_state: &[u8]) -> [u8; FRAME_LEN] {
     encode(KIND_HARD_STATE, Location::default(), None, 0, hard_state)
 }
 
-/// The frame before a copy of the key in a segment's header. Release 0.2.0 refuses a log in which it meets this frame.
+/// The frame before a copy of the key in a segment's header.
 pub(crate) fn of_key(location: Location, key: SegmentKey) -> [u8; FRAME_LEN] {
     encode(KIND_KEY, location, None, 0, &key.0.to_le_bytes())
-}
-
-/// Whether `bytes` begin like [`of_key`], for any location and key.
-pub(crate) fn begins_like_key(bytes: &[u8]) -> bool {
-    bytes.starts_with(&of_key(Location::default(), SegmentKey(0))[..CHECKSUM_AT])
 }
 
 fn encode(

@@ -5,11 +5,11 @@
 
 use std::io::{self, IoSlice};
 
-use felix_wire::{HEADER_LEN, Offset};
+use felix_wire::Offset;
 
 use crate::{
     base::machine::File,
-    formats::frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
+    formats::frame::{self, CHECKED_LEN, FRAME_LEN, Location, SegmentKey},
 };
 
 /// Direct commits begin and end at multiples of this many bytes.
@@ -50,25 +50,6 @@ pub(crate) fn read_copy(file: &dyn File, base: Offset, number: usize) -> io::Res
         location,
         &file.read_at(location.position, CHECKED_LEN)?,
     ))
-}
-
-/// Call this before batches are written to a segment of format 1. If one of them imitates the second copy of a header, the frame
-/// at byte 0 is made durable first. Otherwise a power loss could keep only the imitation, and after a rollback release 0.3.0
-/// would believe it.
-pub(crate) fn guard_against_imitation(file: &dyn File, batches: &[FramedBatch]) -> io::Result<()> {
-    let imitates = |framed: &FramedBatch| {
-        let at = (BLOCK as u64).checked_sub(framed.location.plus(FRAME_LEN).position);
-        at.and_then(|at| framed.batch.bytes().get(at as usize..))
-            .is_some_and(frame::begins_like_key)
-    };
-    if !batches.iter().any(imitates) {
-        return Ok(());
-    }
-    if let Some(first) = batches.first().filter(|first| first.location.position == 0) {
-        let header = &first.batch.bytes()[..HEADER_LEN];
-        file.write_at(0, &mut [IoSlice::new(&first.frame(None)), IoSlice::new(header)])?;
-    }
-    file.sync()
 }
 
 pub(crate) fn decode_copy(location: Location, bytes: &[u8]) -> Option<SegmentKey> {

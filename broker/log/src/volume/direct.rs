@@ -19,8 +19,7 @@ impl Volume {
         self.disk().direct.is_wanted.load(Relaxed)
     }
 
-    /// Lets logs begin direct segments from now on. Release 0.2.0 cannot read them. Existing ones are read and continued without
-    /// this call.
+    /// Lets logs begin direct segments from now on. Existing ones are read and continued without this call.
     pub fn allow_direct_segments(&self) {
         self.disk().direct.is_allowed.store(true, Relaxed);
     }

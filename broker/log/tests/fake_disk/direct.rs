@@ -19,7 +19,6 @@ use crate::{
     corruption::Corruption,
     file_system::{BLOCK, Loss},
     machine::{DirectIo, FakeMachine, Fault, FaultKind, Resource},
-    model::FRAME,
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, fail, publish, read_all},
 };
 
@@ -222,41 +221,6 @@ fn the_journal_takes_no_record_for_a_header() {
     assert!(broker.start());
     broker.settle();
     read_all(&broker);
-}
-
-#[test]
-fn a_record_that_looks_like_a_header_never_reaches_the_disk_before_the_first_frame() {
-    for syncs in 0..2 {
-        let mut broker = broker(1, SIZES);
-        let log = broker.shards[0].log.clone();
-        let key = broker.shards[0].key;
-        let stamp = Stamp {
-            incarnation: key.incarnation,
-            shard: key.shard,
-            ..Stamp::default()
-        };
-        let with_header_at = |at: usize| {
-            let mut value = vec![1; BLOCK + 100];
-            value[at..at + 28].copy_from_slice(&forged_header());
-            IncomingBatch::control(Nanos(1), b"key", &value)
-                .unwrap()
-                .stamp(&stamp)
-        };
-        let value_at = FRAME + memmem::find(with_header_at(0).bytes(), &forged_header()).unwrap();
-        let batch = with_header_at(BLOCK - value_at);
-        assert!(log.reserve(batch.len(), BatchKind::Control).is_err());
-        broker.settle();
-        log.reserve(batch.len(), BatchKind::Control)
-            .unwrap()
-            .append(batch);
-        fail(&broker, "sync file", ".log", FaultKind::Crash);
-        broker.machine.state().fault.as_mut().unwrap().after = syncs;
-        broker.settle();
-        let has_header = formats(&broker)[0];
-        broker.end(POWER_LOSS);
-        let has_frame = files(&broker, ".log")[0].1.starts_with(&[1, 0, 0, 0]);
-        assert_eq!([has_header, has_frame], [syncs == 1; 2]);
-    }
 }
 
 #[test]

@@ -1,5 +1,5 @@
-//! The header of a journal file: its salt, its length, and how far it is known to be synced. Release 0.2.0 reads only the salt
-//! and the tag after it, and writes zeros in place of the rest.
+//! The header of a journal file: its salt, its length, and how far it is known to be synced. Release 0.2.0 wrote only the salt
+//! and the tag after it, and zeros in place of the rest.
 
 use bytes::{Buf, BufMut};
 
