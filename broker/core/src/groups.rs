@@ -55,7 +55,6 @@ use felix_wire::{
 use crate::transactions::ReaderStart;
 pub use allowance::GroupLogLimits;
 use clocks::{Clocks, since_1970};
-pub use deliver_at::Scheduling;
 pub use failed_jobs::FailedJobs;
 pub use failed_records::{FailedRecords, PartlyFailedBatch};
 pub(crate) use group::{Context, Group};
@@ -65,7 +64,6 @@ pub use member::{Consumer, ConsumerId};
 pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
 pub use stall::StallLimit;
-use stored::Format;
 pub use stored::{GROUPS_SPLIT_BYTES, JobRun, ScheduledJobs, UnfinishedJobs};
 pub(crate) use stored::{has_share_group, restored};
 pub use users::Users;
@@ -201,7 +199,7 @@ pub enum GroupRefusal {
     /// A reply names this offset, which is no request.
     #[error("the record at offset {0} is not a request; ack it instead of replying")]
     NotARequest(Offset),
-    /// Only a shared group postpones. An ordered one redrives too, once key order is allowed.
+    /// Only a shared group postpones. An ordered one redrives too.
     #[error("a group of the kind `{}` cannot take records back for later; use a shared group", .0.as_str())]
     NotShared(GroupKind),
     /// A reset needs a group without members.
@@ -236,11 +234,6 @@ pub struct Groups {
     written_to: Offset,
     /// Set once a leader has used the table. From then on, control batches are written from the table, and no longer applied to it.
     is_live: bool,
-    /// The format that is written.
-    format: Format,
-    scheduling: Scheduling,
-    /// See [`GroupAccess::allow_key_order`](crate::GroupAccess::allow_key_order).
-    pub(crate) allows_key_order: bool,
     clocks: Clocks,
     /// The first offset of the log, as the caller has last told it.
     pub(crate) log_start: Offset,
@@ -344,11 +337,6 @@ impl Groups {
         };
     }
 
-    /// See [`GroupAccess::set_scheduling`](crate::GroupAccess::set_scheduling).
-    pub(crate) const fn set_scheduling(&mut self, scheduling: Scheduling) {
-        self.scheduling = scheduling;
-    }
-
     /// A group, after its timers have run up to `now`.
     pub(crate) fn advanced(
         &mut self,
@@ -358,8 +346,6 @@ impl Groups {
     ) -> Result<&mut Group, GroupRefusal> {
         self.is_live = true;
         let group = self.groups.get_mut(name).ok_or(GroupRefusal::Unknown)?;
-        group.set_scheduling(self.scheduling, self.format);
-        group.allows_key_order = self.allows_key_order && group.is_ordered();
         group.advance(now, self.clocks, context);
         Ok(group)
     }
@@ -450,8 +436,6 @@ impl Groups {
     pub(crate) fn tick(&mut self, now: Duration, context: &mut Context<'_>) {
         self.is_live |= !self.is_empty();
         self.groups.retain(|_, group| {
-            group.set_scheduling(self.scheduling, self.format);
-            group.allows_key_order = self.allows_key_order && group.is_ordered();
             group.advance(now, self.clocks, context);
             group.tidy_sent_records(context);
             group.dispatch(context);

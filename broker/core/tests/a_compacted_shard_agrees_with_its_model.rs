@@ -390,7 +390,7 @@ impl World {
         let snapshot = self.snapshot();
         assert!(
             self.has_shortened || snapshot.end() == snapshot.horizon(),
-            "0.4.0 would misread the snapshot"
+            "a snapshot is partial although no round was shortened"
         );
     }
 }

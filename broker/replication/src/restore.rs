@@ -28,11 +28,6 @@ pub enum RestoreError {
     /// A batch is damaged, or not one of a publisher.
     #[error(transparent)]
     Batch(#[from] BatchError),
-    /// See [`RestoredLog::allow_compressed`].
-    #[error(
-        "the backup has compressed batches, which need all brokers at 0.5.0 or later; upgrade them, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
-    )]
-    Compressed,
     /// Something begins before the end of the log.
     #[error("offset {0} does not follow what came before")]
     OutOfOrder(Offset),
@@ -65,14 +60,21 @@ pub struct FinishedLog {
     pub jumps_from: Vec<Offset>,
 }
 
+/// Which batches a log takes.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    /// Dense ones, which may be compressed.
+    Full(Unpack),
+    /// Plain ones, which may be sparse.
+    Compacted,
+}
+
 /// A log that is being restored.
 #[derive(Debug)]
 pub struct RestoredLog {
     key: ShardKey,
     is_replicated: bool,
-    is_compacted: bool,
-    /// `None` while compressed batches are refused.
-    unpack: Option<Unpack>,
+    kind: Kind,
     state: LogState,
     has_batches: bool,
     /// The deduplication window of the last batch of the backup.
@@ -87,19 +89,10 @@ pub struct RestoredLog {
 
 impl RestoredLog {
     /// A log that begins at `first`, as if retention had removed what is before.
-    pub fn new(key: ShardKey, is_replicated: bool, first: Offset) -> Self {
+    pub fn new(key: ShardKey, is_replicated: bool, first: Offset, unpack: Unpack) -> Self {
         let mut log = Self {
-            key,
-            is_replicated,
-            is_compacted: false,
-            unpack: None,
-            state: LogState::default(),
-            has_batches: false,
-            id_window: IdWindow(0),
-            is_in_snapshot: false,
-            compacted_below: Offset::ZERO,
-            filled_to: None,
-            jumps_from: Vec::new(),
+            kind: Kind::Full(unpack),
+            ..Self::compacted(key, is_replicated)
         };
         log.skip_to(first);
         log
@@ -109,14 +102,21 @@ impl RestoredLog {
     /// round compacts them.
     pub fn compacted(key: ShardKey, is_replicated: bool) -> Self {
         Self {
-            is_compacted: true,
-            ..Self::new(key, is_replicated, Offset::ZERO)
+            key,
+            is_replicated,
+            kind: Kind::Compacted,
+            state: LogState::default(),
+            has_batches: false,
+            id_window: IdWindow(0),
+            is_in_snapshot: false,
+            compacted_below: Offset::ZERO,
+            filled_to: None,
+            jumps_from: Vec::new(),
         }
     }
 
-    /// Lets the log take compressed batches. Release 0.4.0 takes those for damage, so the upgrade from it has to be finalized.
-    pub const fn allow_compressed(&mut self, unpack: Unpack) {
-        self.unpack = Some(unpack);
+    const fn is_compacted(&self) -> bool {
+        matches!(self.kind, Kind::Compacted)
     }
 
     /// Appends a batch of the backup. The offsets since the last one have had control batches, or were compacted.
@@ -133,14 +133,13 @@ impl RestoredLog {
 
     /// Checks the records as a leader checks those of a publisher. A compressed batch is unpacked for that, and stays compressed.
     fn check(&self, stored: Batch) -> Result<IncomingBatch, RestoreError> {
-        if self.is_compacted {
+        let Kind::Full(unpack) = self.kind else {
             return Ok(IncomingBatch::check_compacted(stored.into_bytes().into())?);
-        }
+        };
         let check_plain = |plain: Batch| IncomingBatch::check(plain.into_bytes().into(), MAX_BATCH_BYTES);
         if !stored.is_compressed() {
             return Ok(check_plain(stored)?);
         }
-        let unpack = self.unpack.ok_or(RestoreError::Compressed)?;
         let plain = check_plain(unpack(&stored)?.into_batch())?;
         // Its header has passed all other rules for compressed batches.
         let compressed = plain.with_payload(stored.codec(), &[stored.payload()]);
@@ -154,7 +153,7 @@ impl RestoredLog {
             return Err(RestoreError::OutOfOrder(gap.start));
         }
         // Readers of a compacted stream need every offset, so they have to learn of a gap at the beginning too.
-        if !self.has_batches && !self.is_compacted {
+        if !self.has_batches && !self.is_compacted() {
             self.skip_to(gap.end);
             return Ok(());
         }
@@ -261,11 +260,11 @@ impl RestoredLog {
             return Err(RestoreError::OutOfOrder(offset));
         }
         self.skip_to_epoch_of(offset)?;
-        if !self.is_compacted && is_offset_jump(self.state.applied.offset, offset) {
+        if !self.is_compacted() && is_offset_jump(self.state.applied.offset, offset) {
             return self.lose_to(offset, time, sink);
         }
         while let left @ 1.. = self.state.applied.offset.distance_to(offset) {
-            let skipped = if self.is_compacted {
+            let skipped = if self.is_compacted() {
                 IncomingBatch::skip(u32::try_from(left - 1).unwrap_or(u32::MAX), time)
             } else {
                 let records = (0..left.min(MAX_SKIPPED)).map(|_| (&b""[..], &b""[..]));
@@ -298,6 +297,7 @@ impl RestoredLog {
 
 #[cfg(test)]
 mod tests {
+    use felix_compression::unpack;
     use felix_wire::{BatchBuilder, Codec, Compression, Incarnation, Origin, ShardId, SparseBuilder, Stamp};
 
     use super::*;
@@ -323,7 +323,7 @@ mod tests {
             written.push((batch.next_offset().0, batch.is_control(), batch.is_loss()));
             Ok(())
         };
-        let plain = RestoredLog::new(key, true, Offset(far)).append(sparse.bytes()[..].into(), sink);
+        let plain = RestoredLog::new(key, true, Offset(far), unpack).append(sparse.bytes()[..].into(), sink);
         assert!(matches!(plain, Err(RestoreError::Batch(_))));
         let mut log = RestoredLog::compacted(key, true);
         log.append_gap(Offset(0)..Offset(2), sink).unwrap();
@@ -341,7 +341,7 @@ mod tests {
     };
 
     #[test]
-    fn a_compressed_batch_is_stored_as_it_is_if_it_is_allowed_and_intact() {
+    fn a_compressed_batch_is_stored_as_it_is_if_it_is_intact() {
         let mut builder = BatchBuilder::new(BytesMut::new(), MAX_BATCH_BYTES);
         builder
             .push(Nanos(1), None, std::iter::empty(), &[7; 4096])
@@ -356,10 +356,7 @@ mod tests {
             written.push(batch.payload().to_vec());
             Ok(())
         };
-        let mut log = RestoredLog::new(KEY, false, Offset::ZERO);
-        let held = log.append(intact.bytes()[..].into(), sink);
-        assert!(matches!(held, Err(RestoreError::Compressed)));
-        log.allow_compressed(felix_compression::unpack);
+        let mut log = RestoredLog::new(KEY, false, Offset::ZERO, unpack);
         let refused = log.append(damaged.bytes()[..].into(), sink);
         assert!(matches!(refused, Err(RestoreError::Batch(_))));
         log.append(intact.bytes()[..].into(), sink).unwrap();
@@ -379,7 +376,7 @@ mod tests {
 
     #[test]
     fn the_jump_of_an_earlier_restore_becomes_a_jump_again() {
-        let plain = |is_replicated| RestoredLog::new(KEY, is_replicated, Offset::ZERO);
+        let plain = |is_replicated| RestoredLog::new(KEY, is_replicated, Offset::ZERO, unpack);
         let epoch = 10_u64.pow(15);
         for log in [plain(false), RestoredLog::compacted(KEY, false)] {
             assert_eq!(
@@ -402,7 +399,7 @@ mod tests {
     fn the_beginnings_of_the_last_jumps_are_noted() {
         let epoch = 10_u64.pow(15);
         let (mut log, sink) = (
-            RestoredLog::new(KEY, false, Offset::ZERO),
+            RestoredLog::new(KEY, false, Offset::ZERO, unpack),
             &mut |_: Batch, _: u64| Ok(()),
         );
         let starts = Vec::from_iter((0..=MAX_JUMPS as u64).map(|number| Offset(number * epoch + 3)));

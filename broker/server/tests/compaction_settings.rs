@@ -1,34 +1,17 @@
-//! What makes a stream compacted: the setting waits for the end of an upgrade and cannot change, and records need keys.
+//! What makes a stream compacted: the setting cannot change, and records need keys.
 
 use std::{fs, path::Path};
 
 use felix_client::{PublishError, Record};
 use felix_wire::ErrorCode;
-use hyper::Method;
 use kafka_protocol::ResponseError;
 use serde_json::json;
 
 use crate::{
     authentication::setup::{get, put, start},
     kafka::client::{batch, broker_with},
-    support::{STREAM, client_of, process, within},
+    support::{STREAM, client_of, within},
 };
-
-#[tokio::test]
-async fn held_formats_refuse_a_compacted_stream() {
-    let directory = tempfile::tempdir().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let broker = process::start_with(directory.path(), [any; 3], &["--hold-formats-at=0.3"]).await;
-    let body = json!({"owner": "test", "spec": {"class": "durable", "compaction": {}}});
-    let api = broker.api();
-    let (status, response) = api.call(Method::PUT, "/api/v1/streams/a", Some(body)).await;
-    let message = response["message"].as_str().unwrap();
-    assert_eq!(status, 409);
-    assert!(
-        message.starts_with("compacted streams") && message.contains("remove hold_formats_at"),
-        "{message}"
-    );
-}
 
 #[tokio::test]
 async fn a_stored_stream_stays_compacted_and_only_its_times_change() {

@@ -20,12 +20,8 @@ use crate::support::{
 };
 
 async fn start(shards: u32) -> (TempDir, Process) {
-    start_with(shards, &[]).await
-}
-
-async fn start_with(shards: u32, flags: &[&str]) -> (TempDir, Process) {
     let dir = tempfile::tempdir().unwrap();
-    let broker = process::start_with(dir.path(), [([127, 0, 0, 1], 0).into(); 3], flags).await;
+    let broker = process::start(dir.path(), None).await;
     let spec = json!({ "class": "durable", "shards": shards, "retention": { "bytes": 1 << 20 } });
     let body = Some(json!({ "owner": "test", "spec": crate::support::memory_unless_named(spec) }));
     let (status, response) = broker
@@ -199,11 +195,11 @@ async fn until_failures_are_deferred(broker: &Process) {
     .await;
 }
 
-/// The format of 0.3.0 stores the whole state at each join, which quickly makes megabytes.
+/// Each redrive stores the whole state, which quickly makes megabytes.
 #[tokio::test]
-async fn state_evicts_no_record_also_while_formats_are_held_and_after_that() {
+async fn slow_test_state_evicts_no_record_also_after_a_crash() {
     const RECORDS: u64 = 10_000;
-    let (dir, broker) = start_with(1, &["--hold-formats-at=0.3"]).await;
+    let (dir, broker) = start(1).await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
     let mut member = RawMember::join(&connection, join_request("billing", 1))
         .await
@@ -215,24 +211,18 @@ async fn state_evicts_no_record_also_while_formats_are_held_and_after_that() {
         member.settle(Outcome::Ack, *offset..offset + 1).await;
     }
     member.until_stored().await;
-    for _ in 0..70 {
-        member = RawMember::join(&connection, member.resumption()).await.unwrap();
+    let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
+    let incarnation = api.call(Method::GET, &path, None).await.1["stream"]["incarnation"].take();
+    let body = json!({ "shard": 0, "incarnation": incarnation, "offsets": [jobs[1].0] });
+    let redrive = format!("{path}/groups/billing/redrive");
+    for _ in 0..400 {
+        let (status, response) = api.call(Method::POST, &redrive, Some(body.clone())).await;
+        assert_eq!(status, 200, "{response}");
     }
     until_failures_are_deferred(&broker).await;
-    let format = || {
-        let catalogue = fs::read(dir.path().join("catalogue.json")).unwrap();
-        serde_json::from_slice::<serde_json::Value>(&catalogue).unwrap()["format"].take()
-    };
-    assert_eq!(format(), 5);
 
     let broker = crash(&dir, broker).await;
     until_failures_are_deferred(&broker).await;
-    within(async {
-        while format() == 5 {
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
     let path = format!("/api/v1/streams/{STREAM}/shards");
     let (_, response) = broker.api().call(Method::GET, &path, None).await;
     assert_eq!(response["shards"][0]["firstOffset"], 0, "{response}");

@@ -19,7 +19,7 @@ pub const PART_KEY: &[u8] = b"part";
 pub const PART_OVERHEAD_BYTES: usize = 256;
 /// The key of the control record that completes a snapshot.
 pub(super) const KEY: &[u8] = b"snapshot";
-/// Release 0.4.0 reads no more times than these. If there are more, all follow in a second list, which it ignores.
+/// The first list has no more times than these. If there are more, all follow in a second list.
 const MAX_FIRST_TIMES: usize = 64;
 
 #[derive(Clone, Debug)]

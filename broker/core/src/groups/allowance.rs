@@ -12,7 +12,6 @@ use felix_wire::{HEADER_LEN, Offset};
 use super::Groups;
 use super::clocks::Clocks;
 use super::group::Group;
-use super::stored::Format;
 use crate::control::bytes_in_log;
 
 /// An entry that is written anyway includes the failed runs if they are at most this many. They then take about as many bytes as the
@@ -27,7 +26,7 @@ const MAX_PACED_DELAY: Duration = Duration::from_secs(60);
 /// What a shard's log allows its groups.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupLogLimits {
-    /// Whether the upgrade to 0.4.0 is finalized, so that an entry may have only the changes of its group.
+    /// Has no effect.
     pub allows_deltas: bool,
     /// The bytes that control batches may take.
     pub allowance: u64,
@@ -109,9 +108,6 @@ impl Groups {
 
     /// Gives their turn to the groups whose time has come. The control batches in the log take `used` bytes.
     pub(crate) fn pace(&mut self, limits: &GroupLogLimits, used: u64) {
-        if limits.allows_deltas {
-            self.use_deltas();
-        }
         let Clocks { monotonic: now, wall } = self.clocks;
         let share = limits.allowance / 4 / self.groups.len().max(1) as u64;
         for group in self.groups.values_mut() {
@@ -119,7 +115,7 @@ impl Groups {
                 group.begin_turn();
                 group.storage.pacing.next_turn = None;
             } else if *group.storage.pacing.next_turn.get_or_insert(now) <= now && group.begin_turn() {
-                let entry = group.entry(self.format, self.clocks, wall);
+                let entry = group.entry(self.clocks, wall);
                 let bytes = bytes_in_log(ENTRY_OVERHEAD + entry.len());
                 let pause = limits.retention_age.as_millis() * u128::from(bytes) / u128::from(share.max(1));
                 let pause = Duration::from_millis(u64::try_from(pause).unwrap_or(u64::MAX));
@@ -136,8 +132,8 @@ impl Groups {
     }
 
     /// Whether control batches must not displace the log below `offset`, even beyond the allowance, because a group has not
-    /// acknowledged all of it. In format 1 each ack may cost the whole state, so that could fill the volume.
+    /// acknowledged all of it.
     pub(crate) fn protects_below(&self, offset: Offset) -> bool {
-        self.format == Format::Two && self.lowest_position().is_some_and(|lowest| lowest < offset)
+        self.lowest_position().is_some_and(|lowest| lowest < offset)
     }
 }

@@ -1,7 +1,7 @@
 //! Keeps the records of a shared group from its members until the time in their header `felix.deliver-at`.
 //!
-//! Dispatch reads the headers, and sets early records aside: into the [schedule](super::schedule), or as postponed runs while the log
-//! may not store that. Due records of the schedule become runs, a limited number at a time.
+//! Dispatch reads the headers, and sets early records aside: into the [schedule](super::schedule), or as postponed runs if the schedule
+//! is full or a memory stream has only a few. Due records of the schedule become runs, a limited number at a time.
 
 use alloc::vec::Vec;
 use core::ops::Range;
@@ -12,8 +12,7 @@ use felix_wire::{Batch, GroupKind, Offset, deliver_at};
 use super::group::{Context, Group, TIMER_RESOLUTION};
 use super::runs::{ALL_OFFSETS, Run, State};
 use super::schedule::{Scheduled, Step};
-use super::stored::Format;
-use super::{CRITICAL_LIMIT, Groups, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
+use super::{CRITICAL_LIMIT, MAX_UNACKNOWLEDGED, MemoryPressure, THROTTLED_LIMIT};
 use crate::cursor::Delivery;
 
 /// Beyond this number of ranges, neighbours are joined.
@@ -28,20 +27,6 @@ const LARGE_RANGE: u64 = 8192;
 const MAX_DUE: usize = 1024;
 /// One dispatch searches batches of about this many bytes, because the shard is locked meanwhile.
 const SEARCHED_BYTES: usize = 1 << 20;
-/// A member that may not postpone counts a failure for a record that is early by its own clock. So it gets records this much later.
-const CLOCK_MARGIN: Duration = Duration::from_millis(500);
-
-/// What the releases of the cluster's brokers allow for scheduled records.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum Scheduling {
-    /// Members may not postpone, and the log has each waiting record in each entry, as in 0.3.0.
-    Delays,
-    /// Each waiting record is a postponed one, as in 0.4.0.
-    #[default]
-    Runs,
-    /// The log may have ranges of scheduled records.
-    Ranges,
-}
 
 /// How far a group has read the headers of its records.
 #[derive(Clone, Debug, Default)]
@@ -106,46 +91,17 @@ const fn may_be_scheduled(run: Run) -> bool {
     matches!(run.state, State::Postponed(_)) && run.failures == 0
 }
 
-impl Groups {
-    /// Whether a group has so many postponed records, or so little room for them, that [`Scheduling::Ranges`] is needed, although it
-    /// prevents a rollback.
-    pub fn wants_ranges(&self) -> bool {
-        let mut groups = self.groups.values();
-        groups.any(|group| {
-            group.runs.later_records() >= THROTTLED_LIMIT as u64 / 2 || group.is_held_up_by_early_record()
-        })
-    }
-}
-
 impl Group {
-    pub(super) fn set_scheduling(&mut self, scheduling: Scheduling, format: Format) {
-        self.scheduling = if self.has_log() && format == Format::One {
-            Scheduling::Delays
-        } else {
-            scheduling
-        };
-    }
-
     /// The wall time in milliseconds.
     pub(super) fn wall_millis(&self) -> u64 {
         u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn margin(&self) -> Duration {
-        match self.scheduling {
-            Scheduling::Delays => CLOCK_MARGIN,
-            Scheduling::Runs | Scheduling::Ranges => Duration::ZERO,
-        }
-    }
-
     /// Whether early records go into the schedule. Ranges that are due cannot be joined, so there may be more than the limit.
     fn uses_ranges(&self) -> bool {
-        let is_wanted = if self.has_log() {
-            self.scheduling == Scheduling::Ranges
-        } else {
-            // A range of a memory stream keeps whole batches, and all of its offsets become a gap if they are lost.
-            self.runs.postponed_records() >= MAX_UNACKNOWLEDGED.min(self.postponed_limit())
-        };
+        // A range of a memory stream keeps whole batches, and all of its offsets become a gap if they are lost.
+        let is_wanted =
+            self.has_log() || self.runs.postponed_records() >= MAX_UNACKNOWLEDGED.min(self.postponed_limit());
         is_wanted && self.schedule.len() < 2 * MAX_RANGES
     }
 
@@ -154,12 +110,9 @@ impl Group {
         if self.uses_ranges() {
             return usize::MAX;
         }
-        let mut room = self
+        let room = self
             .postponed_limit()
             .saturating_sub(self.runs.postponed_records());
-        if self.has_log() && self.scheduling == Scheduling::Delays {
-            room = room.min(MAX_UNACKNOWLEDGED.saturating_sub(self.runs.records()));
-        }
         MAX_DUE.min(room as usize)
     }
 
@@ -183,9 +136,7 @@ impl Group {
         } else {
             usize::MAX
         };
-        let now = self
-            .wall_millis()
-            .saturating_sub(self.margin().as_millis() as u64);
+        let now = self.wall_millis();
         let mut early = Vec::new();
         let mut end = offsets.end;
         for record in scheduled_in(batch, offsets.clone()) {
@@ -223,7 +174,7 @@ impl Group {
 
     fn postpone_early(&mut self, early: &[Scheduled]) {
         for record in early {
-            let until = Duration::from_millis(record.time).saturating_add(self.margin());
+            let until = Duration::from_millis(record.time);
             self.runs.update(record.offset..record.offset.plus(1), |run| {
                 Some(Run { losses: 0, ..run }.with(State::Postponed(until)))
             });
@@ -370,8 +321,8 @@ impl Group {
         }
     }
 
-    /// Moves scheduled records from postponed runs into the schedule, which frees their memory. Release 0.4.0 leaves such runs, and so
-    /// does this one until the upgrade is finalized. It reads the log only when nothing else has to.
+    /// Moves scheduled records from postponed runs into the schedule, which frees their memory. Such runs come from a time when the
+    /// schedule was full, or from a release that stored none. It reads the log only when nothing else has to.
     pub(super) fn sort_postponed_runs(&mut self, context: &mut Context<'_>) {
         while let Some(from) = self.search.unsorted_from
             && self.has_log()

@@ -33,9 +33,10 @@ pub struct FailedJobs<'a> {
 impl Groups {
     /// The failed jobs of the groups that have key order or may have it, also while no member is connected. `tail` is the shard's.
     pub fn failed_jobs(&self, tail: Offset, now: Duration) -> impl Iterator<Item = FailedJobs<'_>> {
-        let groups = self.groups.iter().filter(|(_, group)| {
-            group.has_key_order() || (self.allows_key_order && group.is_ordered() && group.awaits_claims())
-        });
+        let groups = self
+            .groups
+            .iter()
+            .filter(|(_, group)| group.has_key_order() || (group.is_ordered() && group.awaits_claims()));
         groups.flat_map(move |(name, group)| {
             let stuck = group.stuck_key(tail);
             let awaits_members = !group.has_key_order();

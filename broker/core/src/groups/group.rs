@@ -7,7 +7,7 @@ use felix_wire::{GroupKind, MemberId, Nanos, Offset, SlowPolicy, Start, Subscrip
 use super::{
     GROUP_ENTRY_BYTES, GroupConfig, GroupRefusal, GroupReport, MAX_UNACKNOWLEDGED, MemoryPressure,
     clocks::{Clocks, to_nanos},
-    deliver_at::{Scheduling, Search},
+    deliver_at::Search,
     handover::Handover,
     member::Member,
     order::AncestorWait,
@@ -65,7 +65,6 @@ pub(crate) struct Group {
     /// The offsets below `next` that are not acknowledged, apart from those in the schedule.
     pub(super) runs: Runs,
     pub(super) schedule: Schedule,
-    pub(super) scheduling: Scheduling,
     pub(super) search: Search,
     /// Set while members may not postpone.
     pub(super) at_limit: Option<AtLimit>,
@@ -86,8 +85,6 @@ pub(crate) struct Group {
     pub(super) last_holder_had_key_order: bool,
     /// If that member has key order, it has got the unacknowledged records below this offset. Otherwise 0.
     pub(super) sent_to: Offset,
-    /// Whether this is an ordered group, and all brokers know key order.
-    pub(super) allows_key_order: bool,
     pub(super) handover: Handover,
     /// What [`Context::deleted_below`] was at the last tick.
     pub(super) deleted_below: Offset,
@@ -146,7 +143,6 @@ impl Group {
             next,
             runs: Runs::default(),
             schedule: Schedule::default(),
-            scheduling: Scheduling::default(),
             search: Search::new(),
             at_limit: None,
             members: BTreeMap::new(),
@@ -159,7 +155,6 @@ impl Group {
             last_holder: None,
             last_holder_had_key_order: false,
             sent_to: Offset::ZERO,
-            allows_key_order: false,
             handover: Handover::default(),
             deleted_below: Offset::ZERO,
             ancestor_wait: AncestorWait::NotBegun,
@@ -205,7 +200,7 @@ impl Group {
         self.config.kind == GroupKind::Ordered
     }
 
-    /// Fails unless the group may postpone and redrive records.
+    /// Fails unless the group may postpone records.
     pub(super) fn check_shared(&self) -> Result<(), GroupRefusal> {
         let kind = self.config.kind;
         if kind != GroupKind::Shared {

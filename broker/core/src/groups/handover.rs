@@ -26,7 +26,7 @@ pub(super) struct Handover {
 impl Group {
     /// Whether another member's acks have to be stored before this one gets records.
     pub(super) fn awaits_acks_of_others(&self, id: MemberId) -> bool {
-        self.allows_key_order && self.handover.unstored.is_some_and(|other| other != id)
+        self.is_ordered() && self.handover.unstored.is_some_and(|other| other != id)
     }
 
     /// Whether no other member has records, or acks that are not stored.

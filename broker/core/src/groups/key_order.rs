@@ -10,7 +10,7 @@ use bytes::Bytes;
 use felix_wire::{BeginJob, Frame, Isolation, JobTerms, MemberId, MemberOptions, Offset, StuckKey};
 
 use super::{
-    GroupRefusal, Groups,
+    GroupRefusal,
     group::{Context, Group},
     member::{Consumer, Member},
     runs::{ALL_OFFSETS, Hold, Run, State},
@@ -28,15 +28,6 @@ pub struct StuckKeyReport {
     pub records: u32,
     /// The records of stuck keys have reached their limit, so the other keys wait too.
     pub holds_up_shard: bool,
-}
-
-impl Groups {
-    /// Whether a member has asked to keep the order of keys by itself.
-    pub fn wants_key_order(&self) -> bool {
-        let members = self.groups.values().flat_map(|group| group.members.values());
-        let mut connections = members.filter_map(|member| member.connection.as_ref());
-        connections.any(|connection| connection.options.key_order)
-    }
 }
 
 impl Group {
@@ -64,9 +55,6 @@ impl Group {
 
     /// Agrees to the key order that members have asked for, at a moment when no round of theirs is under way.
     pub(super) fn grant_key_order(&mut self, context: &mut Context<'_>) {
-        if !self.allows_key_order {
-            return;
-        }
         for member in self.members.values_mut() {
             if let Some(connection) = &mut member.connection
                 && connection.options.key_order
@@ -83,7 +71,7 @@ impl Group {
 
     /// The member with key order that gets records now, if there is one.
     pub(super) fn key_order_holder(&self) -> Option<MemberId> {
-        if !self.allows_key_order || self.awaits_claims() || self.awaits_ancestors() {
+        if !self.is_ordered() || self.awaits_claims() || self.awaits_ancestors() {
             return None;
         }
         let is_able = |member: &Member| member.has_key_order() && member.has_capacity();

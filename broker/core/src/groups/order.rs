@@ -73,16 +73,24 @@ impl Group {
         self.tell_holder(hold.member);
         self.sent_to = self.sent_to(hold.member);
         let is_first = self.last_holder.replace(hold.member).is_none();
-        if is_first && self.has_log() && (!self.allows_key_order || self.handover.may_lack_acks) {
+        // In rounds, acks come in the order of the offsets. So later ones may be from a leader that did not wait for the acks of the
+        // former member, as none did before the upgrade to 0.7.0 was finalized. The log does not say which leader has stored them.
+        let doubts_acks = !self.last_holder_had_key_order || self.handover.may_lack_acks;
+        if is_first && self.has_log() && doubts_acks {
             self.undo_acks_after_position();
         }
     }
 
-    /// Makes all records after the group's position unacknowledged again. Damage, or a leader before 0.7.0, may have lost the acks of one member, while
+    /// Makes all records after the first unacknowledged one unacknowledged again, because the acks of one member may be lost, while
     /// those of the next member were stored or sent again. The earlier records cannot count as acknowledged instead, because that
     /// would skip an unconfirmed gap, or the replay after a reset.
     fn undo_acks_after_position(&mut self) {
-        let runs = Vec::from_iter(self.runs.within(ALL_OFFSETS).map(|(range, _)| range));
+        // A redriven record has had its ack, so the later ones have not overtaken it.
+        let runs = self
+            .runs
+            .within(ALL_OFFSETS)
+            .skip_while(|(_, run)| run.is_redriven);
+        let runs = Vec::from_iter(runs.map(|(range, _)| range));
         let (Some(first), Some(last)) = (runs.first(), runs.last()) else {
             return;
         };

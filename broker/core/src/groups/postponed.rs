@@ -22,7 +22,7 @@ const MAX_ACCEPTED: u64 = MAX_POSTPONED + 2 * MAX_UNACKNOWLEDGED;
 /// accepts that for the records which were in progress then.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct AtLimit {
-    /// Only members of 0.4.0, which do not know of the limit, postpone more records than this. The group then takes no new ones.
+    /// Only members that ignore the limit postpone more records than this. The group then takes no new ones.
     expected: u64,
     /// The records that resuming members have postponed since.
     claimed: u64,

@@ -47,7 +47,7 @@ impl Group {
         redrive: Redrive<'_>,
         context: &mut Context<'_>,
     ) -> Result<NotRedriven, GroupRefusal> {
-        if !self.allows_key_order {
+        if !self.is_ordered() {
             self.check_shared()?;
         }
         let first = if self.has_log() {

@@ -95,7 +95,7 @@ impl Group {
         }
         let is_own = |(_, run): (Range<Offset>, Run)| run.hold_of(member).is_some();
         // With key order, no ack may count without the earlier ones.
-        let max_runs = if self.is_throttled() && !self.allows_key_order {
+        let max_runs = if self.is_throttled() && !self.is_ordered() {
             THROTTLED_LIMIT
         } else {
             MAX_RUNS

@@ -2,7 +2,7 @@
 //! format.
 //!
 //! A change takes effect at once and makes its group *due*. A control batch then has an entry for each due group. A leader's first
-//! entry of a group has its whole state, and in format 2 the later ones have only the changes.
+//! entry of a group has its whole state, and the later ones have only the changes.
 
 mod backup;
 mod entry;
@@ -36,12 +36,12 @@ pub const GROUPS_SPLIT_BYTES: usize = 256 << 10;
 /// The time that is assumed for the entries in a summary of 0.3.0, which stores none. It lies in the future, so their delays begin
 /// again.
 const UNKNOWN_TIME: Duration = since_1970(Nanos(u64::MAX));
+/// The first byte of a summary's section of format 2. It is 0 if its writer put entries of format 1 into the log.
+const LOG_HAS_FORMAT_2: u8 = 1;
 
-/// The format of the entries.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum Format {
-    /// That of release 0.3.0.
-    #[default]
+/// The format of the entries. Only format 2 is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Format {
     One,
     Two,
 }
@@ -62,13 +62,6 @@ impl Format {
         match self {
             Self::One => GROUPS_1,
             Self::Two => GROUPS_2,
-        }
-    }
-
-    fn encode(self, entry: &Entry) -> Vec<u8> {
-        match self {
-            Self::One => format_1::encode(entry),
-            Self::Two => format_2::encode(entry),
         }
     }
 
@@ -97,7 +90,8 @@ pub(super) struct Storage {
     whole_to: Offset,
     /// The same for the whole entry that recovery would use while that one is not synced.
     fallback: Offset,
-    /// This leader has written the whole state, and has tracked the changes since.
+    /// This leader has written the whole state, and has tracked the changes since. So no delta builds on another leader's entry, which
+    /// may have format 1.
     has_base: bool,
     /// How often acks were taken back.
     resets: u64,
@@ -143,11 +137,11 @@ impl Group {
     }
 
     /// The bytes of the next entry, at the wall time `time`.
-    pub(super) fn entry(&self, format: Format, clocks: Clocks, time: Duration) -> Vec<u8> {
-        format.encode(&if self.writes_whole(format) {
-            self.whole_entry(ALL_OFFSETS.end, clocks, time)
-        } else {
+    pub(super) fn entry(&self, clocks: Clocks, time: Duration) -> Vec<u8> {
+        format_2::encode(&if self.storage.has_base {
             self.delta(clocks, time)
+        } else {
+            self.whole_entry(ALL_OFFSETS.end, clocks, time)
         })
     }
 
@@ -158,10 +152,6 @@ impl Group {
         } else {
             clocks.wall_at(self.now())
         }
-    }
-
-    fn writes_whole(&self, format: Format) -> bool {
-        format == Format::One || !self.storage.has_base
     }
 
     /// What [`Self::entry`] has returned is in the log, and the changes count from there.
@@ -228,29 +218,16 @@ impl Group {
 }
 
 impl Groups {
-    /// Writes format 2 from now on.
-    pub(super) fn use_deltas(&mut self) {
-        if core::mem::replace(&mut self.format, Format::Two) == Format::One {
-            for group in self.groups.values_mut() {
-                // Format 1 lacks the beginning and the resets.
-                group.storage.has_base = false;
-                group.storage.is_due |= group.begins_at.is_some();
-            }
-        }
-    }
-
     /// Applies the value of a control record in `batch`.
     fn apply_record(&mut self, format: Format, mut value: &[u8], batch: &Batch, tail: Offset) {
         let end = batch.next_offset();
         self.deleted = self.deleted.max(value.try_get_u64_le().unwrap_or(0));
         self.written_to = end;
-        // An entry of format 2 proves that the upgrade is finalized.
-        self.format = self.format.max(format);
         while let Some((name, state)) = take_entry(&mut value) {
             if self.is_live {
                 self.tombstones.retain(|deleted| *deleted != name);
                 if let Some(group) = self.groups.get_mut(&name) {
-                    let is_whole = group.writes_whole(format);
+                    let is_whole = !group.storage.has_base;
                     if !group.is_recovered() {
                         group.begin_changes(is_whole);
                     }
@@ -270,10 +247,8 @@ impl Groups {
         }
     }
 
-    fn encode_summary(&self, format: Format, tail: Offset, out: &mut Vec<u8>) {
-        if format == Format::Two {
-            out.put_u8((self.format == Format::Two).into());
-        }
+    fn encode_summary(&self, tail: Offset, out: &mut Vec<u8>) {
+        out.put_u8(LOG_HAS_FORMAT_2);
         out.put_u64_le(self.deleted);
         for (name, group) in &self.groups {
             let storage = &group.storage;
@@ -281,7 +256,7 @@ impl Groups {
             put_entry(
                 out,
                 name,
-                &format.encode(&group.whole_entry(tail, self.clocks, time)),
+                &format_2::encode(&group.whole_entry(tail, self.clocks, time)),
             );
             out.put_u64_le(storage.relies_on(tail).0);
             out.put_u8((storage.is_due || storage.written_to > tail).into());
@@ -289,9 +264,8 @@ impl Groups {
     }
 
     fn decode_summary(format: Format, mut bytes: &[u8]) -> Option<Self> {
-        let uses_deltas = format == Format::Two && bytes.try_get_u8().ok()? != 0;
+        let log_has_format_2 = format == Format::Two && bytes.try_get_u8().ok()? == LOG_HAS_FORMAT_2;
         let mut table = Self {
-            format: if uses_deltas { Format::Two } else { Format::One },
             deleted: bytes.try_get_u64_le().ok()?,
             ..Self::default()
         };
@@ -304,6 +278,8 @@ impl Groups {
             storage.whole_to = whole_to;
             storage.fallback = whole_to;
             storage.is_due = bytes.try_get_u8().ok()? != 0;
+            // An entry of format 1 lacks the beginning, so only the summary has that.
+            storage.is_due |= !log_has_format_2 && group.begins_at.is_some();
             table.written_to = table.written_to.max(whole_to);
             table.groups.insert(name, group);
         }
@@ -313,7 +289,7 @@ impl Groups {
 
 impl ControlState for Groups {
     fn key(&self) -> &'static [u8] {
-        self.format.key()
+        Format::Two.key()
     }
 
     fn apply(&mut self, batch: &Batch, tail: Offset) {
@@ -350,11 +326,7 @@ impl ControlState for Groups {
         // Those that have waited longest come first, so that busy groups do not keep the others out.
         due.sort_by_key(|(_, group)| group.storage.written_to);
         for (name, group) in due {
-            put_entry(
-                &mut value,
-                name,
-                &group.entry(self.format, self.clocks, since_1970(now)),
-            );
+            put_entry(&mut value, name, &group.entry(self.clocks, since_1970(now)));
             if value.len() >= GROUPS_SPLIT_BYTES {
                 break;
             }
@@ -366,15 +338,11 @@ impl ControlState for Groups {
         if self.is_empty() && self.deleted == 0 {
             return;
         }
-        // Release 0.3.0 skips the section of format 2, so that is always written. It comes last, and replaces the other.
-        for format in Format::ALL.into_iter().filter(|format| *format >= self.format) {
-            write_section(out, format.section(), |out| {
-                self.encode_summary(format, tail, out)
-            });
-        }
+        write_section(out, GROUPS_2, |out| self.encode_summary(tail, out));
     }
 
     fn read_summary(&mut self, tag: u32, section: &[u8]) {
+        // If a summary has both formats, format 2 comes last, and replaces the other.
         if let Some(format) = Format::ALL.into_iter().find(|format| format.section() == tag) {
             *self = Self::decode_summary(format, section).unwrap_or_default();
         }
@@ -436,7 +404,7 @@ pub(crate) fn restored(positions: &Positions, end: Offset, now: Nanos) -> (&'sta
         if let Some(jobs) = positions.unfinished.get(name) {
             entry.restore_jobs(jobs, end);
         }
-        put_entry(&mut value, name, &Format::Two.encode(&entry));
+        put_entry(&mut value, name, &format_2::encode(&entry));
     }
     (Format::Two.key(), value)
 }

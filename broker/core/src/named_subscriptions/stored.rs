@@ -22,7 +22,7 @@ const DELETED: SubscriptionState = SubscriptionState {
     has_passed_cuts: false,
 };
 
-/// The first entry of a name that has passed the cuts. Release 0.6.0 reads it as a state, and replaces it with the name's own.
+/// The first entry of a name that has passed the cuts.
 const PASSED_CUTS: SubscriptionState = SubscriptionState {
     claim: Claim {
         created: Generation::NEW,
@@ -32,9 +32,7 @@ const PASSED_CUTS: SubscriptionState = SubscriptionState {
 };
 
 /// The entries that store a state. If the first horizon lies above the committed offset, it gets an entry without a generation,
-/// before the name's own. Release 0.4.0 reads that entry as a state, and replaces it with the next one.
-///
-/// A cutoff gets such an entry before that one, so releases 0.5.0 and 0.6.0 replace it with the first horizon.
+/// before the name's own. A cutoff gets such an entry before that one.
 fn entries_of(state: SubscriptionState) -> impl Iterator<Item = SubscriptionState> {
     let has_cutoff = state.cutoff > state.committed;
     let has_horizon = has_cutoff || state.first_horizon > state.committed;

@@ -15,8 +15,7 @@ use crate::{
     effect::{Effect, PublisherId},
     groups::{
         Consumer, ConsumerId, Context, FailedRecords, Group, GroupConfig, GroupLogLimits, GroupRefusal,
-        Groups, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, Scheduling,
-        StallLimit, Users,
+        Groups, MemberOutput, MemberProgress, NotRedriven, PartlyFailedBatch, Redrive, StallLimit, Users,
     },
 };
 
@@ -58,16 +57,8 @@ impl GroupAccess<'_> {
         control.groups.pace(limits, used);
     }
 
-    /// Tells the groups how they may keep the records that wait for their time.
-    pub const fn set_scheduling(&mut self, scheduling: Scheduling) {
-        self.shard.control.groups.set_scheduling(scheduling);
-    }
-
-    /// Lets members of ordered groups keep the order of each key by themselves, and lets those groups redrive. The caller does this once no
-    /// broker before 0.7.0 can lead the shard.
-    pub const fn allow_key_order(&mut self) {
-        self.shard.control.groups.allows_key_order = true;
-    }
+    /// Has no effect.
+    pub const fn allow_key_order(&mut self) {}
 
     /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or
     /// a higher one. Like a reset, it goes back to the [beginning of transactions](Shard::reader_start).

@@ -15,8 +15,6 @@ pub(crate) const PAGE_KEY: &[u8] = b"aborted";
 const MAX_LEVEL: u64 = 16;
 /// The flags of an entry.
 const FOLLOWS_ABORT: u8 = 1;
-/// Only brokers of 0.6.0 read this one. Without it, they fail a transaction after an abort if its leader changes.
-const MAY_RETRY: u8 = 2;
 
 impl Entry {
     pub(super) fn encode(&self, out: &mut Vec<u8>) {
@@ -25,7 +23,7 @@ impl Entry {
         out.put_u32_le(self.transaction.epoch.0);
         out.put_u64_le(self.transaction.number);
         out.put_u8(if self.transaction.follows_abort {
-            FOLLOWS_ABORT | MAY_RETRY
+            FOLLOWS_ABORT
         } else {
             0
         });

@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, time::Duration};
 
 use felix_core::{
     ClientAccess, Consumer, ConsumerId, GroupAccess, GroupConfig, GroupLogLimits, MemberProgress, NameStart,
-    Scheduling, SnapshotCursor, split_into_runs,
+    SnapshotCursor, split_into_runs,
 };
 use felix_wire::{
     Batch, DELIVER_AT_HEADER, Frame, Gap, Generation, GroupKind, Header, JoinGroup, MemberCredit, MemberId,
@@ -76,7 +76,6 @@ impl Mirror {
         let mut effects = Vec::new();
         let mut groups = ClientAccess::new(&mut self.world.shard, &mut effects).groups(self.now);
         groups.set_wall_time(Nanos(self.now.as_nanos() as u64));
-        groups.set_scheduling(Scheduling::Ranges);
         groups.set_log_limits(&limits);
         operation(&mut groups, &self.consumer)
     }

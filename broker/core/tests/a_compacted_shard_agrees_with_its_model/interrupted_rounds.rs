@@ -46,7 +46,6 @@ fn each_part_is_written_once() {
     assert_eq!(world.catch_up(Reader::late_joiner()).table.len(), 12);
 }
 
-/// Release 0.4.0 tells a reader that it has every key at the horizon.
 #[test]
 fn a_continued_snapshot_has_every_key_although_later_records_replace_them() {
     let mut world = with_twelve_keys();

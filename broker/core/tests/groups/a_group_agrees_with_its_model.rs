@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use felix_core::{Scheduling, leader_batch};
+use felix_core::leader_batch;
 use felix_wire::{Batch, GroupKind, Offset, Outcome, SlowPolicy};
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -68,8 +68,6 @@ enum Action {
 enum LogStep {
     WriteGroups,
     WriteOtherControlBatch,
-    AllowDeltas,
-    AllowRanges,
     Sync(usize),
     Summarize,
     Retain(usize),
@@ -107,8 +105,6 @@ fn log_step() -> impl Strategy<Value = LogStep> {
     prop_oneof![
         5 => Just(LogStep::WriteGroups),
         1 => Just(LogStep::WriteOtherControlBatch),
-        2 => Just(LogStep::AllowDeltas),
-        1 => Just(LogStep::AllowRanges),
         7 => (0..3_usize).prop_map(LogStep::Sync),
         1 => Just(LogStep::Summarize),
         2 => (0..6_usize).prop_map(LogStep::Retain),
@@ -177,15 +173,6 @@ fn change_log(world: &mut World, step: LogStep) {
     match step {
         LogStep::WriteGroups => world.write(),
         LogStep::WriteOtherControlBatch => world.leader.append_control(leader_batch(WALL_TIME)),
-        LogStep::AllowDeltas => {
-            world.leader.limits.allows_deltas = true;
-            world.model.stores_losses = true;
-            world.pass(Duration::ZERO);
-        }
-        LogStep::AllowRanges => {
-            world.leader.scheduling = Scheduling::Ranges;
-            change_log(world, LogStep::AllowDeltas);
-        }
         LogStep::Sync(left) => world.leader.sync_to(all_but(left / 2)),
         LogStep::Summarize => world.summarize(),
         LogStep::Retain(kept) => {
@@ -321,10 +308,8 @@ proptest! {
     }
 
     #[test]
-    fn with_scheduled_records(ring in ring(), begins_with_ranges: bool, steps in steps_with_schedules()) {
-        let mut world = World::new(GroupKind::Shared, None, ring);
-        change_log(&mut world, if begins_with_ranges { LogStep::AllowRanges } else { LogStep::AllowDeltas });
-        check(world, steps);
+    fn with_scheduled_records(ring in ring(), steps in steps_with_schedules()) {
+        check(World::new(GroupKind::Shared, None, ring), steps);
     }
 
     #[test]

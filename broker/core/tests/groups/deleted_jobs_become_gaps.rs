@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_core::{Deleted, DeletionStep, Scheduling};
+use felix_core::{Deleted, DeletionStep};
 use felix_wire::{Frame, GroupKind, JoinGroup, Nanos, Offset, Outcome, Settlement};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
@@ -92,17 +92,13 @@ fn a_job_that_was_held_or_postponed_is_a_gap_unless_it_is_acknowledged() {
 
 #[test]
 fn a_scheduled_job_is_a_gap_at_its_time() {
-    for scheduling in [Scheduling::Runs, Scheduling::Ranges] {
-        let mut leader = Leader::new(None, 1 << 20);
-        leader.scheduling = scheduling;
-        leader.limits.allows_deltas = true;
-        leader.create(0, GroupKind::Shared).unwrap();
-        let mut task = join(&mut leader, GroupKind::Shared, 100);
-        let first = leader.schedule([Some(MINUTE_MS.into()); 4]).start;
-        leader.sync_to(leader.shard.end());
-        assert_eq!(receive(&mut leader, &mut task, first), (vec![], vec![]));
-        delete(&mut leader, first + 2);
-        leader.pass(TWO_MINUTES);
-        assert_eq!(receive(&mut leader, &mut task, first), (vec![2, 3], vec![0, 1]));
-    }
+    let mut leader = Leader::new(None, 1 << 20);
+    leader.create(0, GroupKind::Shared).unwrap();
+    let mut task = join(&mut leader, GroupKind::Shared, 100);
+    let first = leader.schedule([Some(MINUTE_MS.into()); 4]).start;
+    leader.sync_to(leader.shard.end());
+    assert_eq!(receive(&mut leader, &mut task, first), (vec![], vec![]));
+    delete(&mut leader, first + 2);
+    leader.pass(TWO_MINUTES);
+    assert_eq!(receive(&mut leader, &mut task, first), (vec![2, 3], vec![0, 1]));
 }

@@ -81,7 +81,6 @@ struct World {
 impl World {
     fn new(ring_bytes: u64) -> Self {
         let mut leader = Leader::new(None, ring_bytes);
-        leader.groups(|groups| groups.allow_key_order());
         leader.create(0, GroupKind::Ordered).unwrap();
         let mut world = Self {
             leader,
@@ -200,7 +199,6 @@ impl World {
                 let ends = self.leader.log.iter().map(Batch::next_offset);
                 let end = ends.filter(|end| *end > tail).take(survivors).last();
                 self.leader.crash(end.unwrap_or(tail), uses_summary);
-                self.leader.groups(|groups| groups.allow_key_order());
                 self.model.fail_over();
                 self.members.iter_mut().for_each(|member| member.task = None);
             }

@@ -24,7 +24,6 @@ fn open(leader: &mut Leader, join: &JoinGroup, key_order: bool) -> Task {
 /// An ordered group whose only job has failed once, and is due again in 100 s.
 fn with_failed_job(key_order: bool) -> (Leader, Task) {
     let mut leader = Leader::with_group(None, GroupKind::Ordered);
-    leader.groups(|groups| groups.allow_key_order());
     let mut task = open(&mut leader, &join_frame(1, GroupKind::Ordered), key_order);
     let offset = leader.store_records(1).start;
     leader.run(&mut task);
@@ -74,7 +73,6 @@ fn a_new_leader_learns_the_key_order_from_the_members() {
     for key_order in [true, false] {
         let (mut leader, _task) = with_failed_job(key_order);
         leader.crash(leader.shard.tail(), false);
-        leader.groups(|groups| groups.allow_key_order());
         assert_eq!(failed(&leader), [(1, 100, true)]);
         let join = JoinGroup {
             resumes: true,

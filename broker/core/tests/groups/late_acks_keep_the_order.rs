@@ -59,13 +59,10 @@ fn group() -> (Leader, [Task; 2]) {
     (leader, tasks)
 }
 
-/// A has handled 0, and B the others. The leader has stored none of that.
+/// A has handled 0, and B the others. The leader has stored none of that, because it did not wait with the handover, like all whose
+/// upgrade to 0.7.0 was not finalized.
 fn after_handover_and_crash() -> Leader {
-    let (mut leader, [mut a, mut b]) = group();
-    leader.credit(&a, 1).unwrap();
-    assert_eq!(handle(&mut leader, &mut a), [0]);
-    leader.credit(&b, 2).unwrap();
-    assert_eq!(handle(&mut leader, &mut b), [1, 2]);
+    let (mut leader, _) = group();
     leader.crash(leader.shard.end(), false);
     leader
 }
@@ -99,7 +96,38 @@ fn later_records_follow_one_whose_ack_was_lost() {
 }
 
 #[test]
-fn so_does_a_record_that_was_in_progress() {
+fn so_they_do_once_if_an_older_leader_has_stored_the_later_acks() {
+    for sample in ["format-1-acks-out-of-order", "format-2-acks-out-of-order"] {
+        for uses_summary in [false, true] {
+            let mut leader = Leader::of_sample(sample, uses_summary);
+            let mut b = resume(&mut leader, B, &[]);
+            outlive_the_others(&mut leader, &b);
+            leader.store_groups();
+            assert_eq!(handle(&mut leader, &mut b), [0, 1, 2]);
+
+            leader.store_groups();
+            leader.crash(leader.shard.end(), false);
+            let mut b = resume(&mut leader, B, &[]);
+            assert_eq!(handle(&mut leader, &mut b), []);
+        }
+    }
+}
+
+#[test]
+fn no_record_follows_a_redriven_one_again_after_a_failover() {
+    let mut leader = Leader::with_group(None, GroupKind::Ordered);
+    leader.store_records(3);
+    let mut a = leader.open(&join_frame(A, GroupKind::Ordered), 3);
+    assert_eq!(handle(&mut leader, &mut a), [0, 1, 2]);
+    leader.redrive(&[0]).unwrap();
+    leader.store_groups();
+    leader.crash(leader.shard.end(), false);
+    let mut a = resume(&mut leader, A, &[]);
+    assert_eq!(handle(&mut leader, &mut a), [0]);
+}
+
+#[test]
+fn a_record_that_was_in_progress_follows_one_whose_ack_was_lost() {
     let mut leader = after_handover_and_crash();
     let mut b = resume(&mut leader, B, &[(Outcome::Ack, 1), (Outcome::Claim, 2)]);
     outlive_the_others(&mut leader, &b);

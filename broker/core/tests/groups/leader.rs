@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::ops::Range;
 use std::time::Duration;
 
-use bytes::BytesMut;
+use bytes::{Buf, Bytes, BytesMut};
 use felix_core::{
     Admission, Answer, ClientAccess, Consumer, ConsumerId, Delivery, Effect, GroupAccess, GroupConfig,
     GroupLogLimits, GroupRefusal, GroupReport, MemberProgress, MemoryPressure, NotRedriven, Publish,
-    PublisherId, Redrive, RequestTime, Requester, Scheduling, Shard, ShardConfig, sync_at_once,
+    PublisherId, Redrive, RequestTime, Requester, Shard, ShardConfig, sync_at_once,
 };
 use felix_wire::{
     Batch, BatchBuilder, Codec, DELIVER_AT_HEADER, ErrorCode, FetchIsolated, Frame, Gap, GapReason,
@@ -53,7 +53,7 @@ pub(super) fn settlement(outcome: Outcome, from: u64, count: u32) -> Settlement 
 }
 
 /// The offsets of a batch in `jobs`, after the checks of a client.
-pub(super) fn offsets(batch: &bytes::Bytes) -> Vec<u64> {
+pub(super) fn offsets(batch: &Bytes) -> Vec<u64> {
     let batch = Batch::check(batch.clone()).unwrap();
     assert!(!batch.is_control(), "a control batch is dispatched");
     batch
@@ -97,7 +97,6 @@ pub(super) struct Leader {
     /// What is added to `now` to get the wall time.
     pub(super) wall_offset: Duration,
     pub(super) limits: GroupLogLimits,
-    pub(super) scheduling: Scheduling,
     /// The records of all batches that groups have read from the log.
     pub(super) records_read: u64,
     /// The stream's number of shards.
@@ -135,7 +134,6 @@ impl Leader {
                 retention_age: Duration::from_hours(7 * 24),
                 first_offset: Offset::ZERO,
             },
-            scheduling: Scheduling::Ranges,
             records_read: 0,
             shards: 1,
             answers: Vec::new(),
@@ -156,6 +154,29 @@ impl Leader {
         leader
     }
 
+    /// The successor of a leader whose upgrade to 0.7.0 was not finalized, at the moment of that one's last batch. A sample has a
+    /// summary and then the batches of the log, each after its length `u32`.
+    pub(super) fn of_sample(name: &str, uses_summary: bool) -> Self {
+        let folder = concat!(
+            env!("CARGO_MANIFEST_DIR"),
+            "/../../tests/released/groups-states-1"
+        );
+        let mut bytes = Bytes::from(std::fs::read(format!("{folder}/{name}")).unwrap());
+        let mut parts = std::iter::from_fn(|| {
+            let length = bytes.try_get_u32_le().ok()?;
+            Some(bytes.split_to(length as usize))
+        });
+        let summary = parts.next().unwrap().to_vec();
+        let mut leader = Self::new(None, 1 << 20);
+        leader.log = parts.map(|batch| Batch::check(batch).unwrap()).collect();
+        let end = leader.log.last().unwrap().next_offset();
+        leader.summary = Some((summary, end));
+        // The producer of the sample has had at most this epoch.
+        leader.epoch = 1;
+        leader.crash(end, uses_summary);
+        leader
+    }
+
     pub(super) fn wall_time(&self) -> Nanos {
         Nanos((self.now + self.wall_offset).as_nanos() as u64)
     }
@@ -166,10 +187,8 @@ impl Leader {
         let has_log = self.has_log();
         self.limits.first_offset = self.first;
         let limits = self.limits;
-        let scheduling = self.scheduling;
         self.groups(|groups| {
             groups.set_wall_time(wall);
-            groups.set_scheduling(scheduling);
             if has_log {
                 groups.set_log_limits(&limits);
             }
@@ -429,7 +448,7 @@ impl Leader {
 
     /// Returns the requester that gets the reply, if one does.
     pub(super) fn reply(&mut self, task: &Task, offset: Offset) -> Result<Option<PublisherId>, GroupRefusal> {
-        let value = bytes::Bytes::new();
+        let value = Bytes::new();
         self.groups(|groups| groups.reply(&task.consumer, Reply { offset, value }))?;
         let mut replies = self
             .answers

@@ -93,8 +93,6 @@ pub(super) struct Session {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     pub(super) is_ordered: bool,
-    /// Format 1 says only whether a record is isolated.
-    pub(super) stores_losses: bool,
     /// A new leader of an ordered group has dispatched nothing yet. Its first dispatch takes back the acks that follow the group's
     /// position. Acks come in order here, so there are such acks only if that dispatch is a gap for a control batch.
     pub(super) may_undo_acks: bool,
@@ -421,9 +419,6 @@ impl Model {
                 deliver_at: record.deliver_at,
                 ..stored.records.get(offset).copied().unwrap_or(Record::NEW)
             };
-            if !stored.stores_losses {
-                record.losses = if record.is_isolated() { 2 } else { 0 };
-            }
             record.state = match record.state {
                 State::Waiting(until) => State::Waiting(until),
                 State::Held { .. } => READY,

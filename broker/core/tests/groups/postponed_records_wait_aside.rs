@@ -191,7 +191,7 @@ fn under_critical_pressure_no_member_may_postpone_and_records_go_on_a_few_at_a_t
     leader.run(&mut task);
     let first = leader.store_records(100).start;
     assert_eq!(jobs_in(&leader.run(&mut task)).len(), 8);
-    // A member of 0.4.0 postpones all the same, and does not stop its group with that.
+    // A member that postpones all the same does not stop its group with that.
     let settlements = [
         postponement(first, HOUR_MS),
         settlement(Outcome::Ack, first + 1, 7),
@@ -238,7 +238,7 @@ fn the_wall_clock_decides_also_while_the_monotonic_one_stands_still() {
 }
 
 #[test]
-fn only_a_shared_group_postpones_and_redrives() {
+fn only_a_shared_group_postpones_and_responders_do_not_redrive() {
     for kind in [GroupKind::Ordered, GroupKind::Responders] {
         let mut leader = Leader::with_group(Some(SlowPolicy::Block), kind);
         let mut task = leader.open(&join_frame(1, kind), 1);
@@ -246,6 +246,9 @@ fn only_a_shared_group_postpones_and_redrives() {
         leader.run(&mut task);
         let refusal = Some(GroupRefusal::NotShared(kind));
         assert_eq!(leader.settle(&task, &[postponement(0, 5)]).err(), refusal);
-        assert_eq!(leader.redrive(&[0]).err(), refusal);
+        assert_eq!(
+            leader.redrive(&[0]).err(),
+            refusal.filter(|_| kind == GroupKind::Responders)
+        );
     }
 }

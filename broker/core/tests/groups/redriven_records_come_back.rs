@@ -68,7 +68,6 @@ fn the_member_that_made_the_dead_letter_cannot_claim_its_record_back() {
 #[test]
 fn a_second_redrive_waits_for_the_job_that_outlasts_a_failover() {
     let mut leader = Leader::with_group(None, GroupKind::Ordered);
-    leader.groups(|groups| groups.allow_key_order());
     let join = join_frame(1, GroupKind::Ordered);
     let mut task = leader.open(&join, 10);
     let first = leader.store_records(1).start;
@@ -80,7 +79,6 @@ fn a_second_redrive_waits_for_the_job_that_outlasts_a_failover() {
     assert_eq!(jobs_in(&leader.run(&mut task)), [(first, 1)]);
 
     leader.crash(leader.shard.end(), false);
-    leader.groups(|groups| groups.allow_key_order());
     assert_eq!(leader.redrive(&[first]).unwrap().busy, [Offset(first)]);
     let resumed = JoinGroup {
         resumes: true,

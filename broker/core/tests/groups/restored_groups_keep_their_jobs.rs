@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_core::{Positions, UnfinishedJobs};
-use felix_wire::{GroupKind, JoinGroup, Offset, Outcome, Settlement};
+use felix_wire::{GroupKind, JoinGroup, MemberOptions, Offset, Outcome, Settlement};
 
 use super::leader::{Leader, Task, WALL_TIME, jobs_in, join_frame, name, settlement};
 
@@ -127,7 +127,6 @@ fn only_page(leader: &Leader) -> UnfinishedJobs {
 #[test]
 fn an_ordered_group_has_one_page_in_which_a_redriven_job_is_not_postponed() {
     let (mut leader, first) = ordered_leader();
-    leader.groups(|groups| groups.allow_key_order());
     leader.redrive(&[first + 5]).unwrap();
     let runs = only_page(&leader).runs;
     assert!(
@@ -143,9 +142,14 @@ fn acks_that_a_new_leader_would_undo_are_not_backed_up() {
     let (mut leader, first) = ordered_leader();
     leader.store_groups();
     leader.crash(leader.shard.end(), false);
-    assert_eq!(only_page(&leader).end, Offset(first + 1));
-    leader.groups(|groups| groups.allow_key_order());
     assert_eq!(only_page(&leader).runs.len(), 3);
+    leader.shard.replay_hole();
+    let join = JoinGroup {
+        resumes: true,
+        ..join_frame(1, GroupKind::Ordered)
+    };
+    leader.join(&join).unwrap();
+    assert_eq!(only_page(&leader).end, Offset(first + 1));
 }
 
 #[test]
@@ -155,20 +159,20 @@ fn the_hole_of_a_restore_undoes_no_acks_unless_a_member_may_add_later_ones() {
         leader.store_groups();
         leader.crash(leader.shard.end(), false);
         leader.shard.replay_hole();
-        leader.groups(|groups| groups.allow_key_order());
         let join = JoinGroup {
             resumes,
             ..join_frame(1, GroupKind::Ordered)
         };
-        let mut task = leader.open(&join, 1);
-        let mut jobs = 0;
-        while let [(first, _), ..] = jobs_in(&leader.run(&mut task))[..] {
-            jobs += 1;
-            leader
-                .settle(&task, &[settlement(Outcome::Ack, first, 1)])
-                .unwrap();
-            leader.credit(&task, jobs + 1).unwrap();
-        }
+        let mut task = leader.open(&join, 0);
+        let options = MemberOptions {
+            key_order: true,
+            ..MemberOptions::default()
+        };
+        leader
+            .groups(|groups| groups.set_options(&task.consumer, options))
+            .unwrap();
+        leader.credit(&task, 100).unwrap();
+        let jobs = jobs_in(&leader.run(&mut task)).len();
         assert_eq!(jobs, expected);
     }
 }

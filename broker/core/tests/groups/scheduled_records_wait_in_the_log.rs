@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use felix_core::{MAX_POSTPONED, MemoryPressure, Scheduling};
+use felix_core::{MAX_POSTPONED, MemoryPressure};
 use felix_wire::{Frame, GroupKind, JoinGroup, Offset, Outcome, Settlement, SlowPolicy};
 
 use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
@@ -31,11 +31,21 @@ fn resume(leader: &mut Leader) -> Task {
 }
 
 impl Worker {
-    fn new(policy: Option<SlowPolicy>, scheduling: Scheduling) -> Self {
+    fn new(policy: Option<SlowPolicy>) -> Self {
         let mut leader = Leader::new(policy, 4096);
-        leader.scheduling = scheduling;
-        leader.limits.allows_deltas = scheduling != Scheduling::Delays;
         leader.create(0, GroupKind::Shared).unwrap();
+        Self::with(leader)
+    }
+
+    /// A sample has so many records from offset 1 on, which are due between 100 and 105 s from now.
+    fn of_sample(name: &str, records: u64, uses_summary: bool) -> Self {
+        let mut worker = Self::with(Leader::of_sample(name, uses_summary));
+        let time = |number| worker.leader.now + Duration::from_millis(100_000 + number * 7919 % 5000);
+        worker.waiting = (0..records).map(|number| (number + 1, time(number))).collect();
+        worker
+    }
+
+    fn with(mut leader: Leader) -> Self {
         let task = resume(&mut leader);
         leader.credit(&task, u64::MAX).unwrap();
         Self {
@@ -104,7 +114,7 @@ impl Worker {
 #[test]
 fn a_record_for_now_passes_more_later_ones_than_a_group_may_postpone() {
     for policy in [None, Some(SlowPolicy::Block)] {
-        let mut worker = Worker::new(policy, Scheduling::Ranges);
+        let mut worker = Worker::new(policy);
         worker.publish(MAX_POSTPONED + 5000, |number| {
             Some(DAY_MS + number * 7919 % DAY_MS)
         });
@@ -126,7 +136,7 @@ fn a_record_for_now_passes_more_later_ones_than_a_group_may_postpone() {
 #[test]
 fn records_in_random_order_come_once_and_at_their_time_through_failovers() {
     const RECORDS: u64 = 20_000;
-    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let mut worker = Worker::new(None);
     worker.task.progress.postponed_pressure = MemoryPressure::High;
     worker.publish(RECORDS, |number| {
         (number % 10 > 0).then_some(1000 + number * 7919 % 39_000)
@@ -154,13 +164,11 @@ fn records_in_random_order_come_once_and_at_their_time_through_failovers() {
 
 #[test]
 fn under_critical_pressure_records_move_into_few_ranges_and_come_at_their_time() {
-    let mut worker = Worker::new(None, Scheduling::Runs);
+    let mut worker = Worker::new(None);
     worker.task.progress.postponed_pressure = MemoryPressure::Critical;
     worker.work();
     worker.publish(5000, |number| Some(2000 + number * 7919 % 3000));
     worker.work();
-    assert!(worker.bytes() < 2 << 10 && worker.leader.shard.groups().wants_ranges());
-    worker.leader.scheduling = Scheduling::Ranges;
     worker.work_after(SECOND);
     assert!(worker.bytes() < 4 << 10, "{} bytes", worker.bytes());
     let done = (0..4).flat_map(|_| worker.work_after(SECOND));
@@ -169,7 +177,7 @@ fn under_critical_pressure_records_move_into_few_ranges_and_come_at_their_time()
 
 #[test]
 fn a_new_leader_that_is_short_of_memory_takes_the_settlements_of_scheduled_records() {
-    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let mut worker = Worker::new(None);
     let first = worker.leader.shard.tail().0;
     worker.publish(20_000, |number| Some(if number < 2 { 1000 } else { DAY_MS }));
     worker.work();
@@ -192,7 +200,7 @@ fn a_new_leader_that_is_short_of_memory_takes_the_settlements_of_scheduled_recor
 
 #[test]
 fn one_read_of_a_range_finds_many_records() {
-    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let mut worker = Worker::new(None);
     worker.publish(1000, |number| Some(1000 + number * 7919 % 1000 * 1000));
     worker.work();
     worker.leader.records_read = 0;
@@ -209,7 +217,7 @@ fn one_read_of_a_range_finds_many_records() {
 
 #[test]
 fn records_of_one_time_count_as_lag_without_a_member_and_leave_the_log_a_few_at_a_time() {
-    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let mut worker = Worker::new(None);
     worker.publish(20_000, |_| Some(5000));
     worker.work();
     worker.leader.credit(&worker.task, 0).unwrap();
@@ -223,46 +231,40 @@ fn records_of_one_time_count_as_lag_without_a_member_and_leave_the_log_a_few_at_
 }
 
 #[test]
-fn the_runs_of_0_4_0_move_into_the_log_and_keep_their_time() {
-    let mut worker = Worker::new(None, Scheduling::Runs);
-    worker.publish(10_000, |number| Some(100_000 + number * 7919 % 5000));
-    worker.work();
-    worker.leader.store_groups();
-    let as_runs = worker.bytes();
-    assert!(worker.leader.shard.groups().wants_ranges());
-
-    worker.leader.scheduling = Scheduling::Ranges;
-    worker.fail_over(&[], false);
-    worker.work_after(SECOND);
-    assert!(
-        worker.bytes() < as_runs / 20,
-        "{} of {as_runs} bytes",
-        worker.bytes()
-    );
-    assert_eq!(worker.leader.report(0).unwrap().postponed, 10_000);
-    worker.leader.store_groups();
-    worker.fail_over(&[], false);
-    worker.work_after(100 * SECOND);
-    worker.work_after(5 * SECOND);
-    assert!(worker.waiting.is_empty());
+fn stored_runs_move_into_the_log_and_keep_their_time() {
+    for uses_summary in [false, true] {
+        let as_runs = Leader::of_sample("format-2-scheduled-as-runs", uses_summary)
+            .shard
+            .groups()
+            .postponed_bytes();
+        let mut worker = Worker::of_sample("format-2-scheduled-as-runs", 300, uses_summary);
+        worker.work_after(SECOND);
+        assert!(
+            worker.bytes() < as_runs / 20,
+            "{} of {as_runs} bytes",
+            worker.bytes()
+        );
+        assert_eq!(worker.leader.report(0).unwrap().postponed, 300);
+        worker.leader.store_groups();
+        worker.fail_over(&[], false);
+        worker.work_after(100 * SECOND);
+        worker.work_after(5 * SECOND);
+        assert!(worker.waiting.is_empty());
+    }
 }
 
 #[test]
-fn in_the_format_of_0_3_0_waiting_is_no_failure() {
-    let mut worker = Worker::new(None, Scheduling::Delays);
-    worker.publish(3, |number| Some(10_000 + number));
-    worker.work();
-    worker.leader.store_groups();
-    worker.fail_over(&[], false);
-    // A member of 0.4.0 whose clock is a little behind would nack them.
-    worker.leader.pass(10 * SECOND + SECOND / 10);
-    assert_eq!(worker.work(), []);
-    assert_eq!(worker.work_after(SECOND).len(), 3);
+fn the_waiting_that_format_1_has_stored_is_no_failure() {
+    for uses_summary in [false, true] {
+        let mut worker = Worker::of_sample("format-1-scheduled", 3, uses_summary);
+        assert_eq!(worker.work_after(99 * SECOND), []);
+        assert_eq!(worker.work_after(7 * SECOND).len(), 3);
+    }
 }
 
 #[test]
 fn retention_makes_a_gap_only_if_it_removes_a_record_that_waits() {
-    let mut worker = Worker::new(None, Scheduling::Ranges);
+    let mut worker = Worker::new(None);
     let ends = [1000, 5000, 9000].map(|delay| {
         worker.publish(10, |_| Some(delay));
         worker.leader.shard.end()

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_wire::{Frame, GroupKind, JoinGroup, Offset, Outcome};
 
-use super::leader::{Leader, Task, jobs_in, join_frame, settlement};
+use super::leader::{Leader, Task, jobs_in, join_frame, name, settlement};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -15,9 +15,8 @@ fn written(leader: &Leader) -> u64 {
 }
 
 /// A member that holds so many records, which begin at offset 1.
-fn holder_of(records: u32, allows_deltas: bool) -> (Leader, Task) {
+fn holder_of(records: u32) -> (Leader, Task) {
     let mut leader = Leader::new(None, 64 << 20);
-    leader.limits.allows_deltas = allows_deltas;
     leader.create(0, GroupKind::Shared).unwrap();
     let join = JoinGroup {
         session_timeout_ms: 60_000,
@@ -38,7 +37,7 @@ fn fragment(leader: &mut Leader, task: &Task, outcome: Outcome, records: u64) {
 
 #[test]
 fn a_change_costs_the_same_beside_many_runs_and_members() {
-    let (mut leader, task) = holder_of(9000, true);
+    let (mut leader, task) = holder_of(9000);
     fragment(&mut leader, &task, Outcome::Ack, 9000);
     for member in 2..200 {
         let mut other = leader.open(&join_frame(member, GroupKind::Shared), 0);
@@ -71,8 +70,8 @@ fn fail_all(leader: &mut Leader, task: &mut Task, time: Duration, step: Duration
 }
 
 /// A member with 100 records that fail at different times, and an allowance that is as much smaller as they are fewer than 10,000.
-fn failing(allows_deltas: bool) -> (Leader, Task) {
-    let (mut leader, task) = holder_of(200, allows_deltas);
+fn failing() -> (Leader, Task) {
+    let (mut leader, task) = holder_of(200);
     leader.limits.allowance /= 100;
     fragment(&mut leader, &task, Outcome::Ack, 200);
     for offset in (2..=200).step_by(2) {
@@ -86,30 +85,28 @@ fn failing(allows_deltas: bool) -> (Leader, Task) {
 
 #[test]
 fn slow_test_a_day_of_nacks_takes_no_space_from_records_and_stays_within_the_allowance() {
-    for allows_deltas in [true, false] {
-        let (mut leader, mut task) = failing(allows_deltas);
-        // With the shortest retention that keeps the records, the pace is the fastest.
-        let day = Duration::from_hours(24);
-        let allowance = leader.limits.allowance;
-        leader.limits.retention_age = day;
-        let attempts = fail_all(&mut leader, &mut task, day, 20 * SECOND);
-        assert!(attempts > 1000 && leader.shard.groups().defers_failures());
-        let not_counted = leader.shard.bytes_beside_records(Offset::ZERO, allowance);
-        assert!(
-            (written(&leader)..allowance).contains(&not_counted),
-            "{not_counted}"
-        );
+    let (mut leader, mut task) = failing();
+    // With the shortest retention that keeps the records, the pace is the fastest.
+    let day = Duration::from_hours(24);
+    let allowance = leader.limits.allowance;
+    leader.limits.retention_age = day;
+    let attempts = fail_all(&mut leader, &mut task, day, 20 * SECOND);
+    assert!(attempts > 1000 && leader.shard.groups().defers_failures());
+    let not_counted = leader.shard.bytes_beside_records(Offset::ZERO, allowance);
+    assert!(
+        (written(&leader)..allowance).contains(&not_counted),
+        "{not_counted}"
+    );
 
-        leader.crash(leader.shard.end(), false);
-        let report = leader.report(0).unwrap();
-        assert_eq!(report.unacknowledged, 100);
-        assert!(report.highest_attempt > attempts * 8 / 10, "{report:?}");
-    }
+    leader.crash(leader.shard.end(), false);
+    let report = leader.report(0).unwrap();
+    assert_eq!(report.unacknowledged, 100);
+    assert!(report.highest_attempt > attempts * 8 / 10, "{report:?}");
 }
 
 #[test]
 fn near_the_allowance_acks_are_stored_at_once_and_failures_before_a_stop() {
-    let (mut leader, mut task) = failing(true);
+    let (mut leader, mut task) = failing();
     leader.limits.allowance = 2000;
     let attempts = fail_all(&mut leader, &mut task, 600 * SECOND, SECOND);
     assert!(!leader.write_due());
@@ -147,7 +144,7 @@ fn near_the_allowance_acks_are_stored_at_once_and_failures_before_a_stop() {
 #[test]
 fn state_beyond_the_allowance_displaces_only_acknowledged_records() {
     const ALLOWANCE: u64 = 1000;
-    let (mut leader, task) = holder_of(50, true);
+    let (mut leader, task) = holder_of(50);
     for offset in 1..50 {
         leader
             .settle(&task, &[settlement(Outcome::Ack, offset, 1)])
@@ -164,29 +161,36 @@ fn state_beyond_the_allowance_displaces_only_acknowledged_records() {
 }
 
 #[test]
-fn groups_write_the_format_of_0_3_0_until_deltas_are_allowed() {
-    let (mut leader, task) = holder_of(3, false);
-    let ack = |leader: &mut Leader, offset| {
-        leader.pass(SECOND);
-        leader
-            .settle(&task, &[settlement(Outcome::Ack, offset, 1)])
-            .unwrap();
+fn a_group_that_was_read_in_format_1_writes_a_whole_entry_first() {
+    for uses_summary in [false, true] {
+        let mut leader = Leader::of_sample("format-1-partly-acked", uses_summary);
+        let begins_at = leader.wall_time();
+        let join = JoinGroup {
+            resumes: true,
+            ..join_frame(1, GroupKind::Shared)
+        };
+        let stored = leader.log.len();
+        // Only the summary has the beginning, so that must not wait for a change.
+        assert_eq!(leader.write_due(), uses_summary);
+        let task = leader.join(&join).unwrap();
+        leader.settle(&task, &[settlement(Outcome::Ack, 1, 1)]).unwrap();
         leader.store_groups();
-        let record = leader
+        for batch in &leader.log[stored..] {
+            assert_eq!(
+                batch.control_records().next().unwrap().key,
+                Some(&b"groups-2"[..])
+            );
+        }
+
+        // The new entries need none of format 1.
+        let former_end = leader.log[stored].base_offset();
+        leader
             .log
-            .last()
-            .unwrap()
-            .try_records()
-            .unwrap()
-            .next()
-            .unwrap()
-            .unwrap();
-        record.key.unwrap().to_vec()
-    };
-    assert_eq!(ack(&mut leader, 3), b"groups");
-    leader.limits.allows_deltas = true;
-    assert_eq!(ack(&mut leader, 1), b"groups-2");
-    leader.crash(leader.shard.end(), false);
-    let report = leader.report(0).unwrap();
-    assert_eq!((report.position, report.unacknowledged), (Offset(2), 1));
+            .retain(|batch| !batch.is_control() || batch.base_offset() >= former_end);
+        leader.crash(leader.shard.end(), false);
+        let report = leader.report(0).unwrap();
+        assert_eq!((report.position, report.unacknowledged), (Offset(2), 1));
+        let lookup = leader.shard.groups().lookup(&name(0), leader.now);
+        assert_eq!(lookup.begins_at, uses_summary.then_some(begins_at));
+    }
 }

@@ -10,9 +10,8 @@ use super::leader::{Leader, jobs_in, join_frame, name, settlement};
 const SECOND: Duration = Duration::from_secs(1);
 
 /// A leader whose only record has just been nacked for 12 s.
-fn after_nack(allows_deltas: bool) -> Leader {
+fn after_nack() -> Leader {
     let mut leader = Leader::new(None, 1 << 20);
-    leader.limits.allows_deltas = allows_deltas;
     leader.create(0, GroupKind::Shared).unwrap();
     let mut task = leader.open(&join_frame(1, GroupKind::Shared), 1);
     let offset = leader.store_records(1).start;
@@ -46,9 +45,13 @@ fn seconds_until_redelivery(leader: &mut Leader) -> usize {
 
 #[test]
 fn restarts_move_no_deadline() {
-    for (allows_deltas, uses_summary) in [(false, false), (false, true), (true, false), (true, true)] {
+    for (is_format_1, uses_summary) in [(false, false), (false, true), (true, false), (true, true)] {
         for (restarts, left) in [(1, 7), (2, 2), (3, 0)] {
-            let mut leader = after_nack(allows_deltas);
+            let mut leader = if is_format_1 {
+                Leader::of_sample("format-1-nacked", uses_summary)
+            } else {
+                after_nack()
+            };
             for _ in 0..restarts {
                 // The group is not used in the last second before it is written, as during a stop.
                 leader.now += SECOND;
@@ -57,7 +60,7 @@ fn restarts_move_no_deadline() {
             assert_eq!(
                 seconds_until_redelivery(&mut leader),
                 left,
-                "{allows_deltas} {uses_summary}"
+                "{is_format_1} {uses_summary}"
             );
         }
     }
@@ -65,7 +68,7 @@ fn restarts_move_no_deadline() {
 
 #[test]
 fn a_clock_that_is_behind_only_makes_a_delay_begin_again() {
-    let mut leader = after_nack(true);
+    let mut leader = after_nack();
     leader.store_groups();
     leader.wall_offset -= Duration::from_hours(24);
     restart(&mut leader, Duration::ZERO, false);

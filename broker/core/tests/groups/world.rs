@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::Range;
 use std::time::Duration;
 
-use felix_core::{GroupRefusal, PublisherId, Requester, Scheduling};
+use felix_core::{GroupRefusal, PublisherId, Requester};
 use felix_wire::{
     ErrorCode, Frame, GroupKind, JoinGroup, MemberCredit, MemberId, Offset, Outcome, Settlement, SlowPolicy,
 };
@@ -61,8 +61,6 @@ pub(super) struct World {
 impl World {
     pub(super) fn new(kind: GroupKind, policy: Option<SlowPolicy>, ring_bytes: u64) -> Self {
         let mut leader = Leader::new(policy, ring_bytes);
-        leader.limits.allows_deltas = false;
-        leader.scheduling = Scheduling::Runs;
         leader.create(0, kind).unwrap();
         let model = Model {
             is_ordered: kind == GroupKind::Ordered,
@@ -132,9 +130,9 @@ impl World {
             .abandon_requests(|(publisher, _)| publisher == PublisherId(number));
     }
 
-    /// Whether the server would let the group postpone and redrive.
+    /// Whether the model lets the group postpone and redrive.
     fn may_postpone(&self) -> bool {
-        self.kind == GroupKind::Shared && (!self.leader.has_log() || self.leader.limits.allows_deltas)
+        self.kind == GroupKind::Shared
     }
 
     /// Redrives up to `count` records, from the one with this index on, whatever their state.
@@ -181,7 +179,6 @@ impl World {
     pub(super) fn summarize(&mut self) {
         self.leader.summarize();
         self.summarized = self.model.clone();
-        self.summarized.stores_losses = true;
         self.unsynced_in_summary = self.leader.shard.tail()..self.leader.shard.end();
     }
 

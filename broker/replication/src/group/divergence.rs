@@ -1,8 +1,8 @@
 //! Detects a replica that has committed batches which its leader lacks.
 //!
 //! Raft rules that out as long as disks keep what they have synced, so the library does not check: its follower accepts every append
-//! below its commit index, and its leader believes that. Follower and leader both check here, because either may run release 0.2.0,
-//! which does not.
+//! below its commit index, and its leader believes that. Follower and leader both check here, because the follower can judge only
+//! roughly those batches that its log state no longer has.
 
 use felix_wire::{Offset, Term};
 use raft::eraftpb::MessageType;

@@ -79,8 +79,8 @@ fn a_diverged_replica_is_rebuilt_once_its_folder_is_gone() {
     assert_eq!(cluster.counts.lost_replicas, 1);
 }
 
-/// The response of replica 1 to replica 3 in release 0.2.0, when an append is not beyond its commit index.
-fn response_of_0_2(term: u64, committed: u64, rejects: bool) -> Message {
+/// The response of replica 1 to replica 3 if it does not notice the divergence, when an append is not beyond its commit index.
+fn unsuspecting_response(term: u64, committed: u64, rejects: bool) -> Message {
     let mut bytes = vec![1, u8::from(rejects), 0];
     bytes.put_u128_le(1);
     bytes.put_u32_le(0);
@@ -100,7 +100,7 @@ fn a_leader_does_not_count_a_diverged_follower_that_does_not_notice() {
         let leader = cluster.replica(2, 0).unwrap();
         let committed = shard.read_batches.len() as u64;
         let term = leader.state().replica().serving_term().unwrap();
-        let response = response_of_0_2(term.0, committed + beyond, rejects);
+        let response = unsuspecting_response(term.0, committed + beyond, rejects);
         assert_diverged_replica_does_not_count(&mut cluster, || {
             leader.drive(|driver| driver.receive(0, response));
         });

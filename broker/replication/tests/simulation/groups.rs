@@ -12,7 +12,6 @@ use std::{
 
 use felix_core::{
     Consumer, ConsumerId, Delivery, GroupAccess, GroupConfig, GroupLogLimits, GroupRefusal, MemberProgress,
-    Scheduling,
 };
 use felix_log::{Read, Reader};
 use felix_wire::{
@@ -172,10 +171,6 @@ pub(crate) struct Group {
     keys: Option<KeyOrder>,
     /// The group has its own, so that it takes no choice away from the cluster.
     dice: Dice,
-    /// The step at which the upgrade to deltas is finalized.
-    deltas_from: u64,
-    /// The same for ranges of scheduled records.
-    ranges_from: u64,
     /// The smaller one makes the group defer its failures.
     allowance: u64,
     /// Whether members die and jobs fail.
@@ -197,9 +192,7 @@ impl Group {
             members: [(); 2].map(|()| Member::new(&mut dice)),
             history: History::default(),
             keys: None,
-            deltas_from: dice.pick(&[0, 0, 300, u64::MAX]),
             allowance: dice.pick(&[2000, 16 << 20]),
-            ranges_from: dice.pick(&[0, 0, 500]),
             dice,
             has_faults: true,
             has_parent: false,
@@ -226,13 +219,8 @@ impl Group {
         };
         leader.groups(|groups| {
             groups.set_wall_time(leader.wall_time());
-            groups.set_scheduling(if step >= self.ranges_from {
-                Scheduling::Ranges
-            } else {
-                Scheduling::Runs
-            });
             groups.set_log_limits(&GroupLogLimits {
-                allows_deltas: step >= self.deltas_from,
+                allows_deltas: true,
                 allowance: self.allowance,
                 retention_age: Duration::from_secs(10),
                 first_offset: Offset::ZERO,

@@ -34,7 +34,7 @@ fn restore(cluster: &mut Cluster, first: Offset, batches: &[Batch], gap: Option<
     let process = Process::start(1, machine, cluster.sizes, cluster.limits).unwrap();
     let import = Import::begin(&process.volume, shard.key(), 0).unwrap();
     let mut files = Rebuild::new(import, shard.retention);
-    let mut log = RestoredLog::new(shard.key(), true, first);
+    let mut log = RestoredLog::new(shard.key(), true, first, felix_compression::unpack);
     let sink = &mut |batch, index| files.append(batch, index);
     for batch in batches.iter().filter(|batch| batch.base_offset() >= first) {
         match &gap {

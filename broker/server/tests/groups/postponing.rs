@@ -4,7 +4,6 @@ use std::time::{Duration, SystemTime};
 
 use felix_broker::{StreamClass, settings::Bytes};
 use felix_client::{DELIVER_AT_HEADER, ErrorCode, Job, Record};
-use felix_wire::Outcome;
 use hyper::Method;
 use serde_json::json;
 
@@ -13,11 +12,7 @@ use super::{
     workers::{member_of, next_job, number_and_attempt, open},
 };
 use crate::support::{
-    STREAM, broker_of, client_of,
-    member::{RawMember, join_request},
-    next_number, numbered, process, publish, until_metric,
-    wire::greeted,
-    within,
+    STREAM, broker_of, client_of, next_number, numbered, process, publish, until_metric, within,
 };
 
 const DAY: Duration = Duration::from_hours(24);
@@ -144,31 +139,9 @@ async fn a_job_for_now_passes_more_scheduled_jobs_than_fit_into_memory() {
 }
 
 #[tokio::test]
-async fn a_new_group_finalizes_what_its_kind_needs_before_its_first_job() {
+async fn postponing_survives_a_crash() {
     let dir = tempfile::tempdir().unwrap();
-    let broker = process::start(dir.path(), None).await;
-    let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
-    let body = json!({ "owner": "test", "spec": { "class": "durable", "shards": 1 } });
-    assert_eq!(api.call(Method::PUT, &path, Some(body)).await.0, 201);
-    let client = broker.client().await;
-    let finalized =
-        async || api.call(Method::GET, "/api/v1/broker", None).await.1["finalizedRelease"].clone();
-    let ordered = open(member_of(&client, "ledger").ordered()).await;
-    publish(&client, 0..1, 8).await;
-    let _job = next_job(&ordered).await;
-    assert_eq!(finalized().await, "0.4.0");
-    let _shared = open(member_of(&client, "billing")).await;
-    assert_eq!(finalized().await, "0.5.0");
-    let by_key = open(member_of(&client, "hooks").ordered().keys_at_once(8)).await;
-    publish(&client, 1..2, 8).await;
-    let _job = next_job(&by_key).await;
-    assert_eq!(finalized().await, "0.7.0");
-}
-
-#[tokio::test]
-async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
-    let dir = tempfile::tempdir().unwrap();
-    let broker = process::start_with(dir.path(), process::own_addresses(), &["--hold-formats-at=0.3"]).await;
+    let broker = process::start_with(dir.path(), process::own_addresses(), &[]).await;
     let (api, path) = (broker.api(), format!("/api/v1/streams/{STREAM}"));
     let body = json!({ "owner": "test", "spec": { "class": "durable", "shards": 1 } });
     assert_eq!(api.call(Method::PUT, &path, Some(body)).await.0, 201);
@@ -182,31 +155,8 @@ async fn postponing_waits_for_the_upgrade_and_then_survives_a_crash() {
     }
     let job = next_job(&member).await;
     assert_eq!(number_and_attempt(&job), (1, 1));
-    let error = job.postpone(SystemTime::now()).unwrap_err();
-    assert!(error.to_string().contains("remove hold_formats_at"), "{error}");
-    let mut job = error.into_job();
-
-    let body = json!({ "shard": 0, "incarnation": "0".repeat(32), "offsets": [1] });
-    let redrive = format!("{path}/groups/billing/redrive");
-    let (status, response) = api.call(Method::POST, &redrive, Some(body)).await;
-    assert_eq!((status, &response["code"]), (409, &json!("UpgradeInProgress")));
-    let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
-    let mut untold = RawMember::join(&connection, join_request("raw", 1))
-        .await
-        .unwrap();
-    untold.settle(Outcome::Postpone, 0..1).await;
-    assert_eq!(untold.error().await.code, ErrorCode::UpgradeInProgress);
-
+    job.postpone(SystemTime::now() + DAY).unwrap();
     let addresses = broker.addresses();
-    assert!(broker.terminate().await.success());
-    let broker = process::start_at(dir.path(), addresses).await;
-    within(async {
-        while let Err(error) = job.postpone(SystemTime::now() + DAY) {
-            job = error.into_job();
-            tokio::time::sleep(Duration::from_millis(20)).await;
-        }
-    })
-    .await;
     within(member.close()).await.unwrap();
     broker.kill().await;
     let broker = process::start_at(dir.path(), addresses).await;

@@ -112,20 +112,6 @@ async fn a_durable_shard_takes_its_first_offset_to_another_broker() {
 }
 
 #[tokio::test]
-async fn it_is_refused_while_formats_are_held() {
-    let mut cluster = TestCluster::new();
-    cluster.flags.insert("hold-formats-at", "0.4".to_owned());
-    let cluster = cluster.with_three_brokers().await;
-    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let (status, refusal) = delete(&cluster, 0, STREAM, json!({"all": true})).await;
-    assert_eq!(
-        (status, refusal["code"].as_str()),
-        (409, Some("UpgradeInProgress")),
-        "{refusal}"
-    );
-}
-
-#[tokio::test]
 async fn a_shard_that_is_down_does_not_keep_the_others_from_deleting() {
     let mut cluster = TestCluster::new().with_three_brokers().await;
     cluster

@@ -1,4 +1,4 @@
-//! Large commits end the rollback to 0.2.0 with the first direct segment, unless formats are held or a broker is older.
+//! Large commits lead to direct segments, unless the broker has too little memory for their buffers.
 
 use std::{path::Path, time::Duration};
 
@@ -7,11 +7,12 @@ use hyper::Method;
 use serde_json::json;
 use tokio::time::sleep;
 
-use super::{
-    test_cluster::{TestCluster, until},
-    upgrade_gate::{restart, start_alone},
+use super::test_cluster::{TestCluster, until};
+use crate::support::{
+    STREAM, metric, next_number,
+    process::{self, Process},
+    publish, within,
 };
-use crate::support::{STREAM, metric, next_number, process::Process, publish, within};
 
 const BEGUN: &str = "felix_log_direct_segments_total{file=\"new\"}";
 const WITHHELD: &str = "felix_log_direct_segments_withheld";
@@ -45,7 +46,7 @@ async fn expect_records(broker: &Process, end: u64) {
 }
 
 async fn start_with_stream(directory: &Path, flags: &[&str]) -> Process {
-    let broker = start_alone(directory, flags).await;
+    let broker = process::start_with(directory, [([127, 0, 0, 1], 0).into(); 3], flags).await;
     let body = json!({"owner": "test", "spec": {"class": "durable"}});
     let path = format!("/api/v1/streams/{STREAM}");
     assert_eq!(broker.api().call(Method::PUT, &path, Some(body)).await.0, 201);
@@ -53,19 +54,10 @@ async fn start_with_stream(directory: &Path, flags: &[&str]) -> Process {
 }
 
 #[tokio::test]
-async fn slow_test_a_single_broker_writes_direct_segments_once_its_hold_is_lifted() {
+async fn slow_test_a_single_broker_writes_direct_segments_and_counts_their_buffers() {
     let volume = tempfile::tempdir().unwrap();
     let mut end = 0;
-    let held = ["--hold-formats-at=0.2"];
-    let broker = start_with_stream(volume.path(), &held).await;
-    publish_until(&broker, &mut end, WITHHELD).await;
-    // These begin another segment.
-    publish(&broker.client().await, end..end + 12, 300_000).await;
-    end += 12;
-    assert_eq!(value(&broker, BEGUN).await, 0);
-    broker.kill().await;
-
-    let broker = start_alone(volume.path(), &[]).await;
+    let broker = start_with_stream(volume.path(), &[]).await;
     publish_until(&broker, &mut end, BEGUN).await;
     // The segment may still be empty, and only a write needs the buffers.
     publish(&broker.client().await, end..end + 2, 300_000).await;
@@ -81,8 +73,7 @@ async fn slow_test_a_single_broker_writes_direct_segments_once_its_hold_is_lifte
     .await;
     broker.kill().await;
 
-    // The setting comes too late.
-    let broker = start_alone(volume.path(), &held).await;
+    let broker = process::start(volume.path(), None).await;
     publish_until(&broker, &mut end, BEGUN).await;
     expect_records(&broker, end).await;
 }
@@ -92,25 +83,17 @@ async fn a_broker_with_little_memory_keeps_to_the_older_format() {
     let volume = tempfile::tempdir().unwrap();
     let broker = start_with_stream(volume.path(), &["--memory-budget=64MiB"]).await;
     publish_until(&broker, &mut 0, WITHHELD).await;
-    let catalogue = std::fs::read_to_string(volume.path().join("catalogue.json")).unwrap();
-    assert!(!catalogue.contains("storesGroups"), "{catalogue}");
+    assert_eq!(value(&broker, BEGUN).await, 0);
 }
 
 #[tokio::test]
-async fn slow_test_a_cluster_writes_direct_segments_once_its_last_broker_is_upgraded() {
-    let mut cluster = TestCluster::new().with_three_brokers().await;
+async fn slow_test_a_cluster_writes_direct_segments() {
+    let cluster = TestCluster::new().with_three_brokers().await;
     let mut end = 0;
-    restart(&mut cluster, 2, Some("0.2")).await;
     cluster.put_stream(0, STREAM, json!({"class": "quorum"})).await;
-    publish_until(&cluster[0], &mut end, WITHHELD).await;
-    assert_eq!(cluster.get(0, "cluster").await["level"], 2);
-    assert_eq!(value(&cluster[0], BEGUN).await, 0);
-
-    restart(&mut cluster, 2, None).await;
-    cluster.until_view(0, |view| view["level"] == 3).await;
-    cluster.until_metric(0, WITHHELD, 0).await;
     for broker in [0, 2] {
         publish_until(&cluster[broker], &mut end, BEGUN).await;
     }
+    assert_eq!(value(&cluster[0], WITHHELD).await, 0);
     expect_records(&cluster[2], end).await;
 }

@@ -43,7 +43,6 @@ struct Work(watch::Sender<Progress>);
 #[derive(Default)]
 struct Progress {
     done: Vec<u64>,
-    failures: usize,
     is_mended: bool,
 }
 
@@ -51,13 +50,9 @@ impl Work {
     /// Returns whether the job has succeeded.
     fn handle(&self, number: u64) -> bool {
         let succeeds = !number.is_multiple_of(KEYS) || self.0.borrow().is_mended;
-        self.0.send_modify(|progress| {
-            if succeeds {
-                progress.done.push(number);
-            } else {
-                progress.failures += 1;
-            }
-        });
+        if succeeds {
+            self.0.send_modify(|progress| progress.done.push(number));
+        }
         succeeds
     }
 
@@ -79,11 +74,6 @@ impl Work {
 
     async fn until(&self, holds: impl FnMut(&Progress) -> bool) {
         within(self.0.subscribe().wait_for(holds)).await.unwrap();
-    }
-
-    async fn until_retried(&self) {
-        let failures = self.0.borrow().failures;
-        self.until(|progress| progress.failures >= failures + 3).await;
     }
 
     fn mend(&self) {
@@ -162,22 +152,6 @@ async fn at_the_limit_the_shard_waits_names_the_key_and_drops_nothing() {
     work.mend();
     work.expect(numbers).await;
     until_group(&cluster, other, |group| group["stuckKeys"].is_null()).await;
-}
-
-#[tokio::test]
-async fn while_formats_are_held_a_failing_key_holds_up_its_shard() {
-    let mut cluster = TestCluster::new();
-    cluster.flags.insert("hold-formats-at", "0.6".to_owned());
-    let cluster = cluster.with_three_brokers().await;
-    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    let client = cluster[cluster.leaders(0, STREAM).await[0]].client().await;
-    send(&client, (0..100).map(record)).await;
-    let work = Work::default();
-    work.join(&client).await;
-    work.until_retried().await;
-    assert!(work.0.borrow().done.is_empty());
-    work.mend();
-    work.expect(0..100).await;
 }
 
 #[tokio::test]

@@ -9,7 +9,6 @@ use tokio::time::{sleep, timeout};
 
 use crate::{
     base::{memory::shares, request_error::RequestError},
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     shards::{
         memory_account::{HeldByWrite, MemoryAccount},
@@ -42,10 +41,6 @@ pub(super) enum RoundError {
         "the volume lacks {missing} bytes for a snapshot of {bytes}; enlarge it, lower the retention of its largest streams, or delete keys of this one"
     )]
     NoSpace { bytes: u64, missing: u64 },
-    #[error(
-        "the volume lacks {missing} bytes for a whole snapshot. A partial one would free space, but {reason}"
-    )]
-    PartialRefused { missing: u64, reason: String },
     #[error("the volumes of the other replicas are full; the logs of their brokers say how to free them")]
     FollowersLackSpace,
     /// The round was not worth running. This does not count as a failure.
@@ -237,14 +232,6 @@ impl<'a> RunningRound<'a> {
                     && frees_space(partial.horizon, partial.bytes)
             });
             bytes = partial.ok_or(RoundError::NoSpace { bytes, missing })?.bytes;
-            let finalized = self
-                .context
-                .upgrade_gate
-                .finalize_upgrade(Feature::PartialSnapshots);
-            finalized.await.map_err(|refusal| RoundError::PartialRefused {
-                missing,
-                reason: refusal.message,
-            })?;
             round.shorten();
         }
         self.space = None;

@@ -91,12 +91,10 @@ impl Schedule {
         self.early_after = Some((*began, ended.now + pause));
         self.failure = match outcome {
             Ok(()) | Err(RoundError::NothingToFree) => None,
-            Err(RoundError::NoSpace { missing, .. } | RoundError::PartialRefused { missing, .. }) => {
-                Some(Failure {
-                    wanted_free_bytes: Some(ended.free_bytes + missing),
-                    ..after(pause)
-                })
-            }
+            Err(RoundError::NoSpace { missing, .. }) => Some(Failure {
+                wanted_free_bytes: Some(ended.free_bytes + missing),
+                ..after(pause)
+            }),
             Err(RoundError::FollowersLackSpace) => Some(Failure {
                 limits_publishers: true,
                 ..after(pause)

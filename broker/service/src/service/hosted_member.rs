@@ -2,7 +2,6 @@
 
 use std::{ops::Range, sync::Arc};
 
-use felix_catalogue::Requirement;
 use felix_core::{Consumer, Demand, Taken};
 use felix_log::ShardState;
 use felix_wire::{Batch, MemberId, Offset, Outcome, Settlement, Start, Subscribe, SubscriptionName};
@@ -50,10 +49,6 @@ impl HostedMember {
         options: &MemberOptions<'_>,
     ) -> Result<Self, RequestError> {
         let ShardReader { stream, id, shard } = reader;
-        context
-            .upgrade_gate
-            .finalize_upgrade(Requirement::SHARE_GROUPS)
-            .await?;
         let request = hosted::join_request(stream, *id, options.group, options.member, options.start);
         // Boxed, because a client joins many shards at once, and most joins find their group.
         Box::pin(hosted::ensure(context, stream, shard, &request)).await?;

@@ -9,7 +9,7 @@ use felix_core::MemberOutput;
 use felix_log::Read;
 use felix_wire::{
     BeginJob, FetchIsolated, Gap, GapReason, Generation, JoinGroup, MemberCredit, MemberOptions, Offset,
-    Outcome, Reply, Settlement, ShardId, StuckKey,
+    Reply, Settlement, ShardId, StuckKey,
 };
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
@@ -17,14 +17,10 @@ use tokio::sync::futures::Notified;
 
 use crate::{
     base::{metrics::LaneCounters, request_error::RequestError},
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     service::local_shard::LocalShard,
     shards::{shard::Membership, streams::Stream},
-    subscriptions::{
-        groups,
-        groups::{ancestors::AncestorWait, storage},
-    },
+    subscriptions::{groups, groups::ancestors::AncestorWait},
 };
 
 /// Takes and settles the jobs of one group in one shard. Dropping it disconnects the member.
@@ -93,17 +89,9 @@ impl<'a> GroupMember<'a> {
         self.stream.upgrade()?.unfinished_job_retention()
     }
 
-    /// Whether the upgrade is far enough for the member to postpone jobs.
-    pub fn may_postpone(&self) -> bool {
-        let gate = &self.context.upgrade_gate;
-        if self.has_log() {
-            // The group has to know at once that it may write the format that has postponements.
-            gate.is_finalized(Feature::Postponing)
-                && storage::prepare(self.context, self.membership.shard).is_ok()
-        } else {
-            // Nothing is stored, and a rollback gives the shard another incarnation.
-            gate.check(Feature::Postponing).is_ok()
-        }
+    /// Always true.
+    pub const fn may_postpone(&self) -> bool {
+        true
     }
 
     /// The next jobs, gaps and statuses. `sent_bytes` counts all batches so far that have used up credit.
@@ -130,9 +118,6 @@ impl<'a> GroupMember<'a> {
 
     /// Takes the outcomes of jobs.
     pub fn settle(&self, settlements: &[Settlement]) -> Result<(), RequestError> {
-        if settlements.iter().any(|one| one.outcome == Outcome::Postpone) {
-            self.context.upgrade_gate.check(Feature::Postponing)?;
-        }
         Ok(self
             .membership
             .apply(|groups, own| groups.settle(own, settlements))?)
@@ -148,13 +133,8 @@ impl<'a> GroupMember<'a> {
         Ok(self.membership.apply(|groups, own| groups.heartbeat(own))?)
     }
 
-    /// See [`felix_core::GroupAccess::set_options`]. Asking for key order finalizes the upgrade.
+    /// See [`felix_core::GroupAccess::set_options`].
     pub async fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
-        if options.key_order {
-            // Boxed, so that the tasks of members stay small.
-            let shard = self.membership.shard;
-            Box::pin(storage::finalize_for_key_order(self.context, shard, self.request)).await?;
-        }
         Ok(self
             .membership
             .apply(|groups, own| groups.set_options(own, options))?)

@@ -117,13 +117,7 @@ impl Serve<BrokerContext> for ListGroups {
 impl Serve<BrokerContext> for ListJobs {
     async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
         let stream = find(context, &self.stream)?;
-        group_admin::unfinished_jobs(
-            context,
-            &stream,
-            &parse(&self.name)?,
-            ShardId(self.shard),
-            self.from,
-        )
+        group_admin::unfinished_jobs(&stream, &parse(&self.name)?, ShardId(self.shard), self.from)
     }
 }
 

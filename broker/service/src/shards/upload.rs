@@ -7,7 +7,7 @@ use std::{io, pin::pin, time::Duration};
 
 use bytes::Bytes;
 use felix_admin::Upload;
-use felix_catalogue::{ChangeError, Release, Requirement, ShardRef};
+use felix_catalogue::{ChangeError, ShardRef};
 use felix_log::ShardKey;
 use felix_replication::RestoreError;
 use felix_wire::ShardId;
@@ -19,7 +19,6 @@ use crate::shards::{
     catalogue::{CatalogueError, CatalogueService},
     storage,
 };
-use jobs::UploadedJobs;
 use writer::Writer;
 
 /// Timeout for an upload that makes no progress. The sender may be waiting for its object store.
@@ -60,10 +59,8 @@ pub(crate) async fn receive(
 
     let (sender, mut receiver) = mpsc::channel::<Bytes>(WAITING_CHUNKS);
     let clock = service.clock();
-    let may_store_compressed = catalogue.is_finalized(Requirement::COMPRESSION.release);
-    let jobs = UploadedJobs::new(catalogue.is_finalized(Release::V0_5));
     let writing = spawn_blocking(move || {
-        let writer = Writer::begin(&arrival, &stream.spec, &shard, upload, may_store_compressed, jobs)?;
+        let writer = Writer::begin(&arrival, &stream.spec, &shard, upload)?;
         let restored = writer.write_all(std::iter::from_fn(|| receiver.blocking_recv()), clock.now())?;
         Ok::<_, UploadError>((arrival, restored))
     });

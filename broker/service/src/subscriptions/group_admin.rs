@@ -106,7 +106,6 @@ fn describe(shard: usize, report: &GroupReport) -> Group {
 
 /// One page of a group's unfinished jobs in a shard that this broker leads.
 pub(crate) fn unfinished_jobs(
-    context: &BrokerContext,
     stream: &Stream,
     name: &SubscriptionName,
     shard: ShardId,
@@ -114,9 +113,6 @@ pub(crate) fn unfinished_jobs(
 ) -> Result<UnfinishedJobs, RequestError> {
     check_logs_are_open(stream)?;
     let shard = find_shard(stream, shard)?;
-    // Until a new leader's groups know the feature level, they doubt the acks after their positions. That only repeats jobs,
-    // so a log that cannot be written still has its backup.
-    storage::prepare(context, &shard).ok();
     let (jobs, is_partial) = shard.unfinished_jobs(name, Offset(from))?;
     let runs = jobs.runs.iter().map(|run| JobRun {
         from: run.offsets.start.0,

@@ -19,7 +19,6 @@ use felix_wire::{
 
 use crate::{
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     shards::{
         disk_reads::ReadState,
@@ -61,10 +60,6 @@ pub(crate) async fn join<'a>(
     if known.is_none_or(|group| group.generation != request.generation) {
         create(context, stream, shard, request, Users::Felix).await?;
     }
-    if shard.disk_log().is_some() {
-        // The catalogue may come from a volume snapshot that is older than the group.
-        context.upgrade_gate.finalize_upgrade(Feature::Groups).await?;
-    }
     storage::prepare(context, shard)?;
     let membership = confirmed(shard, shard.join_group(request, stream.shard_count(), clock)).await?;
     shard.store_groups(context.clock.now()).await?;
@@ -105,8 +100,7 @@ pub(crate) async fn extend_to(
 }
 
 /// Refuses requests and responders on a stream that has a log.
-pub fn check_requests_allowed(context: &BrokerContext, stream: &Stream) -> Result<(), RequestError> {
-    context.upgrade_gate.check(Feature::Requests)?;
+pub fn check_requests_allowed(_context: &BrokerContext, stream: &Stream) -> Result<(), RequestError> {
     if stream.class() == StreamClass::Memory {
         return Ok(());
     }
@@ -122,7 +116,6 @@ fn check(context: &BrokerContext, stream: &Stream, request: &JoinGroup) -> Resul
     if is_responder {
         check_requests_allowed(context, stream)?;
     }
-    context.upgrade_gate.check(Feature::Groups)?;
     let violation = if request.session_timeout_ms == 0 {
         "the session timeout is 0; set it to a few seconds"
     } else if request.session_timeout_ms > MAX_SESSION_TIMEOUT_MS {
@@ -203,9 +196,6 @@ async fn create(
     };
     // A group begins where a subscription would, and is refused for the same reasons.
     let (_, started) = Cursor::open(context, stream, shard, &subscribe, None).await?;
-    if shard.disk_log().is_some() {
-        storage::finalize_for_new_group(context, config.kind).await?;
-    }
     storage::prepare(context, shard)?;
     let now = context.session_clock.now();
     let created = shard.create_group(users, &request.group, config, started.from, now);

@@ -4,12 +4,11 @@ use std::collections::BTreeSet;
 
 use felix_admin::{RedriveGroup, Redriven};
 use felix_core::{Delivery, SnapshotCursor};
-use felix_wire::{ErrorCode, GroupKind, Offset, ShardId, SubscriptionName};
+use felix_wire::{ErrorCode, Offset, ShardId, SubscriptionName};
 
 use super::{cursor::ReadCredit, groups::storage, log_cursor::LogCursor};
 use crate::{
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     shards::{
         lookup::{confirmed, find_shard},
@@ -26,13 +25,6 @@ pub(crate) async fn redrive(
     request: &RedriveGroup,
 ) -> Result<Redriven, RequestError> {
     let shard = find_shard(stream, ShardId(request.shard))?;
-    if shard.disk_log().is_some() {
-        context.upgrade_gate.finalize_upgrade(Feature::Postponing).await?;
-    }
-    let group = shard.lookup_group(name, context.session_clock.now())?.group;
-    if group.is_some_and(|group| group.kind == GroupKind::Ordered) {
-        context.upgrade_gate.finalize_upgrade(Feature::KeyOrder).await?;
-    }
     storage::prepare(context, &shard)?;
     // In another incarnation, the offsets belong to other records.
     if shard.incarnation.to_string() != request.incarnation {

@@ -3,8 +3,7 @@
 //! Such a *partial* snapshot also leaves out the records that were replaced after its horizon. So it can be far smaller than the live
 //! data, and still let retention remove most of the log. A reader has every key at its [end](Snapshot::end).
 //!
-//! Release 0.4.0 would let a reader stop at the horizon. So a snapshot is partial only if the caller has [asked](Round::shorten) this
-//! round or an earlier one for that.
+//! A snapshot is partial only if the caller has [asked](Round::shorten) this round or an earlier one for that.
 
 use felix_wire::Offset;
 

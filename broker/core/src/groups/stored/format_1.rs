@@ -1,46 +1,18 @@
-//! Format 1 of a group's entry, which release 0.3.0 reads. Each entry has the whole state.
+//! Reads format 1 of a group's entry, which releases up to 0.7.0 have written. Each entry has the whole state.
 
 use alloc::vec::Vec;
 use core::time::Duration;
 
-use bytes::{Buf, BufMut};
+use bytes::Buf;
 use felix_wire::{GapReason, Generation, GroupKind, MemberId, Offset};
 
-use super::entry::{Entry, Replacement, delay_ms, delayed_until};
+use super::entry::{Entry, Replacement, delayed_until};
 use crate::groups::Users;
 use crate::groups::losses::ISOLATED_AT;
 use crate::groups::runs::Run;
 
 /// The last byte of a run, if the run stands for a gap that no member has confirmed.
 const GAP_RUN: u8 = 2;
-
-/// `entry` has to be whole.
-pub(super) fn encode(entry: &Entry) -> Vec<u8> {
-    let mut out = Vec::new();
-    out.put_u64_le(entry.generation.0);
-    out.put_u8(entry.kind.to_wire());
-    out.put_u64_le(entry.open.end.0);
-    out.put_u16_le(entry.members.len() as u16);
-    for (id, session_timeout_ms) in &entry.members {
-        out.put_u128_le(id.0);
-        out.put_u32_le(*session_timeout_ms);
-    }
-    for (range, run) in entry.replacements.iter().flat_map(|replaced| &replaced.runs) {
-        out.put_u64_le(range.start.0);
-        out.put_u64_le(range.end.0);
-        out.put_u32_le(run.failures);
-        out.put_u32_le(delay_ms(run.state, entry.time));
-        out.put_u8(run.is_isolated().into());
-    }
-    if let Some((range, reason)) = &entry.gap {
-        out.put_u64_le(range.start.0);
-        out.put_u64_le(range.end.0);
-        out.put_u32_le(reason.to_wire().into());
-        out.put_u32_le(0);
-        out.put_u8(GAP_RUN);
-    }
-    out
-}
 
 /// The entry does not say when it was written, so its delays count from the wall time `time`.
 pub(super) fn decode(mut bytes: &[u8], time: Duration) -> Option<Entry> {

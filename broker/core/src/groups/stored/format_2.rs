@@ -20,7 +20,6 @@ const HAS_GAP: u8 = 4;
 const HAS_SCHEDULE: u8 = 8;
 const HAS_SHARE_CONSUMERS: u8 = 16;
 const LACKS_FELIX_MEMBERS: u8 = 32;
-/// Release 0.6.0 ignores it, and asks the ancestors again.
 const HAS_PASSED_CUTS: u8 = 128;
 
 // The last byte of a run.
@@ -71,8 +70,8 @@ pub(super) fn encode(entry: &Entry) -> Vec<u8> {
         out.put_u8(reason.to_wire());
     }
     let mut members = Vec::new();
-    // The first horizon is stored as the id of a removed member. A whole entry has no member to remove, so release 0.4.0 ignores it.
-    // A cutoff precedes it in the same shape, so releases 0.5.0 and 0.6.0 replace that with the first horizon.
+    // The first horizon is stored as the id of a removed member. A whole entry has no member to remove, so that is unambiguous.
+    // A cutoff precedes it in the same shape.
     if entry.cutoff > Offset::ZERO {
         members.push((MemberId(entry.cutoff.0.into()), REMOVED));
     }

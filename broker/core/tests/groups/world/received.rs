@@ -71,6 +71,14 @@ impl World {
         let mut available = self.model.available().into_iter();
         let stalled =
             available.find(|(offset, record)| has_credit && *offset < tail && !record.is_isolated());
+        // The next member of an ordered group waits until the acks of the former one are stored.
+        let shard = &self.leader.shard;
+        let is_unstored =
+            shard.tail() < shard.end() || shard.due_control_batch(self.leader.wall_time()).is_some();
+        if stalled.is_some() && self.model.is_ordered && is_unstored {
+            self.store();
+            return self.run_all();
+        }
         assert!(
             stalled.is_none(),
             "a record waits although a member has credit: {stalled:?}"

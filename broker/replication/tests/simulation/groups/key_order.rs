@@ -36,8 +36,6 @@ impl Group {
                 place: (1, shard),
                 ..KeyOrder::default()
             }),
-            deltas_from: 0,
-            ranges_from: 0,
             ..Self::ordered(dice, shard != ShardId(0))
         }
     }
@@ -65,7 +63,6 @@ impl Group {
     /// Has to precede all else that a leader does in a step.
     pub(super) fn prepare_keys(&mut self, leader: &Leader<'_>) {
         let Some(keys) = &mut self.keys else { return };
-        leader.groups(|groups| groups.allow_key_order());
         if leader.term < keys.term {
             return;
         }

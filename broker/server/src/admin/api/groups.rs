@@ -1,7 +1,5 @@
 //! The routes that list, reset, redrive and delete the consumer groups of a stream.
 
-use std::sync::Arc;
-
 use axum::{
     Json,
     extract::{Path, Query, State, rejection::QueryRejection},
@@ -11,7 +9,7 @@ use felix_admin::{
     Group, GroupKind, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven, UnfinishedJobs,
 };
 use felix_broker_service::{
-    Feature, RequestError,
+    RequestError,
     access::group_names,
     routing::{
         request_leader,
@@ -54,7 +52,7 @@ pub(super) async fn list(
     State(api): State<Api>,
     Path(stream): Path<String>,
 ) -> Result<Json<GroupList>, ApiError> {
-    let stream = find_stream(&api, &stream)?;
+    let stream = api.live_stream(&stream)?;
     let mut groups = groups_of(&api, &stream).await?;
     let catalogue = api.broker.catalogue().current();
     for group in groups.iter_mut().filter(|group| group.kind == GroupKind::Shared) {
@@ -75,8 +73,7 @@ pub(super) async fn unfinished(
     Path((stream, name)): Path<(String, String)>,
     query: Result<Query<UnfinishedQuery>, QueryRejection>,
 ) -> Result<Json<UnfinishedJobs>, ApiError> {
-    let stream = find_stream(&api, &stream)?;
-    api.broker.upgrade_gate().check(Feature::UnfinishedJobs)?;
+    let stream = api.live_stream(&stream)?;
     let Query(UnfinishedQuery { shard, from }) = query?;
     let no_shard = || ApiError::invalid("shard", format!("must be below {}", stream.shard_count()));
     let leader = stream.location(ShardId(shard)).ok_or_else(no_shard)?.broker;
@@ -94,7 +91,7 @@ pub(super) async fn reset(
     Path((stream, name)): Path<(String, String)>,
     JsonBody(body): JsonBody<ResetBody>,
 ) -> Result<StatusCode, ApiError> {
-    let stream = find_stream(&api, &stream)?;
+    let stream = api.live_stream(&stream)?;
     let to = parse_start(&body.to, api.broker.clock().now().0)
         .map_err(|message| ApiError::invalid("to", message.to_owned()))?;
     if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
@@ -123,8 +120,7 @@ pub(super) async fn redrive(
     Path((stream, name)): Path<(String, String)>,
     JsonBody(mut request): JsonBody<RedriveGroup>,
 ) -> Result<Json<Redriven>, ApiError> {
-    let stream = find_stream(&api, &stream)?;
-    api.broker.upgrade_gate().check(Feature::Postponing)?;
+    let stream = api.live_stream(&stream)?;
     let name = parse_name(&name)?;
     if request.offsets.len() > MAX_REDRIVEN_OFFSETS {
         let message = format!("has more than {MAX_REDRIVEN_OFFSETS} entries; send several requests");
@@ -156,7 +152,7 @@ pub(super) async fn delete(
     State(api): State<Api>,
     Path((stream, name)): Path<(String, String)>,
 ) -> Result<StatusCode, ApiError> {
-    let stream = find_stream(&api, &stream)?;
+    let stream = api.live_stream(&stream)?;
     if let Some(group_id) = name.strip_prefix(KAFKA_GROUP_PREFIX) {
         let deleted = api.coordinator.delete(&stream, group_id).await;
         // Kafka's clients may have deleted the group, or it may have expired.
@@ -204,13 +200,6 @@ fn check_all_shards_reached(stream: &Stream, reached: usize) -> Result<(), Reque
     }
     let message = "a shard is getting another leader, so the change is incomplete; repeat it";
     Err(RequestError::new(ErrorCode::NotLeader, message))
-}
-
-/// An older peer would not understand a request about groups, and would seem to be down.
-fn find_stream(api: &Api, name: &str) -> Result<Arc<Stream>, ApiError> {
-    let stream = api.live_stream(name)?;
-    api.broker.upgrade_gate().check(Feature::Groups)?;
-    Ok(stream)
 }
 
 async fn groups_of(api: &Api, stream: &Stream) -> Result<Vec<Group>, ApiError> {

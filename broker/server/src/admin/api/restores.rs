@@ -10,13 +10,12 @@ use axum::{
 };
 use felix_admin::{KAFKA_OWNER, Restore, Upload};
 use felix_broker_service::{
-    Feature,
     routing::requests::RestoreOffsets,
-    streams::{NewStream, PutMode, StreamManager, topics},
+    streams::{NewStream, PutMode, StreamManager},
     wiring::UploadError,
 };
 use felix_catalogue::{GroupNames, Growth, ShardRef, StreamSpec, TopicExtras};
-use felix_kafka_protocol::topic_settings::{MAX_DECLARED_BYTES, protects_records};
+use felix_kafka_protocol::topic_settings::MAX_DECLARED_BYTES;
 use felix_log::losses_before;
 use felix_wire::{Incarnation, Offset, StreamName};
 use futures::{StreamExt as _, TryStreamExt as _};
@@ -121,7 +120,7 @@ pub(super) async fn begin(
     let new = NewStream {
         name: &name,
         owner: "restore",
-        spec: body.spec.clone(),
+        spec: body.spec,
         mode: PutMode::Restore {
             incarnation: &incarnation,
             default_retention_bytes: body.default_retention_bytes,
@@ -130,36 +129,15 @@ pub(super) async fn begin(
         },
     };
     StreamManager::new(&api.broker).put(new).await?;
-    // The restore also works if the upgrade cannot be finalized. It then counts as a loss, as in release 0.4.0.
-    api.broker
-        .upgrade_gate()
-        .finalize_upgrade(Feature::RestoredShards)
-        .await
-        .ok();
     if let Some(settings) = topic_settings {
-        if protects_records(&settings) && !api.broker.upgrade_gate().is_finalized(Feature::TopicSettings) {
-            tracing::warn!(
-                stream = name,
-                "a restored topic gets no owner, because its settings cannot be stored before the upgrade to 0.5.0 is finalized"
-            );
-        } else {
-            let extras = TopicExtras {
-                settings,
-                replicas: query.topic_replicas,
-                lifts_default_retention: false,
-            };
-            if !topics::fit_release_0_5(&body.spec, &extras) {
-                api.broker
-                    .upgrade_gate()
-                    .finalize_upgrade(Feature::DeclaredTopics)
-                    .await
-                    .ok();
-            }
-            let extras = topics::storable(&api.broker, &name, &body.spec, extras);
-            api.node
-                .change_catalogue(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &extras))
-                .await?;
-        }
+        let extras = TopicExtras {
+            settings,
+            replicas: query.topic_replicas,
+            lifts_default_retention: false,
+        };
+        api.node
+            .change_catalogue(|next| next.restore_as_topic(&name, &incarnation, KAFKA_OWNER, &extras))
+            .await?;
     }
     tracing::info!(stream = name, "a restore begins");
     Ok(Json(Restore { name, incarnation }))
@@ -238,14 +216,9 @@ pub(super) async fn put_group_names(
     JsonBody(records): JsonBody<GroupNames>,
 ) -> Result<StatusCode, ApiError> {
     let incarnation = incarnation(query)?;
-    let change = |_| {
-        api.node
-            .change_catalogue(|next| next.restore_group_names(&name, &incarnation, &records))
-    };
-    api.broker
-        .upgrade_gate()
-        .change_with_upgrade(None, change)
-        .await??;
+    api.node
+        .change_catalogue(|next| next.restore_group_names(&name, &incarnation, &records))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 

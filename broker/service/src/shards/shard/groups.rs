@@ -13,7 +13,7 @@ use felix_admin::{MAX_RUNS_PER_PAGE, state_allowance};
 use felix_core::{
     Consumer, ConsumerId, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig,
     GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, NotRedriven, PartlyFailedBatch, Redrive,
-    Requester, Scheduling, StallLimit, UnfinishedJobs, Users,
+    Requester, StallLimit, UnfinishedJobs, Users,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -99,16 +99,6 @@ impl ShardHandle {
         self.read_core(|core| core.groups().defers_failures())
     }
 
-    /// See [`felix_core::Groups::wants_key_order`].
-    pub(crate) fn wants_key_order(&self) -> bool {
-        self.read_core(|core| core.groups().wants_key_order())
-    }
-
-    /// See [`felix_core::Groups::wants_ranges`].
-    pub(crate) fn wants_scheduled_ranges(&self) -> bool {
-        self.read_core(|core| core.groups().wants_ranges())
-    }
-
     /// See [`felix_core::Shard::flush_failures`].
     pub(crate) fn flush_failures(&self) {
         if let Ok(locked) = self.lock_served() {
@@ -116,22 +106,14 @@ impl ShardHandle {
         }
     }
 
-    /// See [`GroupAccess::set_wall_time`], [`GroupAccess::set_scheduling`] and [`GroupAccess::set_log_limits`]. `now` is the monotonic
-    /// time.
-    pub(crate) fn prepare_groups(
-        &self,
-        wall: Nanos,
-        now: Duration,
-        allows_deltas: bool,
-        allows_key_order: bool,
-        scheduling: Scheduling,
-    ) -> Result<(), GroupError> {
+    /// See [`GroupAccess::set_wall_time`] and [`GroupAccess::set_log_limits`]. `now` is the monotonic time.
+    pub(crate) fn prepare_groups(&self, wall: Nanos, now: Duration) -> Result<(), GroupError> {
         // Groups must not be touched while recovery still replays them.
         self.check_group_log()?;
         let limits = self.disk_log().map(|log| {
             let retention = log.retention();
             GroupLogLimits {
-                allows_deltas,
+                allows_deltas: true,
                 allowance: state_allowance(retention.bytes),
                 retention_age: retention.age,
                 first_offset: log.status().offsets.start,
@@ -140,10 +122,6 @@ impl ShardHandle {
         self.lock_served()?.update(|backend| {
             let mut groups = backend.client_access().groups(now);
             groups.set_wall_time(wall);
-            groups.set_scheduling(scheduling);
-            if allows_key_order {
-                groups.allow_key_order();
-            }
             if let Some(limits) = &limits {
                 groups.set_log_limits(limits);
             }

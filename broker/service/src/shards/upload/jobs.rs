@@ -2,36 +2,24 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{JOBS_NEED_UPGRADE, MAX_RESTORED_RANGES};
+use felix_admin::MAX_RESTORED_RANGES;
 use felix_core::{JobRun, MAX_GROUPS, Positions, ScheduledJobs, UnfinishedJobs};
 use felix_wire::{GroupKind, Offset, SubscriptionName};
 
 use super::UploadError;
 
+#[derive(Default)]
 pub(super) struct UploadedJobs {
     groups: BTreeMap<SubscriptionName, UnfinishedJobs>,
     ranges: usize,
-    /// Release 0.4.0 cannot read a group that has scheduled ranges.
-    may_store_schedules: bool,
 }
 
 impl UploadedJobs {
-    pub(super) const fn new(may_store_schedules: bool) -> Self {
-        Self {
-            groups: BTreeMap::new(),
-            ranges: 0,
-            may_store_schedules,
-        }
-    }
-
     pub(super) fn add(
         &mut self,
         group: &str,
         piece: &felix_admin::UnfinishedJobs,
     ) -> Result<(), UploadError> {
-        if !piece.scheduled.is_empty() && !self.may_store_schedules {
-            return Err(UploadError::refused(JOBS_NEED_UPGRADE));
-        }
         let name = SubscriptionName::new(group).map_err(UploadError::refused)?;
         let jobs = self.groups.entry(name).or_default();
         jobs.end = Offset(piece.end);
@@ -99,7 +87,7 @@ mod tests {
             runs: runs.collect(),
             ..Default::default()
         };
-        let mut jobs = UploadedJobs::new(true);
+        let mut jobs = UploadedJobs::default();
         jobs.add(group, &piece)?;
         jobs.move_into(&mut Positions {
             groups: vec![(SubscriptionName::new("workers").unwrap(), kind, Offset(2))],

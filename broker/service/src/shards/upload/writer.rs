@@ -30,22 +30,22 @@ impl<'a> Writer<'a> {
         spec: &StreamSpec,
         shard: &ShardEntry,
         upload: Upload,
-        may_store_compressed: bool,
-        jobs: UploadedJobs,
     ) -> Result<Self, UploadError> {
         let key = arrival.key();
         let is_replicated = shard.replicas.is_some();
-        let mut log = match spec.compaction {
+        let log = match spec.compaction {
             Some(_) => RestoredLog::compacted(key, is_replicated),
-            None => RestoredLog::new(key, is_replicated, Offset(upload.first)),
+            None => RestoredLog::new(
+                key,
+                is_replicated,
+                Offset(upload.first),
+                felix_kafka_protocol::unpack_any,
+            ),
         };
-        if may_store_compressed {
-            log.allow_compressed(felix_kafka_protocol::unpack_any);
-        }
         Ok(Self {
             arrival,
             log,
-            jobs,
+            jobs: UploadedJobs::default(),
             files: Rebuild::new(arrival.begin(upload.bytes)?, retention(spec)),
             next_epoch: shard.replicas.is_none().then_some(shard.losses),
             has_expiring_deletions: spec.deletion_expiry().is_some(),
