@@ -1,6 +1,6 @@
 //! The background work on a log, which no commit should wait for: opening and closing it, writing its state file, and retention.
 
-use std::{io, mem, ops::Range, sync::Arc, time::Duration};
+use std::{io, mem, ops::Range, sync::Arc};
 
 use felix_wire::Offset;
 
@@ -10,7 +10,7 @@ use crate::{
     log::{
         listener::LogListener,
         recovery::{Recovered, recover},
-        retention::{ClockReading, Retention},
+        retention::ClockReading,
         segment_age::AgeProbe,
         segments::Segments,
         shard_log::writer::Writer,
@@ -202,12 +202,6 @@ impl ShardLog {
     ) -> io::Result<Option<Range<Offset>>> {
         let now = self.disk.machine.monotonic_time();
         let mut retention = self.retention();
-        if retention.keeps_unfinished
-            && let Some(unfinished) = listener.first_unfinished()
-            && self.segments(|segments| segments.oldest_reaches(unfinished))
-        {
-            retention.age = Duration::MAX;
-        }
         if let Some(bytes) = retention.bytes
             && let Some(oldest) = self.segments(|segments| segments.expired(&retention, now))
         {
@@ -226,20 +220,10 @@ impl ShardLog {
             let probed = probe.probe_age(oldest, next, retention.age)?;
             self.shared().segments.replace_oldest(probed);
         }
-        let expired_under = |retention| self.segments(|segments| segments.expired(&retention, now));
-        let without_age = Retention {
-            age: Duration::MAX,
-            ..retention
-        };
-        let expired = expired_under(retention);
-        if retention.keeps_unfinished
-            && let Some(offsets) = &expired
-            && expired_under(without_age).is_none()
-            && self.may_have_unfinished_batch(offsets, listener, budget)?
-        {
-            return Ok(None);
+        match self.segments(|segments| segments.expired(&retention, now)) {
+            Some(offsets) if self.is_spared(&offsets, retention, listener, budget)? => Ok(None),
+            expired => Ok(expired),
         }
-        Ok(expired)
     }
 
     fn remove_expired(&self) -> io::Result<()> {

@@ -1,19 +1,49 @@
-//! Reads a segment before an age removes it, to ask the listener whether one of its batches is unfinished.
+//! Decides whether the age spares a segment, because a consumer or a batch in it is unfinished.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, time::Duration};
 
 use felix_wire::Offset;
 
 use super::ShardLog;
-use crate::{base::machine::is_resource_exhausted, log::listener::LogListener};
+use crate::{
+    base::machine::is_resource_exhausted,
+    log::{listener::LogListener, retention::Retention},
+};
 
 /// One run of the maintenance reads about this many bytes at most, so that a long backlog does not delay its other work.
 pub(super) const READ_BYTES_PER_RUN: usize = 64 << 20;
 
 impl ShardLog {
+    /// Whether the oldest segment, which has these offsets and has expired, stays under [`Retention::keeps_unfinished`]. Blocks.
+    pub(super) fn is_spared(
+        &self,
+        offsets: &Range<Offset>,
+        retention: Retention,
+        listener: &dyn LogListener,
+        budget: &mut usize,
+    ) -> io::Result<bool> {
+        let now = self.disk.machine.monotonic_time();
+        let without_age = Retention {
+            age: Duration::MAX,
+            ..retention
+        };
+        if !retention.keeps_unfinished
+            || self
+                .segments(|segments| segments.expired(&without_age, now))
+                .is_some()
+        {
+            return Ok(false);
+        }
+        // The consumers come first, because asking for the batches reads the segment.
+        let is_awaited = listener
+            .first_unfinished()
+            .is_some_and(|first| self.segments(|segments| segments.oldest_reaches(first)));
+        Ok(is_awaited || self.may_have_unfinished_batch(offsets, listener, budget)?)
+    }
+
     /// Whether the segment with these offsets has an unfinished batch, or `budget` bytes were too few to tell. The next call goes on
     /// where this one has stopped. Blocks.
-    pub(super) fn may_have_unfinished_batch(
+    fn may_have_unfinished_batch(
         &self,
         offsets: &Range<Offset>,
         listener: &dyn LogListener,
