@@ -141,7 +141,7 @@ pub struct Shard {
     synced_by_all: Offset,
     producers: Producers,
     ids: KnownIds,
-    /// See [`Self::let_ids_grow`].
+    /// See [`ClientAccess::let_ids_grow`].
     ids_may_grow: bool,
     /// `None` unless the shard has had a condition lately.
     recent_keys: Option<Box<RecentKeys>>,

@@ -5,8 +5,8 @@ use std::collections::VecDeque;
 
 use bytes::BytesMut;
 use felix_core::{
-    Effect, ID_BYTES, Publish, PublisherId, ReplicatedState, Shard, ShardConfig, StateUpdate, UnreadBatch,
-    sync_at_once,
+    ClientAccess, Effect, ID_BYTES, Publish, PublisherId, ReplicatedState, Shard, ShardConfig, StateUpdate,
+    UnreadBatch, sync_at_once,
 };
 use felix_wire::{
     AckEntry, Batch, BatchBuilder, ErrorCode, Header, ID_HEADER, IdHash, IdWindow, IncomingBatch, Nanos,
@@ -284,7 +284,7 @@ fn the_window_decides_what_is_remembered_and_counted() {
     assert_eq!(shard.oldest_id(), Some(Nanos(101)));
     assert_eq!(shard.held_bytes() - shard.ring_bytes(), 16 * ID_BYTES);
     // A full window needs no more memory, and neither does a duplicate.
-    shard.let_ids_grow(false);
+    ClientAccess::new(&mut shard, &mut Vec::new()).let_ids_grow(false);
     assert_eq!(publish(&mut shard, with_id(origin(2, 0, 1), 0)), Ok((17, false)));
     shard.set_id_window(IdWindow(2));
     assert_eq!(

@@ -12,7 +12,7 @@ use std::{
     time::{Duration, Instant},
 };
 
-use felix_core::{Backlog, LogStartOffsets, UnfinishedSnapshot};
+use felix_core::{Backlog, LogStartOffsets, Shard, UnfinishedSnapshot};
 use felix_log::ShardState;
 use felix_wire::{Incarnation, Nanos, Offset};
 use tokio::time::timeout;
@@ -140,7 +140,7 @@ impl Compactor<'_> {
                 || is_near_max_bytes,
             has_outgrown_space: is_log_full && !self.is_nearly_full,
             has_damaged_snapshot: shard.has_damaged_snapshot(),
-            records_end: shard.committed_end(),
+            records_end: shard.read_core(Shard::committed_end),
             closed_bytes: log
                 .zip(shard.stable_offset().ok())
                 .map_or(0, |(log, stable)| log.bytes_below(stable)),

@@ -100,7 +100,7 @@ impl SnapshotCursor {
     }
 
     /// The lowest offset at which the reader has taken the full history in place of a damaged part.
-    pub const fn fell_back_at(&self) -> Option<Offset> {
+    pub(crate) const fn fell_back_at(&self) -> Option<Offset> {
         self.fell_back_at
     }
 

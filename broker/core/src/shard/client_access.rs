@@ -51,9 +51,9 @@ impl<'a> ClientAccess<'a> {
         self.shard.set_id_window(window);
     }
 
-    /// See [`Shard::let_ids_grow`].
+    /// While this is false, new ids are refused unless the window is full, because they would take more memory.
     pub const fn let_ids_grow(self, may_grow: bool) {
-        self.shard.let_ids_grow(may_grow);
+        self.shard.ids_may_grow = may_grow;
     }
 
     /// See [`Shard::close_publisher`].

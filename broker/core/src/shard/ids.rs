@@ -18,11 +18,6 @@ impl Shard {
         self.config.limits.id_window = window;
     }
 
-    /// While this is false, new ids are refused unless the window is full, because they would take more memory.
-    pub const fn let_ids_grow(&mut self, may_grow: bool) {
-        self.ids_may_grow = may_grow;
-    }
-
     /// A producer with an open publisher has got the answers to all its batches below `origin`. It goes on there at the earliest.
     pub fn skip_answered(&mut self, origin: Origin) {
         // Opening a publisher alone fences no older epoch.

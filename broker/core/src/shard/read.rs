@@ -60,7 +60,7 @@ impl Shard {
         self.last_append_time
     }
 
-    /// A reader has [fallen back](crate::SnapshotCursor::fell_back_at) to the full history at `offset`. The groups and named
+    /// A reader has fallen back from a damaged snapshot to the full history at `offset`. The groups and named
     /// subscriptions that are in their first snapshot meet the same damage, and may get values there whose deletions expire.
     pub fn lower_first_horizons(&mut self, offset: Offset) {
         self.control.groups.lower_first_horizons(offset);

@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_core::Backlog;
+use felix_core::{Backlog, Shard};
 use felix_log::{Read, Reader};
 use felix_wire::{Nanos, Offset};
 
@@ -38,7 +38,7 @@ impl BacklogMeter {
         }
         let first = BacklogStart::find(&mut self.first, context, shard, horizon).await?;
         let age = Duration::from_nanos(context.clock.now().0.saturating_sub(first.time.0));
-        let age = (shard.committed_end() > horizon).then_some(age);
+        let age = (shard.read_core(Shard::committed_end) > horizon).then_some(age);
         let log = shard.disk_log()?;
         let mut backlog = Backlog {
             history_bytes: log.bytes_below(horizon),

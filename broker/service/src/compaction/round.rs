@@ -2,7 +2,9 @@
 
 use std::{collections::VecDeque, io, sync::Arc, time::Duration};
 
-use felix_core::{Delivery, PART_KEY, Round, RoundFailure, RoundSettings, Snapshot, UnfinishedSnapshot};
+use felix_core::{
+    Delivery, PART_KEY, Round, RoundFailure, RoundSettings, Shard, Snapshot, UnfinishedSnapshot,
+};
 use felix_log::{ShardLog, SnapshotSpace, SpaceHold};
 use felix_wire::{ErrorCode, Offset};
 use tokio::time::{sleep, timeout};
@@ -145,7 +147,7 @@ impl<'a> RunningRound<'a> {
             is_due: request.is_due,
             must_measure: request.must_measure,
             space: None,
-            in_flight: VecDeque::from([shard.appended_to(); PARTS_IN_FLIGHT]),
+            in_flight: VecDeque::from([shard.read_core(Shard::end); PARTS_IN_FLIGHT]),
         })
     }
 

@@ -79,7 +79,9 @@ pub async fn authorize_consumer(
     grant.bind_to_group(stream.name(), consumer.name)?;
     let is_too_large = |mut size: LogSize| {
         // Retention keeps the acknowledgements of share consumers until their backlog is finished, and that needs members.
-        let of_share_groups = shard.0.share_group_bytes(size.second_segment);
+        let of_share_groups = shard
+            .0
+            .read_core(|core| core.share_group_bytes(size.second_segment));
         size.later_bytes = size.later_bytes.saturating_sub(of_share_groups);
         is_above_charge(&stream.spec(), size)
     };

@@ -2,7 +2,7 @@
 
 use std::{ops::Range, sync::Arc};
 
-use felix_core::{Delivery, Isolation};
+use felix_core::{Delivery, Isolation, Shard};
 use felix_log::OFFSET_JUMP;
 use felix_wire::{Batch, ErrorCode, Nanos, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::sync::futures::Notified;
@@ -96,7 +96,7 @@ impl ShardReader {
 
     /// See [`felix_core::Shard::last_boundary`].
     pub fn last_boundary(&self) -> Result<Offset, Ended> {
-        self.shard.last_boundary()
+        self.shard.try_read_core(Shard::last_boundary)
     }
 
     /// Whether the shard has ever had a transaction.
@@ -138,14 +138,16 @@ impl ShardReader {
         let start = self
             .shard
             .start_of_control_before(self.shard.status().offsets.start);
-        let end = self.shard.records_end();
+        let end = self.shard.read_core(Shard::records_end);
         self.shard.check_served()?;
         Ok(start.min(end)..end)
     }
 
     /// The end of those of its `offsets` that no open transaction precedes.
     pub fn stable_end(&self, offsets: &Range<Offset>) -> Offset {
-        self.shard.committed_end().clamp(offsets.start, offsets.end)
+        self.shard
+            .read_core(Shard::committed_end)
+            .clamp(offsets.start, offsets.end)
     }
 
     /// The end of `offsets`, but before an offset jump that no record follows yet. It may read the log.

@@ -45,7 +45,9 @@ impl ShardTransactions {
 
     /// Aborts a transaction if it is still open. Returns whether it was, and its marker was synced in time.
     pub async fn abort(&self, transaction: Transaction, now: Nanos) -> bool {
-        let current = self.0.open_transaction(transaction.producer);
+        let current = self
+            .0
+            .read_core(|core| core.open_transaction(transaction.producer));
         if current.is_none_or(|current| current.transaction.number != transaction.number) {
             return false;
         }

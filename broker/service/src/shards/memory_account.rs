@@ -408,7 +408,7 @@ impl Drop for MemoryRequest<'_> {
 mod tests {
     use std::{pin::pin, sync::Barrier, thread};
 
-    use felix_core::PublisherId;
+    use felix_core::{PublisherId, Shard};
     use felix_wire::{ProducerId, SlowPolicy};
 
     use super::*;
@@ -486,10 +486,10 @@ mod tests {
         let idle = [shard(&memory), shard(&memory)];
         idle.iter().for_each(publish);
         assert!(!memory.is_full());
-        assert_eq!(slow.dropped().drop_new, 0);
+        assert_eq!(slow.read_core(Shard::dropped).drop_new, 0);
         memory.change(0, 2 * batch);
         assert!(memory.request_memory().poll());
-        assert_eq!(slow.dropped().drop_new, 1, "now they are not");
+        assert_eq!(slow.read_core(Shard::dropped).drop_new, 1, "now they are not");
     }
 
     #[test]

@@ -23,7 +23,7 @@ use std::{
 
 use felix_admin::PublishedBytes;
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, Dropped, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
+use felix_core::{Admission, ClientAccess, Publish, PublisherId, RequestTime, Requester, Shard, UnreadBatch};
 use felix_replication::Placement;
 use felix_wire::{
     AckEntry, Batch, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, Origin,
@@ -105,8 +105,18 @@ impl ShardHandle {
     }
 
     /// Reads the core. Gives the default once the term is over.
-    fn read_core<T: Default>(&self, read: impl FnOnce(&Shard) -> T) -> T {
-        self.lock().map(|locked| read(locked.core())).unwrap_or_default()
+    pub(crate) fn read_core<T: Default>(&self, read: impl FnOnce(&Shard) -> T) -> T {
+        self.try_read_core(read).unwrap_or_default()
+    }
+
+    /// Reads the core. Fails once the term is over.
+    pub(crate) fn try_read_core<T>(&self, read: impl FnOnce(&Shard) -> T) -> Result<T, Ended> {
+        Ok(read(self.lock()?.core()))
+    }
+
+    /// Changes the core, but not the log. Fails once the term is over.
+    pub(crate) fn update_core<T>(&self, change: impl FnOnce(ClientAccess<'_>) -> T) -> Result<T, Ended> {
+        Ok(self.lock()?.update(|backend| change(backend.client_access())))
     }
 
     /// Whether this is a quorum shard whose placement passes the test.
@@ -385,19 +395,9 @@ impl ShardHandle {
         self.has_stepped_down() || self.is_sealed()
     }
 
-    /// Records dropped under each policy so far, including those whose gap is not sent yet.
-    pub(crate) fn dropped(&self) -> Dropped {
-        self.read_core(Shard::dropped)
-    }
-
     /// The offset after the last record that subscriptions can get. Fails once the term is over.
     pub(crate) fn tail(&self) -> Result<Offset, Ended> {
         Ok(self.lock()?.core().tail())
-    }
-
-    /// See [`Shard::records_end`].
-    pub(crate) fn records_end(&self) -> Offset {
-        self.read_core(Shard::records_end)
     }
 
     /// Reads or extends the index for searches by timestamp.

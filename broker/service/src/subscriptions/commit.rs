@@ -56,7 +56,7 @@ pub async fn commit_offset(
         confirmed(&shard, shard.commit(&commit.name, commit.generation, offset)).await?;
         // A subscriber commits in an added shard only after it has committed the cuts.
         if stream.growths().has_parent(number) {
-            shard.pass_cuts(&commit.name)?;
+            shard.update_core(|core| core.pass_cuts(&commit.name))?;
         }
     }
     if stream.growths().is_cut(number, offset) {

@@ -33,7 +33,8 @@ pub(crate) fn list(stream: &Stream) -> Vec<Subscription> {
             let committed_offset = unread.start.0;
             // The two may count the same offsets.
             let offsets = unread.start.distance_to(unread.end);
-            let without_acknowledgements = offsets.saturating_sub(handle.share_group_offsets(unread.clone()));
+            let acknowledgements = handle.read_core(|core| core.share_group_offsets(unread.clone()));
+            let without_acknowledgements = offsets.saturating_sub(acknowledgements);
             let lag = jumps.records_in(unread).min(without_acknowledgements);
             report.lag += lag;
             report.shards.push(ShardOffset {

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 
 use base64::prelude::{BASE64_STANDARD, Engine};
 use felix_admin::{
-    Group, GroupKind, GroupShard, GroupUsers, JobRun, ScheduledJobs, StuckKey, UnfinishedJobs,
+    Group, GroupKind, GroupShard, GroupUsers, JobRun, MAX_RUNS_PER_PAGE, ScheduledJobs, StuckKey,
+    UnfinishedJobs,
 };
 use felix_core::{GroupRefusal, GroupReport};
 use felix_log::MIN_OFFSET_JUMP;
@@ -21,7 +22,7 @@ use crate::{
 /// The groups that share consumers have used, if this broker leads shard 0 of the stream. It takes far less time than [`list`].
 pub fn list_share_groups(stream: &Stream) -> Vec<SubscriptionName> {
     find_shard(stream, ShardId(0))
-        .map(|shard| shard.share_groups())
+        .map(|shard| shard.read_core(|core| Vec::from_iter(core.groups().share_groups().cloned())))
         .unwrap_or_default()
 }
 
@@ -39,7 +40,7 @@ pub fn list(stream: &Stream) -> Vec<Group> {
         for mut report in reports {
             // The two may count the same offsets.
             let skipped = widened.skipped_in(report.next..tail);
-            let empty = skipped.max(shard.share_group_offsets(report.next..tail));
+            let empty = skipped.max(shard.read_core(|core| core.share_group_offsets(report.next..tail)));
             report.lag = report.lag.saturating_sub(empty);
             parts.push(describe(number, &without_dispatched_jumps(report, &jumps)));
         }
@@ -113,7 +114,13 @@ pub(crate) fn unfinished_jobs(
 ) -> Result<UnfinishedJobs, RequestError> {
     check_logs_are_open(stream)?;
     let shard = find_shard(stream, shard)?;
-    let (jobs, is_partial) = shard.unfinished_jobs(name, Offset(from))?;
+    let page = shard.try_read_core(|core| {
+        core.groups()
+            .unfinished_jobs(name, Offset(from)..core.tail(), MAX_RUNS_PER_PAGE)
+    });
+    let (jobs, is_partial) = page
+        .map_err(GroupError::from)?
+        .ok_or(GroupError::Refused(GroupRefusal::Unknown))?;
     let runs = jobs.runs.iter().map(|run| JobRun {
         from: run.offsets.start.0,
         to: run.offsets.end.0,

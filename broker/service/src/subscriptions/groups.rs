@@ -349,10 +349,12 @@ pub(crate) async fn read_log(
     let Some(log) = membership.shard.disk_log() else {
         return Ok(false);
     };
+    let (shard, name) = (membership.shard, &membership.consumer.group);
     let mut state = membership
         .last_reader()
         .unwrap_or_else(|| ReadState::new(log, SnapshotCursor::default()));
-    state.snapshots = state.snapshots.begun_at(membership.first_horizon());
+    let first_horizon = shard.read_core(|core| core.groups().first_horizon(name));
+    state.snapshots = state.snapshots.begun_at(first_horizon);
     let credit = ReadCredit {
         ring: READ_BYTES,
         log: if state.reader.is_at(from) {
@@ -361,11 +363,12 @@ pub(crate) async fn read_log(
             SEEK_BYTES
         },
     };
-    let mut cursor = LogCursor::at(context, membership.shard, state, from);
+    let mut cursor = LogCursor::at(context, shard, state, from);
     let mut deliveries = Vec::new();
     cursor.look_up_restore(request);
-    cursor.set_cutoff(membership.below_cutoff());
-    cursor.set_older_than_restore(|| membership.is_restored());
+    cursor.set_cutoff(shard.read_core(|core| core.groups().below_cutoff(name)));
+    let now = membership.clock.now();
+    cursor.set_older_than_restore(|| shard.read_core(|core| core.groups().lookup(name, now).is_restored()));
     let _source = cursor.poll(credit, &mut deliveries).await?;
     membership.keep_reader(cursor.into_state());
     let mut deliveries = split_into_runs(deliveries);
@@ -390,7 +393,7 @@ pub(crate) fn tick(context: &BrokerContext, limit: StallLimit) {
             if !shard.has_groups() || storage::prepare(context, &shard).is_err() {
                 continue;
             }
-            deferring += i64::from(shard.defers_failures());
+            deferring += i64::from(shard.read_core(|core| core.groups().defers_failures()));
             for group in shard.tick_groups(context.session_clock.now(), limit) {
                 tracing::warn!(
                     stream = %stream.name(),
@@ -412,11 +415,15 @@ pub(crate) async fn cut_failed_records(context: &BrokerContext) {
             if !shard.has_groups() {
                 continue;
             }
-            for (group, whole) in shard.take_partly_failed(clock.now()) {
+            let taken = shard.with_groups(clock.now(), |groups| Ok(groups.take_partly_failed()));
+            for (group, whole) in taken.unwrap_or_default() {
                 // The unpacker logs a failure, and the member that gets the record reports it.
                 let plain = context.unpacker.unpack(whole.batch()).await.ok();
                 if let Some(failed) = plain.and_then(|plain| whole.cut(plain)) {
-                    shard.keep_failed_records(&group, failed, clock.now());
+                    // After the end of the term there is no group to keep them.
+                    shard
+                        .update_core(|core| core.groups(clock.now()).keep_failed_records(&group, failed))
+                        .ok();
                 }
                 tokio::task::yield_now().await;
             }

@@ -2,7 +2,7 @@
 
 use std::ops::Range;
 
-use felix_core::{BackwardSearch, Delivery, SearchStep, SnapshotCursor, Source, empty_delivery};
+use felix_core::{BackwardSearch, Delivery, SearchStep, Shard, SnapshotCursor, Source, empty_delivery};
 use felix_log::{Conversion, Unpacks};
 use felix_wire::{Batch, ErrorCode, Incarnation, Offset, Start, Subscribe};
 
@@ -32,7 +32,7 @@ pub(crate) async fn set_start(
     let mut reader = SearchReader::new(context, shard, request, request.last_records)?;
     let first_horizon = reader.first_horizon;
     let end = shard.stable_offset()?;
-    let offsets = shard.status().offsets.start..shard.committed_end().min(end);
+    let offsets = shard.status().offsets.start..shard.read_core(Shard::committed_end).min(end);
     request.start = reader.find(offsets).await?;
     request.first_horizon = first_horizon;
     // An offset without an incarnation would count as older than a restore, and get a gap for it.

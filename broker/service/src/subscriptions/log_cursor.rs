@@ -342,7 +342,8 @@ impl<'a> LogCursor<'a> {
             }
             // The part is damaged, and the cursor has fallen back to the full history.
             if self.is_counted {
-                self.shard.lower_first_horizons(self.next)?;
+                self.shard
+                    .update_core(|core| core.lower_first_horizons(self.next))?;
             }
             planned = self.plan()?;
         }
@@ -354,7 +355,9 @@ impl<'a> LogCursor<'a> {
             return Ok(Some(self.shard.deliveries_of(self.next, batches).collect()));
         };
         let bytes = batches.iter().map(|batch| batch.len() as u64).sum();
-        let mut committed = self.shard.committed_read(self.next, batches)?;
+        let mut committed = self
+            .shard
+            .try_read_core(|core| core.committed_read(self.next, batches))?;
         while let Some(at) = committed.wanted_page() {
             if let Some(page) = self.shard.cached_page(at) {
                 committed.take_page(Some(&page));

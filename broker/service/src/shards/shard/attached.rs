@@ -20,9 +20,7 @@ impl ShardHandle {
         self: &Arc<Self>,
         attach: Attach,
     ) -> Result<Result<(Attached, Offset), AttachError>, Ended> {
-        let attached = self
-            .lock()?
-            .update(|backend| backend.client_access().attach(attach));
+        let attached = self.update_core(|core| core.attach(attach))?;
         let shard = Arc::clone(self);
         Ok(attached.map(|(cursor, from)| (Attached { shard, cursor }, from)))
     }

@@ -42,8 +42,7 @@ impl RegisteredFilter<'_> {
 
     /// See [`felix_core::Shard::park_filter`].
     pub(crate) fn park(&self, next: Offset) -> bool {
-        let locked = self.shard.lock();
-        locked.is_ok_and(|locked| locked.update(|backend| backend.client_access().park_filter(self.id, next)))
+        self.shard.update_core(|core| core.park_filter(self.id, next)) == Ok(true)
     }
 
     /// Completes when a record has matched the parked filter, or the shard has ended. A wake-up is kept until this is called.

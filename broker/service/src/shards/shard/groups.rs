@@ -1,7 +1,6 @@
 //! The consumer groups of one shard: their creation, deletion and storage, and the joins of their members.
 
 use std::{
-    ops::Range,
     sync::{
         Arc,
         atomic::{AtomicU64, Ordering::Relaxed},
@@ -9,11 +8,10 @@ use std::{
     time::Duration,
 };
 
-use felix_admin::{MAX_RUNS_PER_PAGE, state_allowance};
+use felix_admin::state_allowance;
 use felix_core::{
-    Consumer, ConsumerId, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig,
-    GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, NotRedriven, PartlyFailedBatch, Redrive,
-    Requester, StallLimit, UnfinishedJobs, Users,
+    Consumer, ConsumerId, FailedJobs, GROUP_ENTRY_BYTES, GroupAccess, GroupConfig, GroupLogLimits,
+    GroupLookup, GroupRefusal, GroupReport, NotRedriven, Redrive, Requester, StallLimit, Users,
 };
 use felix_wire::{ErrorCode, Generation, JoinGroup, Nanos, Offset, Start, SubscriptionName};
 use tokio::sync::Notify;
@@ -75,28 +73,9 @@ impl ShardHandle {
         self.read_core(|core| read(&mut core.groups().failed_jobs(core.tail(), now)))
     }
 
-    /// See [`felix_core::Groups::unfinished_jobs`].
-    pub(crate) fn unfinished_jobs(
-        &self,
-        name: &SubscriptionName,
-        from: Offset,
-    ) -> Result<(UnfinishedJobs, bool), GroupError> {
-        let locked = self.lock()?;
-        let core = locked.core();
-        let page = core
-            .groups()
-            .unfinished_jobs(name, from..core.tail(), MAX_RUNS_PER_PAGE);
-        page.ok_or(GroupError::Refused(GroupRefusal::Unknown))
-    }
-
     /// Whether the shard has a group. It has none once the term is over.
     pub(crate) fn has_groups(&self) -> bool {
         self.read_core(|core| !core.groups().is_empty())
-    }
-
-    /// See [`felix_core::Groups::defers_failures`].
-    pub(crate) fn defers_failures(&self) -> bool {
-        self.read_core(|core| core.groups().defers_failures())
     }
 
     /// See [`felix_core::Shard::flush_failures`].
@@ -138,50 +117,10 @@ impl ShardHandle {
         Ok(self.lock_served()?.core().groups().lookup(name, now))
     }
 
-    /// See [`felix_core::Groups::position`].
-    pub(crate) fn group_position(&self, name: &SubscriptionName, generation: Generation) -> Option<Offset> {
-        self.read_core(|core| core.groups().position(name, generation))
-    }
-
-    /// See [`felix_core::Groups::first_shards`].
-    pub(crate) fn first_shards_of_group(&self, name: &SubscriptionName) -> Option<u32> {
-        self.read_core(|core| core.groups().first_shards(name))
-    }
-
-    /// See [`felix_core::Groups::users`].
-    pub(crate) fn users_of_group(&self, name: &SubscriptionName) -> Users {
-        self.read_core(|core| core.groups().users(name))
-    }
-
-    /// See [`felix_core::Groups::age`].
-    pub(crate) fn age_of_group(&self, name: &SubscriptionName, now: Duration) -> Option<Duration> {
-        self.read_core(|core| core.groups().age(name, now))
-    }
-
-    /// See [`felix_core::Groups::is_full`].
-    pub(crate) fn has_max_groups(&self) -> bool {
-        self.read_core(|core| core.groups().is_full())
-    }
-
-    /// See [`felix_core::Groups::share_groups`].
-    pub(crate) fn share_groups(&self) -> Vec<SubscriptionName> {
-        self.read_core(|core| core.groups().share_groups().cloned().collect())
-    }
-
-    /// See [`felix_core::Shard::share_group_bytes`].
-    pub(crate) fn share_group_bytes(&self, from: Offset) -> u64 {
-        self.read_core(|core| core.share_group_bytes(from))
-    }
-
-    /// See [`felix_core::Shard::share_group_offsets`].
-    pub(crate) fn share_group_offsets(&self, offsets: Range<Offset>) -> u64 {
-        self.read_core(|core| core.share_group_offsets(offsets))
-    }
-
     /// Takes the [groups](felix_core::Groups::successors) of the memory shard that this one replaces, and whose memory becomes free.
     pub(crate) fn inherit_groups(&self, former: &Self) {
         for (name, config, now) in former.read_core(|core| Vec::from_iter(core.groups().successors())) {
-            let users = former.users_of_group(&name);
+            let users = former.read_core(|core| core.groups().users(&name));
             // A new shard has room for as many groups as the former one.
             self.with_groups(now, |groups| {
                 groups.create_for(users, &name, config, Offset::ZERO)
@@ -259,24 +198,6 @@ impl ShardHandle {
             });
         }
         Vec::new()
-    }
-
-    /// See [`GroupAccess::take_partly_failed`].
-    pub(crate) fn take_partly_failed(&self, now: Duration) -> Vec<(SubscriptionName, PartlyFailedBatch)> {
-        let taken = self.with_groups(now, |groups| Ok(groups.take_partly_failed()));
-        taken.unwrap_or_default()
-    }
-
-    /// See [`GroupAccess::keep_failed_records`].
-    pub(crate) fn keep_failed_records(&self, name: &SubscriptionName, failed: FailedRecords, now: Duration) {
-        if let Ok(locked) = self.lock_served() {
-            locked.update(|backend| {
-                backend
-                    .client_access()
-                    .groups(now)
-                    .keep_failed_records(name, failed)
-            });
-        }
     }
 
     /// See [`GroupAccess::join`].
@@ -378,7 +299,8 @@ impl ShardHandle {
             .map_or_else(GroupError::from, |()| GroupError::Log(error))
     }
 
-    pub(super) fn with_groups<T>(
+    /// Changes the groups at the monotonic time `now`.
+    pub(crate) fn with_groups<T>(
         &self,
         now: Duration,
         operation: impl FnOnce(&mut GroupAccess<'_>) -> Result<T, GroupRefusal>,

@@ -1,6 +1,6 @@
 //! A member's handle on its consumer group in one shard.
 
-use std::{ops::Range, sync::Arc};
+use std::sync::Arc;
 
 use felix_core::{Consumer, GroupAccess, GroupRefusal, MemberOutput, MemberProgress};
 use felix_wire::Offset;
@@ -89,26 +89,6 @@ impl MemberView<'_> {
             control_pressure: self.shard.slot.memory.control_pressure(),
             postponed_pressure: self.shard.slot.memory.postponed_pressure(),
         }
-    }
-
-    /// See [`felix_core::Groups::first_horizon`].
-    pub(crate) fn first_horizon(&self) -> Offset {
-        self.shard
-            .read_core(|core| core.groups().first_horizon(&self.consumer.group))
-    }
-
-    /// See [`Groups::below_cutoff`](felix_core::Groups::below_cutoff).
-    pub(crate) fn below_cutoff(&self) -> Range<Offset> {
-        self.shard
-            .read_core(|core| core.groups().below_cutoff(&self.consumer.group))
-    }
-
-    /// See [`GroupLookup::is_restored`].
-    pub(crate) fn is_restored(&self) -> bool {
-        let name = &self.consumer.group;
-        let now = self.clock.now();
-        self.shard
-            .read_core(|core| core.groups().lookup(name, now).is_restored())
     }
 
     /// The reader with which any member of the group has last read the log. It knows where the next batch lies.

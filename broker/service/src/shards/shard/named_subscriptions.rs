@@ -135,13 +135,6 @@ impl ShardHandle {
         })
     }
 
-    /// See [`felix_core::ClientAccess::pass_cuts`].
-    pub(crate) fn pass_cuts(&self, name: &SubscriptionName) -> Result<(), Ended> {
-        self.lock()?
-            .update(|backend| backend.client_access().pass_cuts(name));
-        Ok(())
-    }
-
     /// See [`felix_core::ClientAccess::skip_aborted`].
     pub(crate) fn skip_aborted(&self, name: &SubscriptionName, offsets: Range<Offset>) -> Result<(), Ended> {
         self.lock()?

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use felix_core::{Backlog, PublishCredit, Shard, Snapshot};
+use felix_core::{Backlog, PublishCredit, Snapshot};
 use felix_wire::{IncomingBatch, Nanos, Offset, Subscribe};
 
 use super::{
@@ -51,18 +51,6 @@ impl ShardHandle {
                 .damaged
                 .iter()
                 .any(|offsets| snapshot.has_part_at(offsets))
-    }
-
-    /// See [`felix_core::Shard::lower_first_horizons`].
-    pub(crate) fn lower_first_horizons(&self, offset: Offset) -> Result<(), Ended> {
-        self.lock()?
-            .update(|backend| backend.client_access().lower_first_horizons(offset));
-        Ok(())
-    }
-
-    /// The offset after the last batch that was appended, synced or not; 0 once the term is over.
-    pub(crate) fn appended_to(&self) -> Offset {
-        self.read_core(Shard::end)
     }
 
     /// Whether the shard refuses records because the volumes of its followers are full.

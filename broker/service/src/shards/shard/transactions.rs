@@ -2,11 +2,11 @@
 
 use bytes::Bytes;
 use felix_core::{
-    AwaitedTransaction, CACHED_PAGES, CommittedRead, Marker, MarkerStep, OPEN_TRANSACTION_BYTES,
-    OpenTransaction, Outcome, ReaderStart, Shard, Transaction,
+    AwaitedTransaction, CACHED_PAGES, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome,
+    Shard, Transaction,
 };
 use felix_log::{BatchKind, ReserveError};
-use felix_wire::{Batch, Nanos, Offset, ProducerId, Start};
+use felix_wire::{Batch, Nanos, Offset};
 
 use super::{
     Ended, ShardHandle,
@@ -94,11 +94,6 @@ impl ShardHandle {
         self.read_core(|core| core.open_transactions().collect())
     }
 
-    /// See [`Shard::open_transaction`].
-    pub(crate) fn open_transaction(&self, producer: ProducerId) -> Option<OpenTransaction> {
-        self.read_core(|core| core.open_transaction(producer))
-    }
-
     /// See [`Shard::stable_offset`]. Fails once the term is over.
     pub(crate) fn stable_offset(&self) -> Result<Offset, Ended> {
         Ok(self.lock()?.core().stable_offset())
@@ -109,29 +104,9 @@ impl ShardHandle {
         self.read_core(Shard::awaited_transaction)
     }
 
-    /// See [`Shard::reader_start`].
-    pub(crate) fn reader_start(&self, start: Start, offset: Offset) -> Result<ReaderStart, Ended> {
-        Ok(self.lock()?.core().reader_start(start, offset))
-    }
-
-    /// See [`Shard::last_boundary`].
-    pub(crate) fn last_boundary(&self) -> Result<Offset, Ended> {
-        Ok(self.lock()?.core().last_boundary())
-    }
-
-    /// See [`Shard::committed_end`].
-    pub(crate) fn committed_end(&self) -> Offset {
-        self.read_core(Shard::committed_end)
-    }
-
     /// See [`Shard::last_marker_end`].
     pub(crate) fn last_marker_end(&self) -> Offset {
         self.read_core(Shard::last_marker_end)
-    }
-
-    /// See [`Shard::committed_read`].
-    pub(crate) fn committed_read(&self, from: Offset, batches: Vec<Batch>) -> Result<CommittedRead, Ended> {
-        Ok(self.lock()?.core().committed_read(from, batches))
     }
 
     /// The page at this offset, if a reader has loaded it lately.

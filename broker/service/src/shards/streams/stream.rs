@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 use felix_catalogue::{
     MAX_AGE_SECONDS, OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
 };
-use felix_core::{Dropped, ShardConfig};
+use felix_core::{Dropped, Shard, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{
     Compression, Incarnation, Nanos, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term,
@@ -438,7 +438,7 @@ impl Stream {
 }
 
 fn add(sum: &mut Dropped, shard: &ShardHandle) {
-    let dropped = shard.dropped();
+    let dropped = shard.read_core(Shard::dropped);
     sum.drop_new += dropped.drop_new;
     sum.drop_old += dropped.drop_old;
 }

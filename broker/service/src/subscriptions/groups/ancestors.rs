@@ -128,7 +128,8 @@ pub(crate) async fn confirm_cut(context: &BrokerContext, query: &CutQuery) -> Re
     };
     let shard = find_shard(&stream, ShardId(query.shard))?;
     shard.check_log()?;
-    if shard.group_position(&name, Generation(query.generation)) < Some(Offset(query.cut)) {
+    let position = shard.read_core(|core| core.groups().position(&name, Generation(query.generation)));
+    if position < Some(Offset(query.cut)) {
         return Ok(false);
     }
     shard.store_groups(context.clock.now()).await?;

@@ -51,14 +51,17 @@ async fn in_own_shard(
     let shard = find_shard(stream, number)?;
     let recovered = shard.recovered().await;
     recovered.map_err(|_| GroupError::Log(ControlStateError::Failed))?;
-    Ok(Found {
-        lookup: shard.lookup_group(name, context.session_clock.now())?,
-        has_losses: super::has_losses(context, stream, number, &shard)?,
-        first_shards: shard.first_shards_of_group(name),
-        users: shard.users_of_group(name),
-        is_full: shard.has_max_groups(),
-        age: shard.age_of_group(name, context.session_clock.now()),
-    })
+    let now = context.session_clock.now();
+    let lookup = shard.lookup_group(name, now)?;
+    let has_losses = super::has_losses(context, stream, number, &shard)?;
+    Ok(shard.try_read_core(|core| Found {
+        lookup,
+        has_losses,
+        first_shards: core.groups().first_shards(name),
+        users: core.groups().users(name),
+        is_full: core.groups().is_full(),
+        age: core.groups().age(name, now),
+    })?)
 }
 
 /// The response to [`GroupQuery`].

@@ -21,7 +21,9 @@ impl LogCursor<'_> {
             return Ok(());
         }
         if request.cutoff == Subscribe::NEW_CUTOFF {
-            let ReaderStart { from, cutoff } = self.shard.reader_start(request.start, self.next)?;
+            let ReaderStart { from, cutoff } = self
+                .shard
+                .try_read_core(|core| core.reader_start(request.start, self.next))?;
             self.next = from;
             self.set_cutoff(from..cutoff);
         } else if request.cutoff <= self.shard.tail()? {
