@@ -1,8 +1,8 @@
 //! Compressed streams of one broker. Each kind of reader gets the same records as from a plain stream.
 
 mod bad_batches;
+mod kafka_payloads;
 mod members;
-mod older_subscribers;
 mod slow_readers;
 
 use std::time::Duration;
