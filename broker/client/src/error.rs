@@ -349,16 +349,14 @@ pub enum PublishError {
     /// The requester was given a timeout of zero.
     #[error("a requester's timeout must not be 0; set how long it waits for a reply, or leave it at 10 s")]
     ZeroTimeout,
-    /// The broker's version does not support requests.
-    #[error("the broker does not support requests; upgrade it")]
+    /// No longer returned, because every broker that this client connects to takes requests.
+    #[error("the broker is too old; upgrade it")]
     RequestsUnsupported,
-    /// The version of the shard's leader does not support records with an id.
-    #[error(
-        "the broker does not support records with an id; upgrade it, and set the stream's deduplicationWindow"
-    )]
+    /// No longer returned, because every broker that this client connects to takes records with an id.
+    #[error("the broker is too old; upgrade it")]
     IdsUnsupported,
-    /// The version of the shard's leader does not support conditions.
-    #[error("the broker does not support conditions; upgrade it to 0.7.0")]
+    /// No longer returned, because every broker that this client connects to takes conditions.
+    #[error("the broker is too old; upgrade it")]
     ConditionsUnsupported,
 }
 
@@ -538,8 +536,8 @@ pub enum SubscribeError {
     /// `commit` was called on a subscription without a name.
     #[error("only a named subscription can commit; open it with name(), or save its position() yourself")]
     NotNamed,
-    /// The broker's version does not support named subscriptions.
-    #[error("the broker does not support named subscriptions; upgrade it, or use position() and resume()")]
+    /// No longer returned, because every broker that this client connects to has named subscriptions.
+    #[error("the broker is too old; upgrade it")]
     NamesUnsupported,
     /// The subscription was given both a name and a shard.
     #[error("a named subscription reads all shards; leave out either name() or shard()")]
@@ -555,23 +553,19 @@ pub enum SubscribeError {
         /// The given shard.
         shard: u32,
     },
-    /// The broker's version does not support keys and prefixes.
-    #[error("the broker does not support key filters; upgrade it, or subscribe without keys and prefixes")]
+    /// No longer returned, because every broker that this client connects to filters by key.
+    #[error("the broker is too old; upgrade it")]
     FiltersUnsupported,
     /// The number in [`Start::Time`](crate::Start::Time) seems to have another unit than nanoseconds.
     #[error(
         "Start::Time counts nanoseconds since 1970, and this one seems to count seconds, milliseconds or microseconds; convert it, or use Start::Earliest"
     )]
     StartTimeUnit,
-    /// The broker's version does not support [`Start::Last`](crate::Start::Last).
-    #[error(
-        "the broker cannot start at the last records; upgrade it to 0.6.0, or start at a time or an offset"
-    )]
+    /// No longer returned, because every broker that this client connects to can start at the last records.
+    #[error("the broker is too old; upgrade it")]
     LastRecordsUnsupported,
-    /// The version of a shard's leader does not tell where the shard ends.
-    #[error(
-        "the broker does not tell when a subscription is caught up; upgrade it to 0.4.0, or subscribe with until_end"
-    )]
+    /// No longer returned, because every broker that this client connects to tells where a shard ends.
+    #[error("the broker is too old; upgrade it")]
     CaughtUpUnsupported,
     /// The subscription waits to be caught up, but compaction keeps replacing the records that it has yet to read.
     #[error(
@@ -584,8 +578,8 @@ pub enum SubscribeError {
     /// An error that only members of consumer groups have.
     #[error(transparent)]
     Group(#[from] GroupError),
-    /// The broker's version does not support [`get`](crate::Client::get).
-    #[error("the broker cannot get a key; upgrade it to 0.7.0, or use a table")]
+    /// No longer returned, because every broker that this client connects to can get a key.
+    #[error("the broker is too old; upgrade it")]
     GetUnsupported,
     /// The key is too long for [`get`](crate::Client::get).
     #[error("the key has {bytes} bytes, and a get takes {MAX_GET_KEY_BYTES}; use a table")]

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use felix_wire::{
-    Batch, ErrorCode, ErrorKind, FEATURE_GET, Frame, Get, GetResponse, MAX_FRAME_BYTES, MAX_GET_KEY_BYTES,
-    Nanos, Offset, Owner, ShardId, StreamName, Version,
+    Batch, ErrorCode, ErrorKind, Frame, Get, GetResponse, MAX_FRAME_BYTES, MAX_GET_KEY_BYTES, Nanos, Offset,
+    Owner, ShardId, StreamName, Version,
 };
 use futures::future::try_join_all;
 use tokio::time::timeout;
@@ -245,10 +245,6 @@ async fn begin_response(
     route: &Route,
     request: &Get,
 ) -> Result<(Begun, Option<Owner>), OpenFailure> {
-    // An older broker would close the connection, with all its publishers and subscriptions.
-    if link.welcome.features & FEATURE_GET == 0 {
-        return Err(OpenFailure::Final(SubscribeError::GetUnsupported));
-    }
     let (mut send, recv) = link
         .connection
         .open_bi()

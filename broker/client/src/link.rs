@@ -22,8 +22,8 @@ use std::time::{Duration, Instant, SystemTime};
 
 use felix_quic::{RecvStream, SendStream, VarInt};
 use felix_wire::{
-    Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, FEATURE_PUNCTUATED_NAMES, FEATURE_RENEWAL,
-    Frame, MetadataRequest, Owner, Partitioner, StreamName, Welcome,
+    Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_LEADERS, Frame, MetadataRequest, Owner, Partitioner,
+    StreamName, Welcome,
 };
 use tokio::sync::{Notify, Semaphore, mpsc, watch};
 use tokio::task::{AbortHandle, JoinHandle};
@@ -353,9 +353,7 @@ impl Connector {
                 link.requests.clone(),
             ));
         }
-        if let Some((tokens, token)) = self.tokens.clone().zip(token)
-            && link.welcome.features & FEATURE_RENEWAL != 0
-        {
+        if let Some((tokens, token)) = self.tokens.clone().zip(token) {
             tokio::spawn(renewal::run(tokens, token, link.requests.clone()));
         }
         Ok(link)
@@ -571,15 +569,6 @@ impl Link {
 
     /// Requests a stream's metadata.
     pub(crate) async fn metadata(&self, stream: StreamName) -> Result<Layout, MetadataError> {
-        // An older broker would close the connection, with all its publishers and subscriptions.
-        if !stream.is_plain() && self.welcome.features & FEATURE_PUNCTUATED_NAMES == 0 {
-            return Err(MetadataError::Refused {
-                code: ErrorCode::UnknownStream,
-                message: format!(
-                    "there is no stream {stream}; a name that begins or ends with punctuation needs brokers of 0.5.0 or later"
-                ),
-            });
-        }
         match self
             .ask(Frame::MetadataRequest(MetadataRequest { stream }))
             .await?

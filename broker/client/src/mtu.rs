@@ -9,8 +9,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 /// The size that every QUIC path must support.
 const SAFE: u16 = 1200;
 
-/// The largest size, for brokers too. Brokers of 0.1.0 send GSO batches of ten datagrams. If such a batch exceeds the maximum
-/// size of a UDP datagram, delivery stalls for good.
+/// The largest size, for brokers too. A GSO batch of ten such datagrams stays within the maximum size of a UDP datagram.
 pub(crate) const LARGEST: u16 = 6500;
 const _: () = assert!(10 * LARGEST as u32 <= 65_507);
 

@@ -222,18 +222,6 @@ impl Outbox {
         self.answered
     }
 
-    /// Whether it holds a record with an id.
-    pub(crate) fn has_ids(&self) -> bool {
-        self.sealed.iter().any(|sealed| sealed.batch.has_id())
-    }
-
-    /// Whether it holds a batch with a condition.
-    pub(crate) fn has_conditions(&self) -> bool {
-        self.sealed
-            .iter()
-            .any(|sealed| sealed.batch.condition().is_some())
-    }
-
     /// Maximum size of a record that the broker accepts, in bytes of key, headers and value.
     pub(crate) fn record_bytes(&self) -> usize {
         self.limits.record_bytes

@@ -248,8 +248,8 @@ impl Route {
                 .await
                 .ok();
         };
-        // The first attempt may take over a named subscription. So it is not abandoned at a live broker: one of 0.4.0 could let
-        // it take effect after its own retry.
+        // The first attempt may take over a named subscription. So it is not abandoned at a live broker, where it may still
+        // take effect.
         let has_opened = lock(&self.attempts).has_opened;
         let used = Arc::downgrade(link);
         tokio::select! {

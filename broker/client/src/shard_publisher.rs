@@ -118,10 +118,6 @@ struct State {
     replies: Replies,
     /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
     stream: Option<SendStream>,
-    /// Whether the leader on that QUIC stream knows records with an id.
-    knows_ids: bool,
-    /// Whether it knows conditions.
-    knows_conditions: bool,
     /// Whether the publisher is moving to the shard's leader. No further batch is then begun on this QUIC stream.
     moving: bool,
     /// Whether a requester waits for a moment without pending replies, to move to the shard's leader.
@@ -195,8 +191,6 @@ impl ShardPublisher {
                 opening_since: None,
                 replies: Replies::default(),
                 stream: None,
-                knows_ids: false,
-                knows_conditions: false,
                 moving: false,
                 moves_when_idle: false,
                 unavailable: None,
@@ -483,13 +477,6 @@ impl State {
     }
 
     fn send_batch(&mut self, batch: &mut Option<BatchBuilder>) -> Result<Ack, NotAccepted> {
-        if self.stream.is_some() && !self.knows_ids && batch.as_ref().is_some_and(BatchBuilder::has_id) {
-            return Err(NotAccepted::Never(PublishError::IdsUnsupported));
-        }
-        let has_condition = batch.as_ref().is_some_and(BatchBuilder::has_condition);
-        if self.stream.is_some() && !self.knows_conditions && has_condition {
-            return Err(NotAccepted::Never(PublishError::ConditionsUnsupported));
-        }
         let ack = self
             .outbox
             .push_batch(batch, Instant::now())

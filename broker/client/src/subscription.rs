@@ -400,24 +400,17 @@ impl Subscription {
     }
 
     /// Whether all that was stored when the subscription opened has been yielded, as records or gaps. A shard whose leader was
-    /// unavailable then counts from its own opening. Fails with brokers of 0.3.0 or older, unless
-    /// [`until_end`](SubscribeBuilder::until_end) is set.
+    /// unavailable then counts from its own opening. It never fails.
     ///
     /// The last offsets may have no record to yield, so this can turn true while `next` goes on waiting. To wait for it, use
     /// [`next_until_caught_up`](Self::next_until_caught_up).
     pub fn is_caught_up(&self) -> Result<bool, SubscribeError> {
         // The shard that is being read is the most likely one to be behind.
-        for shard in self
-            .shards
-            .get(self.current_shard)
+        let current = self.shards.get(self.current_shard);
+        Ok(current
             .into_iter()
             .chain(&self.shards)
-        {
-            if !shard.is_caught_up()? {
-                return Ok(false);
-            }
-        }
-        Ok(true)
+            .all(ShardReader::is_caught_up))
     }
 
     /// Fails if the shard that was read last is written faster than it is read, and will not be caught up. Backups need it.

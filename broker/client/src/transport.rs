@@ -33,8 +33,7 @@ pub enum Transport {
     Auto,
     /// UDP only. A lost packet delays only the shards whose data it carried, and a connection survives a change of its address.
     Udp,
-    /// TCP only. It needs less processor time for each byte, and passes `kubectl port-forward` and networks without UDP. Brokers of
-    /// 0.2.0 and older have no TCP.
+    /// TCP only. It needs less processor time for each byte, and passes `kubectl port-forward` and networks without UDP.
     Tcp,
 }
 

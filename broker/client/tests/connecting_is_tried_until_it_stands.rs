@@ -230,3 +230,15 @@ async fn an_idle_connection_is_pinged_at_the_chosen_interval() {
     };
     tokio::time::timeout(TIMEOUT, pinged).await.unwrap();
 }
+
+#[tokio::test]
+async fn a_broker_before_0_7_is_refused_with_the_remedy() {
+    /// What a broker of 0.6.0 without peers has in its welcome.
+    const FEATURES_OF_0_6: u64 = 0x0002_eff3;
+    let broker = Broker::start(1).await;
+    broker.offer_features(FEATURES_OF_0_6);
+    let error = broker.builder().connect().await.unwrap_err();
+    assert_eq!(error.kind(), ErrorKind::DoNotRetry);
+    let remedy = "needs a broker of 0.7.0 or later; upgrade the one at 127.0.0.1:";
+    assert!(error.to_string().contains(remedy), "{error}");
+}

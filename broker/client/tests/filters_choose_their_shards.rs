@@ -6,7 +6,7 @@ use felix_client::{
     Client, Delivery, ErrorCode, ErrorKind, FilterError, GapReason, Publisher, Record, SubscribeError,
     Subscription,
 };
-use felix_wire::{FEATURE_FILTERS, shard_of_key};
+use felix_wire::shard_of_key;
 
 use crate::support::{Broker, STREAM};
 
@@ -14,7 +14,6 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 
 async fn start(shards: usize) -> (Broker, Client) {
     let broker = Broker::start(shards).await;
-    broker.offer_features(FEATURE_FILTERS);
     let client = broker.client().await;
     (broker, client)
 }
@@ -129,13 +128,6 @@ async fn bad_filters_are_refused_with_the_remedy() {
         named,
         Err(SubscribeError::Filter(FilterError::NotAllowed))
     ));
-}
-
-#[tokio::test]
-async fn an_older_broker_gets_no_filter() {
-    let broker = Broker::start(1).await;
-    let opened = broker.client().await.subscribe(STREAM).key("a").open().await;
-    assert!(matches!(opened, Err(SubscribeError::FiltersUnsupported)));
 }
 
 #[tokio::test]

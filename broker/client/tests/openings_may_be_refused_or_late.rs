@@ -139,7 +139,7 @@ async fn a_publisher_that_is_opened_after_the_timeout_stores_what_comes_next() {
 }
 
 #[tokio::test]
-async fn mistakes_with_names_and_brokers_without_them_are_explained() {
+async fn mistakes_with_names_are_explained() {
     let broker = Broker::start(1).await;
     let orders = broker.client().await.subscribe(STREAM);
     for name in ["", "a b", "-a", &"n".repeat(64)] {
@@ -149,10 +149,6 @@ async fn mistakes_with_names_and_brokers_without_them_are_explained() {
     let mut unnamed = orders.clone().open().await.unwrap();
     assert!(matches!(unnamed.commit().await, Err(SubscribeError::NotNamed)));
     let billing = orders.name("billing");
-    let both = billing.clone().resume(unnamed.position()).open().await;
+    let both = billing.resume(unnamed.position()).open().await;
     assert!(matches!(both, Err(SubscribeError::NameAndPosition)));
-    assert!(matches!(
-        billing.open().await,
-        Err(SubscribeError::NamesUnsupported)
-    ));
 }

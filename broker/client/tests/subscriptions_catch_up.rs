@@ -2,8 +2,7 @@
 
 use std::ops::Range;
 
-use felix_client::{Client, Delivery, ErrorCode, GapReason, Record, Start, SubscribeError, Subscription};
-use felix_wire::FEATURE_FILTERS;
+use felix_client::{Client, Delivery, ErrorCode, GapReason, Record, Start, Subscription};
 
 use crate::support::{Broker, STREAM};
 
@@ -60,17 +59,14 @@ async fn it_is_caught_up_with_the_last_record_and_not_before() {
 
 #[tokio::test]
 async fn a_reconnect_does_not_move_the_end() {
-    for tells_ends in [true, false] {
-        let broker = Broker::start(1).await;
-        broker.tell_ends(tells_ends);
-        let client = broker.client().await;
-        publish(&client, "a", 0..3).await;
-        let mut subscription = opened_without_records(&broker, &client).await;
-        publish(&client, "a", 3..6).await;
-        reconnect(&broker);
-        assert_eq!(rest(&mut subscription).await, [Ok(0), Ok(1), Ok(2)]);
-        assert!(subscription.position().offsets().eq([3]));
-    }
+    let broker = Broker::start(1).await;
+    let client = broker.client().await;
+    publish(&client, "a", 0..3).await;
+    let mut subscription = opened_without_records(&broker, &client).await;
+    publish(&client, "a", 3..6).await;
+    reconnect(&broker);
+    assert_eq!(rest(&mut subscription).await, [Ok(0), Ok(1), Ok(2)]);
+    assert!(subscription.position().offsets().eq([3]));
 }
 
 #[tokio::test]
@@ -107,7 +103,6 @@ async fn a_position_of_a_former_incarnation_reads_the_present_one_to_its_end() {
 #[tokio::test]
 async fn a_filtered_delivery_that_reaches_beyond_the_end_is_cut() {
     let broker = Broker::start(1).await;
-    broker.offer_features(FEATURE_FILTERS);
     let client = broker.client().await;
     publish(&client, "a", 0..1).await;
     publish(&client, "b", 1..3).await;
@@ -129,19 +124,6 @@ async fn a_shard_that_is_not_open_yet_is_not_caught_up() {
     assert!(!subscription.is_caught_up().unwrap());
     broker.close_to_subscribers(None);
     assert_eq!(rest(&mut subscription).await, [Ok(0), Ok(1)]);
-}
-
-#[tokio::test]
-async fn an_older_broker_gives_an_error_and_the_subscription_goes_on() {
-    let broker = Broker::start(1).await;
-    broker.tell_ends(false);
-    let client = broker.client().await;
-    let mut subscription = client.subscribe(STREAM).open().await.unwrap();
-    let error = subscription.next_until_caught_up().await.unwrap_err();
-    assert!(matches!(error, SubscribeError::CaughtUpUnsupported));
-    assert!(error.to_string().contains("upgrade"));
-    publish(&client, "a", 0..1).await;
-    assert!(subscription.next().await.unwrap().is_some());
 }
 
 #[tokio::test]

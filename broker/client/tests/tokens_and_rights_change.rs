@@ -87,21 +87,6 @@ async fn a_refused_renewal_is_offered_again_and_harms_nothing() {
 }
 
 #[tokio::test]
-async fn an_older_broker_gets_no_renewal() {
-    let older = Broker::start(1).await;
-    let newer = Broker::start(1).await;
-    older.offer_features(0);
-    let (builder, _) = giving(&older, &[Ok("a"), Ok("b")]);
-    let client = builder.renew_token_every(OFTEN).connect().await.unwrap();
-    // Another client shows that the time for some renewals has passed.
-    let (builder, mut calls) = giving(&newer, &[Ok("a")]);
-    let _other = builder.renew_token_every(OFTEN).connect().await.unwrap();
-    calls.wait_for(|calls| *calls > 3).await.unwrap();
-    client.metadata(STREAM).await.unwrap();
-    assert_eq!(older.tokens(1).await, ["a"]);
-}
-
-#[tokio::test]
 async fn the_last_token_serves_while_the_source_fails() {
     let broker = Broker::start(1).await;
     let client = giving(&broker, &[Ok("a"), Err("away")])

@@ -9,19 +9,14 @@ use std::time::Duration;
 
 use felix_broker::{Compression, FullStreamSpec, RetentionSpec, StreamClass};
 use felix_client::{Delivery, GapReason, Record, Start};
-use felix_wire::{Offset, Start as WireStart};
 
 use crate::{
     groups::workers::{Workers, member_of, next_job, open},
     requests::{requester, responder},
     support::{
         STREAM, TIMEOUT, client_of,
-        compression::{
-            KINDS, OlderSubscriber, assert_compressed, compressed_broker, compressible, published_bytes,
-        },
-        metric, next, next_number, numbered, publish, until_metric,
-        wire::greeted,
-        within,
+        compression::{KINDS, assert_compressed, compressed_broker, compressible, published_bytes},
+        metric, next, next_number, numbered, publish, until_metric, within,
     },
 };
 
@@ -105,9 +100,6 @@ async fn every_reader_gets_each_record_once_while_the_field_changes() {
         let client = client_of(&broker).await;
         let mut all = within(client.subscribe(STREAM).open()).await.unwrap();
         let mut filtered = within(client.subscribe(STREAM).key("3").open()).await.unwrap();
-        let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
-        let start = WireStart::Offset(Offset::ZERO);
-        let mut older = OlderSubscriber::open(&connection, |request| request.start = start).await;
         let mut workers = Workers::default();
         for _ in 0..2 {
             workers.add(member_of(&client, "billing"), Duration::ZERO).await;
@@ -142,7 +134,7 @@ async fn every_reader_gets_each_record_once_while_the_field_changes() {
                 }
             }
         };
-        tokio::join!(publishing, reading, older.expect(0..records));
+        tokio::join!(publishing, reading);
         workers.finish_once_each(records).await;
         let [stored, plain] = published_bytes(&broker);
         assert!(stored < plain, "nothing was compressed");

@@ -1,4 +1,4 @@
-//! Conditions and gets on one broker: rivals in each class of stream, the sources of versions, their expiry, and the feature level.
+//! Conditions and gets on one broker: rivals in each class of stream, the sources of versions, and their expiry.
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{
@@ -6,10 +6,9 @@ use felix_client::{
     VersionedReceipt,
 };
 use futures::future::join_all;
-use hyper::Method;
 use serde_json::{Value, json};
 
-use crate::support::{STREAM, broker_with, client_of, metric, next, process, publish, within};
+use crate::support::{STREAM, broker_with, client_of, metric, next, publish, within};
 
 pub(crate) async fn put_if(
     publisher: &Publisher,
@@ -249,26 +248,4 @@ async fn a_version_expires_with_the_records_after_it_and_with_its_incarnation() 
         ErrorCode::VersionExpired
     );
     count_up(&client, "a", 1).await;
-}
-
-#[tokio::test]
-async fn under_a_hold_a_condition_and_a_get_are_refused() {
-    let directory = tempfile::tempdir().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let broker = process::start_with(directory.path(), [any; 3], &["--hold-formats-at=0.6"]).await;
-    let body = json!({"owner": "test", "spec": {"class": "durable"}});
-    broker
-        .api()
-        .call(Method::PUT, "/api/v1/streams/orders", Some(body))
-        .await;
-    let client = broker.client().await;
-    let publisher = within(client.publisher(STREAM).open()).await.unwrap();
-    let first = put(&publisher, Record::new("1").key("a")).await;
-    assert_eq!(
-        code_of(put_if(&publisher, first.version, "a", "2").await),
-        ErrorCode::UpgradeInProgress
-    );
-    let refused = within(client.get(STREAM, "a")).await.unwrap_err();
-    assert!(refused.to_string().contains("hold_formats_at"), "{refused}");
-    assert_eq!(put(&publisher, Record::new("3").key("a")).await.offset, 1);
 }

@@ -35,7 +35,7 @@ async fn what_is_no_hello_closes_the_connection() {
     let too_new = Frame::Hello(Hello {
         min_version: 9000,
         max_version: 9001,
-        features: 0,
+        features: felix_wire::REQUIRED_FEATURES,
         agent: String::new(),
         auth: AuthMethod::None,
         token: Bytes::new(),
@@ -68,6 +68,26 @@ async fn what_is_no_hello_closes_the_connection() {
     closed_with(&connection, ErrorCode::ProtocolViolation).await;
     serves(&good, 1).await;
     broker.shutdown().await;
+}
+
+#[tokio::test]
+async fn a_client_before_0_7_is_refused_with_the_remedy() {
+    /// What every client of 0.6.0 has in its hello.
+    const FEATURES_OF_0_6: u64 = 0x0002_efff;
+    let broker = broker_with(|_| {}).await;
+    let mut first = hello();
+    if let Frame::Hello(hello) = &mut first {
+        hello.features = FEATURES_OF_0_6;
+    }
+    let (_endpoint, connection) = connect(&broker).await;
+    let (mut send, _recv) = within(connection.open_bi()).await.unwrap();
+    within(send.write_all(&encoded(&first))).await.unwrap();
+    closed_with(&connection, ErrorCode::UnsupportedVersion).await;
+    let reason = connection.close_reason().unwrap().to_string();
+    assert!(
+        reason.contains("needs a client of 0.7.0 or later; upgrade this program"),
+        "{reason}"
+    );
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -144,11 +144,6 @@ impl BatchBuilder {
         self.has_id = true;
     }
 
-    /// Whether [`Self::announce_id`] was called.
-    pub const fn has_id(&self) -> bool {
-        self.has_id
-    }
-
     /// Asks the shard to store the batch only if its key is unchanged since `version`. Call it after the last record. It returns false,
     /// and does nothing, unless the batch has no id and all its records have the same key.
     #[must_use]
@@ -163,7 +158,7 @@ impl BatchBuilder {
     }
 
     /// Whether [`Self::set_condition`] has succeeded.
-    pub const fn has_condition(&self) -> bool {
+    const fn has_condition(&self) -> bool {
         self.condition.is_some()
     }
 

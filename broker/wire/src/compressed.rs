@@ -4,15 +4,10 @@ use bytes::{BufMut, BytesMut};
 
 use crate::batch::{Batch, IncomingBatch, check_records};
 use crate::batch_error::BatchError;
+use crate::features::FEATURE_KAFKA_PAYLOADS;
 use crate::header::{BatchHeader, HEADER_LEN, check_payload, read_header};
 use crate::plain::PlainBatch;
 use crate::record::{DELIVER_AT_HEADER, Record, Records};
-
-/// The feature bit of a client that unpacks each [`Compression`] in deliver frames. Other clients get plain batches.
-pub const FEATURE_COMPRESSION: u64 = 1 << 11;
-
-/// The feature bit of a client that takes batches with [`Codec::Kafka`] in deliver frames, as a backup does.
-pub const FEATURE_KAFKA_PAYLOADS: u64 = 1 << 12;
 
 /// A function that returns the plain form of a batch, with the same stamp.
 pub type Unpack = fn(&Batch) -> Result<PlainBatch, BatchError>;
@@ -70,8 +65,7 @@ impl Codec {
     #[inline]
     pub const fn is_known_with(self, features: u64) -> bool {
         match self {
-            Self::None => true,
-            Self::Zstd | Self::Lz4 => features & FEATURE_COMPRESSION != 0,
+            Self::None | Self::Zstd | Self::Lz4 => true,
             Self::Kafka => features & FEATURE_KAFKA_PAYLOADS != 0,
         }
     }

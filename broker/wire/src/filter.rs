@@ -9,9 +9,6 @@ use crate::codec::{Fields, put_bytes};
 use crate::frame::DecodeError;
 use crate::limits::{MAX_FILTER_BYTES, MAX_FILTER_PATTERNS};
 
-/// The feature bit without which a [`Subscribe`](crate::Subscribe) has no filter.
-pub const FEATURE_FILTERS: u64 = 1 << 4;
-
 /// One entry of a [`KeyFilter`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum KeyPattern {

@@ -154,23 +154,23 @@ frame_kinds! {
     Assignment = 0x47,
     /// A member leaves its group, client to broker. It has no fields.
     LeaveGroup = 0x48,
-    /// [`Shed`], broker to requester. Older clients skip it.
+    /// [`Shed`], broker to requester.
     Shed = 0x8049,
-    /// The member may postpone jobs, broker to client. It has no fields. Older clients skip it.
+    /// The member may postpone jobs, broker to client. It has no fields.
     MayPostpone = 0x804b,
-    /// The member must not postpone jobs for now, broker to client. It has no fields. Older clients skip it.
+    /// The member must not postpone jobs for now, broker to client. It has no fields.
     PostponedLimit = 0x804f,
-    /// [`Throttled`], broker to client. Older clients skip it.
+    /// [`Throttled`], broker to client.
     Throttled = 0x8016,
-    /// [`Snapshot`], broker to subscriber. Older clients skip it.
+    /// [`Snapshot`], broker to subscriber.
     Snapshot = 0x8029,
-    /// [`Waiting`], broker to subscriber or member. Older clients skip it.
+    /// [`Waiting`], broker to subscriber or member.
     Waiting = 0x802a,
-    /// [`AwaitedParent`], broker to member. Older clients skip it.
+    /// [`AwaitedParent`], broker to member.
     AwaitedParent = 0x802b,
-    /// [`Retention`], broker to member. Older clients skip it.
+    /// [`Retention`], broker to member.
     Retention = 0x804c,
-    /// [`MemberOptions`], member to broker. Older brokers skip it.
+    /// [`MemberOptions`], member to broker.
     MemberOptions = 0x8060,
     /// The shard leaves the order of keys to the member, broker to member. It has no fields.
     KeyOrder = 0x61,

@@ -9,9 +9,6 @@ use crate::ids::{Incarnation, Nanos, ShardId};
 use crate::name::StreamName;
 use crate::route::Owner;
 
-/// The feature bit of [`Get`].
-pub const FEATURE_GET: u64 = 1 << 21;
-
 /// Maximum length of the key of a [`Get`] in bytes. The frame has to fit into [`MAX_REQUEST_BYTES`](crate::MAX_REQUEST_BYTES).
 pub const MAX_GET_KEY_BYTES: usize = 2048;
 
@@ -72,8 +69,6 @@ pub struct GetResponse {
     pub is_after_gap: bool,
     /// Whether the shard has no record of the key, and retention or a deletion has removed its oldest records.
     pub lacks_oldest: bool,
-    /// Only brokers of 0.7.0 set it, for a key that has returned to its shard. Clients ignore it.
-    pub is_latest: bool,
     /// Whether the record is so old that compaction may have given its batch the append time of a later record.
     pub is_compacted: bool,
     /// The broker that leads the shard; `None` from a broker without peers.
@@ -85,12 +80,17 @@ pub struct GetResponse {
 impl GetResponse {
     pub(crate) fn decode(body: Bytes) -> Result<Self, DecodeError> {
         let mut fields = Fields::new(body);
+        let version = Version::read(&mut fields)?;
+        let has_record = fields.flag("has record")?;
+        let is_after_gap = fields.flag("after gap")?;
+        let lacks_oldest = fields.flag("lacks oldest")?;
+        // Brokers of 0.7.0 may set this byte, which means nothing any more.
+        fields.flag("is latest")?;
         Ok(Self {
-            version: Version::read(&mut fields)?,
-            has_record: fields.flag("has record")?,
-            is_after_gap: fields.flag("after gap")?,
-            lacks_oldest: fields.flag("lacks oldest")?,
-            is_latest: fields.flag("is latest")?,
+            version,
+            has_record,
+            is_after_gap,
+            lacks_oldest,
             is_compacted: fields.flag("is compacted")?,
             owner: Owner::decode_optional(&mut fields)?,
             removed_until: Nanos(fields.trailing(Fields::u64, "removed until")?),
@@ -102,7 +102,7 @@ impl GetResponse {
         out.put_u8(self.has_record.into());
         out.put_u8(self.is_after_gap.into());
         out.put_u8(self.lacks_oldest.into());
-        out.put_u8(self.is_latest.into());
+        out.put_u8(0);
         out.put_u8(self.is_compacted.into());
         match &self.owner {
             Some(owner) => owner.encode(out),

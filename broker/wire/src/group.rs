@@ -6,16 +6,9 @@ use crate::codec::{Fields, put_text};
 use crate::frame::DecodeError;
 use crate::ids::{Incarnation, MemberId};
 use crate::named::{Generation, SubscriptionName};
-use crate::request::FEATURE_REQUESTS;
 use crate::route::Owner;
 use crate::shard_set::ShardSet;
 use crate::subscribe::Subscribe;
-
-/// The feature bit without which the frames of consumer groups are not sent.
-pub const FEATURE_GROUPS: u64 = 1 << 5;
-
-/// The feature bit of [`GroupKind::Ordered`] and [`Assignment`].
-pub const FEATURE_ORDERED_GROUPS: u64 = 1 << 6;
 
 /// For this time after its creation on shard 0, a group begins at its start on the other shards too. Later they go by the time of
 /// their records.
@@ -39,15 +32,6 @@ impl GroupKind {
             Self::Shared => "shared",
             Self::Ordered => "ordered",
             Self::Responders => "responders",
-        }
-    }
-
-    /// The feature bits that a member of this kind needs.
-    pub const fn features(self) -> u64 {
-        match self {
-            Self::Shared => FEATURE_GROUPS,
-            Self::Ordered => FEATURE_GROUPS | FEATURE_ORDERED_GROUPS,
-            Self::Responders => FEATURE_GROUPS | FEATURE_REQUESTS,
         }
     }
 

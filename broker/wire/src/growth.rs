@@ -11,12 +11,6 @@ use crate::hash::Partitioner;
 use crate::ids::{Offset, ShardId};
 use crate::session::Metadata;
 
-/// The feature bit of a client that follows a growth. A stream that has grown refuses all others.
-pub const FEATURE_GROWTH: u64 = 1 << 15;
-
-/// The feature bit of a client that reads [`Ack::ancestor`](crate::Ack::ancestor).
-pub const FEATURE_INHERITED_IDS: u64 = 1 << 20;
-
 /// One rise of a stream's number of shards.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Growth {

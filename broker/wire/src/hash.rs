@@ -21,9 +21,6 @@ pub fn hash_key(key: &[u8]) -> u64 {
     XxHash64::oneshot(!KEY_HASH_SEED, key)
 }
 
-/// The feature bit of [`Frame::KafkaMetadata`](crate::Frame::KafkaMetadata). A client without it knows only [`Partitioner::Felix`].
-pub const FEATURE_PARTITIONER: u64 = 1 << 9;
-
 /// How the keys of a stream are placed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Partitioner {

@@ -248,7 +248,7 @@ impl MemberCredit {
 /// Asks for isolated records, which may have killed other members. [`Jobs`] is the response.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct FetchIsolated {
-    /// How many records the member takes besides the first. Brokers of 0.3.0 ignore it.
+    /// How many records the member takes besides the first.
     pub more: u16,
 }
 

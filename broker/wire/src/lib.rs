@@ -42,6 +42,7 @@ mod condition;
 mod cut;
 mod deliver_at;
 mod error;
+mod features;
 mod filter;
 mod frame;
 mod get;
@@ -74,25 +75,23 @@ mod waiting;
 pub use batch::{Batch, IncomingBatch};
 pub use batch_error::BatchError;
 pub use builder::{BatchBuilder, PushError, SealedBatch};
-pub use compressed::{
-    Codec, Compression, FEATURE_COMPRESSION, FEATURE_KAFKA_PAYLOADS, Received, UncheckedBatch, Unpack,
-};
+pub use compressed::{Codec, Compression, Received, UncheckedBatch, Unpack};
 pub use condition::{Condition, ParseVersionError, Version};
 pub use cut::{Cut, Cutter};
 pub use deliver_at::{
     MISREAD_DELIVER_AT, Retention, deliver_at, has_misread_deliver_at, is_within_retention, needed_until,
 };
 pub use error::{ErrorCode, ErrorKind};
-pub use filter::{FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern};
+pub use features::{
+    FEATURE_GROWTH, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_PARTITIONER, FEATURE_ROUTES,
+    REQUIRED_FEATURES, has_required_features,
+};
+pub use filter::{FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};
-pub use get::{FEATURE_GET, Get, GetResponse, MAX_GET_KEY_BYTES};
-pub use group::{
-    Assignment, FEATURE_GROUPS, FEATURE_ORDERED_GROUPS, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup,
-};
-pub use growth::{
-    AwaitedParent, FEATURE_GROWTH, FEATURE_INHERITED_IDS, GrownMetadata, Growth, Growths, Parent,
-};
-pub use hash::{FEATURE_PARTITIONER, KEY_HASH_SEED, Partitioner, hash_key, shard_of_key};
+pub use get::{Get, GetResponse, MAX_GET_KEY_BYTES};
+pub use group::{Assignment, GROUP_IS_NEW_FOR, GroupJoined, GroupKind, JoinGroup};
+pub use growth::{AwaitedParent, GrownMetadata, Growth, Growths, Parent};
+pub use hash::{KEY_HASH_SEED, Partitioner, hash_key, shard_of_key};
 pub use header::{BatchHeader, HEADER_LEN, Origin, Stamp};
 pub use ids::{
     Incarnation, MemberId, Nanos, Offset, ParseIdError, ProducerEpoch, ProducerId, Sequence, ShardId, Term,
@@ -100,12 +99,11 @@ pub use ids::{
 pub use jobs::{FetchIsolated, GroupStatus, JobBatch, Jobs, MemberCredit, Outcome, Settle, Settlement};
 pub use key_order::{BeginJob, Isolation, JobTerms, MemberOptions, StuckKey, backoff_after};
 pub use limits::*;
-pub use name::{FEATURE_PUNCTUATED_NAMES, NameError, StreamName};
+pub use name::{NameError, StreamName};
 pub use named::{
-    Commit, FEATURE_NAMES, Generation, SubscribeNamed, SubscribedNamed, SubscriptionName,
-    SubscriptionNameError,
+    Commit, Generation, SubscribeNamed, SubscribedNamed, SubscriptionName, SubscriptionNameError,
 };
-pub use pacing::{FEATURE_PACING, RateLimit, Reserve, Skipped};
+pub use pacing::{RateLimit, Reserve, Skipped};
 pub use plain::{Compressed, PlainBatch};
 pub use publish::{Ack, AckEntry, Acks, OpenPublish, PublishOpened, Reached, Refusal, Throttled};
 pub use record::{
@@ -114,18 +112,17 @@ pub use record::{
 };
 pub use record_id::{ID_HEADER, IdHash, IdWindow};
 pub use repack::{Packing, Repacked, repack};
-pub use request::{FEATURE_REQUESTS, OpenRequest, RESPONDERS_GROUP, Reply, Shed};
-pub use route::{Brokers, FEATURE_LEADERS, FEATURE_ROUTES, Leaders, Owner, Routes};
+pub use request::{OpenRequest, RESPONDERS_GROUP, Reply, Shed};
+pub use route::{Brokers, Leaders, Owner, Routes};
 pub use session::{
-    ALPN, AuthMethod, ErrorFrame, FEATURE_BULK, GoAway, Hello, Metadata, MetadataRequest, StreamClass,
-    VERSION, Welcome,
+    ALPN, AuthMethod, ErrorFrame, GoAway, Hello, Metadata, MetadataRequest, StreamClass, VERSION, Welcome,
 };
 pub use shard_set::ShardSet;
 pub use snapshot::Snapshot;
 pub use sparse::SparseBuilder;
 pub use subscribe::{
-    AppendBound, Credit, Deliver, FEATURE_LAST_RECORDS, FEATURE_READ_REPORTS, Gap, GapReason, Lost,
-    READ_REPORT_BYTES, Selection, SlowPolicy, Start, Subscribe, Subscribed,
+    AppendBound, Credit, Deliver, Gap, GapReason, Lost, READ_REPORT_BYTES, Selection, SlowPolicy, Start,
+    Subscribe, Subscribed,
 };
-pub use token::{FEATURE_RENEWAL, RenewToken};
+pub use token::RenewToken;
 pub use waiting::Waiting;

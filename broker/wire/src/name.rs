@@ -7,10 +7,6 @@ use core::str::FromStr;
 
 use crate::limits::MAX_STREAM_NAME_BYTES;
 
-/// The feature bit without which a client sends only [plain](StreamName::is_plain) names. An older broker closes the connection at any
-/// other.
-pub const FEATURE_PUNCTUATED_NAMES: u64 = 1 << 10;
-
 /// The streams that brokers keep for themselves. Further ones begin with [`INTERNAL_PREFIX`].
 const INTERNAL: [&str; 2] = ["__kafka_groups", "__kafka_groups_durable"];
 const INTERNAL_PREFIX: &str = "__felix_";
@@ -55,7 +51,7 @@ impl StreamName {
         INTERNAL.contains(&self.as_str()) || self.0.starts_with(INTERNAL_PREFIX)
     }
 
-    /// Whether the name begins and ends with a letter or a digit. Releases up to 0.4.0 know no other names.
+    /// Whether the name begins and ends with a letter or a digit.
     pub fn is_plain(&self) -> bool {
         let is_plain = |end: char| end.is_ascii_alphanumeric();
         self.0.starts_with(is_plain) && self.0.ends_with(is_plain)

@@ -13,9 +13,6 @@ use crate::limits::{MAX_COMMIT_POSITIONS, MAX_SUBSCRIPTION_NAME_BYTES};
 use crate::name::StreamName;
 use crate::subscribe::{Subscribe, Subscribed};
 
-/// The feature bit without which the frames of named subscriptions are not sent.
-pub const FEATURE_NAMES: u64 = 1;
-
 /// The name of a subscription or of a group. It is written like a [plain](StreamName::is_plain) stream name, in at most 63 bytes.
 /// Cloning is cheap.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

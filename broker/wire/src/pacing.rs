@@ -6,9 +6,6 @@ use bytes::{BufMut, Bytes, BytesMut};
 use crate::codec::Fields;
 use crate::frame::DecodeError;
 
-/// The feature bit of [`RateLimit`], [`Skipped`], [`Reserve`] and [`Frame::Reserved`](crate::Frame::Reserved).
-pub const FEATURE_PACING: u64 = 1 << 8;
-
 /// The rate limit that paces the publisher. It precedes [`PublishOpened`](crate::PublishOpened) if there is a limit, and follows
 /// each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

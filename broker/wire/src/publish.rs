@@ -75,17 +75,17 @@ pub struct PublishOpened {
     pub max_record_bytes: u32,
     /// The broker that leads the shard; `None` from a broker without peers.
     pub owner: Option<Owner>,
-    /// Whether the leader knows records with an id. An older one would store them without looking at the id.
+    /// Brokers always set it, because a client of 0.7.0 would otherwise send no record with an id.
     pub knows_ids: bool,
-    /// How many ids the shard remembers; 0 if it takes none, or the leader does not tell.
+    /// How many ids the shard remembers; 0 if it takes none.
     pub deduplication_window: u32,
-    /// The age in seconds at which the stream removes records; 0 if it has none that binds `deliver_at`, or the leader does not tell.
+    /// The age in seconds at which the stream removes records; 0 if it has none that binds `deliver_at`.
     pub retention_seconds: u64,
     /// How the stream's publishers are to compress. A codec that this version does not know is read as none.
     pub compression: Option<Compression>,
-    /// Whether the stream is compacted. Leaders before 0.6.0 do not tell.
+    /// Whether the stream is compacted.
     pub is_compacted: bool,
-    /// Whether the leader knows [conditions](crate::Frame::Condition). An older one would end the QUIC stream.
+    /// Brokers always set it, because a client of 0.7.0 would otherwise send no [condition](crate::Frame::Condition).
     pub knows_conditions: bool,
 }
 
@@ -182,14 +182,6 @@ pub struct Ack {
 }
 
 impl Ack {
-    /// Makes it an ack for a client without [`FEATURE_INHERITED_IDS`](crate::FEATURE_INHERITED_IDS). That client would take an ancestor's
-    /// offset for one of this shard, and its table could wait for it for ever.
-    pub const fn hide_ancestor(&mut self) {
-        if self.ancestor.take().is_some() {
-            self.base_offset = Offset::ZERO;
-        }
-    }
-
     const fn flags(self) -> u8 {
         match self.ancestor {
             Some(shard) => IN_ANCESTOR | shard,

@@ -7,9 +7,6 @@ use crate::frame::DecodeError;
 use crate::ids::Offset;
 use crate::publish::OpenPublish;
 
-/// The feature bit of [`OpenRequest`], [`Reply`] and [`GroupKind::Responders`](crate::GroupKind::Responders).
-pub const FEATURE_REQUESTS: u64 = 1 << 7;
-
 /// The name of the one group that gets a stream's requests.
 pub const RESPONDERS_GROUP: &str = "responders";
 

@@ -11,12 +11,6 @@ use crate::ids::{Incarnation, ShardId, Term};
 use crate::limits::MAX_SHARDS;
 use crate::name::StreamName;
 
-/// The feature bit of [`Routes`].
-pub const FEATURE_ROUTES: u64 = 1 << 2;
-
-/// The feature bit of [`Leaders`] and [`Brokers`].
-pub const FEATURE_LEADERS: u64 = 1 << 3;
-
 /// The broker that leads a shard. The protocol calls the leader its owner.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Owner {

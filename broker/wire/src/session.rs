@@ -13,9 +13,6 @@ use crate::limits::{MAX_SHARDS, MAX_TOKEN_BYTES};
 use crate::name::StreamName;
 use crate::token::Hidden;
 
-/// The feature bit of a broker that knows connections for bulk traffic by their first connection id, and declines them if it has no room.
-pub const FEATURE_BULK: u64 = 1 << 17;
-
 /// What both sides name in the TLS handshake.
 pub const ALPN: &[u8] = b"felix/1";
 
@@ -59,7 +56,7 @@ pub struct Hello {
     pub min_version: u16,
     /// The highest version that the client speaks.
     pub max_version: u16,
-    /// The client's features, one bit each, such as [`FEATURE_NAMES`](crate::FEATURE_NAMES).
+    /// The client's features, one bit each. They include the [`REQUIRED_FEATURES`](crate::REQUIRED_FEATURES).
     pub features: u64,
     /// Program and version, for logs.
     pub agent: String,

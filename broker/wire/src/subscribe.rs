@@ -3,19 +3,13 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use crate::codec::{Fields, put_optional_u64, put_text, put_varint, read_varint};
-use crate::filter::{FEATURE_FILTERS, FilterError, KeyFilter};
+use crate::filter::{FilterError, KeyFilter};
 use crate::frame::{DecodeError, FrameHead, FrameKind};
 use crate::ids::{Incarnation, Nanos, Offset, ShardId};
 use crate::limits::MAX_BATCH_RECORDS;
 use crate::name::StreamName;
 use crate::named::Generation;
 use crate::route::Owner;
-
-/// The feature bit of [`Subscribe::last_records`].
-pub const FEATURE_LAST_RECORDS: u64 = 1 << 13;
-
-/// The feature bit of a client whose subscriptions with [`SlowPolicy::Block`] keep to [`READ_REPORT_BYTES`].
-pub const FEATURE_READ_REPORTS: u64 = 1 << 14;
 
 /// Such a subscription sends [`Credit`] whenever it has read this many bytes since the last one, even if the limit is the same.
 pub const READ_REPORT_BYTES: u64 = 256 << 10;
@@ -117,26 +111,24 @@ pub struct Subscribe {
     /// How many bytes of deliver frames the broker may send before it is given more by [`Credit`]; 0 for no limit but
     /// QUIC's own.
     pub credit: u64,
-    /// The keys whose records are delivered; `None` for all records. It needs [`FEATURE_FILTERS`].
+    /// The keys whose records are delivered; `None` for all records.
     pub filter: Option<KeyFilter>,
     /// What the last [`Snapshot`](crate::Snapshot) frame of this incarnation has said, if the subscription resumes; otherwise 0.
     pub first_horizon: Offset,
     /// The highest horizon that the subscription was told of, if that lies above its start and its first horizon; otherwise 0.
     pub horizon: Offset,
     /// A named subscription that asks for a new generation takes its name over only from a generation below this one; 0 for no limit.
-    /// Brokers of 0.4.0 and older ignore it.
     pub takeover_limit: Generation,
-    /// Moves [`Start::Latest`] back by this many records that match the filter. It is 0 with any other start, and for a group. It needs
-    /// [`FEATURE_LAST_RECORDS`].
+    /// Moves [`Start::Latest`] back by this many records that match the filter. It is 0 with any other start, and for a group.
     pub last_records: u64,
     /// The number of shards that the reader knows. With 0, no growth concerns it.
     pub shards: u32,
     /// Below this offset, the reader gets only the records of the transactions that were open there. A new subscription asks for one with
-    /// [`Self::NEW_CUTOFF`], and resumes with [`Subscribed::cutoff`]. Brokers of 0.6.0 and older ignore it.
+    /// [`Self::NEW_CUTOFF`], and resumes with [`Subscribed::cutoff`].
     pub cutoff: Offset,
     /// Unless this is 0, the reader instead gets only this many last records below the cutoff, once their transactions have ended.
     pub last_below_cutoff: u64,
-    /// Whether the reader is a table, which needs all records of the shard. Brokers of 0.7.0 and older ignore it.
+    /// Whether the reader is a table, which needs all records of the shard. Brokers of 0.7.0 ignore it.
     pub is_table: bool,
     /// What a reader that resumes knows of the log. The broker refuses it with [`LogDiverged`](crate::ErrorCode::LogDiverged) if the log
     /// contradicts that.
@@ -219,18 +211,6 @@ impl Subscribe {
             });
         }
         Ok(subscribe)
-    }
-
-    /// The feature bits that a broker needs for this request. Without them it would ignore a field.
-    pub const fn features(&self) -> u64 {
-        let mut features = 0;
-        if self.filter.is_some() {
-            features |= FEATURE_FILTERS;
-        }
-        if self.last_records > 0 {
-            features |= FEATURE_LAST_RECORDS;
-        }
-        features
     }
 
     /// Decodes the fields as part of a request to join a group.
@@ -322,7 +302,7 @@ pub struct Subscribed {
     pub window: u64,
     /// The broker that leads the shard; `None` from a broker without peers.
     pub owner: Option<Owner>,
-    /// The offset after all that the shard can deliver now; `None` from a broker of 0.3.0 or older.
+    /// The offset after all that the shard can deliver now. Brokers always send it.
     pub end: Option<Offset>,
     /// The subscription's [first horizon](Subscribe::first_horizon), if it begins in a snapshot; otherwise 0. A subscriber that
     /// resumes before it has read a frame needs it to get the snapshot too.

@@ -8,9 +8,6 @@ use crate::codec::{Fields, put_bytes};
 use crate::frame::DecodeError;
 use crate::limits::MAX_TOKEN_BYTES;
 
-/// The feature bit of [`RenewToken`] and its response.
-pub const FEATURE_RENEWAL: u64 = 1 << 1;
-
 /// Replaces the token of a connection, on its control stream. If the response is an error, the former token stays in force.
 #[derive(Clone, PartialEq, Eq)]
 pub struct RenewToken {

@@ -64,15 +64,14 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
             })
         },
     );
-    let response = (version(), any::<([bool; 5], Option<u64>)>(), option::of(owner())).prop_map(
+    let response = (version(), any::<([bool; 4], Option<u64>)>(), option::of(owner())).prop_map(
         |(version, (flags, until), owner)| {
-            let [has_record, is_after_gap, lacks_oldest, is_latest, is_compacted] = flags;
+            let [has_record, is_after_gap, lacks_oldest, is_compacted] = flags;
             Frame::GetResponse(felix_wire::GetResponse {
                 version,
                 has_record,
                 is_after_gap,
                 lacks_oldest,
-                is_latest,
                 is_compacted,
                 owner,
                 removed_until: Nanos(until.unwrap_or_default()),

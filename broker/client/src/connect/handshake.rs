@@ -100,7 +100,7 @@ impl Handshake<'_> {
     async fn connect_tcp(&self) -> Result<TcpStream, ConnectError> {
         tcp_stream(self.address, self.dialer.proven_mtu).await.map_err(|error| {
             self.dialer.lost(format!(
-                "TCP: {error}; check that a broker runs there and listens on TCP, which 0.2.0 and older do not, or use the transport auto; a broker on another machine needs its setting quic_bind"
+                "TCP: {error}; check that a broker runs there and listens on TCP, or use the transport auto; a broker on another machine needs its setting quic_bind"
             ))
         })
     }

@@ -70,8 +70,8 @@ pub enum GroupError {
         /// What is wrong with it, and the remedy.
         reason: String,
     },
-    /// The broker's version does not support this kind of group.
-    #[error("the broker does not support consumer groups and responders; upgrade it")]
+    /// No longer returned, because every broker that this client connects to has all kinds of groups.
+    #[error("the broker is too old; upgrade it")]
     Unsupported,
     /// The member has closed before a broker confirmed all its acks.
     #[error("the brokers did not confirm all acks within {waited:?}: their records may be delivered again")]

@@ -89,7 +89,6 @@ mod tests {
             has_record: false,
             is_after_gap: false,
             lacks_oldest: true,
-            is_latest: false,
             is_compacted: false,
             owner: None,
             removed_until: Nanos(time),

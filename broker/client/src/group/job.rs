@@ -168,8 +168,8 @@ impl Job {
             reason
         } else if delay > MAX_POSTPONEMENT {
             settle_error::Reason::TooDistant
-        } else if postponing == Postponing::NotUpgraded {
-            settle_error::Reason::NotUpgraded
+        } else if postponing == Postponing::NotOffered {
+            settle_error::Reason::NotOffered
         } else if postponing == Postponing::AtLimit {
             settle_error::Reason::TooManyPostponed
         } else {

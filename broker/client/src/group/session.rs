@@ -26,7 +26,7 @@ use super::{
 };
 use crate::{
     backoff::Backoff,
-    error::{GroupError, SubscribeError, is_missing},
+    error::{SubscribeError, is_missing},
     frames::{FrameReader, ReadEnd},
     layout::Layout,
     link::{Link, Links},
@@ -230,11 +230,7 @@ impl Session {
             self.route.pause(pause.min(longest)).await;
             match self.join().await {
                 Ok(opened) => return Ok(opened),
-                // One broker may be rolled back for a while.
-                Err(
-                    OpenFailure::Transient
-                    | OpenFailure::Final(SubscribeError::Group(GroupError::Unsupported)),
-                ) => {}
+                Err(OpenFailure::Transient) => {}
                 Err(OpenFailure::Final(error)) => return Err(error),
                 Err(OpenFailure::Broker { code, message }) => {
                     let may_pass = if is_missing(code) {
@@ -292,10 +288,6 @@ impl Session {
     }
 
     async fn join_at(&self, link: Arc<Link>) -> Result<((Joined, GroupJoined), Option<Owner>), OpenFailure> {
-        let features = self.params.kind.features();
-        if link.welcome.features & features != features {
-            return Err(OpenFailure::Final(GroupError::Unsupported.into()));
-        }
         let (send, recv) = link.open(&self.first_frame()).await?;
         let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
         let unanswered = |end| OpenFailure::unanswered(end, &self.params.stream, self.shard);

@@ -22,9 +22,9 @@ pub(super) enum Reason {
     )]
     NotShared,
     #[error(
-        "the brokers cannot postpone jobs yet; upgrade them all to 0.4.0, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
+        "the brokers cannot postpone jobs while they hold older formats; remove hold_formats_at (spec.holdFormatsAt in Kubernetes)"
     )]
-    NotUpgraded,
+    NotOffered,
     #[error(
         "the broker has no memory for more postponed jobs of this group in this shard; publish the record again with deliver_at, \
          which waits on disk, and ack this job"
@@ -59,7 +59,7 @@ impl SettleError {
         match self.reason {
             Reason::BeyondRetention { .. } => Some(ErrorCode::BeyondRetention),
             Reason::NotShared => Some(ErrorCode::GroupKindMismatch),
-            Reason::NotUpgraded => Some(ErrorCode::UpgradeInProgress),
+            Reason::NotOffered => Some(ErrorCode::UpgradeInProgress),
             Reason::TooManyPostponed => Some(ErrorCode::Overloaded),
             Reason::TooDistant | Reason::NoDeadLetters => None,
         }

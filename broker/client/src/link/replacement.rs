@@ -13,7 +13,6 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use felix_quic::{Connection, ConnectionStats};
-use felix_wire::FEATURE_BULK;
 use tokio::time::sleep;
 
 use super::{Connector, Link, Links, Slot};
@@ -127,7 +126,7 @@ impl Connector {
         let sample = sample(&link.connection);
         let address = link.connection.remote_address();
         let mut slot = self.lock();
-        let allows_bulk = link.welcome.features & FEATURE_BULK != 0 && slot.holdoff.has_passed(sample.at);
+        let allows_bulk = slot.holdoff.has_passed(sample.at);
         let path = slot.path(address, sample.at);
         let was_known = path.finding(sample.at).is_some();
         let wanted = policy.check(sample, allows_bulk, path);

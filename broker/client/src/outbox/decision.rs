@@ -60,8 +60,7 @@ impl RetryDecision {
             (ErrorCode::StorageFull, _) if progress != Progress::SentBefore => Self::Hold,
             (_, _) if progress != Progress::SentBefore => Self::Fail,
             // In the remaining cases an earlier attempt may have been stored. A broker may refuse a batch before it checks for a
-            // duplicate, and may still read the batch from the earlier QUIC stream. A deposed leader of 0.2.0 reports a sequence
-            // gap although its successor has the batch.
+            // duplicate, and may still read the batch from the earlier QUIC stream.
             (ErrorCode::SequenceGap, _) | (_, ErrorKind::DoNotRetry) => Self::FailAllUnknown,
             (_, ErrorKind::Retry) => Self::SendAgain,
         }

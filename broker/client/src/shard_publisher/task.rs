@@ -10,8 +10,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use felix_quic::SendStream;
 use felix_wire::{
-    ErrorCode, ErrorKind, FEATURE_REQUESTS, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES, OpenPublish,
-    OpenRequest, Owner, ProducerEpoch, PublishOpened,
+    ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES, OpenPublish, OpenRequest,
+    Owner, ProducerEpoch, PublishOpened,
 };
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
@@ -102,9 +102,6 @@ impl ShardPublisher {
         let epoch = publish.epoch;
         let (first, max_frame_bytes) = match self.destination.request_timeout {
             None => (Frame::OpenPublish(publish), MAX_ANSWER_BYTES),
-            Some(_) if link.welcome.features & FEATURE_REQUESTS == 0 => {
-                return Err(StreamEnd::Stopped(PublishError::RequestsUnsupported));
-            }
             Some(timeout) => {
                 let timeout_ms = u32::try_from(timeout.as_millis().max(1)).unwrap_or(u32::MAX);
                 (
@@ -155,14 +152,6 @@ impl ShardPublisher {
         let mut state = self.lock();
         state.outbox.restart_pacing(stream.rate_limit.is_some());
         state.adopt_limits((&opened).into());
-        state.knows_ids = opened.knows_ids;
-        if !opened.knows_ids && state.outbox.has_ids() {
-            return Err(StreamEnd::Stopped(PublishError::IdsUnsupported));
-        }
-        state.knows_conditions = opened.knows_conditions;
-        if !opened.knows_conditions && state.outbox.has_conditions() {
-            return Err(StreamEnd::Stopped(PublishError::ConditionsUnsupported));
-        }
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == stream.epoch => {
                 self.tracked.set_open(&stream.send);
@@ -562,14 +551,9 @@ pub(super) fn ended_by(code: ErrorCode, detail: u64) -> StreamEnd {
     failed(PublishError::Refused { code, detail })
 }
 
-/// Whether the stream or its access rule was deleted and may come back, or a broker is older for a while.
+/// Whether the stream or its access rule was deleted and may come back, or an upgrade is not finalized yet.
 fn may_pass(error: &PublishError) -> bool {
-    matches!(
-        error,
-        PublishError::RequestsUnsupported
-            | PublishError::IdsUnsupported
-            | PublishError::ConditionsUnsupported
-    ) || matches!(error, PublishError::Refused { code, .. } if is_missing(*code) || *code == ErrorCode::UpgradeInProgress)
+    matches!(error, PublishError::Refused { code, .. } if is_missing(*code) || *code == ErrorCode::UpgradeInProgress)
 }
 
 /// Transient errors lead to another attempt. The others are final.

@@ -13,7 +13,7 @@ const THROTTLED_FOR: Duration = Duration::from_secs(3);
 /// What the broker has said about the rate limit.
 #[derive(Default)]
 pub(super) struct Throttling {
-    /// The limit that the broker has announced, in bytes a second. Brokers of 0.3.0 announce none.
+    /// The limit that the broker has announced, in bytes a second.
     announced: Option<u64>,
     /// The limit in the last notice of a delay, and when that came.
     notice: Option<(u64, Instant)>,

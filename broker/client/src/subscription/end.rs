@@ -2,7 +2,6 @@
 
 use felix_wire::{Incarnation, Offset, Subscribed};
 
-use crate::error::SubscribeError;
 use crate::position::ShardPosition;
 
 /// A reader gives up when it has passed its end this often, and has each time found that end raised. It then reads more slowly than
@@ -14,8 +13,6 @@ const MAX_PASSES: u8 = 3;
 pub(super) enum End {
     /// The shard has not been open yet.
     NotOpened,
-    /// Its leader is of 0.3.0 or older, and did not say.
-    NotTold,
     /// The shard was added later, so all its records are newer than the subscription.
     Empty,
     At(Target),
@@ -49,7 +46,7 @@ impl End {
             Self::At(end) if end.incarnation == incarnation => return,
             // What was stored at the opening is gone. Only the gap that says so is left to deliver.
             Self::At(_) => at(Offset::ZERO),
-            Self::NotOpened | Self::NotTold => subscribed.end.map_or(Self::NotTold, at),
+            Self::NotOpened => subscribed.end.map_or(Self::NotOpened, at),
         };
     }
 
@@ -79,7 +76,7 @@ impl End {
                 end.passes = 0;
                 true
             }
-            Self::At(_) | Self::NotOpened | Self::NotTold | Self::Empty => false,
+            Self::At(_) | Self::NotOpened | Self::Empty => false,
         }
     }
 
@@ -90,12 +87,9 @@ impl End {
     }
 
     /// Whether a reader at `position` is caught up.
-    pub(super) fn is_reached(self, position: Option<ShardPosition>) -> Result<bool, SubscribeError> {
-        if self == Self::NotTold {
-            return Err(SubscribeError::CaughtUpUnsupported);
-        }
+    pub(super) fn is_reached(self, position: Option<ShardPosition>) -> bool {
         let offsets = position.zip(self.offset_for(position));
-        Ok(self == Self::Empty || offsets.is_some_and(|(position, end)| position.next >= end))
+        self == Self::Empty || offsets.is_some_and(|(position, end)| position.next >= end)
     }
 }
 
@@ -104,7 +98,7 @@ mod tests {
     use super::*;
 
     /// The end after responses with these incarnations and ends.
-    fn after(responses: &[(u128, Option<u64>)]) -> End {
+    fn after(responses: &[(u128, u64)]) -> End {
         let mut end = End::NotOpened;
         for &(incarnation, told) in responses {
             end.subscribed(&Subscribed {
@@ -113,7 +107,7 @@ mod tests {
                 policy: None,
                 window: 0,
                 owner: None,
-                end: told.map(Offset),
+                end: Some(Offset(told)),
                 first_horizon: Offset::ZERO,
                 cutoff: Offset::ZERO,
                 has_passed_cuts: false,
@@ -123,37 +117,37 @@ mod tests {
         end
     }
 
-    fn is_reached(end: End, incarnation: u128, next: u64) -> Option<bool> {
+    fn is_reached(end: End, incarnation: u128, next: u64) -> bool {
         let incarnation = Incarnation(incarnation);
         let next = Offset(next);
-        end.is_reached(Some(ShardPosition::new(incarnation, next))).ok()
+        end.is_reached(Some(ShardPosition::new(incarnation, next)))
     }
 
     #[test]
-    fn the_first_end_outlasts_reconnects_and_rollbacks() {
-        let end = after(&[(1, Some(10)), (1, Some(20)), (1, None), (1, Some(5))]);
+    fn the_first_end_outlasts_reconnects() {
+        let end = after(&[(1, 10), (1, 20), (1, 5)]);
         let reached = [9, 10, 11].map(|next| is_reached(end, 1, next));
-        assert_eq!(reached, [Some(false), Some(true), Some(true)]);
+        assert_eq!(reached, [false, true, true]);
     }
 
     #[test]
     fn offsets_of_a_former_incarnation_do_not_count() {
-        assert_eq!(is_reached(after(&[(2, Some(10))]), 1, 50), Some(false));
-        assert_eq!(is_reached(after(&[(2, Some(0))]), 1, 0), Some(false));
+        assert!(!is_reached(after(&[(2, 10)]), 1, 50));
+        assert!(!is_reached(after(&[(2, 0)]), 1, 0));
     }
 
     #[test]
     fn a_later_incarnation_is_the_end_once_it_is_entered() {
-        let end = after(&[(1, Some(10)), (2, Some(20)), (2, Some(30))]);
-        assert_eq!(is_reached(end, 1, 5), Some(false));
-        assert_eq!(is_reached(end, 2, 0), Some(true));
+        let end = after(&[(1, 10), (2, 20), (2, 30)]);
+        assert!(!is_reached(end, 1, 5));
+        assert!(is_reached(end, 2, 0));
     }
 
     #[test]
     fn a_reader_gives_up_only_if_the_end_keeps_ahead_of_it() {
         // The offset at which a reader gives up that meets a later snapshot at each offset.
         let gives_up_at = |ahead: u64, offsets: u64| {
-            let mut end = after(&[(1, Some(100))]);
+            let mut end = after(&[(1, 100)]);
             (1..offsets).find(|next| {
                 end.raise(Offset(next + ahead), Offset(*next));
                 end.take_overrun()
@@ -166,8 +160,6 @@ mod tests {
 
     #[test]
     fn an_unknown_end_is_never_reached() {
-        assert_eq!(is_reached(after(&[]), 1, 0), Some(false));
-        assert_eq!(is_reached(after(&[(1, None)]), 1, 0), None);
-        assert_eq!(is_reached(after(&[(1, None), (1, Some(3))]), 1, 3), Some(true));
+        assert!(!is_reached(after(&[]), 1, 0));
     }
 }

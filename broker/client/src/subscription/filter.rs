@@ -3,14 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use felix_wire::{
-    FEATURE_FILTERS, FilterError, KeyFilter, KeyPattern, Offset, Partitioner, ShardId, shard_of_key,
-};
+use felix_wire::{FilterError, KeyFilter, KeyPattern, Offset, Partitioner, ShardId, shard_of_key};
 
 use super::{SubscribeBuilder, opening::SubscribeParams, order};
 use crate::cursor::Cursor;
 use crate::error::SubscribeError;
-use crate::link::Link;
 use crate::position::ShardPosition;
 
 impl SubscribeBuilder {
@@ -87,12 +84,4 @@ pub(super) fn shards_to_read(params: &SubscribeParams) -> Result<BTreeSet<u32>, 
         Some(shard) if needed.contains(&shard) => Ok([shard].into()),
         Some(shard) => Err(SubscribeError::KeysInOtherShards { shard }),
     }
-}
-
-/// An older broker would ignore the filter, and deliver all records.
-pub(super) fn check_feature(link: &Link) -> Result<(), SubscribeError> {
-    if link.welcome.features & FEATURE_FILTERS == 0 {
-        return Err(SubscribeError::FiltersUnsupported);
-    }
-    Ok(())
 }

@@ -4,8 +4,8 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Mutex;
 
 use felix_wire::{
-    Commit, ErrorCode, ErrorFrame, ErrorKind, FEATURE_NAMES, Frame, Generation, MAX_COMMIT_POSITIONS, Offset,
-    Parent, ShardId, Subscribe, SubscribeNamed, SubscribedNamed, SubscriptionName,
+    Commit, ErrorCode, ErrorFrame, ErrorKind, Frame, Generation, MAX_COMMIT_POSITIONS, Offset, Parent,
+    ShardId, Subscribe, SubscribeNamed, SubscribedNamed, SubscriptionName,
 };
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
@@ -13,7 +13,6 @@ use futures::stream::FuturesUnordered;
 use super::opening::SubscribeParams;
 use crate::backoff::Backoff;
 use crate::error::SubscribeError;
-use crate::link::Link;
 use crate::lock::lock;
 use crate::route::Route;
 
@@ -54,19 +53,18 @@ impl Named {
     }
 
     /// The frame that opens a shard. It repeats the last commit, which a broker that crashed may have lost.
-    pub(super) fn first_frame(&self, link: &Link, mut subscribe: Subscribe) -> Result<Frame, SubscribeError> {
-        check_feature(link)?;
+    pub(super) fn first_frame(&self, mut subscribe: Subscribe) -> Frame {
         let confirmed = lock(&self.confirmed);
         if confirmed.generation == Generation::NEW {
             // An attempt may arrive long after it was given up. With this limit it cannot take the name from a later one.
             subscribe.takeover_limit = Generation(confirmed.former_generation.0.saturating_add(1));
         }
-        Ok(Frame::SubscribeNamed(SubscribeNamed {
+        Frame::SubscribeNamed(SubscribeNamed {
             name: self.name.clone(),
             generation: confirmed.generation,
             committed: confirmed.positions[subscribe.shard.0 as usize],
             subscribe,
-        }))
+        })
     }
 
     /// Raises the limit of the takeover if the broker has refused it for that limit, and returns whether it has. A subscription that
@@ -198,10 +196,7 @@ async fn send(params: &SubscribeParams, route: &Route, commit: &Commit) -> Resul
     let attempts = async {
         let mut failures = Backoff::default();
         loop {
-            let answer = route.ask(|link| async move {
-                check_feature(&link)?;
-                link.commit(commit.clone()).await
-            });
+            let answer = route.ask(|link| async move { link.commit(commit.clone()).await });
             match answer.await? {
                 Err(error) if error.kind() == ErrorKind::Retry => last = Some(error),
                 answered => return answered,
@@ -213,11 +208,4 @@ async fn send(params: &SubscribeParams, route: &Route, commit: &Commit) -> Resul
     sent.unwrap_or_else(|_| {
         Err(last.unwrap_or_else(|| params.links.timed_out(params.delivery_timeout).into()))
     })
-}
-
-fn check_feature(link: &Link) -> Result<(), SubscribeError> {
-    if link.welcome.features & FEATURE_NAMES == 0 {
-        return Err(SubscribeError::NamesUnsupported);
-    }
-    Ok(())
 }

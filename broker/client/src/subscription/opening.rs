@@ -4,11 +4,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use felix_wire::{
-    ErrorCode, FEATURE_LAST_RECORDS, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset,
-    Owner, ShardId, SlowPolicy, Start, StreamName, Subscribe, Subscribed,
+    ErrorCode, Frame, Generation, Incarnation, KeyFilter, MAX_FRAME_BYTES, Offset, Owner, ShardId,
+    SlowPolicy, Start, StreamName, Subscribe, Subscribed,
 };
 
-use super::filter;
 use super::named::Named;
 use crate::backoff::Backoff;
 use crate::credit::{CreditLine, Grant};
@@ -70,16 +69,7 @@ impl SubscribeParams {
     }
 
     /// The frame that opens a shard at a cursor.
-    fn first_frame(
-        &self,
-        link: &Link,
-        shard: ShardId,
-        cursor: Cursor,
-        credit: u64,
-    ) -> Result<Frame, SubscribeError> {
-        if self.filter.is_some() {
-            filter::check_feature(link)?;
-        }
+    fn first_frame(&self, shard: ShardId, cursor: Cursor, credit: u64) -> Frame {
         let (start, incarnation) = cursor.request();
         // Once a shard has been open, its cursor has an offset, also before the first record.
         let last_records = if start == Start::Latest && !cursor.is_at_very_end() {
@@ -87,9 +77,6 @@ impl SubscribeParams {
         } else {
             0
         };
-        if last_records > 0 && link.welcome.features & FEATURE_LAST_RECORDS == 0 {
-            return Err(SubscribeError::LastRecordsUnsupported);
-        }
         let is_counted = self.until_end && self.named.is_none();
         let (cutoff, last_below_cutoff) =
             cursor.requested_cutoff(if is_counted { self.last_records } else { 0 });
@@ -113,11 +100,11 @@ impl SubscribeParams {
             append_bound: cursor.position().and_then(|position| position.append_bound),
         };
         let Some(named) = &self.named else {
-            return Ok(Frame::Subscribe(subscribe));
+            return Frame::Subscribe(subscribe);
         };
         // A generation is valid only within one incarnation of the stream.
         subscribe.incarnation = self.incarnation;
-        named.first_frame(link, subscribe)
+        named.first_frame(subscribe)
     }
 
     pub(super) async fn present_layout(&self) -> Result<Layout, OpenFailure> {
@@ -217,19 +204,9 @@ pub(super) async fn open_again(
                 }
                 OpenFailure::Transient
             }
-            // An older broker may be about to be upgraded.
-            Err(
-                OpenFailure::Broker {
-                    code: ErrorCode::UpgradeInProgress,
-                    ..
-                }
-                | OpenFailure::Final(SubscribeError::FiltersUnsupported),
-            ) if missing.get_or_insert_with(Instant::now).elapsed() < params.delivery_timeout => {
-                OpenFailure::Transient
-            }
-            // The stream or its access rule was deleted, and may be created again.
+            // The stream or its access rule was deleted, and may be created again. Or an upgrade is not finalized yet.
             Err(OpenFailure::Broker { code, .. })
-                if is_missing(code)
+                if (is_missing(code) || code == ErrorCode::UpgradeInProgress)
                     && missing.get_or_insert_with(Instant::now).elapsed() < params.delivery_timeout =>
             {
                 OpenFailure::Transient
@@ -277,9 +254,7 @@ async fn open_at(
     let named = params.named.as_deref();
     // The request is repeated only for the name's present generation, and for each takeover by another subscription meanwhile.
     let (send, reader, response) = loop {
-        let first = params
-            .first_frame(&link, shard, cursor, grant.limit())
-            .map_err(OpenFailure::Final)?;
+        let first = params.first_frame(shard, cursor, grant.limit());
         let (send, recv) = link.open(&first).await?;
         let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
         let unanswered = |end| OpenFailure::unanswered(end, &params.stream, shard);
@@ -288,10 +263,7 @@ async fn open_at(
             (response, _) => break (send, reader, response),
         }
     };
-    let mut subscribed = take_response(response, params, shard, named).await?;
-    if params.until_end && subscribed.end.is_none() {
-        subscribed.end = Some(find_end(&link, params, shard, subscribed.incarnation).await?);
-    }
+    let subscribed = take_response(response, params, shard, named).await?;
     let leader = subscribed.owner.clone();
     let mut credit = CreditLine::new(grant, send);
     credit.adopt_policy(subscribed.policy, subscribed.window);
@@ -302,29 +274,6 @@ async fn open_at(
         open_route: None,
     };
     Ok((opened, leader))
-}
-
-/// Brokers of 0.3.0 and older do not tell where a shard ends, but a subscription that starts at the latest record begins there.
-async fn find_end(
-    link: &Link,
-    params: &SubscribeParams,
-    shard: ShardId,
-    incarnation: Incarnation,
-) -> Result<Offset, OpenFailure> {
-    let subscribe = Frame::Subscribe(Subscribe {
-        policy: params.policy,
-        window: params.window,
-        // 0 would mean no limit.
-        credit: 1,
-        ..Subscribe::new(params.stream.clone(), shard, Start::Latest)
-    });
-    let (_send, recv) = link.open(&subscribe).await?;
-    let mut reader = FrameReader::new(recv, MAX_FRAME_BYTES);
-    let latest = take_response(reader.next().await?, params, shard, None).await?;
-    if latest.incarnation != incarnation {
-        return Err(OpenFailure::Transient);
-    }
-    Ok(latest.from)
 }
 
 async fn take_response(

@@ -174,8 +174,8 @@ impl ShardReader {
         self.inbox.position().or_else(|| self.cursor.position())
     }
 
-    pub(super) fn is_caught_up(&self) -> Result<bool, SubscribeError> {
-        Ok(self.is_passed() || self.end.is_reached(self.position())?)
+    pub(super) fn is_caught_up(&self) -> bool {
+        self.is_passed() || self.end.is_reached(self.position())
     }
 
     /// Fails if the end recedes faster than the shard is read. The next call counts anew.
@@ -205,7 +205,7 @@ impl ShardReader {
 
     /// Closes the QUIC stream if the subscription stops here. Left unread, it would hold credit and could block publishers.
     fn finish_at_end(&mut self) {
-        if self.params.until_end && !self.is_finished() && matches!(self.is_caught_up(), Ok(true)) {
+        if self.params.until_end && !self.is_finished() && self.is_caught_up() {
             self.close(State::Finished);
         }
     }

@@ -76,8 +76,6 @@ struct World {
     damaged: Option<Offset>,
     /// The feature bits that it offers.
     features: u64,
-    /// Tell subscriptions where their shard ends, as brokers do since 0.4.0.
-    tells_ends: bool,
     /// New subscriptions get their response and nothing else.
     withholds_deliveries: bool,
     /// The tokens of all hellos and renewals, in order.
@@ -124,8 +122,7 @@ impl Broker {
             closed_to_publishers: None,
             closed_to_subscribers: None,
             damaged: None,
-            features: felix_wire::FEATURE_RENEWAL,
-            tells_ends: true,
+            features: felix_wire::REQUIRED_FEATURES,
             withholds_deliveries: false,
             tokens: Vec::new(),
             bad_token: None,
@@ -193,10 +190,6 @@ impl Broker {
 
     pub(crate) fn offer_features(&self, features: u64) {
         self.change(|world| world.features = features);
-    }
-
-    pub(crate) fn tell_ends(&self, tells_ends: bool) {
-        self.change(|world| world.tells_ends = tells_ends);
     }
 
     pub(crate) fn withhold_deliveries(&self, withholds: bool) {
@@ -580,12 +573,12 @@ async fn publisher(
             max_batch_bytes: MAX_BATCH_BYTES,
             max_record_bytes: MAX_RECORD_BYTES,
             owner: world.cluster.owner(open.shard),
-            knows_ids: false,
+            knows_ids: true,
             deduplication_window: 0,
             retention_seconds: 0,
             compression: None,
             is_compacted: false,
-            knows_conditions: false,
+            knows_conditions: true,
         });
         match world.closed_to_publishers {
             Some(code) => error(code),
@@ -723,10 +716,7 @@ async fn subscriber(
     };
     let policy = SlowPolicy::DropNew;
     let window = 1 << 20;
-    let end = {
-        let world = world.lock().unwrap();
-        world.tells_ends.then(|| Offset(world.shards[shard].next))
-    };
+    let end = Some(Offset(world.lock().unwrap().shards[shard].next));
     // Everything that is due is sent with one write, so the stored batches arrive together with the response.
     let mut out = BytesMut::new();
     Frame::Subscribed(Subscribed {

@@ -523,18 +523,9 @@ impl ConnectionState {
     /// Parks a publisher that is not being read: enlarges the connection's receive window by what that publisher can fill, so that
     /// the other QUIC streams have as much as before. `None` if there is no memory for that.
     pub(crate) fn park(self: &Arc<Self>) -> Option<Parked> {
-        self.park_with(Parking::enter)
-    }
-
-    /// Like [`Self::park`], for a publisher that waits for a rate limit.
-    pub(crate) fn park_throttled(self: &Arc<Self>) -> Option<Parked> {
-        self.park_with(Parking::enter_throttled)
-    }
-
-    fn park_with(self: &Arc<Self>, enter: fn(&mut Parking, u64) -> bool) -> Option<Parked> {
         let mut registry = self.connections.registry.lock();
         let permits = bulk::parking_permits(self.purpose);
-        if !enter(&mut registry.parking, permits) {
+        if !registry.parking.enter(permits) {
             return None;
         }
         registry.park(self.id, permits, true);

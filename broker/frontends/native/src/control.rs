@@ -8,16 +8,13 @@ use felix_broker_service::{
     BrokerContext, Phase, RequestError,
     access::{Action, Admission, Session, find_stream},
     metrics::Limit,
-    streams::{KnownShards, Stream},
+    streams::Stream,
 };
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_BULK, FEATURE_COMPRESSION, FEATURE_FILTERS, FEATURE_GET, FEATURE_GROUPS,
-    FEATURE_GROWTH, FEATURE_INHERITED_IDS, FEATURE_KAFKA_PAYLOADS, FEATURE_LAST_RECORDS, FEATURE_LEADERS,
-    FEATURE_NAMES, FEATURE_ORDERED_GROUPS, FEATURE_PACING, FEATURE_PARTITIONER, FEATURE_PUNCTUATED_NAMES,
-    FEATURE_READ_REPORTS, FEATURE_RENEWAL, FEATURE_REQUESTS, FEATURE_ROUTES, Frame, FrameKind, GoAway,
+    ErrorCode, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, Frame, FrameKind, GoAway,
     GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, Partitioner,
-    RenewToken, VERSION, Welcome,
+    REQUIRED_FEATURES, RenewToken, VERSION, Welcome, has_required_features,
 };
 use tokio::time;
 
@@ -67,25 +64,8 @@ pub(super) async fn handshake(
         Some(_) => None,
         None => context.cluster(),
     };
-    let features = hello.features
-        & (FEATURE_NAMES
-            | FEATURE_BULK
-            | FEATURE_RENEWAL
-            | FEATURE_COMPRESSION
-            | FEATURE_FILTERS
-            | FEATURE_GET
-            | FEATURE_GROUPS
-            | FEATURE_GROWTH
-            | FEATURE_INHERITED_IDS
-            | FEATURE_LAST_RECORDS
-            | FEATURE_KAFKA_PAYLOADS
-            | FEATURE_ORDERED_GROUPS
-            | FEATURE_PACING
-            | FEATURE_PARTITIONER
-            | FEATURE_PUNCTUATED_NAMES
-            | FEATURE_READ_REPORTS
-            | FEATURE_REQUESTS
-            | cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS));
+    let of_cluster = cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS);
+    let features = hello.features & (REQUIRED_FEATURES | FEATURE_KAFKA_PAYLOADS | of_cluster);
     let welcome = Frame::Welcome(Welcome {
         version,
         features,
@@ -127,10 +107,13 @@ pub(super) fn displaced(context: &BrokerContext) -> RequestError {
 }
 
 fn agree(hello: &Hello) -> Result<u16, RequestError> {
-    if (hello.min_version..=hello.max_version).contains(&VERSION) {
+    let message = if !(hello.min_version..=hello.max_version).contains(&VERSION) {
+        format!("this broker speaks version {VERSION} of the protocol only")
+    } else if !has_required_features(hello.features) {
+        "this broker needs a client of 0.7.0 or later; upgrade this program".to_owned()
+    } else {
         return Ok(VERSION);
-    }
-    let message = format!("this broker speaks version {VERSION} of the protocol only");
+    };
     Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
 }
 
@@ -179,7 +162,7 @@ impl Writer {
         }
     }
 
-    fn metadata(&mut self, stream: &Arc<Stream>, features: u64) -> Frame {
+    fn metadata(&mut self, stream: &Arc<Stream>) -> Frame {
         self.routes.add(stream);
         let mut metadata = Metadata {
             stream: stream.name().clone(),
@@ -189,9 +172,7 @@ impl Writer {
         };
         // The growths change before the spec, so they are read after it.
         let growths = stream.growths().all();
-        if let Some(last) = growths.0.last()
-            && features & FEATURE_GROWTH != 0
-        {
+        if let Some(last) = growths.0.last() {
             metadata.shards = last.to;
             let partitioner = match stream.spec().partitioner {
                 felix_catalogue::Partitioner::Felix => Partitioner::Felix,
@@ -202,7 +183,7 @@ impl Writer {
                 partitioner,
                 growths,
             })
-        } else if stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER != 0 {
+        } else if stream.has_kafka_partitioner() {
             Frame::KafkaMetadata(metadata)
         } else {
             Frame::Metadata(metadata)
@@ -222,14 +203,9 @@ impl Control {
             // The work is boxed, so that the task of an idle connection stays small.
             let response = match writer.send_updates_during(context, request).await {
                 Ok(Ok(Frame::MetadataRequest(request))) => writer
-                    .send_updates_during(
-                        context,
-                        Box::pin(lookup_stream(context, session, self.features, request)),
-                    )
+                    .send_updates_during(context, Box::pin(lookup_stream(context, session, request)))
                     .await
-                    .map_or_else(RequestError::frame, |stream| {
-                        writer.metadata(&stream, self.features)
-                    }),
+                    .map_or_else(RequestError::frame, |stream| writer.metadata(&stream)),
                 Ok(Ok(Frame::Commit(commit))) => writer
                     .send_updates_during(
                         context,
@@ -283,11 +259,8 @@ async fn renew(session: &Session, relays: Option<&Relays>, renewal: RenewToken) 
 async fn lookup_stream(
     context: &BrokerContext,
     session: &Session,
-    features: u64,
     request: MetadataRequest,
 ) -> Result<Arc<Stream>, RequestError> {
     refresh_catalogue(context, session, &request.stream, Action::Metadata, |_| true).await?;
-    let stream = find_stream(context, session, &request.stream, Action::Metadata)?;
-    session.check_shards(&stream, KnownShards::of(features, 0))?;
-    Ok(stream)
+    find_stream(context, session, &request.stream, Action::Metadata)
 }

@@ -72,7 +72,7 @@ pub(crate) async fn forward_stream(
     } = forward;
     let what = format!("shard {} of stream {}", request.shard, request.stream);
     let opening = Box::pin(async {
-        match open(relays, &mut leader, &what, first, request.feature).await {
+        match open(relays, &mut leader, &what, first).await {
             Err(refused) if refused.refusal.code == ErrorCode::Overloaded => {
                 context.limits().record_refusal(Limit::Forwarding);
                 Err(redirect(relays, &leader, request.stream, &what, &refused.message).await)
@@ -86,7 +86,7 @@ pub(crate) async fn forward_stream(
     let _role_guard = client.begin(request.role);
     let _counted = context.forwarding().streams.try_acquire();
     // Replies can come only on this QUIC stream, so a broker that stops waits for its end. All other roles resume elsewhere.
-    let is_requester = request.is_requester();
+    let is_requester = request.is_requester;
     let _task = is_requester.then(|| context.stopping().publisher_tasks.token());
     context.metrics().cluster.forwarded_streams.inc();
     let pump = Pump {
@@ -136,14 +136,13 @@ async fn open(
     leader: &mut ShardLeader,
     what: &str,
     first: Bytes,
-    features: u64,
 ) -> Result<Option<(Upstream, Option<Bytes>)>, RequestError> {
     let node_id = leader.broker;
     if !leader.is_elected() {
-        return Ok(Some((relays.open(node_id, what, first, features).await?, None)));
+        return Ok(Some((relays.open(node_id, what, first).await?, None)));
     }
     let attempt = async {
-        let (relay, send, mut recv) = relays.open(node_id, what, first, features).await?;
+        let (relay, send, mut recv) = relays.open(node_id, what, first).await?;
         let response = read_response(&mut recv)
             .await
             .map_err(|error| match error.downcast_ref() {

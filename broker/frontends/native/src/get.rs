@@ -65,7 +65,6 @@ async fn respond(context: &BrokerContext, caller: &Caller, lookup: &KeyLookup<'_
         has_record: lookup.record.is_some(),
         is_after_gap: lookup.is_after_gap,
         lacks_oldest: lookup.lacks_oldest,
-        is_latest: false,
         is_compacted: lookup.is_compacted,
         owner: context.as_owner(),
         removed_until: lookup.removed_until,

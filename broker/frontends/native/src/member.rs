@@ -2,7 +2,6 @@
 //! member's frames, so that heartbeats count while a write is blocked, and one writes what the group has for it.
 
 mod poll_frames;
-mod postponing;
 mod reading;
 mod writing;
 

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use felix_broker_service::{
     BrokerContext, LocalShard, Phase, RequestError,
     access::{Action, Grant, Session, find_allowed},
-    streams::{KnownShards, Stream},
+    streams::Stream,
 };
 use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName};
 
@@ -58,13 +58,9 @@ pub(crate) async fn open_shard(
         return Err(RequestError::stopping());
     }
     let (stream, mut grant) = find_allowed(context, name, || caller.session.open(name, role.into()))?;
-    let known = match KnownShards::of(caller.features, shards) {
-        // The publisher has to learn which of its batches the log has. The shard's fence refuses the others.
-        KnownShards::Count(_) if role == Role::Publish && stream.class() != StreamClass::Memory => {
-            KnownShards::Any
-        }
-        known @ (KnownShards::Fixed | KnownShards::Count(_) | KnownShards::Any) => known,
-    };
+    // A publisher has to learn which of its batches the log has, so no growth ends it. The shard's fence refuses the others.
+    let is_fenced = role == Role::Publish && stream.class() != StreamClass::Memory;
+    let known = if is_fenced { 0 } else { shards };
     grant.bind_to_shards(&stream, shard, known)?;
     let shard = LocalShard::find(&stream, shard)?;
     tokio::select! {

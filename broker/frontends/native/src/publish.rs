@@ -33,8 +33,7 @@ use felix_broker_service::{
 };
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, Compression, ErrorCode, FEATURE_COMPRESSION, FEATURE_INHERITED_IDS, FEATURE_PACING,
-    FEATURE_PARTITIONER, Frame, HEADER_LEN, OpenPublish, PublishOpened, Refusal, Version,
+    AckEntry, Compression, ErrorCode, Frame, HEADER_LEN, OpenPublish, PublishOpened, Refusal, Version,
 };
 use tokio::time;
 
@@ -156,7 +155,7 @@ async fn open_and_serve(
     let is_revoked = served.as_ref().is_err_and(|refused| {
         matches!(
             refused.refusal.code,
-            ErrorCode::Forbidden | ErrorCode::UnsupportedVersion | ErrorCode::ShardsGrown
+            ErrorCode::Forbidden | ErrorCode::ShardsGrown
         )
     });
     // The publisher leaves the shard before its client sees the end of the QUIC stream.
@@ -221,21 +220,14 @@ struct Publisher {
     max_record_bytes: usize,
     /// See [`OpenPublish::shards`].
     shards: u32,
-    /// The client does not know the stream's partitioner, and would put keys into the wrong shards.
-    misplaces_keys: bool,
     /// The retention of jobs that the client was told.
     retention: Option<Duration>,
     /// The compression that the client was told.
     compression: Option<Compression>,
-    /// Whether the client can compress.
-    knows_codecs: bool,
-    /// Whether the client reads [`felix_wire::Ack::ancestor`].
-    knows_ancestors: bool,
     /// Whether a part of a batch has been read. The batch holds memory, or waits for some.
     begun: AtomicBool,
     rate_waits: RateWaits,
-    /// `None` for a client that cannot pace itself.
-    pacing: Option<Pacing>,
+    pacing: Pacing,
     /// Set for a requester.
     requests: Option<Box<Requests>>,
 }
@@ -246,9 +238,7 @@ impl Publisher {
         inner: ShardPublisher,
         open: &OpenPublish,
         Caller {
-            connection,
-            session,
-            features,
+            connection, session, ..
         }: Caller,
         lease: Arc<Lease>,
     ) -> Self {
@@ -262,23 +252,20 @@ impl Publisher {
             lease,
             max_batch_bytes,
             max_record_bytes: context.max_record_bytes().min(max_batch_bytes - HEADER_LEN),
-            shards: growth::known_shards(stream, open, features),
-            misplaces_keys: stream.has_kafka_partitioner() && features & FEATURE_PARTITIONER == 0,
+            shards: open.shards,
             retention: stream.job_retention(),
             compression: stream.compression(),
-            knows_codecs: features & FEATURE_COMPRESSION != 0,
-            knows_ancestors: features & FEATURE_INHERITED_IDS != 0,
             inner,
             begun: AtomicBool::new(false),
             rate_waits: RateWaits::default(),
-            pacing: (features & FEATURE_PACING != 0).then(Pacing::default),
+            pacing: Pacing::default(),
             requests: None,
         }
     }
 
     /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.
     async fn serve(&self, send: &mut SendStream, reader: &mut FrameReader, grant: Grant) -> Ending {
-        let mut pending = PendingAcks::new(self.knows_ancestors);
+        let mut pending = PendingAcks::new();
         let ending = self.take_batches(send, reader, &mut pending, grant).await?;
         self.flush_acks(send, &mut pending).await?;
         if self.refuses_requests() {
@@ -307,7 +294,7 @@ impl Publisher {
         let woken = self.inner.woken();
         // These futures are made once for the QUIC stream, not for each batch.
         tokio::pin!(leaving, woken);
-        let mut throttling = None;
+        let mut next_notice = None;
         loop {
             let incoming = {
                 let next = self.next(reader);
@@ -328,10 +315,8 @@ impl Publisher {
                                 break Err(refused);
                             }
                         }
-                        () = self.throttling_is_due(&mut throttling) => {
-                            if let Some(refused) = Box::pin(self.update_throttling(send, &mut throttling)).await? {
-                                break Err(refused);
-                            }
+                        () = self.throttling_is_due(&mut next_notice) => {
+                            Box::pin(self.update_throttling(send, &mut next_notice)).await?;
                         }
                         // Nothing more can be read at once, so the gathered acks are sent in one frame.
                         () = pending.are_due(), if pending.are_gathered() => self.write(send, pending).await?,
@@ -397,8 +382,8 @@ impl Publisher {
         }
         let context = self.inner.context();
         let stream = self.inner.stream();
-        let stores_otherwise = stream.job_retention() != self.retention
-            || (self.knows_codecs && stream.compression() != self.compression);
+        let stores_otherwise =
+            stream.job_retention() != self.retention || stream.compression() != self.compression;
         // A requester would lose the replies that it waits for. Its requests stay plain, and are answered or given up soon.
         let is_other = max_batch_bytes(context, stream) != self.max_batch_bytes
             || (stores_otherwise && self.requests.is_none());
@@ -479,7 +464,7 @@ impl Publisher {
         self.inner.offer(batch, self.shards, out).await
     }
 
-    /// Logs the reason, because a refusal has no message, and older clients do not know its code.
+    /// Logs the reason, because a refusal has no message.
     fn beyond_retention(&self, error: &BeyondRetention) -> Refusal {
         let code = ErrorCode::BeyondRetention;
         let stream = self.inner.stream().name();

@@ -10,8 +10,7 @@ use felix_broker_service::{
     streams::Stream,
 };
 use felix_wire::{
-    ErrorCode, FEATURE_GET, FEATURE_REQUESTS, Frame, Incarnation, OpenPublish, ShardId, StreamClass,
-    StreamName, Subscribe, SubscribeNamed,
+    ErrorCode, Frame, Incarnation, OpenPublish, ShardId, StreamClass, StreamName, Subscribe, SubscribeNamed,
 };
 use tokio::time::Instant;
 
@@ -22,8 +21,7 @@ pub(crate) struct OpenRequest<'a> {
     pub(crate) stream: &'a StreamName,
     pub(crate) shard: ShardId,
     pub(crate) role: Role,
-    /// The feature bits that the shard's leader has to have.
-    pub(crate) feature: u64,
+    pub(crate) is_requester: bool,
     /// The incarnation of the shard that the client has read before, or 0.
     incarnation: Incarnation,
     /// The number of shards that the client knows, or 0.
@@ -34,21 +32,21 @@ impl<'a> OpenRequest<'a> {
     /// `None` if the frame opens no publisher, requester, subscription or member, and is no get.
     pub(crate) const fn of(first: &'a Frame) -> Option<Self> {
         if let Frame::OpenPublish(open) = first {
-            Some(Self::to_publish(open, 0))
+            Some(Self::to_publish(open, false))
         } else if let Frame::OpenRequest(open) = first {
-            Some(Self::to_publish(&open.publish, FEATURE_REQUESTS))
+            Some(Self::to_publish(&open.publish, true))
         } else if let Frame::Subscribe(open) | Frame::SubscribeNamed(SubscribeNamed { subscribe: open, .. }) =
             first
         {
-            Some(Self::to_subscribe(open, open.features()))
+            Some(Self::to_subscribe(open))
         } else if let Frame::JoinGroup(join) = first {
-            Some(Self::to_subscribe(&join.subscribe, join.kind.features()))
+            Some(Self::to_subscribe(&join.subscribe))
         } else if let Frame::Get(get) = first {
             Some(Self {
                 stream: &get.stream,
                 shard: get.shard,
                 role: Role::Subscribe,
-                feature: FEATURE_GET,
+                is_requester: false,
                 incarnation: get.incarnation,
                 shards: get.shards,
             })
@@ -57,27 +55,23 @@ impl<'a> OpenRequest<'a> {
         }
     }
 
-    pub(crate) const fn is_requester(&self) -> bool {
-        matches!(self.role, Role::Publish) && self.feature & FEATURE_REQUESTS != 0
-    }
-
-    const fn to_publish(open: &'a OpenPublish, feature: u64) -> Self {
+    const fn to_publish(open: &'a OpenPublish, is_requester: bool) -> Self {
         Self {
             stream: &open.stream,
             shard: open.shard,
             role: Role::Publish,
-            feature,
+            is_requester,
             incarnation: Incarnation(0),
             shards: open.shards,
         }
     }
 
-    const fn to_subscribe(open: &'a Subscribe, feature: u64) -> Self {
+    const fn to_subscribe(open: &'a Subscribe) -> Self {
         Self {
             stream: &open.stream,
             shard: open.shard,
             role: Role::Subscribe,
-            feature,
+            is_requester: false,
             incarnation: open.incarnation,
             shards: open.shards,
         }

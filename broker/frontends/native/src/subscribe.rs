@@ -22,7 +22,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_broker_service::{
-    BrokerContext, Feature, LocalShard, Phase, RequestError,
+    BrokerContext, LocalShard, Phase, RequestError,
     access::{authorize_consumer, group_names::Consumer},
     close_code,
     memory::{Batches, Permit, STREAM_BYTES},
@@ -43,7 +43,6 @@ use crate::{
     open::{Caller, Opened, open_shard},
     refusal::{encode, refuse, write_frame},
 };
-use filtered::check_partitioner;
 use unreported::Unreported;
 use write::{MAX_HEADS_BYTES, Write};
 
@@ -205,14 +204,9 @@ async fn open<'a>(
     mut named: Option<&mut Named>,
     send: &mut SendStream,
 ) -> Result<(Subscription<'a>, Box<Frame>), RequestError> {
-    if let Some(filter) = &request.filter {
-        context.upgrade_gate().check(Feature::Filters)?;
-        check_partitioner(&stream, filter, caller.features)?;
-    }
     let credit = (request.credit > 0).then_some(request.credit);
     let subscriber = Subscriber {
         features: caller.features,
-        agent: caller.session.agent(),
         lane: caller.connection.lane.index,
     };
     let (inner, subscribed) = ShardSubscription::open(
@@ -262,7 +256,7 @@ struct Subscription<'a> {
     /// Bytes that the client allows to be sent in all. `None` if only QUIC limits them.
     credit: Option<u64>,
     sent: u64,
-    /// Only with the policy `block`, and a client that reports its progress.
+    /// Only with the policy `block`.
     unreported: Option<Box<Unreported>>,
     /// A write is under way, so the QUIC stream may be in the middle of a frame.
     writing: bool,

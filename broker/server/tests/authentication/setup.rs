@@ -7,8 +7,7 @@ use felix_access::testing::TestKey;
 use felix_broker::{EmbeddedBroker, EmbeddedConfig, embedded};
 use felix_client::Client;
 use felix_wire::{
-    AuthMethod, ErrorCode, FEATURE_NAMES, FEATURE_RENEWAL, Frame, Hello, MetadataRequest, RenewToken,
-    StreamName, VERSION,
+    AuthMethod, ErrorCode, Frame, Hello, MetadataRequest, REQUIRED_FEATURES, RenewToken, StreamName, VERSION,
 };
 use hyper::Method;
 use quinn::{Connection, ConnectionError, Endpoint, RecvStream, SendStream};
@@ -153,7 +152,7 @@ pub(crate) struct Peer {
 pub(crate) async fn hello(broker: &impl wire::Target, token: impl AsRef<[u8]>) -> Result<Peer, Refusal> {
     let (endpoint, connection) = wire::connect(broker).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-    let features = FEATURE_NAMES | FEATURE_RENEWAL;
+    let features = REQUIRED_FEATURES;
     let hello = Frame::Hello(Hello {
         min_version: VERSION,
         max_version: VERSION,

@@ -1,15 +1,15 @@
 //! The leader refuses a compressed batch that is damaged, lies about its content or has no place in its stream. It harms no other.
 
 use bytes::{Bytes, BytesMut};
-use felix_broker::{Compaction, Compression, EmbeddedBroker, FullStreamSpec, StreamClass};
+use felix_broker::{Compaction, EmbeddedBroker, FullStreamSpec, StreamClass};
 use felix_wire::{
-    BatchBuilder, Codec, DELIVER_AT_HEADER, ErrorCode, FRAME_HEAD_LEN, HEADER_LEN, Header, Nanos, Start,
+    BatchBuilder, Codec, DELIVER_AT_HEADER, ErrorCode, FRAME_HEAD_LEN, HEADER_LEN, Header, Nanos,
 };
 
 use crate::support::{
-    STREAM, broker_with,
-    compression::{KINDS, OlderSubscriber, compressed, compressed_broker, origin, records},
-    numbered,
+    STREAM, broker_with, client_of,
+    compression::{KINDS, compressed, compressed_broker, origin, records},
+    next_number, numbered,
     wire::{greeted, publisher, publisher_again, responses},
     within,
 };
@@ -121,34 +121,26 @@ async fn damaged_and_lying_batches_are_refused_and_the_next_one_is_stored() {
             within(send.write_all(&frame)).await.unwrap();
         }
         assert_eq!(responses(&mut recv, 2).await, [Ok(0), Ok(1)]);
-        let mut reader = OlderSubscriber::open(&connection, |request| request.start = Start::Earliest).await;
-        reader.expect([0].into_iter().chain(0..10)).await;
+        let client = client_of(&broker).await;
+        let reader = client.subscribe(STREAM).start(felix_client::Start::Earliest);
+        let mut reader = within(reader.open()).await.unwrap();
+        for number in [0].into_iter().chain(0..10) {
+            assert_eq!(next_number(&mut reader).await, number);
+        }
     }
 }
 
 #[tokio::test]
-async fn compressed_batches_wait_for_the_first_compressed_stream_and_never_enter_a_compacted_one() {
+async fn compressed_batches_enter_any_stream_but_a_compacted_one() {
     let frame = first(values(10, 1000));
     let broker = broker_with(|spec| spec.class = StreamClass::Durable).await;
-    assert_eq!(
-        response_to(&broker, &frame, false).await,
-        Err(ErrorCode::UnsupportedCodec)
-    );
-    let durable = FullStreamSpec {
-        class: StreamClass::Durable,
-        ..FullStreamSpec::memory()
-    };
-    let other = FullStreamSpec {
-        compression: Compression::Lz4,
-        ..durable.clone()
-    };
-    broker.put_stream("other", other).await.unwrap();
     assert_eq!(response_to(&broker, &frame, false).await, Ok(0));
 
     broker.delete_stream(STREAM).await.unwrap();
     let compacted = FullStreamSpec {
         compaction: Some(Compaction::default()),
-        ..durable
+        class: StreamClass::Durable,
+        ..FullStreamSpec::memory()
     };
     broker.put_stream(STREAM, compacted).await.unwrap();
     assert_eq!(

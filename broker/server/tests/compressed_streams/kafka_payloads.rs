@@ -1,31 +1,58 @@
-//! Subscribers that know no codec get plain batches. What those hold counts against their credit, and not against the broker's memory.
+//! Subscribers get plain batches of what Kafka's producers have compressed. What those hold counts against their credit, and not
+//! against the broker's memory.
 
-use felix_broker::{EmbeddedBroker, FullStreamSpec, StreamClass};
+use felix_broker::{
+    Compression, EmbeddedBroker, EmbeddedConfig, FullStreamSpec, StreamClass, embedded, settings::Bytes,
+};
+use felix_client::Record;
 use felix_wire::{KeyFilter, KeyPattern, Offset, Start};
 use futures::future::join_all;
-use quinn::Connection;
 
-use super::members::small_broker;
-use crate::support::{
-    STREAM,
-    compression::{KINDS, OlderSubscriber, compressed, compressed_broker, compressible, origin, records},
-    metric, numbered, until_metric,
-    wire::{batch, greeted, greeted_by, narrow, publisher, responses},
-    within,
+use crate::{
+    kafka::client::plaintext,
+    support::{
+        STREAM, client_of,
+        compression::{KINDS, KafkaProducer, PlainSubscriber, compressible},
+        metric, numbered, until_metric,
+        wire::{greeted, greeted_by, narrow},
+        within,
+    },
 };
 
+/// A broker that listens for Kafka's clients, with a compressed stream.
+async fn start(
+    (class, compression): (StreamClass, Compression),
+    memory_budget: Option<Bytes>,
+) -> EmbeddedBroker {
+    let mut config = EmbeddedConfig::default();
+    plaintext(&mut config);
+    config.settings.memory_budget = memory_budget.or(config.settings.memory_budget);
+    let broker = embedded(config).await.unwrap();
+    let spec = FullStreamSpec {
+        class,
+        compression,
+        ..FullStreamSpec::memory()
+    };
+    broker.put_stream(STREAM, spec).await.unwrap();
+    broker
+}
+
 /// Publishes compressed batches with these numbers of records, which are numbered from 0.
-async fn publish(connection: &Connection, batches: &[u64], value: impl Fn(u64) -> Vec<u8>) {
-    let (mut send, mut recv) = publisher(connection).await;
+async fn publish(broker: &EmbeddedBroker, batches: &[u64], value: impl Fn(u64) -> Vec<u8>) {
+    let mut producer = KafkaProducer::connect(broker.kafka_addr().unwrap()).await;
+    let client = client_of(broker).await;
+    let plain = within(client.publisher(STREAM).open()).await.unwrap();
     let mut next = 0;
     for &count in batches {
-        let frame = match count {
-            // A plain one among the others.
-            1 => batch(7, next, &value(next)).freeze(),
-            _ => compressed(records(next..next + count, &value), origin(7, next)),
-        };
-        within(send.write_all(&frame)).await.unwrap();
-        assert_eq!(responses(&mut recv, 1).await, [Ok(next)]);
+        if count == 1 {
+            // A plain one among the others, which is too small to be compressed.
+            let ack = within(plain.send(Record::new(value(next)))).await.unwrap();
+            within(ack).await.unwrap();
+        } else {
+            producer
+                .produce(&KafkaProducer::request(next..next + count, &value))
+                .await;
+        }
         next += count;
     }
 }
@@ -45,10 +72,10 @@ async fn batches_of_every_size_arrive_plain_with_and_without_a_filter() {
     const BATCHES: [u64; 9] = [2, 1, 3, 200, 2000, 1, 1, 300, 10];
     let end = BATCHES.iter().sum();
     for kind in KINDS {
-        let broker = compressed_broker(kind, |_| {}).await;
+        let broker = start(kind, None).await;
         let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
-        let mut live = OlderSubscriber::open(&connection, |_| {}).await;
-        let publishing = publish(&connection, &BATCHES, |number| compressible(number, 1000));
+        let mut live = PlainSubscriber::open(&connection, |_| {}).await;
+        let publishing = publish(&broker, &BATCHES, |number| compressible(number, 1000));
         tokio::join!(publishing, live.expect(0..end));
         if kind.0 == StreamClass::Durable {
             empty_the_ring(&broker).await;
@@ -59,7 +86,7 @@ async fn batches_of_every_size_arrive_plain_with_and_without_a_filter() {
                 .clone()
                 .map(|key: u64| KeyPattern::Key(key.to_string().into()));
             let filter = KeyFilter::new(patterns).ok();
-            let mut replaying = OlderSubscriber::open(&connection, |request| {
+            let mut replaying = PlainSubscriber::open(&connection, |request| {
                 request.start = Start::Offset(Offset(100));
                 request.filter = filter;
             })
@@ -75,11 +102,11 @@ async fn batches_of_every_size_arrive_plain_with_and_without_a_filter() {
 
 #[tokio::test]
 async fn a_filter_gets_only_its_records_of_a_large_batch() {
-    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let broker = start(KINDS[0], None).await;
     let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
-    publish(&connection, &[2000], |number| compressible(number, 1000)).await;
+    publish(&broker, &[2000], |number| compressible(number, 1000)).await;
     let patterns = (0..3).map(|key: u64| KeyPattern::Key(key.to_string().into()));
-    let mut subscriber = OlderSubscriber::open(&connection, |request| {
+    let mut subscriber = PlainSubscriber::open(&connection, |request| {
         request.start = Start::Earliest;
         request.filter = KeyFilter::new(patterns).ok();
     })
@@ -95,13 +122,13 @@ async fn the_credit_counts_plain_bytes() {
     const BATCH_BYTES: u64 = 101_000;
     const CREDIT: u64 = 250_000;
     for kind in KINDS {
-        let broker = compressed_broker(kind, |_| {}).await;
+        let broker = start(kind, None).await;
         let (_endpoint, connection, _send, _recv) = greeted(&broker).await;
-        publish(&connection, &[100; 100], |number| compressible(number, 1000)).await;
+        publish(&broker, &[100; 100], |number| compressible(number, 1000)).await;
         if kind.0 == StreamClass::Durable {
             empty_the_ring(&broker).await;
         }
-        let mut subscriber = OlderSubscriber::open(&connection, |request| {
+        let mut subscriber = PlainSubscriber::open(&connection, |request| {
             request.start = Start::Earliest;
             request.credit = CREDIT;
         })
@@ -126,10 +153,10 @@ async fn the_credit_counts_plain_bytes() {
 async fn stalled_subscribers_hold_one_slice_each_and_go_on_later() {
     const SUBSCRIBERS: u64 = 20;
     const USED: &str = "felix_memory_used_bytes{share=\"rings\"}";
-    let broker = compressed_broker(KINDS[0], |_| {}).await;
+    let broker = start(KINDS[0], None).await;
     let (_endpoint, connection, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
     // Each batch has nearly 4 MiB.
-    publish(&connection, &[4; SUBSCRIBERS as usize], |number| {
+    publish(&broker, &[4; SUBSCRIBERS as usize], |number| {
         numbered(number, 1_000_000)
     })
     .await;
@@ -138,7 +165,7 @@ async fn stalled_subscribers_hold_one_slice_each_and_go_on_later() {
         let start = Start::Offset(Offset(first));
         stalled.push((
             first,
-            OlderSubscriber::open(&connection, |request| request.start = start).await,
+            PlainSubscriber::open(&connection, |request| request.start = start).await,
         ));
     }
     until_metric(&broker, "felix_unpacked_bytes_total", |bytes| {
@@ -155,17 +182,18 @@ async fn stalled_subscribers_hold_one_slice_each_and_go_on_later() {
 #[tokio::test]
 async fn subscribers_of_one_connection_do_not_unpack_their_batches_for_each_slice() {
     const BATCHES: u64 = 24;
-    let broker = small_broker().await;
+    // Its share `rings` has 10 MiB.
+    let broker = start((StreamClass::Memory, Compression::Zstd), Some(Bytes(32 << 20))).await;
     let (_endpoint, connection, _send, _recv) = greeted_by(&broker, narrow(&broker, 64 << 10)).await;
     let connection = &connection;
     // Together they have twice the size of the share `rings`.
-    publish(connection, &[9; BATCHES as usize], |number| {
+    publish(&broker, &[9; BATCHES as usize], |number| {
         numbered(number, 100_000)
     })
     .await;
     let reads = (0..BATCHES).map(|batch| async move {
         let first = 9 * batch;
-        let mut subscriber = OlderSubscriber::open(connection, |request| {
+        let mut subscriber = PlainSubscriber::open(connection, |request| {
             request.start = Start::Offset(Offset(first));
             // It gets one batch.
             request.credit = 1000;

@@ -20,7 +20,7 @@ use crate::{
 const USED: &str = "felix_memory_used_bytes{share=\"rings\"}";
 
 /// A broker whose share `rings` has 10 MiB, with a compressed stream.
-pub(super) async fn small_broker() -> EmbeddedBroker {
+async fn small_broker() -> EmbeddedBroker {
     let mut config = EmbeddedConfig::default();
     config.settings.memory_budget = Some(Bytes(32 << 20));
     let broker = embedded(config).await.unwrap();

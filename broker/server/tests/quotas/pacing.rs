@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{ErrorCode, ErrorKind, PublishError, Record, TrySendError};
-use felix_wire::{FEATURE_PACING, Frame, RateLimit, Reserve, Skipped, StreamName};
+use felix_wire::{Frame, RateLimit, Reserve, Skipped, StreamName};
 use quinn::RecvStream;
 use serde_json::{Value, json};
 
@@ -49,12 +49,14 @@ async fn a_flooder_gets_back_pressure_and_a_small_record_passes_it() {
         flooder.try_send(&Record::new("x")),
         Err(TrySendError::Full)
     ));
-    // A client that cannot pace itself waits too.
+    // Another client waits too.
     let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
     let (mut send, _acks) = wire::publisher(&connection).await;
     within(send.write_all(&wire::batch(7, 0, &numbered(0, 500 << 10))))
         .await
         .unwrap();
+    let reserve = Frame::Reserve(Reserve { bytes: 501 << 10 });
+    within(send.write_all(&wire::encoded(&reserve))).await.unwrap();
     reaches(&broker, THROTTLED, 2).await;
 
     let ack = within(polite.send(Record::new("x"))).await.unwrap();
@@ -144,26 +146,24 @@ async fn a_flood_of_many_shards_blocks_no_other_stream_and_is_not_sent_again_and
 }
 
 #[tokio::test]
-async fn publishers_that_cannot_pace_themselves_hold_no_memory_and_are_parked() {
+async fn publishers_that_never_reserve_hold_no_memory_and_block_no_other() {
     // Together their QUIC streams can fill more than the largest window of a connection.
     const PUBLISHERS: u64 = 10;
     let broker = broker_with(json!({})).await;
     put_flood(&broker, limited(&json!({}), TRICKLE)).await;
     let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
-    let mut floods = tokio::task::JoinSet::new();
+    let mut floods = Vec::new();
     for producer in 1..=u128::from(PUBLISHERS) {
         let mut first = wire::open_publish(producer);
         if let Frame::OpenPublish(open) = &mut first {
             open.stream = StreamName::new("flood").unwrap();
         }
         let (mut send, recv) = wire::opened_by(&connection, first).await;
-        floods.spawn(async move {
-            let _recv = recv;
-            for sequence in 0.. {
-                let batch = wire::batch(producer, sequence, &numbered(0, 200 << 10));
-                send.write_all(&batch).await.unwrap();
-            }
-        });
+        for sequence in 0..8 {
+            let batch = wire::batch(producer, sequence, &numbered(0, 200 << 10));
+            within(send.write_all(&batch)).await.unwrap();
+        }
+        floods.push((send, recv));
     }
     reaches(&broker, FLOOD_THROTTLED, PUBLISHERS).await;
     let (mut send, mut recv) = wire::publisher_of(&connection, 99).await;
@@ -178,16 +178,9 @@ async fn publishers_that_cannot_pace_themselves_hold_no_memory_and_are_parked() 
 }
 
 #[tokio::test]
-async fn a_client_with_the_feature_is_told_the_limit_and_gets_no_more_than_it_has_reserved() {
+async fn a_client_is_told_the_limit_and_gets_no_more_than_it_has_reserved() {
     let broker = broker_with(limited(&json!({}), TRICKLE)).await;
-    let (_endpoint, connection) = wire::connect(&broker).await;
-    let mut hello = wire::hello();
-    if let Frame::Hello(hello) = &mut hello {
-        hello.features = FEATURE_PACING;
-    }
-    let (mut control, mut welcome) = within(connection.open_bi()).await.unwrap();
-    within(control.write_all(&wire::encoded(&hello))).await.unwrap();
-    wire::read_frame(&mut welcome).await;
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     let mut write = async |bytes: &[u8]| within(send.write_all(bytes)).await.unwrap();
     let limit = |bytes_per_second| Frame::RateLimit(RateLimit { bytes_per_second });

@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use felix_broker::EmbeddedBroker;
 use felix_client::{Client, PublishError, Record, Start};
-use felix_wire::{ErrorCode, Frame};
+use felix_wire::{ErrorCode, Frame, Reserve};
 use serde_json::{Value, json};
 
 use crate::{
@@ -90,7 +90,10 @@ async fn a_paced_client_that_reads_nothing_stops_no_other_publisher() {
     // This client waits first, and its window is too small for the notice.
     let (_endpoint, connection, _send, _recv) = wire::greeted_by(&broker, wire::narrow(&broker, 4)).await;
     let (mut send, mut recv) = wire::publisher(&connection).await;
-    within(send.write_all(&wire::batch(7, 0, b"stalled")))
+    let batch = wire::batch(7, 0, b"stalled");
+    let bytes = batch.len().try_into().unwrap();
+    let reserve = wire::encoded(&Frame::Reserve(Reserve { bytes }));
+    within(send.write_all(&[&reserve[..], &batch].concat()))
         .await
         .unwrap();
     has_throttled(1).await;

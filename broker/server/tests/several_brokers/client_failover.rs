@@ -31,7 +31,7 @@ async fn ask_for_updates(connection: &quinn::Connection) -> (quinn::SendStream, 
     let (mut send, updates) = within(connection.open_bi()).await.unwrap();
     let mut hello = wire::hello();
     if let Frame::Hello(hello) = &mut hello {
-        hello.features = FEATURE_LEADERS;
+        hello.features |= FEATURE_LEADERS;
     }
     let stream = StreamName::new(STREAM).unwrap();
     for frame in [hello, Frame::MetadataRequest(MetadataRequest { stream })] {
@@ -41,7 +41,7 @@ async fn ask_for_updates(connection: &quinn::Connection) -> (quinn::SendStream, 
 }
 
 #[tokio::test]
-async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_election() {
+async fn a_client_without_routes_is_reset_and_its_openings_wait_for_the_election() {
     let cluster = TestCluster::new().with_three_brokers().await;
     let (leader, other) = with_stream(&cluster, 1).await;
     let (_endpoint, connection, _requests, _answers) = wire::greeted(&cluster[other]).await;
@@ -62,7 +62,7 @@ async fn a_client_without_features_is_reset_and_its_openings_wait_for_the_electi
         .unwrap();
     assert_eq!(wire::responses(&mut responses, 1).await, stored);
     println!(
-        "without features: reset, opened and answered after {:?}",
+        "without routes: reset, opened and answered after {:?}",
         paused.elapsed()
     );
 }

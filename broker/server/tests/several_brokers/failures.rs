@@ -81,7 +81,7 @@ async fn durable_shards_wait_for_a_silent_broker_and_memory_shards_move() {
     let Frame::Hello(mut hello) = wire::hello() else {
         unreachable!()
     };
-    hello.features = FEATURE_ROUTES;
+    hello.features |= FEATURE_ROUTES;
     for frame in [
         Frame::Hello(hello),
         Frame::MetadataRequest(MetadataRequest {

@@ -1,9 +1,8 @@
 //! The brokers' side of a stream's growth, seen with raw frames: fences, cuts, and the clients that cannot follow.
 
 use felix_wire::{
-    BatchBuilder, ErrorCode, FEATURE_GROUPS, FEATURE_GROWTH, FEATURE_INHERITED_IDS, FEATURE_ORDERED_GROUPS,
-    Frame, GroupKind, Header, ID_HEADER, MetadataRequest, Nanos, Origin, Outcome, ProducerId, ShardId, Start,
-    StreamName,
+    BatchBuilder, ErrorCode, Frame, GroupKind, Header, ID_HEADER, Nanos, Origin, Outcome, ProducerId,
+    ShardId, Start,
 };
 use hyper::Method;
 use quinn::{Connection, RecvStream, SendStream};
@@ -13,15 +12,15 @@ use super::{
     records::named,
     test_cluster::{TestCluster, until},
 };
+use crate::kafka::{self, client::Kafka};
 use crate::support::{
     STREAM,
     member::{RawMember, join_request},
     syncs::Syncs,
-    wire::{batch, encoded, greeted, greeted_with, open_publish, read_frame, responses, subscribe},
+    wire::{batch, encoded, greeted, open_publish, read_frame, responses},
     within,
 };
 
-const FEATURES: u64 = FEATURE_GROWTH | FEATURE_GROUPS | FEATURE_ORDERED_GROUPS;
 const PRODUCER: u128 = 7;
 
 /// Three brokers with a stream of one shard, and the leader of that.
@@ -98,46 +97,31 @@ async fn publish(connection: &Connection, first: &Frame, batches: u64) -> Vec<Re
 }
 
 #[tokio::test]
-async fn an_idle_older_client_of_another_broker_delays_the_growth_and_is_refused_after_it() {
-    let (cluster, leader) = with_stream("durable").await;
-    let other = &cluster[(leader + 1) % 3];
-    let stream = StreamName::new(STREAM).unwrap();
-    let request = encoded(&Frame::MetadataRequest(MetadataRequest { stream }));
-    let (_endpoint, older, mut send, mut recv) = greeted(other).await;
-    within(send.write_all(&request)).await.unwrap();
-    assert!(matches!(read_frame(&mut recv).await, Frame::Metadata(_)));
-    let refusal = try_grow(&cluster, leader, "durable", 2).await;
+async fn an_idle_kafka_producer_with_keys_at_another_broker_delays_the_growth() {
+    const KAFKA_PORT: u16 = 15_002;
+    let (mut cluster, leader) = with_stream("durable").await;
+    let other = (leader + 1) % 3;
+    cluster.kill(leader).await;
+    let address = cluster.address(leader, KAFKA_PORT);
+    cluster.flags.insert("kafka-plaintext", "true".to_owned());
+    cluster.flags.insert("kafka-bind", address.to_string());
+    cluster.start(leader).await;
+    cluster.until_healthy().await;
+    let mut producer = Kafka::connect(address).await;
+    let mut records = kafka::client::batch(0..1, 100);
+    records[0].key = Some("a".into());
+    until(async || producer.produce(&records).await, Result::is_ok)
+        .await
+        .unwrap();
+    let refusal = try_grow(&cluster, other, "durable", 2).await;
     assert_eq!(refusal["code"], "OlderClients", "{refusal}");
     assert!(
-        refusal["message"].as_str().unwrap().contains("hostile at 127."),
+        refusal["message"].as_str().unwrap().contains("test at 127."),
         "{refusal}"
     );
-    assert!(
-        cluster.get(leader, "cluster").await["level"].as_u64() < Some(6),
-        "a rollback is still possible"
-    );
 
-    older.close(0_u32.into(), b"");
-    grow(&cluster, leader, "durable", 2).await;
-    let (_endpoint, older, mut send, mut recv) = greeted(&cluster[leader]).await;
-    within(send.write_all(&request)).await.unwrap();
-    assert_eq!(
-        code(&read_frame(&mut recv).await),
-        Some(ErrorCode::UnsupportedVersion)
-    );
-    let (_endpoint, forwarded, _send, _recv) = greeted_with(other, FEATURE_GROUPS).await;
-    for first in [
-        open_publish(PRODUCER),
-        subscribe(None, 0),
-        Frame::JoinGroup(join_request("billing", 1)),
-    ] {
-        for connection in [&older, &forwarded] {
-            assert_eq!(
-                code(&open(connection, &first).await.0),
-                Some(ErrorCode::UnsupportedVersion)
-            );
-        }
-    }
+    drop(producer);
+    grow(&cluster, other, "durable", 2).await;
 }
 
 #[tokio::test]
@@ -145,7 +129,7 @@ async fn the_next_leader_acknowledges_what_lies_before_the_fence_and_refuses_the
     let (mut cluster, _) = with_stream("quorum").await;
     let leader = cluster.stable_leaders(STREAM).await[0];
     let other = (leader + 1) % 3;
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[other], FEATURES).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[other]).await;
     let outdated = publisher_of(0, 1);
     let offset = publish(&connection, &outdated, 1).await[0].unwrap();
     grow(&cluster, other, "quorum", 2).await;
@@ -169,7 +153,6 @@ async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_dow
     let mut cluster = TestCluster::new().with_faulty_disks().with_three_brokers().await;
     cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
     let leader = cluster.leaders(0, STREAM).await[0];
-    // The first growth finalizes the upgrade, which needs all brokers.
     grow(&cluster, leader, "durable", 2).await;
     until_cut(&cluster, leader).await;
     cluster.kill(leader).await;
@@ -187,7 +170,7 @@ async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_dow
     grow(&cluster, other, "durable", 6).await;
     cluster.kill(leader).await;
     cluster.set_syncs(leader, Syncs::Normal);
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[other], FEATURES).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[other]).await;
     let response = async |shard| try_open(&connection, &publisher_of(shard, 6)).await.0;
     // One child of the other parent may be on the dead broker.
     until(
@@ -208,7 +191,7 @@ async fn slow_test_an_added_shard_and_the_next_growth_wait_while_a_parent_is_dow
 #[tokio::test]
 async fn an_ordered_group_gets_nothing_from_an_added_shard_before_it_has_reached_the_cut() {
     let (cluster, leader) = with_stream("durable").await;
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[leader], FEATURES).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[leader]).await;
     let older = publish(&connection, &publisher_of(0, 1), 1).await[0].unwrap();
     let mut join = join_request("ledger", 1);
     join.kind = GroupKind::Ordered;
@@ -242,7 +225,7 @@ async fn an_ordered_group_gets_nothing_from_an_added_shard_before_it_has_reached
 async fn the_lag_of_stopped_consumers_counts_the_added_shards() {
     let (cluster, leader) = with_stream("durable").await;
     drop(named(&cluster[leader].client().await, STREAM, "billing").await);
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[leader], FEATURES).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[leader]).await;
     drop(
         RawMember::join(&connection, join_request("workers", 1))
             .await
@@ -263,7 +246,7 @@ async fn the_lag_of_stopped_consumers_counts_the_added_shards() {
 #[tokio::test]
 async fn a_memory_stream_begins_anew_and_refuses_an_outdated_publisher() {
     let (cluster, leader) = with_stream("memory").await;
-    let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[leader], FEATURES).await;
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[leader]).await;
     let (_, _send, mut recv) = open(&connection, &publisher_of(0, 1)).await;
     grow(&cluster, leader, "memory", 5).await;
     assert_eq!(code(&read_frame(&mut recv).await), Some(ErrorCode::ShardsGrown));
@@ -277,19 +260,7 @@ async fn a_memory_stream_begins_anew_and_refuses_an_outdated_publisher() {
 }
 
 #[tokio::test]
-async fn growth_is_refused_while_formats_are_held() {
-    let mut cluster = TestCluster::new();
-    cluster.flags.insert("hold-formats-at", "0.5".to_owned());
-    let cluster = cluster.with_three_brokers().await;
-    cluster.put_stream(0, STREAM, json!({"class": "durable"})).await;
-    assert_eq!(
-        try_grow(&cluster, 0, "durable", 2).await["code"],
-        "UpgradeInProgress"
-    );
-}
-
-#[tokio::test]
-async fn slow_test_only_a_client_that_knows_ancestors_gets_the_offset_of_an_inherited_id() {
+async fn slow_test_a_duplicate_of_an_inherited_id_gets_the_offset_in_the_ancestor() {
     let cluster = TestCluster::new().with_three_brokers().await;
     let spec = |shards| json!({"class": "durable", "shards": shards, "deduplicationWindow": 100});
     cluster.put_stream(0, STREAM, spec(1)).await;
@@ -310,10 +281,8 @@ async fn slow_test_only_a_client_that_knows_ancestors_gets_the_offset_of_an_inhe
         ..Origin::default()
     };
     let duplicate = builder.seal(origin).unwrap();
-    for (feature, offset) in [(0, 0), (FEATURE_INHERITED_IDS, 1)] {
-        let (_endpoint, connection, _send, _recv) = greeted_with(&cluster[0], FEATURES | feature).await;
-        let (_, mut send, mut recv) = open(&connection, &publisher_of(1, 2)).await;
-        within(send.write_all(duplicate.frame())).await.unwrap();
-        assert_eq!(responses(&mut recv, 1).await, [Ok(offset)]);
-    }
+    let (_endpoint, connection, _send, _recv) = greeted(&cluster[0]).await;
+    let (_, mut send, mut recv) = open(&connection, &publisher_of(1, 2)).await;
+    within(send.write_all(duplicate.frame())).await.unwrap();
+    assert_eq!(responses(&mut recv, 1).await, [Ok(1)]);
 }

@@ -54,7 +54,7 @@ impl Full {
         self.cluster[self.near].client().await
     }
 
-    /// The answer to a subscriber that has these features, and its control stream.
+    /// The answer to a subscriber that has these further features, and its control stream.
     async fn refusal(&self, features: u64) -> (ErrorFrame, RecvStream, impl Sized) {
         let (endpoint, connection) = wire::connect(&self.cluster[self.near]).await;
         let Frame::Hello(hello) = wire::hello() else {
@@ -65,6 +65,7 @@ impl Full {
             send.write_all(&wire::encoded(&frame)).await.unwrap();
             (wire::read_frame(&mut recv).await, send, recv)
         };
+        let features = hello.features | features;
         let (_welcome, send, control) = request(Frame::Hello(Hello { features, ..hello })).await;
         let (answer, ..) = request(wire::subscribe(None, 0)).await;
         let Frame::Error(error) = answer else {
@@ -93,7 +94,6 @@ async fn each_kind_of_client_goes_to_the_leader() {
     assert_echoed(&requester(&full.client().await, TIMEOUT).await, 0..1, 100).await;
     assert_eq!(full.cluster.metric(full.near, FORWARDED).await, forwarded);
 
-    // These are the frames that the clients of 0.2.0 to 0.4.0 follow.
     let (error, mut control, _open) = full.refusal(FEATURE_ROUTES).await;
     assert_eq!(error.code, ErrorCode::NotLeader);
     let routes = wire::read_frame(&mut control).await;
@@ -101,10 +101,10 @@ async fn each_kind_of_client_goes_to_the_leader() {
         matches!(&routes, Frame::Routes(routes) if routes.owner.address == full.leader_address),
         "{routes:?}"
     );
-    // A client of 0.1.0 has no features.
+    // A client that takes no routes cannot be sent to the leader.
     let (error, ..) = full.refusal(0).await;
     assert_eq!(error.code, ErrorCode::Overloaded);
-    assert!(error.message.contains("upgrade the client"), "{error:?}");
+    assert!(error.message.contains("raise memory_budget"), "{error:?}");
 }
 
 #[tokio::test]

@@ -1,13 +1,14 @@
 //! Clients that each had a large window once, and then use all of that credit at the same time.
 
 use bytes::Bytes;
+use felix_wire::{Frame, Reserve};
 use serde_json::json;
 
 use crate::{
     pod::Pod,
     support::{
         STREAM, publish_with,
-        wire::{batch, greeted, publisher_of},
+        wire::{batch, encoded, greeted, publisher_of},
         within,
     },
 };
@@ -44,8 +45,9 @@ async fn credit_beyond_the_memory_limit_costs_connections_and_not_the_broker() {
         "unused credit is no reason to close anybody"
     );
 
-    // The rate limit keeps the broker from reading these. Only the length of a batch matters until then.
-    let batches = Bytes::from(batch(0, 0, &vec![0; 500_000]).repeat(2));
+    // While the reservation waits for the rate limit, the broker does not read the batches behind it.
+    let reserve = encoded(&Frame::Reserve(Reserve { bytes: 500_000 }));
+    let batches = Bytes::from([&reserve[..], &batch(0, 0, &vec![0; 500_000]).repeat(2)].concat());
     for (send, _) in &mut publishers {
         within(send.write_chunk(batches.clone())).await.ok();
     }

@@ -1,8 +1,11 @@
-//! A flood of compressed batches of zeros, each of which unpacks to 4 MB, to subscribers that know no codec and do not read.
+//! A flood of zeros from Kafka's producers, in batches that unpack to 4 MB, to subscribers that do not read.
 
-use std::sync::{
-    Arc,
-    atomic::{AtomicBool, Ordering::Relaxed},
+use std::{
+    net::{SocketAddr, TcpListener},
+    sync::{
+        Arc,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use felix_client::{GroupEvent, Record};
@@ -14,14 +17,14 @@ use crate::{
     pod::Pod,
     support::{
         STREAM, TIMEOUT,
-        compression::{OlderSubscriber, compressible, origin, records},
+        compression::{KafkaProducer, PlainSubscriber, compressible},
         next_number, number_of,
-        wire::{greeted, publisher_of, responses},
+        wire::greeted,
         within,
     },
 };
 
-const FLOODERS: u128 = 8;
+const FLOODERS: usize = 8;
 const CONNECTIONS: u64 = 20;
 const STALLED_EACH: u64 = 25;
 /// Each stalled subscriber begins at a batch of its own, so they would hold 2 GB if each kept one.
@@ -30,9 +33,10 @@ const RECORDS_OF_BATCH: u64 = 4;
 const GOOD_RECORDS: u64 = 300;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn stalled_older_subscribers_and_a_flood_of_zeros_leave_room_for_a_good_client() {
+async fn stalled_subscribers_and_a_flood_of_zeros_leave_room_for_a_good_client() {
     for class in ["memory", "durable"] {
-        let pod = Pod::start(&[]).await;
+        let kafka = TcpListener::bind("127.0.0.1:0").unwrap().local_addr().unwrap();
+        let pod = Pod::start(&[&format!("--kafka-bind={kafka}"), "--kafka-plaintext=true"]).await;
         // The ring of the durable stream soon forgets the first batches, so most subscribers read the log.
         let ring_bytes = if class == "memory" { 64 << 20 } else { 4 << 20 };
         let spec = json!({ "class": class, "compression": "zstd", "ringBytes": ring_bytes });
@@ -40,7 +44,7 @@ async fn stalled_older_subscribers_and_a_flood_of_zeros_leave_room_for_a_good_cl
             pod.create_stream(name, spec.clone()).await;
         }
         let is_over = Arc::new(AtomicBool::new(false));
-        let flooders = flood(&pod, &is_over).await;
+        let flooders = flood(kafka, &is_over).await;
         pod.until_metric("felix_publish_records_total", |records| {
             records >= STALLED * RECORDS_OF_BATCH
         })
@@ -51,7 +55,7 @@ async fn stalled_older_subscribers_and_a_flood_of_zeros_leave_room_for_a_good_cl
             let mut subscribers = Vec::new();
             for batch in first..first + STALLED_EACH {
                 let start = Start::Offset(Offset(batch * RECORDS_OF_BATCH));
-                subscribers.push(OlderSubscriber::open(&greeted.1, |request| request.start = start).await);
+                subscribers.push(PlainSubscriber::open(&greeted.1, |request| request.start = start).await);
             }
             stalled.push((greeted, subscribers));
         }
@@ -69,25 +73,17 @@ async fn stalled_older_subscribers_and_a_flood_of_zeros_leave_room_for_a_good_cl
     }
 }
 
-/// Publishers that each keep a batch in flight until the flood `is_over`.
-async fn flood(pod: &Pod, is_over: &Arc<AtomicBool>) -> JoinSet<()> {
-    let zeros = records(0..RECORDS_OF_BATCH, |_| vec![0; 1_000_000]);
-    let zstd = Some(felix_wire::Compression::Zstd);
-    let batch = felix_compression::seal(zeros, origin(0, 0), zstd).unwrap();
+/// Producers that each keep a batch in flight until the flood `is_over`.
+async fn flood(kafka: SocketAddr, is_over: &Arc<AtomicBool>) -> JoinSet<()> {
+    let request = KafkaProducer::request(0..RECORDS_OF_BATCH, |_| vec![0; 1_000_000]);
     let mut flooders = JoinSet::new();
-    for producer in 1..=FLOODERS {
-        let greeted = greeted(&pod.broker).await;
-        let (mut send, mut recv) = publisher_of(&greeted.1, producer).await;
-        let batch = batch.clone();
+    for _ in 0..FLOODERS {
+        let mut producer = KafkaProducer::connect(kafka).await;
+        let request = request.clone();
         let is_over = Arc::clone(is_over);
         flooders.spawn(async move {
-            let _connection = greeted;
-            let mut sequence = 0;
             while !is_over.load(Relaxed) {
-                let next = batch.with_origin(origin(producer, sequence));
-                within(send.write_all(next.frame())).await.unwrap();
-                responses(&mut recv, 1).await[0].unwrap();
-                sequence += RECORDS_OF_BATCH;
+                producer.produce(&request).await;
             }
         });
     }

@@ -1,8 +1,8 @@
-//! Compressed streams and batches, and a subscriber that knows no codec, as those before 0.5.0.
+//! Compressed streams and batches, a Kafka producer that compresses, and a subscriber that takes only plain batches.
 
 #![allow(clippy::wildcard_enum_match_arm, reason = "any other frame fails the test")]
 
-use std::ops::Range;
+use std::{net::SocketAddr, ops::Range};
 
 use bytes::{Bytes, BytesMut};
 use felix_broker::{Compression, EmbeddedBroker, EmbeddedConfig, FullStreamSpec, StreamClass, embedded};
@@ -10,7 +10,19 @@ use felix_wire::{
     Batch, BatchBuilder, Credit, Frame, MAX_BATCH_BYTES, Nanos, Origin, ProducerEpoch, ProducerId, Sequence,
     Subscribe,
 };
+use kafka_protocol::{
+    messages::{
+        ApiKey, ProduceRequest, ProduceResponse, RequestHeader, TopicName,
+        produce_request::{PartitionProduceData, TopicProduceData},
+    },
+    protocol::{Decodable, Encodable},
+    records::{self, RecordBatchEncoder, RecordEncodeOptions, TimestampType},
+};
 use quinn::{Connection, RecvStream, SendStream};
+use tokio::{
+    io::{AsyncReadExt, AsyncWriteExt},
+    net::TcpStream,
+};
 
 use super::{
     STREAM, metric, number_of, numbered,
@@ -91,16 +103,91 @@ pub(crate) fn compressed(records: BatchBuilder, origin: Origin) -> Bytes {
     sealed.frame().clone()
 }
 
+/// A Kafka producer of [`STREAM`], without idempotence.
+pub(crate) struct KafkaProducer(TcpStream);
+
+impl KafkaProducer {
+    const VERSION: i16 = 8;
+
+    pub(crate) async fn connect(address: SocketAddr) -> Self {
+        Self(within(TcpStream::connect(address)).await.unwrap())
+    }
+
+    /// A request with the same records as [`records()`] has, compressed with zstd.
+    pub(crate) fn request(numbers: Range<u64>, value: impl Fn(u64) -> Vec<u8>) -> Bytes {
+        let records = Vec::from_iter(
+            (0..)
+                .zip(numbers)
+                .map(|(index, number): (i32, u64)| records::Record {
+                    transactional: false,
+                    control: false,
+                    delete_horizon: false,
+                    partition_leader_epoch: -1,
+                    producer_id: -1,
+                    producer_epoch: -1,
+                    timestamp_type: TimestampType::Creation,
+                    offset: index.into(),
+                    sequence: index - 1,
+                    timestamp: 1,
+                    key: Some((number % 10).to_string().into()),
+                    value: Some(value(number).into()),
+                    headers: Default::default(),
+                }),
+        );
+        let options = RecordEncodeOptions {
+            version: 2,
+            compression: records::Compression::Zstd,
+        };
+        let compress = |plain: &mut BytesMut, out: &mut BytesMut, _| {
+            let mut payload = Vec::with_capacity(zstd_safe::compress_bound(plain.len()));
+            zstd_safe::compress(&mut payload, plain, 1).unwrap();
+            out.extend(payload);
+            Ok(())
+        };
+        let mut batch = BytesMut::new();
+        RecordBatchEncoder::encode_with_custom_compression(&mut batch, &records, &options, Some(compress))
+            .unwrap();
+        let partition = PartitionProduceData::default().with_records(Some(batch.freeze()));
+        let topic = TopicProduceData::default()
+            .with_name(TopicName(STREAM.into()))
+            .with_partition_data(vec![partition]);
+        let request = ProduceRequest::default()
+            .with_acks(-1)
+            .with_timeout_ms(30_000)
+            .with_topic_data(vec![topic]);
+        let header = RequestHeader::default()
+            .with_request_api_key(ApiKey::Produce as i16)
+            .with_request_api_version(Self::VERSION);
+        let mut bytes = BytesMut::new();
+        header.encode(&mut bytes, 1).unwrap();
+        request.encode(&mut bytes, Self::VERSION).unwrap();
+        [&u32::try_from(bytes.len()).unwrap().to_be_bytes(), &bytes[..]]
+            .concat()
+            .into()
+    }
+
+    /// Sends a [`Self::request`], and waits until it is stored.
+    pub(crate) async fn produce(&mut self, request: &[u8]) {
+        within(self.0.write_all(request)).await.unwrap();
+        let mut bytes = vec![0; within(self.0.read_u32()).await.unwrap() as usize];
+        within(self.0.read_exact(&mut bytes)).await.unwrap();
+        // The header is the correlation id.
+        let response = ProduceResponse::decode(&mut Bytes::from(bytes).split_off(4), Self::VERSION).unwrap();
+        let partition = &response.responses[0].partition_responses[0];
+        assert_eq!(partition.error_code, 0, "{partition:?}");
+    }
+}
+
 /// A subscriber of [`STREAM`] that fails at a compressed batch or a gap.
-pub(crate) struct OlderSubscriber {
+pub(crate) struct PlainSubscriber {
     send: SendStream,
     recv: RecvStream,
     /// Bytes of the deliver frames that it has read.
     pub(crate) received: u64,
 }
 
-impl OlderSubscriber {
-    /// Subscribes on a connection that has announced no features, or only that of filters.
+impl PlainSubscriber {
+    /// Subscribes on a connection that does not take the payloads of Kafka's producers.
     pub(crate) async fn open(connection: &Connection, change: impl FnOnce(&mut Subscribe)) -> Self {
         let mut request = plain_request();
         change(&mut request);

@@ -8,8 +8,8 @@ use felix_client::Transport;
 use felix_lossy_proxy::Path;
 use felix_wire::{
     ALPN, AuthMethod, BatchBuilder, ErrorCode, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, HEADER_LEN,
-    Hello, MAX_FRAME_BYTES, Nanos, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
-    SlowPolicy, Start, StreamName, Subscribe, VERSION,
+    Hello, MAX_FRAME_BYTES, Nanos, OpenPublish, Origin, ProducerEpoch, ProducerId, REQUIRED_FEATURES,
+    Sequence, ShardId, SlowPolicy, Start, StreamName, Subscribe, VERSION,
 };
 use quinn::{Connection, Endpoint, RecvStream, SendStream};
 use rustls::pki_types::{CertificateDer, pem::PemObject};
@@ -140,7 +140,7 @@ pub(crate) fn hello() -> Frame {
     Frame::Hello(Hello {
         min_version: VERSION,
         max_version: VERSION,
-        features: 0,
+        features: REQUIRED_FEATURES,
         agent: "hostile".into(),
         auth: AuthMethod::None,
         token: Bytes::new(),
@@ -164,7 +164,7 @@ pub(crate) async fn greeted_by(
     (endpoint, connection, send, recv)
 }
 
-/// Like [`greeted`], for a client with these feature bits.
+/// Like [`greeted`], for a client with these further feature bits.
 pub(crate) async fn greeted_with(
     broker: &impl Target,
     features: u64,
@@ -173,7 +173,7 @@ pub(crate) async fn greeted_with(
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     let mut first = hello();
     if let Frame::Hello(hello) = &mut first {
-        hello.features = features;
+        hello.features |= features;
     }
     within(send.write_all(&encoded(&first))).await.unwrap();
     assert!(matches!(read_frame(&mut recv).await, Frame::Welcome(_)));
@@ -253,7 +253,11 @@ pub(crate) async fn publisher_again(connection: &Connection, producer: u128) -> 
 pub(crate) async fn opened_by(connection: &Connection, first: Frame) -> (SendStream, RecvStream) {
     let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
     within(send.write_all(&encoded(&first))).await.unwrap();
-    assert!(matches!(read_frame(&mut recv).await, Frame::PublishOpened(_)));
+    let mut response = read_frame(&mut recv).await;
+    if matches!(response, Frame::RateLimit(_)) {
+        response = read_frame(&mut recv).await;
+    }
+    assert!(matches!(response, Frame::PublishOpened(_)), "{response:?}");
     (send, recv)
 }
 

@@ -31,7 +31,7 @@ use super::{
 };
 use crate::{
     base::{memory::STREAM_BYTES, pool::Permit, request_error::RequestError},
-    shards::streams::{KnownShards, Stream},
+    shards::streams::Stream,
 };
 
 /// Why a client is refused in the mode `none`.
@@ -85,7 +85,8 @@ struct Open {
     is_tolerated: bool,
     detail: Option<Detail>,
     shard: ShardId,
-    shards: KnownShards,
+    /// The number of shards that it knows, or 0 if no growth ends it.
+    known_shards: u32,
 }
 
 /// The permission of a publisher or subscription to continue. Its session lists it until this is dropped.
@@ -247,11 +248,6 @@ impl Session {
         policy.mode() != Mode::Token || who.is_ok_and(|who| policy.denial(who, stream, action).is_none())
     }
 
-    /// The client's program and version.
-    pub fn agent(&self) -> &str {
-        &self.agent
-    }
-
     /// Whose token the client has shown.
     pub fn owner(&self) -> Option<String> {
         self.state.lock().token.checked.owner()
@@ -292,7 +288,7 @@ impl Session {
                 is_tolerated,
                 detail: None,
                 shard: ShardId(0),
-                shards: KnownShards::Any,
+                known_shards: 0,
             },
         );
         Ok(Grant {

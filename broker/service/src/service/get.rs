@@ -9,7 +9,6 @@ use tokio::time;
 
 use crate::{
     base::{pool::Permit, request_error::RequestError},
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     service::local_shard::{LocalShard, check_lease},
     shards::{memory_account::HeldByWrite, shard::ShardHandle, streams::Stream},
@@ -47,7 +46,6 @@ impl<'a> KeyLookup<'a> {
         LocalShard(shard): &LocalShard,
         request: &Get,
     ) -> Result<Self, RequestError> {
-        context.upgrade_gate.check(Feature::Conditions)?;
         check_layout(stream, shard, request)?;
         check_lease(context, shard)?;
         let mut reader = KeyReader::new(context, shard, &request.key, &context.key_searches.turn_of_gets);

@@ -40,7 +40,6 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         has_record: true,
         is_after_gap: false,
         lacks_oldest: true,
-        is_latest: false,
         is_compacted: true,
         owner: Some(Owner {
             broker_id: "b1".into(),

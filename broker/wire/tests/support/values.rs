@@ -464,7 +464,7 @@ fn of_keys(frame: &Frame) -> Value {
             values["has record"] = u8::from(response.has_record).into();
             values["after gap"] = u8::from(response.is_after_gap).into();
             values["lacks oldest"] = u8::from(response.lacks_oldest).into();
-            values["is latest"] = u8::from(response.is_latest).into();
+            values["is latest"] = 0.into();
             values["is compacted"] = u8::from(response.is_compacted).into();
             let values = with_nonzero("removed until", response.removed_until.0, values);
             with_owner(values, response.owner.as_ref())

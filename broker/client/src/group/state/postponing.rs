@@ -1,5 +1,6 @@
 //! How a member postpones records: those of its program's jobs, and those that arrive before their publisher's time. Ordered groups
-//! and responders get all such records. Shared groups get them from brokers before 0.5.0, and from brokers whose clock is ahead.
+//! and responders get all such records. Shared groups get them from a broker whose clock is ahead, or from one of 0.7.0 that
+//! holds older formats.
 
 use std::{
     cmp::Reverse,
@@ -16,9 +17,9 @@ const MAX_EARLY_HOLD: Duration = Duration::from_secs(1);
 /// Whether a shard takes postponements.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(in crate::group) enum Postponing {
-    /// This incarnation has not sent `may postpone`.
+    /// This incarnation has not sent `may postpone`, which ordered groups and responders never get.
     #[default]
-    NotUpgraded,
+    NotOffered,
     Allowed,
     /// The group has as many postponed records there as it may.
     AtLimit,
@@ -73,7 +74,7 @@ impl State {
         }
         let shard = &mut self.shards[index];
         for &(offset, until) in early {
-            if shard.postponing == Postponing::NotUpgraded {
+            if shard.postponing == Postponing::NotOffered {
                 shard.stream.early.push(Reverse((until, offset)));
             } else {
                 shard.settlements.push_until(Outcome::Postpone, offset, until);

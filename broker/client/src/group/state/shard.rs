@@ -79,8 +79,6 @@ pub(super) struct StreamState {
     /// The records that have come early and cannot be postponed, by their time. The shard limits them, since the member holds them.
     pub(super) early: BinaryHeap<Reverse<(Instant, u64)>>,
     pub(super) unwritten_reply_bytes: usize,
-    /// The program is known to hear of it if another member has had the shard before this QUIC stream.
-    pub(super) is_holder_checked: bool,
     /// The member has told shard 0 that it wants no assignment any more.
     has_withdrawn: bool,
     sends_credit: bool,
@@ -128,7 +126,7 @@ impl State {
         if shard.incarnation.replace(answer.incarnation) != Some(answer.incarnation) {
             shard.epoch = shard.epoch.wrapping_add(1);
             shard.settlements = Settlements::default();
-            shard.postponing = Postponing::NotUpgraded;
+            shard.postponing = Postponing::NotOffered;
         }
         shard.settlements.resume(now);
         shard.max_reply_bytes = answer.max_reply_bytes;
@@ -159,7 +157,6 @@ impl State {
         let records = arrival.records.len() + arrival.early.len();
         let shard = &mut self.shards[index];
         if records > 0 {
-            shard.check_holder();
             shard.gain();
         }
         let stream = &mut shard.stream;

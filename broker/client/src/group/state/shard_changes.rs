@@ -22,12 +22,6 @@ impl Shard {
         self.ownership.is_held |= self.is_assigned;
     }
 
-    /// Records have arrived. Brokers before 0.7.0 send no `new holder`, so another member may have had the shard before each QUIC stream.
-    pub(super) fn check_holder(&mut self) {
-        let was_checked = std::mem::replace(&mut self.stream.is_holder_checked, true);
-        self.ownership.is_outdated |= !was_checked && !self.stream.keys.is_granted;
-    }
-
     /// Has to follow each change of the assignment, and the end of each job.
     pub(super) fn check_loss(&mut self) {
         if !self.is_assigned && self.in_progress == 0 {
@@ -51,7 +45,6 @@ impl State {
     /// Handles a `new holder` frame.
     pub(in crate::group) fn become_holder(&mut self, index: usize) {
         let shard = &mut self.shards[index];
-        shard.stream.is_holder_checked = true;
         shard.ownership.is_outdated = true;
         shard.gain();
     }

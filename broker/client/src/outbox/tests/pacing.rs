@@ -90,7 +90,7 @@ fn a_reservation_covers_the_skipped_batches_and_the_unwritten_ones() {
 }
 
 #[test]
-fn reservations_end_with_the_throttling_and_at_an_older_broker() {
+fn reservations_end_with_the_throttling_and_at_a_leader_without_a_limit() {
     let (mut outbox, _acks, frames) = throttled();
     outbox.skipped(0);
     write_all(&mut outbox);

@@ -269,12 +269,6 @@ impl Parking {
         has_room
     }
 
-    /// Takes them only from the first half. A throttled publisher keeps them for as long as it floods, and the publishers of other
-    /// streams need some too.
-    pub(super) const fn enter_throttled(&mut self, permits: u64) -> bool {
-        self.taken + permits <= shares::THROTTLED_PARKING.of(self.permits) && self.enter(permits)
-    }
-
     pub(super) const fn leave(&mut self, permits: u64) {
         self.taken = self.taken.saturating_sub(permits);
     }
@@ -448,12 +442,5 @@ mod tests {
         assert!((2 << 20..=5 << 19).contains(&parking.granted()));
         parking.leave(1);
         assert!(!parking.enter(2) && parking.enter(1));
-    }
-
-    #[test]
-    fn throttled_publishers_leave_half_of_the_parking_to_others() {
-        let mut parking = Parking::new(5 * PARKED_WINDOW);
-        assert_eq!((0..9).filter(|_| parking.enter_throttled(1)).count(), 2);
-        assert_eq!((0..9).filter(|_| parking.enter(1)).count(), 3);
     }
 }

@@ -1,6 +1,6 @@
 //! Sends a client to a shard's leader if there is no room to forward it.
 //!
-//! The client gets `routes` and then `NotLeader`. Clients since 0.2.0 answer those two by connecting to the leader and trying again.
+//! The client gets `routes` and then `NotLeader`. It answers those two by connecting to the leader and trying again.
 //! One that does not reach the leader keeps trying here, and so gets in when there is room.
 
 use std::time::Duration;
@@ -24,9 +24,7 @@ pub(super) async fn redirect(
     shortage: &str,
 ) -> RequestError {
     let Some(redirects) = &relays.redirects else {
-        let message =
-            format!("{shortage}, or upgrade the client, so that it connects to the leader of {what}");
-        return RequestError::new(ErrorCode::Overloaded, message);
+        return RequestError::new(ErrorCode::Overloaded, shortage);
     };
     // The leaders of quorum shards are announced in any case.
     if !leader.is_elected() {

@@ -61,8 +61,6 @@ pub(super) struct Relay {
     window: u32,
     /// The boot id of the leader's process that it is connected to.
     boot_id: u64,
-    /// The feature bits of the leader's `welcome`.
-    features: u64,
     control: Mutex<(SendStream, RecvStream)>,
     was_used: AtomicBool,
     _memory: Permit,
@@ -88,23 +86,14 @@ impl Relays {
         }
     }
 
-    /// Opens a QUIC stream to the leader, and sends its first frame if the leader has the feature bits that this needs. `what` names
-    /// the shard in errors.
+    /// Opens a QUIC stream to the leader, and sends its first frame. `what` names the shard in errors.
     pub(super) async fn open(
         &self,
         leader: u64,
         what: &str,
         first: Bytes,
-        features: u64,
     ) -> Result<(Arc<Relay>, SendStream, RecvStream), RequestError> {
         let relay = self.to(leader, what).await?;
-        // An older leader would ignore a field that it does not know, such as a filter.
-        if relay.features & features != features {
-            let message = format!(
-                "the leader of {what} is too old for this request; finish the upgrade of all brokers"
-            );
-            return Err(RequestError::new(ErrorCode::UpgradeInProgress, message));
-        }
         let opened = time::timeout(REQUEST_TIMEOUT, relay.connection.open_bi()).await;
         let opened = opened.map_err(|_| takes_no_stream(what))?;
         let (mut send, recv) = opened.map_err(|_| self.cluster.unreachable_error(leader, what))?;
@@ -212,7 +201,6 @@ impl Relays {
             connection,
             window: window as u32,
             boot_id: link.boot_id,
-            features: 0,
             control,
             was_used: AtomicBool::new(false),
             _memory: memory,
@@ -220,14 +208,7 @@ impl Relays {
         let welcome = relay
             .request(&Frame::Hello(self.session.hello(self.features)))
             .await?;
-        Some(welcome.map(|welcome| {
-            let features = if let Frame::Welcome(welcome) = welcome {
-                welcome.features
-            } else {
-                0
-            };
-            Relay { features, ..relay }
-        }))
+        Some(welcome.map(|_| relay))
     }
 }
 

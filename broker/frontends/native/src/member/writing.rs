@@ -18,7 +18,7 @@ use felix_quic::{FrameClass, SendStream};
 use felix_wire::{AwaitedParent, ErrorCode, Frame, GroupKind, Retention};
 use tokio::{time, time::Instant};
 
-use super::{poll_frames::PollFrames, postponing::Announcement};
+use super::poll_frames::PollFrames;
 use crate::{
     connections::ConnectionState,
     refusal::encode,
@@ -73,7 +73,8 @@ impl<'a> MemberWriter<'a> {
         tokio::pin!(draining, timer);
         let mut drains = false;
         let mut timer_at = None;
-        let mut postponing = Announcement::new(kind);
+        // Whether the member was last told of the limit of postponed records.
+        let mut told_limit = None;
         let mut notices = WaitNotices::default();
         let mut awaited = AwaitedParent { shard: None };
         let mut is_held_up = false;
@@ -87,9 +88,6 @@ impl<'a> MemberWriter<'a> {
             {
                 self.write(send, &mut [encode(&frame)]).await?;
             }
-            if postponing.take_if_due(context, member) {
-                self.write(send, &mut [encode(&Frame::MayPostpone)]).await?;
-            }
             // A log keeps its records for the next process.
             if drains && member.has_log() {
                 return Err(RequestError::stopping());
@@ -98,7 +96,14 @@ impl<'a> MemberWriter<'a> {
             if mem::replace(&mut is_held_up, output.awaited.is_some()) || is_held_up {
                 Box::pin(self.report_wait(&mut notices, &mut output, send)).await?;
             }
-            if let Some(frame) = postponing.take_change(output.is_at_postponed_limit) {
+            // A member does not wait for the broker when it postpones a job, so it is told beforehand whether it may.
+            let is_at_limit = output.is_at_postponed_limit;
+            if kind == GroupKind::Shared && told_limit.replace(is_at_limit) != Some(is_at_limit) {
+                let frame = if is_at_limit {
+                    Frame::PostponedLimit
+                } else {
+                    Frame::MayPostpone
+                };
                 self.write(send, &mut [encode(&frame)]).await?;
             }
             if !output.is_empty() {

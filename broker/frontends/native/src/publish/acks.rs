@@ -45,7 +45,6 @@ pub(super) struct Sent {
 /// A publisher's acks on their way from the shard to the client.
 #[derive(Debug)]
 pub(super) struct PendingAcks {
-    knows_ancestors: bool,
     /// Batches that the shard has not acknowledged yet, oldest first. The acks come in this order.
     expected: VecDeque<Sent>,
     /// Acks that are sent together as soon as nothing more can be read at once.
@@ -63,9 +62,8 @@ pub(super) struct PendingAcks {
 }
 
 impl PendingAcks {
-    pub(super) fn new(knows_ancestors: bool) -> Self {
+    pub(super) fn new() -> Self {
         Self {
-            knows_ancestors,
             expected: VecDeque::new(),
             gathered: Vec::with_capacity(ACKS_GATHERED),
             matched: 0,
@@ -113,9 +111,6 @@ impl PendingAcks {
     /// Removes the gathered acks, and encodes them in as many frames as they need. The buffer has room for `more_bytes` behind them.
     pub(super) fn encode(&mut self, more_bytes: usize) -> BytesMut {
         let acks = &mut self.gathered;
-        if !self.knows_ancestors {
-            acks.iter_mut().flatten().for_each(felix_wire::Ack::hide_ancestor);
-        }
         let mut bytes = BytesMut::with_capacity(acks.len() * ENTRY_BYTES + more_bytes);
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));

@@ -1,27 +1,13 @@
-//! What a publisher does when its stream grows: it says how many shards it knows, and waits for an added one.
+//! What a publisher does when its stream grows: it waits for an added shard, or learns that its incarnation has ended.
 
 use std::time::Duration;
 
 use felix_broker_service::{BrokerContext, LocalShard, RequestError, streams::Stream};
-use felix_wire::{ErrorCode, FEATURE_GROWTH, OpenPublish, Refusal};
+use felix_wire::{ErrorCode, OpenPublish, Refusal};
 use tokio::time;
 
 /// Timeout for the cut of a shard's parent. It usually takes milliseconds, and an error would make the client back off.
 const CUT_TIMEOUT: Duration = Duration::from_secs(2);
-
-/// The number of shards among which a publisher places its keys. An older client does not say that, but can only know the first.
-pub(super) fn known_shards(stream: &Stream, open: &OpenPublish, features: u64) -> u32 {
-    if features & FEATURE_GROWTH != 0 {
-        return open.shards;
-    }
-    let present = stream.shard_count();
-    stream
-        .growths()
-        .all()
-        .0
-        .first()
-        .map_or(present, |first| first.from)
-}
 
 /// If a growth has ended a memory stream's incarnation, the refusal says so. The publisher then sends its records to the new shards.
 pub(super) fn explain_end(stream: &Stream, refusal: &mut Refusal) {

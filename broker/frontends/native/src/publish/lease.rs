@@ -18,8 +18,8 @@ use felix_broker_service::{
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
-/// A publisher keeps its permit for this long after its last ack. Clients before 0.5.0 open it again at once, and may then take the
-/// permit of the next one, so this also bounds how often they do.
+/// A publisher keeps its permit for this long after its last ack. A client that opens it again may take the permit of the next
+/// one, so this also bounds how often that happens.
 const IDLE_AFTER: Duration = Duration::from_secs(2);
 
 /// The state while a frame is read, or waits for the shard.

@@ -1,7 +1,7 @@
-//! Paces a client that has the feature for it, so that its batches wait for the rate limit at the client. Unread here, they would fill
+//! Paces a client, so that its batches wait for the rate limit at the client. Unread here, they would fill
 //! the connection's receive window and stop its other QUIC streams.
 //!
-//! Such a client sends freely until a batch reaches the limit. The broker skips that batch and all behind it. From then on the client
+//! A client sends freely until a batch reaches the limit. The broker skips that batch and all behind it. From then on the client
 //! reserves the bytes of its batches before it sends them.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -13,7 +13,7 @@ use felix_wire::{Frame, FrameHead, MAX_REQUEST_BYTES, RateLimit, Reserve, Skippe
 use super::{Publisher, acks::PendingAcks};
 use crate::{control::out_of_place, frames::FrameReader, refusal::encode};
 
-/// What the broker knows of a client that paces itself. Only the publisher's task uses it.
+/// How far the client's pacing is. Only the publisher's task uses it.
 #[derive(Debug, Default)]
 pub(super) struct Pacing {
     /// The limit that the client was told last, in bytes a second; 0 for none.
@@ -43,7 +43,6 @@ impl Publisher {
     /// Reads a `reserve` frame, and waits until its bytes are charged to the rate limit.
     pub(super) async fn reserve(
         &self,
-        pacing: &Pacing,
         reader: &mut FrameReader,
         head: FrameHead,
     ) -> Result<Notice, RequestError> {
@@ -52,7 +51,7 @@ impl Publisher {
         };
         // A reservation replaces the former one and is as large as a batch at most, so no client can save up for a burst.
         let bytes = bytes.min(u32::try_from(self.max_batch_bytes).unwrap_or(u32::MAX));
-        let follows_throttled = pacing.is_skipping.swap(false, Relaxed);
+        let follows_throttled = self.pacing.is_skipping.swap(false, Relaxed);
         self.inner
             .reserve(bytes, follows_throttled, || self.rate_waits.begin())
             .await;
@@ -88,10 +87,9 @@ impl Publisher {
 
     /// The frame that tells the client the stream's limit, if it knows another one. The caller has to write it.
     pub(super) fn take_changed_limit(&self) -> Option<Frame> {
-        let pacing = self.pacing.as_ref()?;
         let bytes_per_second = self.pacing_limit();
         let number = bytes_per_second.unwrap_or(0);
-        let has_changed = pacing.announced.swap(number, Relaxed) != number;
+        let has_changed = self.pacing.announced.swap(number, Relaxed) != number;
         has_changed.then_some(Frame::RateLimit(RateLimit { bytes_per_second }))
     }
 }

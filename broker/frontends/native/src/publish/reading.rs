@@ -5,6 +5,7 @@ use std::{
     time::Duration,
 };
 
+use backon::{BackoffBuilder, ExponentialBuilder};
 use bytes::BytesMut;
 use felix_broker_service::{
     RequestError,
@@ -33,6 +34,11 @@ const SKIPPED_AT_ONCE: usize = 16 << 10;
 /// A publisher that has waited for this long is parked: its connection gets a larger receive window for what the publisher has
 /// sent.
 const PARKED_AFTER: Duration = Duration::from_millis(50);
+/// The pauses between attempts to park a publisher.
+const PARKING_RETRIES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(BATCH_CHECK)
+    .with_max_delay(Duration::from_secs(BATCH_TIMEOUT.as_secs() / 4))
+    .without_max_times();
 
 /// A batch as it was read.
 pub(super) enum Incoming {
@@ -56,6 +62,10 @@ pub(super) enum Read {
 impl Publisher {
     /// The next batch or notice; `None` when the client has ended the QUIC stream. The futures for the rate limit are boxed, so that
     /// the tasks of other publishers stay small.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "every other frame is equally out of place"
+    )]
     pub(super) async fn next(&self, reader: &mut FrameReader) -> Result<Option<Read>, RequestError> {
         loop {
             let head = match reader.head().await {
@@ -71,19 +81,19 @@ impl Publisher {
             } else {
                 (head, None)
             };
-            match (head.kind, &self.pacing) {
-                (FrameKind::Publish, Some(pacing)) if pacing.is_skipping() => {
+            match head.kind {
+                FrameKind::Publish if self.pacing.is_skipping() => {
                     skip_batch(reader, head.length as usize).await?;
                     tokio::task::consume_budget().await;
                 }
-                (FrameKind::Publish, _) => {
+                FrameKind::Publish => {
                     return self.read_batch(reader, head.length, condition).await.map(Some);
                 }
-                (FrameKind::Reserve, Some(pacing)) => {
-                    let notice = Box::pin(self.reserve(pacing, reader, head)).await?;
+                FrameKind::Reserve => {
+                    let notice = Box::pin(self.reserve(reader, head)).await?;
                     return Ok(Some(Read::Notice(notice)));
                 }
-                (kind, _) => {
+                kind => {
                     let message = format!("a {kind:?} frame has no place on a publisher's stream");
                     return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
                 }
@@ -105,21 +115,17 @@ impl Publisher {
             let code = ErrorCode::BatchTooLarge;
             return refuse_batch(reader, length, Refusal { code, detail }).await;
         }
-        let admission = match (self.inner.charge(bytes), &self.pacing) {
-            (Charge::Charged(admission), _) => admission,
-            (Charge::Shed(limited), _) => {
+        let admission = match self.inner.charge(bytes) {
+            Charge::Charged(admission) => admission,
+            Charge::Shed(limited) => {
                 let code = ErrorCode::RateLimited;
                 let detail = limited.bytes_per_second;
                 return refuse_batch(reader, length, Refusal { code, detail }).await;
             }
-            (Charge::Throttled(limited), Some(pacing)) => {
-                pacing.begin_skipping();
+            Charge::Throttled(limited) => {
+                self.pacing.begin_skipping();
                 skip_batch(reader, length).await?;
                 return Ok(Read::Notice(Notice::Skipped(limited)));
-            }
-            (Charge::Throttled(_), None) => {
-                Box::pin(self.wait_for_rate(bytes)).await;
-                self.inner.admit()
             }
         };
         let Some(permit) = self.admit(bytes, admission).await? else {
@@ -151,7 +157,7 @@ impl Publisher {
             return Ok(permit);
         }
         // Parking permits come free as other publishers continue, so this one retries with exponential backoff.
-        let mut pause = BATCH_CHECK;
+        let mut pauses = PARKING_RETRIES.build();
         loop {
             let parked = self.connection.park();
             if parked.is_some() {
@@ -164,10 +170,9 @@ impl Publisher {
                     "there is no memory to let this publisher wait beside the other shards of its connection",
                 ));
             }
-            if let Ok(permit) = time::timeout(pause, &mut waiting).await {
+            if let Ok(permit) = time::timeout(pauses.next().unwrap_or(BATCH_CHECK), &mut waiting).await {
                 return Ok(permit);
             }
-            pause = (2 * pause).min(BATCH_TIMEOUT / 4);
         }
     }
 

@@ -1,5 +1,4 @@
-//! Makes a publisher wait for its stream's rate limit, and tells its client. A client that cannot pace itself keeps
-//! sending meanwhile, so its publisher is parked to keep the rest of its connection going.
+//! Tells a publisher's client that the stream's rate limit delays it, for as long as that lasts.
 
 use std::{
     future::poll_fn,
@@ -11,11 +10,11 @@ use std::{
 
 use felix_broker_service::RequestError;
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, Frame, Throttled};
+use felix_wire::{Frame, Throttled};
 use tokio::{time, time::Sleep};
 
 use super::Publisher;
-use crate::{connections::Parked, refusal::encode};
+use crate::refusal::encode;
 
 /// Time between two notices to the client. A publisher that has not waited for this long is no longer throttled.
 const NOTICE_INTERVAL: Duration = Duration::from_secs(1);
@@ -39,58 +38,33 @@ impl RateWaits {
     }
 }
 
-/// The state of a publisher that is throttled.
-pub(super) struct Throttling {
-    /// Held across batches: although each of them waits only briefly, the QUIC stream's window stays full.
-    parked: Option<Parked>,
-    next_notice: Pin<Box<Sleep>>,
-}
+/// When the client gets its next notice. `None` unless the publisher is throttled.
+type NextNotice = Option<Pin<Box<Sleep>>>;
 
 impl Publisher {
-    /// Waits until the bytes are charged to the rate limit. Nothing is read meanwhile.
-    pub(super) async fn wait_for_rate(&self, bytes: u32) {
-        self.rate_waits.begin();
-        self.inner.wait_for_rate(bytes).await;
-        self.rate_waits.end();
-    }
-
     /// Completes when [`Self::update_throttling`] has something to do. The first wait of a batch wakes no task, so this has to be
     /// polled after the future that reads the batch.
-    pub(super) fn throttling_is_due(&self, throttling: &mut Option<Throttling>) -> impl Future<Output = ()> {
-        poll_fn(move |cx| match throttling {
-            Some(throttling) => throttling.next_notice.as_mut().poll(cx),
+    pub(super) fn throttling_is_due(&self, next_notice: &mut NextNotice) -> impl Future<Output = ()> {
+        poll_fn(move |cx| match next_notice {
+            Some(next_notice) => next_notice.as_mut().poll(cx),
             None if self.rate_waits.has_waited.load(Relaxed) => Poll::Ready(()),
             None => Poll::Pending,
         })
     }
 
-    /// Begins, continues or ends the throttling. Returns an error for the client if it has to open the publisher again, and fails if
-    /// nothing can be written any more.
+    /// Begins, continues or ends the throttling. Fails if nothing can be written any more.
     pub(super) async fn update_throttling(
         &self,
         send: &mut SendStream,
-        throttling: &mut Option<Throttling>,
-    ) -> Result<Option<RequestError>, RequestError> {
+        next_notice: &mut NextNotice,
+    ) -> Result<(), RequestError> {
         let waits = &self.rate_waits;
-        let before = throttling.take();
-        if !waits.has_waited.swap(waits.is_waiting.load(Relaxed), Relaxed) {
-            return Ok(None);
+        let has_waited = waits.has_waited.swap(waits.is_waiting.load(Relaxed), Relaxed);
+        *next_notice = has_waited.then(|| Box::pin(time::sleep(NOTICE_INTERVAL)));
+        if has_waited && let Some(bytes_per_second) = self.pacing_limit() {
+            let notice = Frame::Throttled(Throttled { bytes_per_second });
+            self.write_chunk(send, encode(&notice)).await?;
         }
-        let has_lasted = before.is_some();
-        let leaves_unread = self.pacing.is_none();
-        let parked = before
-            .and_then(|before| before.parked)
-            .or_else(|| leaves_unread.then(|| self.connection.park_throttled())?);
-        let starves_others =
-            leaves_unread && has_lasted && parked.is_none() && self.connection.starves_others();
-        let next_notice = Box::pin(time::sleep(NOTICE_INTERVAL));
-        *throttling = Some(Throttling { parked, next_notice });
-        let Some(bytes_per_second) = self.pacing_limit() else {
-            return Ok(None);
-        };
-        self.write_chunk(send, encode(&Frame::Throttled(Throttled { bytes_per_second })))
-            .await?;
-        let message = "there is no memory to let this publisher wait for the rate limit beside subscriptions of its connection";
-        Ok(starves_others.then(|| RequestError::new(ErrorCode::Overloaded, message)))
+        Ok(())
     }
 }

@@ -3,7 +3,6 @@
 use std::fmt::Display;
 
 use bytes::BytesMut;
-use felix_catalogue::Requirement;
 use felix_compression::Limits;
 use felix_wire::{
     BatchError, BatchHeader, ErrorCode, IncomingBatch, Received, Refusal, UncheckedBatch, Version,
@@ -30,9 +29,6 @@ impl Publisher {
         if !self.inner.is_own(&batch.header().origin) || (batch.header().has_id && self.requests.is_some()) {
             return Err((None, ErrorCode::InvalidBatch.into()));
         }
-        if self.misplaces_keys && batch.has_keys() {
-            return Err((None, ErrorCode::UnsupportedVersion.into()));
-        }
         match condition {
             Some(version) => self.add_condition(batch, *version),
             None => Ok(batch),
@@ -51,20 +47,13 @@ impl Publisher {
     /// The stream's present `compression` does not matter, because a retry repeats the bytes of its first attempt.
     async fn validate_compressed(&self, batch: UncheckedBatch) -> Result<IncomingBatch, Invalid> {
         let context = self.inner.context();
-        let stream = self.inner.stream();
         let header = *batch.header();
-        let unsupported = |reason| {
-            (
+        if self.inner.stream().is_compacted() {
+            let reason = "a compacted stream takes only plain batches";
+            return Err((
                 Some(header),
                 self.logged(ErrorCode::UnsupportedCodec.into(), reason),
-            )
-        };
-        if stream.is_compacted() {
-            return Err(unsupported("a compacted stream takes only plain batches"));
-        }
-        // An older release would take a compressed batch in its log for damage.
-        if !context.upgrade_gate().is_finalized(Requirement::COMPRESSION) {
-            return Err(unsupported("set the stream's compression first"));
+            ));
         }
         let limits = Limits {
             batch_bytes: self.max_batch_bytes,

@@ -12,7 +12,7 @@ use felix_broker_service::{
     sockets::{MIN_BLOCKING_THROUGHPUT, StallOutcome, StallTimeout},
 };
 use felix_quic::Connection;
-use felix_wire::{ErrorCode, FEATURE_COMPRESSION};
+use felix_wire::ErrorCode;
 use tokio::{time, time::Instant};
 
 use super::{Subscription, Unreported};
@@ -56,13 +56,8 @@ impl Subscription<'_> {
 
     /// Records that the client has granted credit.
     pub(super) fn record_report(&mut self) {
-        // Clients report their progress each second since the release that brought compression.
-        if self.inner.blocking().is_some() && self.features & FEATURE_COMPRESSION != 0 {
-            self.unreported = Some(Box::new(Unreported::new(
-                Instant::now(),
-                self.sent,
-                self.features,
-            )));
+        if self.inner.blocking().is_some() {
+            self.unreported = Some(Box::new(Unreported::new(Instant::now(), self.sent)));
         }
     }
 

@@ -2,10 +2,9 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use felix_broker_service::{RequestError, read::ReadCredit, streams::Stream};
+use felix_broker_service::{RequestError, read::ReadCredit};
 use felix_core::Source;
 use felix_quic::SendStream;
-use felix_wire::{ErrorCode, FEATURE_PARTITIONER, KeyFilter, KeyPattern};
 use tokio::task;
 
 use super::{Subscription, write::Write};
@@ -53,20 +52,4 @@ impl Subscription<'_> {
         }
         Ok(true)
     }
-}
-
-/// Refuses a client that would look for its keys only in the shards that Felix's partitioner gives, and miss records.
-pub(super) fn check_partitioner(
-    stream: &Stream,
-    filter: &KeyFilter,
-    features: u64,
-) -> Result<(), RequestError> {
-    let reads_all_shards =
-        features & FEATURE_PARTITIONER != 0 || filter.patterns().iter().any(KeyPattern::is_prefix);
-    if reads_all_shards || !stream.has_kafka_partitioner() {
-        return Ok(());
-    }
-    let message =
-        "a subscription by key to a stream with `partitioner: kafka` needs a client of 0.4.0 or later";
-    Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
 }

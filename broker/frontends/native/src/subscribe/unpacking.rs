@@ -1,4 +1,4 @@
-//! Writes compressed batches to a subscriber that does not know their codec. Large ones go out in [slices](crate::slices).
+//! Writes what Kafka's producers have compressed to a subscriber that cannot unpack it. Large ones go out in [slices](crate::slices).
 
 use std::mem;
 

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use felix_wire::{FEATURE_READ_REPORTS, READ_REPORT_BYTES};
+use felix_wire::READ_REPORT_BYTES;
 use tokio::time::Instant;
 
 /// A client grants new credit when it has read 16 KiB of batches, unless it has done so within the interval. This allows for frame headers.
@@ -18,20 +18,17 @@ pub(super) struct Unreported {
     /// The bytes that had been sent by then, and by the end of the interval.
     sent_at_report: u64,
     sent_in_interval: u64,
-    /// The client also reports within the interval; see [`READ_REPORT_BYTES`].
-    has_read_reports: bool,
     /// Since when it would have reported if it had read.
     owed_at: Option<Instant>,
 }
 
 impl Unreported {
     /// The client has granted credit. Here and below, `sent` counts all bytes of the subscription.
-    pub(super) const fn new(now: Instant, sent: u64, features: u64) -> Self {
+    pub(super) const fn new(now: Instant, sent: u64) -> Self {
         Self {
             reported_at: now,
             sent_at_report: sent,
             sent_in_interval: sent,
-            has_read_reports: features & FEATURE_READ_REPORTS != 0,
             owed_at: None,
         }
     }
@@ -40,7 +37,7 @@ impl Unreported {
         if now < self.reported_at + REPORT_INTERVAL {
             self.sent_in_interval = sent;
         }
-        let owes_read_report = self.has_read_reports && sent - self.sent_at_report >= READ_REPORT_BYTES;
+        let owes_read_report = sent - self.sent_at_report >= READ_REPORT_BYTES;
         if owes_read_report || sent - self.sent_in_interval >= REPORT_BYTES {
             self.owed_at.get_or_insert(now);
         }
@@ -57,9 +54,9 @@ mod tests {
     use super::*;
 
     /// The second from which a client hangs that is sent 100 KB at each of these seconds. The last write uses up its credit.
-    fn hangs_from(features: u64, writes: &[u64]) -> u64 {
+    fn hangs_from(writes: &[u64]) -> u64 {
         let start = Instant::now();
-        let mut unreported = Unreported::new(start, 0, features);
+        let mut unreported = Unreported::new(start, 0);
         let mut now = start;
         for (count, second) in (1..).zip(writes) {
             now = start + Duration::from_secs(*second);
@@ -70,18 +67,17 @@ mod tests {
 
     #[test]
     fn the_timeout_runs_while_publishers_wait_for_another_shard() {
-        assert_eq!(hangs_from(0, &[2, 3, 22, 23]), 22);
-        assert_eq!(hangs_from(FEATURE_READ_REPORTS, &[0, 0, 0, 20]), 20);
+        assert_eq!(hangs_from(&[2, 3, 22, 23]), 22);
+        assert_eq!(hangs_from(&[0, 0, 0, 20]), 20);
     }
 
     #[test]
     fn time_without_anything_to_read_does_not_count() {
-        assert_eq!(hangs_from(0, &[3600, 3601]), 3620);
+        assert_eq!(hangs_from(&[3600, 3601]), 3620);
     }
 
     #[test]
     fn a_client_that_may_have_read_everything_gets_the_whole_timeout() {
-        assert_eq!(hangs_from(0, &[0, 0, 0, 3600, 3601]), 3620);
-        assert_eq!(hangs_from(FEATURE_READ_REPORTS, &[0, 0, 3600, 3601]), 3620);
+        assert_eq!(hangs_from(&[0, 0, 3600, 3601]), 3620);
     }
 }

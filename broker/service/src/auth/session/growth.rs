@@ -9,7 +9,7 @@ use std::{
 
 use felix_access::printable;
 use felix_catalogue::{Catalogue, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad, ReopeningShard};
-use felix_wire::{ShardId, StreamName};
+use felix_wire::{ErrorCode, ShardId, StreamName};
 use tokio::task;
 
 use super::{Grant, Open, Session, State};
@@ -19,7 +19,7 @@ use crate::{
         memory::{MAX_QUIC_STREAMS, STREAM_BYTES},
         request_error::RequestError,
     },
-    shards::streams::{KnownShards, Stream},
+    shards::streams::Stream,
 };
 
 /// Maximum number of streams whose growth one client delays: those that it has used last.
@@ -94,10 +94,7 @@ impl Open {
 
     /// The number of shards that it knows, if it is a reader that a growth would end.
     fn known_by_reader(&self) -> Option<u32> {
-        match self.shards {
-            KnownShards::Count(known) if self.action == Action::Subscribe => Some(known),
-            KnownShards::Count(_) | KnownShards::Fixed | KnownShards::Any => None,
-        }
+        (self.action == Action::Subscribe && self.known_shards > 0).then_some(self.known_shards)
     }
 
     /// `None` unless it is an open reader that knows fewer shards than the stream has.
@@ -126,15 +123,6 @@ impl Session {
         streams.retain(|known| known.strong_count() > 0 && !known.ptr_eq(&stream));
         streams.truncate(MAX_FIXED_STREAMS - 1);
         streams.push_front(stream);
-    }
-
-    /// Refuses a client that a growth has made outdated.
-    pub fn check_shards(&self, stream: &Arc<Stream>, known: KnownShards) -> Result<(), RequestError> {
-        known.check(stream)?;
-        if known == KnownShards::Fixed {
-            self.delay_growth(stream);
-        }
-        Ok(())
     }
 
     /// Names the client if it delays the growth of this stream. The port is left out, so that the text outlasts a reconnect.
@@ -208,39 +196,45 @@ impl Session {
 
     fn end_outdated(&self, stream: &Stream) {
         let mut state = self.state.lock();
-        let outdated = state
-            .open
-            .extract_if(|_, open| open.stream == *stream.name() && open.shards.check(stream).is_err());
+        let outdated = state.open.extract_if(|_, open| {
+            open.stream == *stream.name() && check_known_shards(stream, open.known_shards).is_err()
+        });
         for (_, open) in Vec::from_iter(outdated) {
             self.keep_room_if_outdated(&mut state, &open);
-            if let Err(refused) = open.shards.check(stream) {
-                // An older publisher shows only the error's code.
-                if open.shards == KnownShards::Fixed {
-                    tracing::warn!(
-                        agent = self.agent,
-                        reason = refused.message,
-                        "a growth has ended an older client"
-                    );
-                }
+            if let Err(refused) = check_known_shards(stream, open.known_shards) {
                 open.revoke.send(refused).ok();
             }
         }
     }
 }
 
+/// Fails if a client that knows this number of shards would see only a part of the stream.
+fn check_known_shards(stream: &Stream, known: u32) -> Result<(), RequestError> {
+    let Some(count) = stream
+        .growths()
+        .last_count()
+        .filter(|count| (1..*count).contains(&known))
+    else {
+        return Ok(());
+    };
+    let message = format!(
+        "stream {} has grown from {known} to {count} shards; open it again",
+        stream.name()
+    );
+    let mut refused = RequestError::new(ErrorCode::ShardsGrown, message);
+    refused.refusal.detail = count.into();
+    Err(refused)
+}
+
 impl Grant {
-    /// Like [`Session::check_shards`]. A later growth revokes the grant with the same error.
-    pub fn bind_to_shards(
-        &self,
-        stream: &Arc<Stream>,
-        shard: ShardId,
-        known: KnownShards,
-    ) -> Result<(), RequestError> {
+    /// Refuses a client that knows fewer shards than the stream has, unless `known` is 0. A later growth
+    /// revokes the grant with the same error.
+    pub fn bind_to_shards(&self, stream: &Stream, shard: ShardId, known: u32) -> Result<(), RequestError> {
         // This comes first, so that a growth is seen either by the check or by `end_outdated`.
         let mut state = self.session.state.lock();
         if let Some(open) = state.open.get_mut(&self.id) {
             open.shard = shard;
-            open.shards = known;
+            open.known_shards = known;
             if open
                 .known_by_reader()
                 .is_some_and(|count| count >= stream.shard_count())
@@ -249,7 +243,7 @@ impl Grant {
             }
         }
         drop(state);
-        self.session.check_shards(stream, known)
+        check_known_shards(stream, known)
     }
 }
 

@@ -107,8 +107,6 @@ pub const UNVALIDATED_HANDSHAKES: Fraction = Fraction(1, 8);
 pub const IN_FLIGHT_OF_ONE: Fraction = Fraction(1, 2);
 /// The share of [`RECEIVE`] that enlarges the windows of connections with parked publishers, so that their other streams go on.
 pub const PARKING: Fraction = Fraction(3, 10);
-/// The ceiling in [`PARKING`] of publishers that wait for a rate limit, which may take long.
-pub const THROTTLED_PARKING: Fraction = Fraction(1, 2);
 /// The share of the windows that only busy connections get, so that a crowd of quiet ones does not slow them down.
 pub const BUSY_WINDOWS: Fraction = Fraction(1, 2);
 

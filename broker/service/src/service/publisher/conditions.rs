@@ -9,7 +9,6 @@ use super::ShardPublisher;
 use crate::{
     auth::{policy::Action, session::Session},
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     subscriptions::latest_record::{KeyReader, Latest},
 };
 
@@ -33,8 +32,6 @@ impl ShardPublisher {
     /// something about the records.
     pub fn admit_condition(&self, session: &Session) -> Result<(), Refusal> {
         self.context.metrics.conditions.inc();
-        let gate = self.context.upgrade_gate.check(Feature::Conditions);
-        gate.map_err(|refused| refused.refusal)?;
         let allowed = session.check(self.stream.name(), Action::Subscribe);
         allowed.map_err(|_| Refusal::CONDITION_FORBIDDEN)?;
         // This shard knows nothing of the key's records in the others.

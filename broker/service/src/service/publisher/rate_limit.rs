@@ -17,7 +17,7 @@ pub enum Charge {
     Charged(Admission),
     /// It has to be refused, because the stream sheds.
     Shed(RateLimited),
-    /// It needs [`ShardPublisher::wait_for_rate`] or [`ShardPublisher::reserve`].
+    /// It needs [`ShardPublisher::reserve`].
     Throttled(RateLimited),
 }
 
@@ -55,7 +55,7 @@ impl ShardPublisher {
     }
 
     /// Waits until the bytes are charged to the rate limit. A caller that gives up has to drop the publisher.
-    pub async fn wait_for_rate(&self, bytes: u32) {
+    pub(super) async fn wait_for_rate(&self, bytes: u32) {
         loop {
             let changed = self.shard.publishers().notified();
             let Err(estimate) = self.shard.charge_or_queue(self.id, bytes) else {

@@ -11,23 +11,19 @@ use crate::{
         memory::{NAME_BYTES, STREAM_BYTES, SUBSCRIPTION_BYTES},
         request_error::RequestError,
     },
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     service::local_shard::{LocalShard, check_lease},
     shards::{shard::ShardHandle, streams::Stream},
     subscriptions::{
-        cursor::Cursor, disasters::may_be_backup_of_0_4, filter::Filter, last_records,
-        last_records::DeferredSearch, named::Named,
+        cursor::Cursor, filter::Filter, last_records, last_records::DeferredSearch, named::Named,
     },
 };
 
 /// What a subscription has to know of its client.
 #[derive(Clone, Copy)]
-pub struct Subscriber<'a> {
+pub struct Subscriber {
     /// The feature bits of its connection.
     pub features: u64,
-    /// The name and the version of its program.
-    pub agent: &'a str,
     /// The lane of its connection.
     pub lane: u8,
 }
@@ -41,7 +37,7 @@ impl<'a> ShardSubscription<'a> {
         LocalShard(shard): &'a LocalShard,
         mut request: Box<Subscribe>,
         mut named: Option<&mut Named>,
-        subscriber: Subscriber<'_>,
+        subscriber: Subscriber,
         left: impl Future<Output = ()>,
     ) -> Result<(Self, Subscribed), RequestError> {
         if request.is_table {
@@ -57,7 +53,7 @@ impl<'a> ShardSubscription<'a> {
                 unpacks: Unpacks::All,
                 ..Conversion::default()
             });
-            if request.is_table || (named.is_none() && may_be_backup_of_0_4(subscriber.agent)) {
+            if request.is_table {
                 cursor.report_jumps();
             }
         }
@@ -136,7 +132,6 @@ async fn find_last_records(
     if request.last_records == 0 {
         return Ok(None);
     }
-    context.upgrade_gate.check(Feature::LastRecords)?;
     tokio::select! {
         // Boxed, so that the tasks of other subscriptions stay small.
         end = Box::pin(last_records::set_start(context, shard, request)) => end.map(Some),

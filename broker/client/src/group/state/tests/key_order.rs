@@ -57,10 +57,10 @@ proptest! {
 
     #[test]
     fn each_key_keeps_its_order_and_all_but_the_stuck_one_finish(
-        has_older_member: bool,
+        has_member_in_rounds: bool,
         steps in prop::collection::vec((0..55_u8, any::<u8>()), 0..600),
     ) {
-        let mut simulation = Simulation::new(BY_KEY, has_older_member);
+        let mut simulation = Simulation::new(BY_KEY, has_member_in_rounds);
         simulation.publish(&[1, 2, STUCK, 1, 2, 3]);
         for (kind, number) in steps {
             step(&mut simulation, kind, number);

@@ -48,9 +48,8 @@ fn one_loop_gets_all_free_keys_and_is_woken_when_a_key_becomes_free() {
     assert!(world.state.has_event_for_waiter());
 }
 
-/// The shards of this model send no `new holder`, like those of 0.6.0.
 #[test]
-fn without_word_from_the_shard_a_reconnect_is_a_loss_and_a_gain() {
+fn a_reconnect_is_a_loss_and_a_gain_only_if_the_shard_says_so() {
     let mut world = World::new(
         Settings {
             reports_shards: true,
@@ -75,5 +74,7 @@ fn without_word_from_the_shard_a_reconnect_is_a_loss_and_a_gain() {
     assert!(changes_before_job(&mut world).is_empty());
     world.cut(0, false);
     world.join(0, 1);
+    assert!(changes_before_job(&mut world).is_empty());
+    world.state.become_holder(0);
     assert_eq!(changes_before_job(&mut world), [false, true]);
 }

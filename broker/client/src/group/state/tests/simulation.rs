@@ -41,8 +41,8 @@ pub(super) struct Simulation {
     /// The redriven records, and whether each was done since. They are outside of their key's order.
     pub(super) redriven: BTreeMap<u64, bool>,
     pub(super) now: Instant,
-    /// The second member asks for no key order, like one of 0.6.0.
-    has_older_member: bool,
+    /// The second member asks for no key order.
+    has_member_in_rounds: bool,
     settings: Settings,
     must_not_repeat: BTreeSet<u64>,
     members: u128,
@@ -55,14 +55,14 @@ pub(super) fn key_of(job: &Started) -> u8 {
 
 impl Simulation {
     /// The first member has the shard.
-    pub(super) fn new(settings: Settings, has_older_member: bool) -> Self {
+    pub(super) fn new(settings: Settings, has_member_in_rounds: bool) -> Self {
         let mut this = Self {
             shard: RealShard::new(ShardId(0), 1),
             workers: Vec::new(),
             keys: BTreeMap::new(),
             redriven: BTreeMap::new(),
             now: Instant::now(),
-            has_older_member,
+            has_member_in_rounds,
             settings,
             must_not_repeat: BTreeSet::new(),
             members: 0,
@@ -207,7 +207,7 @@ impl Simulation {
             return false;
         };
         if let Frame::MemberOptions(options) = &mut frame {
-            options.key_order &= index == 0 || !self.has_older_member;
+            options.key_order &= index == 0 || !self.has_member_in_rounds;
         }
         self.shard.handle(&worker.task, frame).unwrap();
         true
