@@ -10,7 +10,7 @@ mod topics;
 use std::{
     collections::{HashMap, VecDeque},
     net::SocketAddr,
-    sync::{Arc, Weak},
+    sync::{Arc, OnceLock, Weak},
     time::{Duration, Instant},
 };
 
@@ -44,8 +44,10 @@ pub struct Session {
     connection: Link,
     /// The address of a client that another broker forwards.
     forwarded_for: Option<SocketAddr>,
-    /// Whether the mode `none` admits this client.
-    may_be_anonymous: bool,
+    /// The address that the handshake has validated. The connection may show another one later.
+    first_address: SocketAddr,
+    /// Finding this out takes a socket, so it is done only when the mode `none` asks.
+    is_on_own_machine: OnceLock<bool>,
     agent: String,
     since: Instant,
     state: Mutex<State>,
@@ -154,15 +156,12 @@ impl Session {
         forwarded_for: Option<SocketAddr>,
     ) -> Result<Arc<Self>, RequestError> {
         let memory = reserve(sessions, credential.token().len())?;
-        // Only the broker that forwards a client knows whether that runs on its machine, and it has decided already.
-        let may_be_anonymous = sessions.allows_anonymous
-            || forwarded_for.is_some()
-            || is_on_own_machine(connection.remote_address());
         let session = Arc::new(Self {
             sessions: Arc::clone(sessions),
+            first_address: connection.remote_address(),
+            is_on_own_machine: OnceLock::new(),
             connection,
             forwarded_for,
-            may_be_anonymous,
             agent: printable(agent),
             since: Instant::now(),
             state: Mutex::new(State {
@@ -381,9 +380,19 @@ impl Session {
         Ok(())
     }
 
+    /// Whether the mode `none` admits this client.
+    fn may_be_anonymous(&self) -> bool {
+        // Only the broker that forwards a client knows whether that runs on its machine, and it has decided already.
+        self.sessions.allows_anonymous
+            || self.forwarded_for.is_some()
+            || *self
+                .is_on_own_machine
+                .get_or_init(|| is_on_own_machine(self.first_address))
+    }
+
     /// Refuses a client that the mode `none` does not admit.
     fn check_machine(&self, state: &State, policy: &Policy) -> Result<(), RequestError> {
-        if policy.mode() != Mode::None || self.may_be_anonymous {
+        if policy.mode() != Mode::None || self.may_be_anonymous() {
             return Ok(());
         }
         if self.connection.is_open() {
