@@ -1,32 +1,40 @@
-//! Exponential backoff with a cap and jitter, for retries. It is pure: the caller passes in the random number.
+//! Exponential backoff with a cap and jitter, for retries.
 
 use std::time::Duration;
 
-/// Maximum pause after the first failure. It is short, so that a restarted broker is found again quickly.
-const FIRST: Duration = Duration::from_millis(20);
+use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 
-/// Longest pause. With jitter the mean is 1 s, so 10,000 clients of a lost broker make about as many attempts a second.
-const LONGEST: Duration = Duration::from_secs(2);
+/// The shortest pause after the first failure. It is short, so that a restarted broker is found again quickly.
+const FIRST: Duration = Duration::from_millis(10);
 
-/// The number of doublings after which the pause no longer grows. It keeps the shift in range.
-const DOUBLINGS_MAX: u32 = 16;
+/// The shortest pause in the end. The mean is then 1.5 s, so 10,000 clients of a lost broker make under 7,000 attempts a second.
+const LAST: Duration = Duration::from_secs(1);
 
 /// Counts consecutive failed attempts.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Backoff {
+    pauses: ExponentialBackoff,
     failures: u32,
 }
 
+impl Default for Backoff {
+    fn default() -> Self {
+        let pauses = ExponentialBuilder::new()
+            .with_min_delay(FIRST)
+            .with_max_delay(LAST)
+            .with_jitter()
+            .without_max_times()
+            .build();
+        Self { pauses, failures: 0 }
+    }
+}
+
 impl Backoff {
-    /// The pause after one more failure. `random` is uniform in `0.0..1.0`: the whole pause is jittered, so that clients
-    /// that lost the same broker at the same time do not come back at the same time.
-    pub(crate) fn next_pause(&mut self, random: f64) -> Duration {
-        let ceiling = FIRST
-            .saturating_mul(1 << self.failures.min(DOUBLINGS_MAX))
-            .min(LONGEST);
+    /// The pause after one more failure. Jitter makes it up to twice as long, so that clients that lost the same broker at the same
+    /// time do not come back at the same time.
+    pub(crate) fn next_pause(&mut self) -> Duration {
         self.failures = self.failures.saturating_add(1);
-        // Pause for at least a quarter of the ceiling, so that no attempt follows immediately.
-        ceiling.mul_f64(0.25 + 0.75 * random.clamp(0.0, 1.0))
+        self.pauses.next().unwrap_or(LAST)
     }
 
     /// The number of consecutive failures so far.
@@ -36,7 +44,7 @@ impl Backoff {
 
     /// Call this when an attempt has succeeded.
     pub(crate) fn reset(&mut self) {
-        self.failures = 0;
+        *self = Self::default();
     }
 }
 
@@ -45,28 +53,14 @@ mod tests {
     use super::*;
 
     #[test]
-    fn pauses_double_up_to_the_longest_and_can_be_reset() {
+    fn pauses_grow_up_to_two_seconds_and_can_be_reset() {
         let mut backoff = Backoff::default();
-        let pauses: Vec<_> = (0..12).map(|_| backoff.next_pause(1.0)).collect();
-        assert_eq!(pauses[0], FIRST);
-        assert_eq!(pauses[1], FIRST * 2);
-        assert_eq!(pauses[2], FIRST * 4);
-        assert_eq!(pauses[11], LONGEST);
-        assert_eq!(backoff.failures(), 12);
+        let pauses = [(); 100].map(|()| backoff.next_pause());
+        assert!(pauses[0] >= FIRST && pauses[0] < pauses[2], "{pauses:?}");
+        assert!(pauses[8..].iter().all(|pause| (LAST..=2 * LAST).contains(pause)));
+        assert_eq!(backoff.failures(), 100);
         backoff.reset();
-        assert_eq!(backoff.next_pause(1.0), FIRST);
-    }
-
-    #[test]
-    fn jitter_spreads_over_three_quarters_and_never_reaches_zero() {
-        let pause = |random| Backoff::default().next_pause(random);
-        assert_eq!(pause(0.0), FIRST / 4);
-        assert!(pause(0.5) > pause(0.25) && pause(0.5) < pause(0.75));
-    }
-
-    #[test]
-    fn any_number_of_failures_is_fine() {
-        let mut backoff = Backoff { failures: u32::MAX };
-        assert_eq!(backoff.next_pause(1.0), LONGEST);
+        assert!(backoff.next_pause() < 3 * FIRST);
+        assert_eq!(backoff.failures(), 1);
     }
 }

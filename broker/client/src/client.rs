@@ -137,7 +137,7 @@ impl Client {
         while let Err(error) = &attempted
             && error.may_come()
         {
-            let pause = pauses.next_pause(rand::random());
+            let pause = pauses.next_pause();
             if Instant::now() + pause >= until {
                 break;
             }

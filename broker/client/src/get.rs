@@ -91,7 +91,7 @@ impl Client {
                 } else {
                     failure
                 };
-                let pause = failure.pause(&mut failures, rand::random())?;
+                let pause = failure.pause(&mut failures)?;
                 known.route_of(&key).pause(pause).await;
                 // A stream that was created again may have other leaders, too.
                 if is_outdated || failures.failures() > 1 {

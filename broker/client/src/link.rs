@@ -410,7 +410,7 @@ impl Connector {
             return Err(error);
         }
         slot.last_error = Some(error);
-        Ok(slot.failures.backoff.next_pause(rand::random()))
+        Ok(slot.failures.backoff.next_pause())
     }
 }
 

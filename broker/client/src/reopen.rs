@@ -14,8 +14,7 @@ use crate::route::OpenError;
 /// A subscription that has been open for this long is reopened without a pause when it ends.
 const STABLE_AFTER: Duration = Duration::from_secs(2);
 
-/// The backoff for a subscription that keeps ending soon after it was opened. It is pure: the caller passes in time and
-/// randomness.
+/// The backoff for a subscription that keeps ending soon after it was opened. The caller passes in the time.
 pub(crate) struct ReopenBackoff {
     begun: Instant,
     short: Backoff,
@@ -35,9 +34,9 @@ impl ReopenBackoff {
 
     /// Returns the pause before the subscription is reopened. Deliveries do not reset the backoff, because a broker may end it
     /// after one batch each time.
-    pub(crate) fn end(&mut self, now: Instant, random: f64) -> Duration {
+    pub(crate) fn end(&mut self, now: Instant) -> Duration {
         if now.duration_since(self.begun) < STABLE_AFTER {
-            return self.short.next_pause(random);
+            return self.short.next_pause();
         }
         self.short.reset();
         Duration::ZERO
@@ -96,13 +95,13 @@ impl OpenFailure {
 
     /// The pause before the next attempt, or the error if there is none. The pause has jitter, so that the subscriptions that an
     /// overloaded broker has refused do not all retry at once.
-    pub(crate) fn pause(self, failures: &mut Backoff, random: f64) -> Result<Duration, SubscribeError> {
+    pub(crate) fn pause(self, failures: &mut Backoff) -> Result<Duration, SubscribeError> {
         match self {
             Self::Broker { code, message } if code.kind() == ErrorKind::DoNotRetry => {
                 Err(SubscribeError::Refused { code, message })
             }
             Self::Final(error) => Err(error),
-            Self::Transient | Self::Broker { .. } => Ok(failures.next_pause(random)),
+            Self::Transient | Self::Broker { .. } => Ok(failures.next_pause()),
         }
     }
 }
@@ -144,13 +143,14 @@ mod tests {
 
     #[test]
     fn who_is_refused_again_and_again_asks_with_backoff_and_not_in_step() {
-        let after = |refusals: usize, random| {
+        let after = |refusals: usize| {
             let mut failures = Backoff::default();
-            let mut pause = || refused(ErrorCode::TooManySubscriptions).pause(&mut failures, random);
+            let mut pause = || refused(ErrorCode::TooManySubscriptions).pause(&mut failures);
             (0..refusals).map(|_| pause().unwrap()).last().unwrap()
         };
-        assert!(after(1, 1.0) < after(2, 1.0) && after(2, 1.0) < after(5, 1.0));
-        assert!(after(5, 0.0) < after(5, 0.5) && after(5, 0.5) < after(5, 1.0));
+        assert!(after(1) < after(3) && after(3) < after(5));
+        let pauses = [(); 10].map(|()| after(5));
+        assert!(pauses.iter().any(|pause| *pause != pauses[0]), "{pauses:?}");
     }
 
     #[test]
@@ -160,23 +160,23 @@ mod tests {
         let mut end_after = |lasted| {
             reopen_backoff.begin(now);
             now += lasted;
-            reopen_backoff.end(now, 1.0)
+            reopen_backoff.end(now)
         };
         assert_eq!(
             end_after(STABLE_AFTER),
             Duration::ZERO,
             "a lost connection costs no time"
         );
-        let pauses = [(); 4].map(|()| end_after(Duration::ZERO));
-        assert!(pauses.is_sorted_by(|one, next| one < next), "{pauses:?}");
+        let pauses = [(); 5].map(|()| end_after(Duration::ZERO));
+        assert!(pauses[0] < pauses[2] && pauses[2] < pauses[4], "{pauses:?}");
         assert_eq!(end_after(STABLE_AFTER), Duration::ZERO);
-        assert_eq!(end_after(Duration::ZERO), pauses[0]);
+        assert!(end_after(Duration::ZERO) < pauses[2]);
     }
 
     #[test]
     fn what_is_final_is_not_tried_again() {
         let mut failures = Backoff::default();
-        assert!(refused(ErrorCode::Forbidden).pause(&mut failures, 0.0).is_err());
-        assert!(OpenFailure::Transient.pause(&mut failures, 0.0).is_ok());
+        assert!(refused(ErrorCode::Forbidden).pause(&mut failures).is_err());
+        assert!(OpenFailure::Transient.pause(&mut failures).is_ok());
     }
 }

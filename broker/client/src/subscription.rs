@@ -213,7 +213,7 @@ impl SubscribeBuilder {
                 Err(error) if error.is_grown() && begun.elapsed() < self.client.delivery_timeout() => {}
                 opened => return opened,
             }
-            tokio::time::sleep(pauses.next_pause(rand::random())).await;
+            tokio::time::sleep(pauses.next_pause()).await;
         }
     }
 

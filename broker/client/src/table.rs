@@ -210,7 +210,7 @@ impl Table {
                 }
             }
             // The stream has a new incarnation, and either the table or the ends are of the former one.
-            tokio::time::sleep(pauses.next_pause(rand::random())).await;
+            tokio::time::sleep(pauses.next_pause()).await;
         }
     }
 

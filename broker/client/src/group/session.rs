@@ -149,7 +149,7 @@ impl Session {
                 Ok(()) => Duration::ZERO,
                 Err(failure) => {
                     self.check_end(failure, &mut late_acks)?;
-                    backoff.end(Instant::now(), rand::random())
+                    backoff.end(Instant::now())
                 }
             };
         }
@@ -212,7 +212,7 @@ impl Session {
                         refused = Some(error);
                     }
                 }
-                self.route.pause(failures.next_pause(rand::random())).await;
+                self.route.pause(failures.next_pause()).await;
             }
         };
         let joined = timeout(waited, attempts).await;
@@ -247,7 +247,7 @@ impl Session {
                     }
                 }
             }
-            pause = failures.next_pause(rand::random());
+            pause = failures.next_pause();
         }
     }
 

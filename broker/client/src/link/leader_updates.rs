@@ -55,12 +55,7 @@ async fn request_all(
         if refused.is_empty() {
             pauses.reset();
             followed.changed().await.ok()?;
-        } else if let Ok(changed) = timeout(
-            pauses.next_pause(rand::random()) * BACKOFF_FACTOR,
-            followed.changed(),
-        )
-        .await
-        {
+        } else if let Ok(changed) = timeout(pauses.next_pause() * BACKOFF_FACTOR, followed.changed()).await {
             changed.ok()?;
         }
     }
@@ -80,7 +75,7 @@ async fn request_while_suspected(
         if since.elapsed() >= BACKOFF_RESET_AFTER {
             pauses.reset();
         }
-        let pause = sleep(pauses.next_pause(rand::random()) * BACKOFF_FACTOR);
+        let pause = sleep(pauses.next_pause() * BACKOFF_FACTOR);
         tokio::select! {
             () = pause => {}
             _ = suspected.wait_for(|suspected| !suspected) => continue,

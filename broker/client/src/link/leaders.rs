@@ -125,14 +125,14 @@ impl LeaderLinks {
         entry.is_some_and(|entry| entry.next_urgent_attempt.is_none())
     }
 
-    fn end_attempt(&mut self, leader: &Owner, link: Option<Arc<Link>>, now: Instant, random: f64) {
+    fn end_attempt(&mut self, leader: &Owner, link: Option<Arc<Link>>, now: Instant) {
         let Some(entry) = self.0.get_mut(leader) else {
             return;
         };
         if link.is_some() {
             entry.failures.reset();
         }
-        let pause = entry.failures.next_pause(random);
+        let pause = entry.failures.next_pause();
         entry.next_attempt = now + pause * BACKOFF_FACTOR;
         entry.next_urgent_attempt = Some(now + pause);
         if let Some(link) = link {
@@ -280,8 +280,7 @@ impl Connector {
             duplicate.close();
         }
         // If the client was closed meanwhile, there is no entry, and the connection is dropped.
-        slot.leaders
-            .end_attempt(&leader, link, Instant::now(), rand::random());
+        slot.leaders.end_attempt(&leader, link, Instant::now());
         drop(slot);
         self.changed.notify_waiters();
     }
@@ -344,15 +343,15 @@ mod tests {
         let pauses = [(); 10].map(|()| {
             leaders.begin_attempt(&leader(0), now).unwrap();
             leaders.begin_attempt(&leader(0), now).unwrap_err();
-            leaders.end_attempt(&leader(0), None, now, 1.0);
+            leaders.end_attempt(&leader(0), None, now);
             let next = leaders.begin_attempt(&leader(0), now).unwrap_err();
             next - std::mem::replace(&mut now, next)
         });
         assert!(
-            pauses.is_sorted() && pauses[0] < Duration::from_secs(1),
+            pauses[..7].iter().step_by(2).is_sorted() && pauses[0] < Duration::from_secs(1),
             "{pauses:?}"
         );
-        assert_eq!(pauses[9], Duration::from_secs(60));
+        assert!((30..=60).contains(&pauses[9].as_secs()), "{pauses:?}");
     }
 
     #[test]
@@ -364,7 +363,7 @@ mod tests {
             leaders.hurry(&leader(0));
             assert!(leaders.is_attempting(&leader(0)));
             leaders.begin_attempt(&leader(0), now).unwrap_err();
-            leaders.end_attempt(&leader(0), None, now, 1.0);
+            leaders.end_attempt(&leader(0), None, now);
             leaders.hurry(&leader(0));
             assert!(!leaders.is_attempting(&leader(0)));
             let next = leaders.begin_attempt(&leader(0), now).unwrap_err();
@@ -379,7 +378,7 @@ mod tests {
         let now = Instant::now();
         let tried = (0..100).filter(|number| leaders.begin_attempt(&leader(*number), now).is_ok());
         assert_eq!(tried.count(), MAX_LEADER_LINKS);
-        leaders.end_attempt(&leader(0), None, now, 1.0);
+        leaders.end_attempt(&leader(0), None, now);
         let later = now + Duration::from_secs(1);
         leaders.begin_attempt(&leader(100), later).unwrap();
         leaders.begin_attempt(&leader(101), later).unwrap_err();

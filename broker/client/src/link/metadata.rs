@@ -46,7 +46,7 @@ impl Links {
                 };
                 match answered {
                     // The connection was lost before the response came.
-                    Err(MetadataError::Connect(_)) => sleep(failures.next_pause(rand::random())).await,
+                    Err(MetadataError::Connect(_)) => sleep(failures.next_pause()).await,
                     answered => return answered.inspect(|layout| self.follow(&layout.metadata)),
                 }
             }
@@ -77,7 +77,7 @@ impl Links {
             if begun.elapsed() >= MAX_CATALOGUE_LAG {
                 return Ok(described);
             }
-            sleep(pauses.next_pause(rand::random())).await;
+            sleep(pauses.next_pause()).await;
         }
     }
 

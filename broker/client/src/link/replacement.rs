@@ -229,6 +229,6 @@ async fn until_unused(link: &Arc<Link>) {
     while link.connection.close_reason().is_none()
         && (Arc::strong_count(link) > 1 || link.connection.open_streams() > 1)
     {
-        sleep(pauses.next_pause(rand::random())).await;
+        sleep(pauses.next_pause()).await;
     }
 }

@@ -119,7 +119,7 @@ impl PublisherSet {
                 let first = self.newest().shards.first();
                 return Err(first.map_or(PublishError::Closed, |shard| shard.not_opened(waited)));
             }
-            sleep_until(until.min(now + pauses.next_pause(0.0))).await;
+            sleep_until(until.min(now + pauses.next_pause())).await;
         }
     }
 

@@ -260,7 +260,7 @@ impl ShardPublisher {
                     if self.is_unavailable() {
                         report(opened, Ok(()));
                     }
-                    let pause = refusals.next_pause(rand::random());
+                    let pause = refusals.next_pause();
                     // Cap the pause, so that records which are sent during it get an attempt before they time out.
                     pause.min(self.delivery_timeout / 4).max(REOPEN_PAUSE)
                 }
@@ -273,7 +273,7 @@ impl ShardPublisher {
                         () = self.until_needed() => {}
                         () = self.links.observer().until_retry() => {}
                     }
-                    refusals.next_pause(rand::random()).max(REOPEN_PAUSE)
+                    refusals.next_pause().max(REOPEN_PAUSE)
                 }
                 StreamEnd::Stopped(error) => {
                     report(opened, Err(error.clone()));

@@ -199,6 +199,6 @@ async fn next_layout(params: Arc<SubscribeParams>) -> Result<Layout, SubscribeEr
             // If the stream or the right to it is gone, the readers of the shards report that.
             Ok(_) | Err(OpenFailure::Transient | OpenFailure::Broker { .. }) => {}
         }
-        tokio::time::sleep(pauses.next_pause(rand::random())).await;
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }

@@ -201,7 +201,7 @@ async fn send(params: &SubscribeParams, route: &Route, commit: &Commit) -> Resul
                 Err(error) if error.kind() == ErrorKind::Retry => last = Some(error),
                 answered => return answered,
             }
-            tokio::time::sleep(failures.next_pause(rand::random())).await;
+            tokio::time::sleep(failures.next_pause()).await;
         }
     };
     let sent = tokio::time::timeout(params.delivery_timeout, attempts).await;

@@ -150,10 +150,7 @@ pub(super) async fn open_once(
             }
             Err(failure) => failure,
         };
-        params
-            .route(shard)
-            .pause(failure.pause(&mut failures, rand::random())?)
-            .await;
+        params.route(shard).pause(failure.pause(&mut failures)?).await;
     }
 }
 
@@ -213,10 +210,7 @@ pub(super) async fn open_again(
             }
             Err(failure) => failure,
         };
-        params
-            .route(shard)
-            .pause(failure.pause(&mut failures, rand::random())?)
-            .await;
+        params.route(shard).pause(failure.pause(&mut failures)?).await;
     }
 }
 

@@ -352,7 +352,7 @@ impl ShardReader {
     }
 
     fn resume(&mut self) {
-        let pause = self.reopen_backoff.end(Instant::now(), rand::random());
+        let pause = self.reopen_backoff.end(Instant::now());
         self.resume_after(pause);
     }
 
@@ -394,6 +394,6 @@ pub(super) async fn open_together(
             *unavailable = None;
             return Ok(());
         }
-        tokio::time::sleep(pauses.next_pause(rand::random())).await;
+        tokio::time::sleep(pauses.next_pause()).await;
     }
 }

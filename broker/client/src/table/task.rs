@@ -58,7 +58,7 @@ impl Source {
         loop {
             match self.build_once(phase, pauses.failures().saturating_add(1)).await {
                 Ok(built) => return Ok(built),
-                Err(StopReason::StartOver) => sleep(pauses.next_pause(rand::random())).await,
+                Err(StopReason::StartOver) => sleep(pauses.next_pause()).await,
                 Err(StopReason::Failed(error)) => return Err(error),
             }
         }
