@@ -13,7 +13,7 @@ use felix_broker_service::{
     sockets::{BATCH_CHECK, BATCH_GRACE, BATCH_TIMEOUT, MIN_BATCH_THROUGHPUT, StallTimeout},
 };
 use felix_quic::{FrameClass, SendStream};
-use felix_wire::{Deliver, ErrorCode, Frame, Get, GetResponse, Selection};
+use felix_wire::{Deliver, ErrorCode, Frame, Get, Selection};
 use tokio::time::{self, Instant};
 
 use crate::{
@@ -35,7 +35,7 @@ pub(crate) async fn serve(
         () = context.stopping().reached(Phase::Draining) => Err(RequestError::stopping()),
     };
     match lookup {
-        Ok(lookup) => respond(context, caller, &lookup, send).await,
+        Ok(lookup) => respond(caller, &lookup, send).await,
         Err(refused) => refuse(context, send, reader.stream(), refused).await,
     }
 }
@@ -58,18 +58,9 @@ async fn look_up<'a>(
     KeyLookup::run(context, &stream, &shard, request).await
 }
 
-async fn respond(context: &BrokerContext, caller: &Caller, lookup: &KeyLookup<'_>, send: &mut SendStream) {
+async fn respond(caller: &Caller, lookup: &KeyLookup<'_>, send: &mut SendStream) {
     let mut head = BytesMut::with_capacity(512);
-    let response = GetResponse {
-        version: lookup.version,
-        has_record: lookup.record.is_some(),
-        is_after_gap: lookup.is_after_gap,
-        lacks_oldest: lookup.lacks_oldest,
-        is_compacted: lookup.is_compacted,
-        owner: context.as_owner(),
-        removed_until: lookup.removed_until,
-    };
-    Frame::GetResponse(response).encode(&mut head);
+    Frame::GetResponse(lookup.response.clone()).encode(&mut head);
     let mut large = None;
     if let Some(record) = &lookup.record {
         let batch = record.batch.bytes();

@@ -26,10 +26,7 @@ use felix_broker_service::{
     access::{Detail, Grant, Session},
     close_code,
     memory::Permit,
-    publish::{
-        Added, BeyondRetention, ShardPublisher, Undecided, Unfit, check_requests_allowed, max_batch_bytes,
-        wait_for_responders,
-    },
+    publish::{Added, BeyondRetention, ShardPublisher, Undecided, Unfit, max_batch_bytes},
 };
 use felix_quic::SendStream;
 use felix_wire::{
@@ -201,12 +198,14 @@ async fn open_for_publisher(
     )
     .await?;
     // Boxed, so that its state is freed once the publisher is open.
-    Box::pin(growth::wait_for_cut(&opened.stream, open)).await?;
-    Box::pin(growth::wait_for_ids(context, &opened.shard, open)).await?;
-    if is_requester {
-        check_requests_allowed(context, &opened.stream)?;
-        Box::pin(wait_for_responders(context, &opened.stream, &opened.shard)).await;
-    }
+    Box::pin(ShardPublisher::until_ready(
+        context,
+        &opened.stream,
+        &opened.shard,
+        open,
+        is_requester,
+    ))
+    .await?;
     Ok(opened)
 }
 

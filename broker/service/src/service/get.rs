@@ -4,7 +4,7 @@ use std::{sync::Arc, time::Duration};
 
 use felix_core::FoundRecord;
 use felix_log::Reader;
-use felix_wire::{ErrorCode, Get, Nanos, Offset, Version};
+use felix_wire::{ErrorCode, Get, GetResponse, Nanos, Offset, Version};
 use tokio::time;
 
 use crate::{
@@ -22,18 +22,10 @@ const SMALL_RECORD_BYTES: usize = 4 << 10;
 
 /// The response to a get. A large record counts in the memory budget until this is dropped.
 pub struct KeyLookup<'a> {
-    /// The end of the shard, from which the search has gone back.
-    pub version: Version,
+    /// The frame that precedes the record.
+    pub response: GetResponse,
     /// The latest committed record of the key, if the shard has one.
     pub record: Option<FoundRecord>,
-    /// See [`GetResponse::is_after_gap`](felix_wire::GetResponse::is_after_gap).
-    pub is_after_gap: bool,
-    /// See [`GetResponse::lacks_oldest`](felix_wire::GetResponse::lacks_oldest).
-    pub lacks_oldest: bool,
-    /// See [`GetResponse::removed_until`](felix_wire::GetResponse::removed_until).
-    pub removed_until: Nanos,
-    /// See [`GetResponse::is_compacted`](felix_wire::GetResponse::is_compacted).
-    pub is_compacted: bool,
     context: &'a BrokerContext,
     held: Option<(Permit, HeldByWrite<'a>)>,
 }
@@ -52,8 +44,8 @@ impl<'a> KeyLookup<'a> {
         let searching = async {
             close_if_left(context, stream, shard, request).await?;
             let mut lookup = Self::search(context, shard, request, &mut reader).await?;
-            if lookup.lacks_oldest && request.asks_all_shards {
-                lookup.removed_until = Box::pin(removed_until(context, shard)).await;
+            if lookup.response.lacks_oldest && request.asks_all_shards {
+                lookup.response.removed_until = Box::pin(removed_until(context, shard)).await;
             }
             Ok::<_, RequestError>(lookup)
         };
@@ -86,17 +78,22 @@ impl<'a> KeyLookup<'a> {
                     continue;
                 }
             }
-            return Ok(Self {
+            let response = GetResponse {
                 version: Version {
                     incarnation: shard.incarnation,
                     shard: request.shard,
                     offset: latest.end,
                 },
-                record: latest.record,
+                has_record: latest.record.is_some(),
                 is_after_gap: latest.is_after_gap,
                 lacks_oldest: latest.lacks_oldest,
                 removed_until: Nanos(0),
                 is_compacted: latest.is_compacted,
+                owner: context.as_owner(),
+            };
+            return Ok(Self {
+                response,
+                record: latest.record,
                 context,
                 held: permit.map(|permit| (permit, context.memory.hold(bytes as u64))),
             });

@@ -31,11 +31,6 @@ impl LocalShard {
         self.0.recovered().await
     }
 
-    /// Waits until an added shard has all ids of its parent.
-    pub async fn until_ids_are_inherited(&self) -> Result<(), RequestError> {
-        Ok(self.0.until_ids_are_inherited().await?)
-    }
-
     /// Identifies its sequence of offsets.
     pub fn incarnation(&self) -> Incarnation {
         self.0.incarnation

@@ -1,6 +1,7 @@
 //! A publisher on one shard, whichever protocol it speaks. The front ends read its batches, and send its acks.
 
 mod conditions;
+mod opening;
 mod producer;
 mod rate_limit;
 mod requests;
