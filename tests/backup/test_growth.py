@@ -12,7 +12,6 @@ from confluent_kafka import TopicPartition
 
 from brokers import DEADLINE_SECONDS, Brokers, running, wait_for
 from clients import felix, felix_program
-from processes import RunError
 from stores import Store, ended, until_now
 from test_kafka_groups import consumer
 from test_lost_brokers import KEYS, RETRY, lose_volume, publish, table
@@ -172,28 +171,18 @@ def test_the_sample_of_a_grown_stream_is_restored(broker: Brokers) -> None:
     expect_rounds(broker, [1, 2], ORDERED)
 
 
-def test_an_older_felix_can_read_the_manifest_and_cannot_restore_the_grown_stream(broker: Brokers, store: Store) -> None:
+def test_a_manifest_has_the_growths_within_the_spec(broker: Brokers, store: Store) -> None:
     SAMPLE.run(broker, "restore", "URL")
     store.run(broker, "backup", "URL")
     [path] = Path(store.url.removeprefix("file://"), "manifests").iterdir()
     manifest = json.loads(path.read_text())
     assert manifest["format"] == 1
-    with pytest.raises(RunError, match="unknown field `growths`"):
-        broker.call("PUT", "restores/copy", {"spec": manifest["streams"][0]["spec"], "ends": [0] * 4})
-
-
-def test_held_formats_refuse_a_grown_stream(tmp_path: Path) -> None:
-    with running(felix_program("felix-broker"), tmp_path, 1, ["--hold-formats-at=0.5.0"]) as held:
-        assert "needs all brokers at 0.6.0" in SAMPLE.run(held, "restore", "URL", "--timeout=5s", code=1)
-        listed = held.call("GET", "streams")
-        assert not listed["streams"]
-        assert not listed.get("restoring")
+    assert len(manifest["streams"][0]["spec"]["growths"]) == 2
 
 
 @pytest.mark.long
 def test_a_backup_during_a_growth_that_waits_for_a_broker(cluster: Brokers, broker: Brokers, store: Store) -> None:
     cluster.create_stream("orders", {"class": "durable", "shards": 3})
-    # The first growth finalizes the upgrade, which needs all brokers.
     grow(cluster, 6)
     publish_round(cluster, 0)
     store.run(cluster, "backup", "URL")

@@ -20,7 +20,7 @@ def check_lists(brokers: Brokers, kind: str, stop: threading.Event) -> None:
 
 def test_the_lists_of_consumers_have_all_shards_while_brokers_restart(tmp_path: Path) -> None:
     # The restarts of an upgrade come while the formats are held.
-    with running(felix_program("felix-broker"), tmp_path, flags=["--hold-formats-at=0.5.0"]) as brokers:
+    with running(felix_program("felix-broker"), tmp_path, flags=["--hold-formats-at=0.7.0"]) as brokers:
         brokers.create_stream("orders", {"class": "quorum", "shards": SHARDS})
         felix(brokers, "publish", "orders", "-K", "=", *(f"{key}=1" for key in range(1000)))
         for reader in ("--name=audit", "--group=mailer"):

@@ -114,6 +114,11 @@ impl Error {
         matches!(self, Self::Rejected { status: 404, .. })
     }
 
+    /// Whether the broker has the route, but not the stream, group or other object that the request names.
+    pub fn is_missing(&self) -> bool {
+        self.code() == Some("NotFound")
+    }
+
     /// Whether the broker has rejected the request because it is too old to know this field.
     pub fn is_unknown_field(&self, field: &str) -> bool {
         self.says(&format!("unknown field `{field}`"))

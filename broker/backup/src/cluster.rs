@@ -18,15 +18,6 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Whether a broker may be older than 0.6.0, or holds older formats. A broker tells only its own version. But it looks for a
-    /// group's unfinished jobs only if no peer is older, so this asks for those in an existing `stream`.
-    pub(crate) async fn may_have_brokers_before_0_6(&self, stream: &str) -> bool {
-        match self.admin.unfinished_jobs(stream, "any", 0, 0).await {
-            Ok(_) => false,
-            Err(error) => error.code() == Some("NoSuchPath") || !error.is_not_found(),
-        }
-    }
-
     /// The streams that the cluster has, and the names of those that are being restored.
     ///
     /// # Errors

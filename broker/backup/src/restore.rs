@@ -1,10 +1,8 @@
 //! Restores one stream: it begins a restore, uploads each shard, sets the offsets of Kafka's groups, and finishes.
 
-mod compression;
 mod dead_letters;
 mod existing;
 mod expiry;
-mod group_names;
 mod growth;
 pub(crate) mod jobs;
 mod kafka;
@@ -16,7 +14,7 @@ mod source;
 use std::{collections::BTreeMap, pin::pin};
 
 use felix_admin::{
-    BeginRestore, ClusterStatus, Growth, KAFKA_OWNER, Mode, Restore, ShardList, StreamClass, exact_age,
+    BeginRestore, ClusterStatus, GroupNames, Growth, Mode, Restore, ShardList, StreamClass, exact_age,
 };
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use jiff::Timestamp;
@@ -90,28 +88,31 @@ struct Target<'a> {
     topic_settings: Option<&'a BTreeMap<String, String>>,
     topic_replicas: Option<u8>,
     growths: &'a [Growth],
+    group_names: &'a GroupNames,
 }
 
 impl Target<'_> {
-    async fn begin(&self, request: &BeginRestore<Value>) -> Result<Restore, Error> {
+    /// Begins the restore, and gives the names of its groups back to their namespaces. The names are sent even if there are none.
+    /// Only a cluster that can store all that a backup has takes them, so any other one refuses here, and restores nothing in part.
+    async fn begin(&self, request: &BeginRestore<Value>) -> Result<Restore, felix_admin::Error> {
         let admin = &self.cluster.admin;
-        let begin = async || {
+        let begun = admin.begin_restore_with(
+            self.name,
+            self.origin,
+            self.topic_settings,
+            self.topic_replicas,
+            request,
+            self.growths,
+        );
+        let restore = begun.await?;
+        if let Err(error) = admin.restore_group_names(&restore, self.group_names).await {
             admin
-                .begin_restore_with(
-                    self.name,
-                    self.origin,
-                    self.topic_settings,
-                    self.topic_replicas,
-                    request,
-                    self.growths,
-                )
+                .cancel_restore(self.name, Some(&restore.incarnation))
                 .await
-        };
-        let begun = self.cluster.retry(begin).await;
-        if self.growths.is_empty() {
-            return begun;
+                .ok();
+            return Err(error);
         }
-        begun.map_err(growth::explain)
+        Ok(restore)
     }
 }
 
@@ -168,6 +169,7 @@ pub async fn restore(
     let origin = history.origin_tag(backups)?;
     // A copy under another name is no topic that a client has created.
     let topic_settings = entry.topic_settings.as_ref().filter(|_| name == entry.name);
+    let no_names = GroupNames::default();
     let target = Target {
         cluster,
         name,
@@ -175,11 +177,12 @@ pub async fn restore(
         topic_settings,
         topic_replicas: entry.topic_replicas,
         growths: &entry.growths,
+        group_names: if is_open { &no_names } else { &entry.group_names },
     };
     let mut attempts = 0;
-    let (uploaded, note_on_names) = loop {
+    let uploaded = loop {
         attempts += 1;
-        let restore = compression::begin(&target, &entry, &mut request).await?;
+        let restore = cluster.retry(async || target.begin(&request).await).await?;
         let filled = tokio::select! {
             filled = fill(cluster, store, &entry, &sections, options, &request, &restore) => filled.map(Some),
             () = &mut interrupted => Ok(None),
@@ -191,25 +194,20 @@ pub async fn restore(
         admin.cancel_restore(name, Some(&restore.incarnation)).await.ok();
         let may_pass = filled.as_ref().is_err_and(Error::may_pass);
         if !(may_pass && attempts < MAX_ATTEMPTS && lacks_a_broker(cluster).await) {
-            return filled.map(|_| None).map_err(compression::explain);
+            return filled.map(|_| None);
         }
     };
     notes.extend(changes(&entry, &request.spec, is_open, raised)?);
-    notes.extend(jobs::note(&uploaded));
-    notes.extend(note_on_names);
+    if is_open && !entry.group_names.is_empty() {
+        notes.push("it has lost which namespaces have its groups, because this cluster checks no tokens; once it has teams, run `felix groups reserve`".to_owned());
+    }
     let mut gaps = losses.len() as u64;
     for (number, shard) in uploaded.iter().enumerate() {
         gaps += shard.gaps.count();
         notes.extend(shard.gaps.notes(number, entry.time));
     }
     notes.extend(transactions::note_on_gaps(&entry, gaps));
-    if let Some(settings) = topic_settings
-        && let Some(stream) = cluster.stream(name).await?
-    {
-        notes.extend(topic_note(settings, &stream));
-    }
     let is_served = wait_until_served(cluster, name, is_quorum(&request.spec)).await;
-    notes.extend(kafka::note_on_members(cluster, &entry, name).await);
     notes.extend(share_groups::note(cluster, &entry, name).await);
     Ok(Some(Restored {
         is_served,
@@ -301,31 +299,8 @@ fn changes(
     if is_open && entry.spec.get("access").is_some() && spec.get("access").is_none() {
         notes.push("it has lost its access rules, because this cluster checks no tokens".to_owned());
     }
-    notes.extend(compression::note(entry, spec));
     notes.extend(retention::note(spec, raised_bytes));
     Ok(notes)
-}
-
-/// A note if the `stream` has not got the owner or the `settings` of its topic back.
-fn topic_note(settings: &BTreeMap<String, String>, stream: &felix_admin::Stream) -> Option<String> {
-    let mut remedies = Vec::new();
-    match stream.owner.as_deref() {
-        None => remedies.push(format!(
-            "PUT its spec with the owner `{KAFKA_OWNER}` to the admin API"
-        )),
-        Some(KAFKA_OWNER) => {}
-        Some(_) => return None,
-    }
-    if !settings.is_empty() && stream.topic_settings.is_empty() {
-        let pairs = Vec::from_iter(settings.iter().map(|(name, value)| format!("{name}={value}")));
-        remedies.push(format!("let a Kafka client set {}", pairs.join(" ")));
-    }
-    (!remedies.is_empty()).then(|| {
-        format!(
-            "it lacks the owner or the settings that it had as a topic, which need all brokers at 0.6.0 without held formats; once they are, {}",
-            remedies.join(", and ")
-        )
-    })
 }
 
 /// The spec of the restored stream.
@@ -352,7 +327,7 @@ fn is_quorum(spec: &Value) -> bool {
     spec["class"] == json!(StreamClass::Quorum)
 }
 
-/// Uploads all shards, and finishes the restore. Also returns the note of [`group_names::restore`].
+/// Uploads all shards, and finishes the restore.
 async fn fill(
     cluster: &Cluster,
     store: &Store,
@@ -361,7 +336,7 @@ async fn fill(
     options: &RestoreOptions,
     request: &BeginRestore<Value>,
     restore: &Restore,
-) -> Result<(Vec<Uploaded>, Option<String>), Error> {
+) -> Result<Vec<Uploaded>, Error> {
     share_groups::announce(cluster, entry, restore).await?;
     let upload = async |number: usize| {
         let upload = ShardUpload {
@@ -377,12 +352,11 @@ async fn fill(
     };
     let uploads = stream::iter(0..entry.shards.len()).map(upload).buffered(AT_ONCE);
     let uploaded: Vec<_> = uploads.try_collect().await?;
-    let note_on_names = group_names::restore(cluster, entry, restore).await?;
     kafka::commit(cluster, entry, restore, &uploaded).await?;
     cluster
         .retry(async || cluster.admin.finish_restore(restore).await)
         .await?;
-    Ok((uploaded, note_on_names))
+    Ok(uploaded)
 }
 
 #[cfg(test)]

@@ -16,8 +16,6 @@ pub(crate) struct Consumers {
     pub(crate) unfinished: BTreeMap<String, BTreeMap<usize, UnfinishedJobs>>,
     pub(crate) group_names: GroupNames,
     pub(crate) share_groups: BTreeMap<String, ShareGroup>,
-    /// Whether the brokers may have left out commits of Kafka's groups. Before 0.6.0 they do so while a shard changes its leader.
-    pub(crate) may_lack_commits: bool,
 }
 
 impl Consumers {

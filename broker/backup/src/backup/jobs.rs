@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use felix_admin::{Client, Group, GroupKind, MAX_RESTORED_RANGES, UnfinishedJobs};
 
-use crate::{Error, plan::jobs::all_from};
+use crate::Error;
 
 /// The jobs by shard. A shard is left out if the group's position there says all.
 pub(super) async fn read(
@@ -23,15 +23,8 @@ pub(super) async fn read(
     {
         let jobs = match read_shard(admin, stream, group, part.shard).await {
             Ok(jobs) => jobs,
-            // Older brokers tell only the position. That is far behind only if a job waits or fails.
-            Err(error) if matches!(error.code(), Some("NoSuchPath" | "UpgradeInProgress")) => {
-                UnfinishedJobs {
-                    is_partial: part.postponed > 0 || group.highest_attempt > 1,
-                    ..all_from(part.position)
-                }
-            }
             // The group was deleted just now.
-            Err(error) if error.is_not_found() => continue,
+            Err(error) if error.is_missing() => continue,
             Err(error) => return Err(error.into()),
         };
         shards.insert(part.shard, jobs);

@@ -153,13 +153,6 @@ impl Source for Brokers<'_> {
                 consumers.groups.insert(group.name, (group.kind, known.collect()));
             }
         }
-        if consumers
-            .groups
-            .values()
-            .any(|(kind, _)| *kind == GroupKind::Kafka)
-        {
-            consumers.may_lack_commits = self.cluster.may_have_brokers_before_0_6(&stream.name).await;
-        }
         Ok(consumers)
     }
 

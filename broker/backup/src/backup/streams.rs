@@ -377,9 +377,8 @@ impl<'a> StreamBackup<'a> {
             for (name, known) in consumers.subscriptions {
                 entry.subscriptions.insert(name, positions(known));
             }
-            let fallback = self.previous.filter(|_| consumers.may_lack_commits);
-            for (name, (kind, mut known)) in consumers.groups {
-                let uncommitted = commits::complete(&name, &mut known, entry.shards.len(), fallback);
+            for (name, (kind, known)) in consumers.groups {
+                let uncommitted = commits::missing(&name, &known, entry.shards.len());
                 let positions = positions(known);
                 let mut group = Group {
                     kind,

@@ -14,12 +14,11 @@ use crate::Error;
 pub(crate) const FOLDER: &str = "manifests";
 /// This folder has an empty object with the name of each writer's last manifest, so that a run need not list all manifests.
 pub(crate) const LATEST_FOLDER: &str = "latest";
-/// Release 0.4.0 restores this format.
+/// All objects have plain batches.
 const PLAIN_FORMAT: u32 = 1;
-/// An object has a compressed batch. Release 0.4.0 refuses this format, and would otherwise take those batches for damage.
+/// An object has a compressed batch.
 const COMPRESSED_FORMAT: u32 = 2;
-/// The growths of a stream are stored as this field of its spec. Older releases keep it there when they rewrite a manifest, and brokers
-/// refuse it in their restores. They would drop a field of the entry, and a new format would lock them out of all other streams.
+/// The growths of a stream are stored as this field of its spec.
 const GROWTHS_IN_SPEC: &str = "growths";
 /// Names sort by time. They have no colon, which some file systems refuse.
 pub(super) const TIME_IN_NAME: &str = "%Y%m%dT%H%M%S%.3fZ";
@@ -312,7 +311,7 @@ impl Entry {
         !self.spec["compression"].is_null()
     }
 
-    pub(crate) fn has_compressed_batches(&self) -> bool {
+    fn has_compressed_batches(&self) -> bool {
         self.shards.iter().any(|shard| shard.compressed_below.is_some())
     }
 

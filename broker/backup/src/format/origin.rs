@@ -1,6 +1,6 @@
 //! How a restored stream remembers its backup: in the second half of its incarnation.
 //!
-//! A restore only reads its store, and a broker may have to keep the formats of 0.4.0. The incarnation is stored anyway, and its
+//! A restore only reads its store. The incarnation is stored anyway, and its
 //! first 64 bits are enough to tell it from others.
 
 use jiff::Timestamp;

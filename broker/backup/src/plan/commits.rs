@@ -7,28 +7,10 @@ use felix_admin::KAFKA_GROUP_PREFIX;
 
 use crate::format::manifest::{Entry, Group};
 
-/// Completes the `known` commits of the group with this name, and returns the shards in which it has none. Felix's own groups have no
-/// such shards.
-///
-/// The commits of `previous` stay. That would undo the deletion of a commit, so it is only for brokers that may not list them all.
-pub(crate) fn complete(
-    name: &str,
-    known: &mut BTreeMap<usize, u64>,
-    shards: usize,
-    previous: Option<&Entry>,
-) -> BTreeSet<usize> {
+/// The shards in which the group with this name has none of the `known` commits. Felix's own groups have no such shards.
+pub(crate) fn missing(name: &str, known: &BTreeMap<usize, u64>, shards: usize) -> BTreeSet<usize> {
     if !name.starts_with(KAFKA_GROUP_PREFIX) {
         return BTreeSet::new();
-    }
-    if let Some(previous) = previous
-        && let Some(group) = previous.groups.get(name)
-    {
-        for (number, (commit, shard)) in of_group(group).zip(&previous.shards).enumerate() {
-            // Release 0.5.0 has stored the first offset in place of a missing commit.
-            if let Some(offset) = commit.filter(|offset| *offset > shard.first) {
-                known.entry(number).or_insert(offset);
-            }
-        }
     }
     (0..shards).filter(|number| !known.contains_key(number)).collect()
 }
@@ -110,12 +92,9 @@ mod tests {
     }
 
     #[test]
-    fn a_commit_stays_in_the_backup_while_the_brokers_do_not_list_it() {
-        for name in ["kafka:billing", "kafka:of-0.5.0"] {
-            let mut known = BTreeMap::new();
-            assert_eq!(complete(name, &mut known, 2, Some(&entry())), [1].into());
-            assert_eq!(known, [(0, 7)].into());
-        }
-        assert!(complete("workers", &mut BTreeMap::new(), 2, None).is_empty());
+    fn only_kafkas_groups_lack_commits() {
+        let known = BTreeMap::from([(0, 7)]);
+        assert_eq!(missing("kafka:billing", &known, 2), [1].into());
+        assert!(missing("workers", &known, 2).is_empty());
     }
 }

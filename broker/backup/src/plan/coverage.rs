@@ -1,7 +1,7 @@
 //! Chooses an object for each offset of a range. Runs at the same time leave objects that overlap, and records win over a gap.
 //!
-//! A plain object wins over a compressed one. Release 0.4.0 does not see the compressed objects that an interrupted run has left, and
-//! copies their offsets again. Its backup has to stay one that brokers of 0.4.0 take.
+//! A plain object wins over a compressed one. Release 0.4.0 did not see the compressed objects that an interrupted run had left, and
+//! copied their offsets again. Its manifests count only the plain ones.
 
 use std::ops::Range;
 

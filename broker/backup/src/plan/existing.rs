@@ -19,7 +19,7 @@ use crate::format::{
 pub enum RestoreEvidence {
     /// The catalogue has recorded the restore.
     Recorded,
-    /// The stream has had a loss. Release 0.4.0 records a restore as a loss, and so does a later one while its formats are held.
+    /// The stream has had a loss. Release 0.4.0 records a restore as a loss, and so did later ones while they held its formats.
     Loss,
     /// The stream was not restored.
     None,

@@ -21,7 +21,7 @@ impl Group {
         listed.unwrap_or_else(|| all_from(self.positions.get(number).copied().unwrap_or(0)))
     }
 
-    /// Sets the position too, which is all that release 0.5.0 restores.
+    /// Sets the position too, where the group goes on if its job list is lost.
     pub(crate) fn set_jobs(&mut self, number: usize, jobs: UnfinishedJobs) {
         let Some(position) = self.positions.get_mut(number) else {
             return;

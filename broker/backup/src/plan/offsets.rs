@@ -43,7 +43,7 @@ pub(crate) fn skipped(end: u64, highest_end: u64) -> Option<Range<u64>> {
 }
 
 /// The offset jump within a range of offsets that have no record, if there is one. A reader gets no gap for the jump of a restore.
-/// But a backup and an upload need one, because a broker of 0.4.0 fills all other offsets with control batches.
+/// But a backup and an upload need one, because the format marks each jump as a gap.
 pub(crate) fn jump_in(hole: Range<u64>, is_compacted: bool) -> Option<Range<u64>> {
     // Compaction leaves holes of any length.
     let is_jump_from = |offset| !is_compacted && is_jump(offset, hole.end);

@@ -66,7 +66,7 @@ pub(crate) fn warnings(entry: &Entry) -> Vec<String> {
     for (name, group) in &entry.groups {
         if group.unfinished.values().any(|jobs| jobs.is_partial) {
             warnings.push(format!(
-                "group {name} may repeat finished jobs after a restore, because the backup does not list all unfinished ones; that needs all brokers at 0.6.0 without held formats, and fewer than {MAX_RESTORED_RANGES} postponed jobs"
+                "group {name} may repeat finished jobs after a restore, because the backup does not list all unfinished ones; a backup lists fewer than {MAX_RESTORED_RANGES} postponed jobs"
             ));
         }
     }

@@ -6,10 +6,7 @@ use futures::TryStreamExt as _;
 use jiff::Timestamp;
 use serde_json::json;
 
-use super::{
-    changes, checks_no_tokens, dead_letters, jobs, retention, shard::is_after, source::ShardSource,
-    topic_note,
-};
+use super::{changes, checks_no_tokens, dead_letters, jobs, retention, shard::is_after, source::ShardSource};
 use crate::{
     Backups, Cluster, Error, History, Store,
     plan::{
@@ -136,9 +133,6 @@ pub async fn earlier_notes(
     let raised = retention::raised_bytes(store, &point).await?;
     let spec = json!(stream.spec);
     point.notes.extend(changes(&point.entry, &spec, is_open, raised)?);
-    if let Some(settings) = &point.entry.topic_settings {
-        point.notes.extend(topic_note(settings, &stream));
-    }
     let mut gap_count = point.losses.len() as u64;
     for number in 0..point.sections.len() {
         let gaps = find_gaps(store, &point, number, skip_damaged).await?;

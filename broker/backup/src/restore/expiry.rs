@@ -22,7 +22,7 @@ impl Expired {
     /// The restore takes the records of `entry` up to `time`.
     fn of_entry(entry: &Entry, time: Timestamp, spec: &StreamSpec, now: Timestamp) -> Option<Self> {
         // An age that nobody has set waits for the consumers.
-        if entry.is_compacted() || (spec.retention.age_seconds.is_none() && has_unfinished_records(entry)) {
+        if entry.is_compacted() || (spec.keeps_unfinished() && has_unfinished_records(entry)) {
             return None;
         }
         // The records of an idle stream are older than its backup.

@@ -1,8 +1,7 @@
-//! Restores a stream that has grown: it finds the last records before the cuts, and explains the refusal of older brokers.
+//! Finds the last records before the cuts of a stream that has grown.
 
 use std::{collections::BTreeMap, pin::pin};
 
-use felix_wire::ErrorCode;
 use futures::TryStreamExt as _;
 
 use super::source::ShardSource;
@@ -51,17 +50,4 @@ async fn end_of_records(store: &Store, point: &Point, cut: Cut) -> Result<u64, E
         }
     }
     Ok(0)
-}
-
-/// A broker before 0.6.0 does not know the field. A later one refuses it while formats are held, or while another broker is older.
-pub(super) fn explain(error: Error) -> Error {
-    if let Error::Admin(refusal) = &error
-        && (refusal.is_unknown_field("growths")
-            || refusal.code() == Some(ErrorCode::UpgradeInProgress.name()))
-    {
-        return Error::Permanent(
-            "it has grown to more shards, which needs all brokers at 0.6.0 or later; upgrade them, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes), or give --until a time before it grew".to_owned(),
-        );
-    }
-    error
 }

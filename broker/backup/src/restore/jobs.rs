@@ -1,8 +1,7 @@
-//! Reads and sends the unfinished jobs of the groups, and says what it means if the brokers do not take them.
+//! Reads and sends the unfinished jobs of the groups.
 
 use felix_admin::{JobsPiece, MAX_RUNS_PER_PAGE, UnfinishedJobs};
 
-use super::shard::Uploaded;
 use crate::{
     Backups, Error, History, Store,
     format::manifest::Entry,
@@ -29,15 +28,6 @@ pub(crate) async fn read_point(
         ));
     }
     Ok(point)
-}
-
-/// The warning for a stream whose groups have got only their positions.
-pub(super) fn note(shards: &[Uploaded]) -> Option<String> {
-    let note = "its groups repeat all jobs after their oldest unfinished one, and forget attempts and postponements, because a broker is older than 0.6.0 or holds its formats; to avoid that, upgrade the brokers before you restore";
-    shards
-        .iter()
-        .any(|shard| shard.lacks_jobs)
-        .then(|| note.to_owned())
 }
 
 /// The pieces with the jobs of a shard.

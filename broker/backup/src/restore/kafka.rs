@@ -1,6 +1,6 @@
 //! Gives Kafka's groups their commits in a restored stream.
 
-use felix_admin::{KAFKA_GROUP_PREFIX, Restore};
+use felix_admin::Restore;
 
 use super::{RestoreOptions, shard::Uploaded};
 use crate::{Cluster, Error, format::manifest::Entry, plan::commits};
@@ -35,24 +35,4 @@ pub(super) async fn commit(
             .await?;
     }
     Ok(())
-}
-
-/// A note if an older broker may let running consumers commit over the offsets of the restored stream with this name.
-pub(super) async fn note_on_members(cluster: &Cluster, entry: &Entry, name: &str) -> Option<String> {
-    let mut ids = Vec::from_iter(commits::of_entry(entry).into_iter().map(|(id, _)| id));
-    if ids.is_empty() || !cluster.may_have_brokers_before_0_6(name).await {
-        return None;
-    }
-    // The stream is restored by now, so a failed listing must not fail the restore. The note then names all groups.
-    if let Ok(list) = cluster.admin.groups(name).await {
-        let running = list.groups.iter().filter(|group| !group.members.is_empty());
-        let running = Vec::from_iter(running.filter_map(|group| group.name.strip_prefix(KAFKA_GROUP_PREFIX)));
-        ids.retain(|id| running.contains(id));
-    }
-    (!ids.is_empty()).then(|| {
-        format!(
-            "if any broker is older than 0.6.0, running consumers of these Kafka groups may skip restored records: {}; stop them or upgrade to 0.6.0, and then delete the stream and restore it again",
-            ids.join(", ")
-        )
-    })
 }

@@ -46,8 +46,6 @@ pub(super) struct Uploaded {
     pub(super) end: u64,
     pub(super) records: u64,
     pub(super) gaps: Gaps,
-    /// Whether the broker has refused the unfinished jobs, so that the groups have only their positions.
-    pub(super) lacks_jobs: bool,
 }
 
 /// Whether a restore up to `until` ends before this batch. It never ends within the full copy of a compacted shard.
@@ -63,23 +61,12 @@ impl ShardUpload<'_> {
         let source = ShardSource::list(self.store, self.sections, self.number).await?;
         let mut furthest = 0;
         let mut failing_since = None;
-        let mut jobs = jobs::pieces(self.entry, self.number);
-        let mut lacks_jobs = false;
+        let jobs = jobs::pieces(self.entry, self.number);
         loop {
             let sent_bytes = Cell::new(0);
             let error = match self.attempt(restore, &source, &jobs, &sent_bytes).await {
-                Err(Error::Admin(error)) if error.is_refusal_of_jobs() && !lacks_jobs => {
-                    jobs.clear();
-                    lacks_jobs = true;
-                    continue;
-                }
                 Err(Error::Admin(error)) if error.is_retryable() => error,
-                outcome => {
-                    return outcome.map(|uploaded| Uploaded {
-                        lacks_jobs,
-                        ..uploaded
-                    });
-                }
+                outcome => return outcome,
             };
             if sent_bytes.get() > furthest + BUFFERED_BYTES {
                 furthest = sent_bytes.get();
@@ -146,7 +133,6 @@ impl ShardUpload<'_> {
             let sent = timeout(self.cluster.timeout, sender.send(mem::take(chunk).into())).await;
             sent.map(|sent| sent.is_ok()).map_err(|_| self.stalled())
         };
-        // The jobs come first, so that an older broker refuses them before it has got any records.
         for piece in jobs {
             piece.encode(&mut chunk);
             if !flush(&mut chunk).await? {

@@ -13,19 +13,12 @@ pub(super) fn of(entry: &Entry) -> impl Iterator<Item = (&String, &ShareGroup)> 
     groups.filter_map(|(name, group)| Some((name, group.share.as_ref()?)))
 }
 
-/// Has to precede the uploads, which need the same feature level.
+/// Has to precede the uploads.
 pub(super) async fn announce(cluster: &Cluster, entry: &Entry, restore: &Restore) -> Result<(), Error> {
     let admin = &cluster.admin;
     for (name, share) in of(entry) {
         let put = async || admin.restore_share_group(restore, name, &share.settings).await;
-        match cluster.retry(put).await {
-            Err(Error::Admin(error)) if error.is_not_found() => {
-                return Err(Error::Permanent(format!(
-                    "the backup has the share group {name}, which needs brokers of 0.7.0 or later; upgrade them ({error})"
-                )));
-            }
-            other => other?,
-        }
+        cluster.retry(put).await?;
     }
     Ok(())
 }

@@ -7,7 +7,6 @@ use std::{
 };
 
 use felix_admin::MAX_RUNS_PER_PAGE;
-use felix_broker::EmbeddedConfig;
 use felix_client::{GroupEvent, Start};
 use serde_json::json;
 
@@ -183,25 +182,4 @@ async fn a_restore_needs_no_job_list_of_an_earlier_backup_or_of_its_origin() {
     backups.run(&new, "restore URL mails --as copy", 0).await;
     let groups = new.admin_api().groups("copy").await.unwrap().groups;
     assert_eq!(groups[0].postponed, 2);
-}
-
-#[tokio::test]
-async fn held_formats_leave_the_positions_and_a_warning() {
-    let holding = |release: &str| {
-        let mut config = EmbeddedConfig::default();
-        config.settings.hold_formats_at = Some(release.parse().unwrap());
-        Broker::start_with(config)
-    };
-    restore_sample(&holding("0.4.0").await)
-        .await
-        .noted("its groups repeat all jobs");
-    let broker = holding("0.5.0").await;
-    restore_sample(&broker).await.without("repeat");
-    let backups = Backups::new();
-    for line in ["backup URL", "restore URL mails --as copy"] {
-        backups
-            .run(&broker, line, 0)
-            .await
-            .noted("group senders may repeat finished jobs");
-    }
 }

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use felix_admin::{GroupNames, PutTeams};
-use felix_broker::EmbeddedConfig;
 use serde_json::json;
 
 use crate::{
@@ -13,8 +12,8 @@ use crate::{
 };
 
 /// The mode `audit` records names, and lets the backup read without a token.
-async fn broker_with_a_team(config: EmbeddedConfig) -> Broker {
-    let broker = Broker::start_with(config).await;
+async fn broker_with_a_team() -> Broker {
+    let broker = Broker::start().await;
     authenticate(&broker, "audit").await;
     let budget = json!({"diskBytes": 1 << 30, "memoryBytes": 1 << 20, "shards": 1});
     let teams = json!({"teams": {"reports": {"budget": budget, "defaultMaxBytes": 1 << 20}}});
@@ -45,7 +44,7 @@ fn restore_of_sample() -> String {
 
 #[tokio::test]
 async fn a_restored_name_belongs_to_the_same_namespace() {
-    let first = broker_with_a_team(EmbeddedConfig::default()).await;
+    let first = broker_with_a_team().await;
     let access = json!([{"serviceAccount": "shop/*", "may": ["publish", "subscribe"]}]);
     first
         .stream("events", json!({"class": "durable", "access": access}))
@@ -61,24 +60,21 @@ async fn a_restored_name_belongs_to_the_same_namespace() {
     let backups = Backups::new();
     backups.run(&first, "backup URL", 0).await;
 
-    let second = broker_with_a_team(EmbeddedConfig::default()).await;
+    let second = broker_with_a_team().await;
     backups.run(&second, "restore URL events", 0).await;
     assert_eq!(names(&second).await, names_of_shop());
 }
 
 #[tokio::test]
 async fn the_stored_sample_has_its_names() {
-    let broker = broker_with_a_team(EmbeddedConfig::default()).await;
+    let broker = broker_with_a_team().await;
     broker.felix(&restore_of_sample()).ends(0).await;
     assert_eq!(names(&broker).await, names_of_shop());
 }
 
 #[tokio::test]
 async fn a_restore_says_when_it_leaves_the_names_open() {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.6.0".parse().unwrap());
-    for broker in [broker_with_a_team(config).await, Broker::start().await] {
-        let ended = broker.felix(&restore_of_sample()).ends(0).await;
-        ended.noted("felix groups reserve");
-    }
+    let broker = Broker::start().await;
+    let ended = broker.felix(&restore_of_sample()).ends(0).await;
+    ended.noted("felix groups reserve");
 }

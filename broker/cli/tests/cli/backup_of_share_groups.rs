@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use felix_admin::GroupUsers;
-use felix_broker::EmbeddedConfig;
 
 use crate::{backup::Backups, support::Broker};
 
@@ -31,16 +30,4 @@ async fn the_stored_sample_and_its_backup_have_the_share_group() {
         (GroupUsers::ShareConsumers, 1)
     );
     assert_eq!(group.share_settings["share.auto.offset.reset"], "earliest");
-}
-
-#[tokio::test]
-async fn held_formats_refuse_the_restore() {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.6.0".parse().unwrap());
-    let broker = Broker::start_with(config).await;
-    broker
-        .felix(&restore_of_sample())
-        .ends(1)
-        .await
-        .noted("hold_formats_at");
 }

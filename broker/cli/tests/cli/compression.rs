@@ -2,7 +2,6 @@
 
 use std::{fs, ops::Range, path::Path};
 
-use felix_broker::EmbeddedConfig;
 use felix_client::Record;
 use felix_kafka_protocol::StoredPayload;
 use felix_wire::Batch;
@@ -50,12 +49,6 @@ async fn codec_and_ratio(broker: &Broker, stream: &str) -> (String, Option<f64>)
 fn newest_format(backups: &Backups) -> Value {
     let manifest = fs::read(backups.files("/manifests/").last().unwrap()).unwrap();
     serde_json::from_slice::<Value>(&manifest).unwrap()["format"].clone()
-}
-
-async fn broker_with_held_formats() -> Broker {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.4.0".parse().unwrap());
-    Broker::start_with(config).await
 }
 
 #[tokio::test]
@@ -139,13 +132,7 @@ async fn a_refusal_names_the_flag_and_the_remedy() {
         let ended = broker.felix(&format!("streams {line}")).ends(2).await;
         ended.noted("--compression").noted(words);
     }
-    let held = broker_with_held_formats().await;
-    let refused = held
-        .felix("streams update payments --compression zstd")
-        .ends(1)
-        .await;
-    refused.noted("remove hold_formats_at");
-    run(&held, "streams create logs --class memory --compression none").await;
+    run(&broker, "streams create plain --class memory --compression none").await;
 }
 
 #[tokio::test]
@@ -173,7 +160,7 @@ async fn a_backup_and_its_restore_stay_compressed() {
 }
 
 #[tokio::test]
-async fn compressed_batches_are_restored_after_the_codec_is_gone_but_not_while_formats_are_held() {
+async fn compressed_batches_are_restored_after_the_codec_is_gone() {
     let broker = Broker::start().await;
     let backups = Backups::new();
     run(&broker, "streams create logs --class durable --compression zstd").await;
@@ -183,33 +170,6 @@ async fn compressed_batches_are_restored_after_the_codec_is_gone_but_not_while_f
     assert_eq!(newest_format(&backups), 2);
     backups.run(&broker, "restore URL logs --as copy", 0).await;
     assert!(stored_bytes(&broker, "copy").await < lines(0..50).len() / 8);
-
-    let held = broker_with_held_formats().await;
-    let refused = backups.run(&held, "restore URL logs", 1).await;
-    refused.noted("compressed batches").noted("hold_formats_at");
-}
-
-#[tokio::test]
-async fn held_formats_take_a_stream_without_its_codec_unless_it_has_compressed_batches() {
-    let broker = Broker::start().await;
-    let held = broker_with_held_formats().await;
-    let backups = Backups::new();
-    run(&broker, "streams create logs --class durable --compression lz4").await;
-    run(&broker, "publish logs tiny").await;
-    backups.run(&broker, "backup URL", 0).await;
-    assert_eq!(newest_format(&backups), 1);
-    let restored = backups.run(&held, "restore URL logs", 0).await;
-    restored.noted("--compression lz4");
-    assert_eq!(values(&held, "logs").await, "tiny\n");
-
-    let until = jiff::Timestamp::now();
-    publish(&broker, "logs", 0..1).await;
-    backups.run(&broker, "backup URL", 0).await;
-    let line = format!("restore URL logs --as earlier --until {until}");
-    backups.run(&held, &line, 0).await;
-    assert_eq!(values(&held, "earlier").await, "tiny\n");
-    let refused = backups.run(&held, "restore URL logs --as copy", 1).await;
-    refused.noted("compressed batches").noted("hold_formats_at");
 }
 
 /// A stored batch with three records for each of Kafka's codecs.

@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use felix_admin::{KAFKA_OWNER, PutStream};
-use felix_broker::EmbeddedConfig;
 use felix_client::{Delivery, Start};
 use serde_json::json;
 
@@ -105,7 +104,6 @@ async fn a_consumer_that_the_backup_may_lack_begins_at_the_restore_and_is_told()
     }
 }
 
-/// Release 0.4.0 would fill a volume with control records if the backup had no gap at the jump.
 #[tokio::test]
 async fn the_backup_of_a_restored_stream_has_a_gap_that_later_readers_do_not_get() {
     let broker = restored().await;
@@ -121,23 +119,6 @@ async fn the_backup_of_a_restored_stream_has_a_gap_that_later_readers_do_not_get
     assert_eq!(tail(&broker, "again --exit").await, "a b c d e");
 }
 
-/// Its backup stores only the gaps that it gets.
-#[tokio::test]
-async fn felix_of_0_4_0_gets_the_gap_that_its_backup_needs() {
-    let broker = restored().await;
-    for (agent, expected) in [("felix/0.4.0", true), ("felix-client/0.4.0", false)] {
-        let client = in_time(broker.client().agent(agent).connect()).await.unwrap();
-        let subscription = client.subscribe("copy").start(Start::Earliest).open();
-        let mut subscription = in_time(subscription).await.unwrap();
-        let mut gaps = Vec::new();
-        for _ in 0..4 {
-            let delivery = in_time(subscription.next()).await.unwrap().unwrap();
-            gaps.push(matches!(delivery, Delivery::Gap(_)));
-        }
-        assert_eq!(gaps, [false, false, false, expected], "{agent}");
-    }
-}
-
 /// The command that restores the sample with the topic `windows`.
 fn restore_of_topic() -> String {
     let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/backup-topic");
@@ -148,7 +129,7 @@ fn restore_of_topic() -> String {
 #[tokio::test]
 async fn a_topic_of_kafkas_clients_is_theirs_again_and_its_copy_is_not() {
     let first = Broker::start().await;
-    run(&first, &restore_of_topic()).await.without("lacks the owner");
+    run(&first, &restore_of_topic()).await;
     let backups = Backups::new();
     backups.run(&first, "backup URL", 0).await;
     let second = Broker::start().await;
@@ -183,19 +164,6 @@ async fn a_topic_comes_back_as_it_was_declared() {
         topic["topicSettings"],
         json!({"cleanup.policy": "delete", "compression.type": "gzip", "min.cleanable.dirty.ratio": "0.10", "retention.ms": "-1"})
     );
-}
-
-#[tokio::test]
-async fn each_restore_says_that_held_formats_have_cost_a_topic_its_owner() {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.4.0".parse().unwrap());
-    let broker = Broker::start_with(config).await;
-    for _ in 0..2 {
-        let ended = run(&broker, &restore_of_topic()).await;
-        ended
-            .noted("the owner `kafka`")
-            .noted("cleanup.policy=compact,delete");
-    }
 }
 
 #[tokio::test]
