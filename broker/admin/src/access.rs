@@ -17,7 +17,7 @@ pub struct AuthenticationResponse<Spec = Authentication> {
     pub catalogue_version: u64,
     /// The configuration in force.
     pub spec: Spec,
-    /// The names in `streams` of a `PUT` that no stream has. Their rules were not stored. Brokers before 0.7.0 do not report them.
+    /// The names in `streams` of a `PUT` that no stream has. Their rules were not stored.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub unknown_streams: Vec<String>,
 }
@@ -52,7 +52,7 @@ pub struct Authentication {
     /// Identity providers, whose keys the broker fetches.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub issuers: Vec<Issuer>,
-    /// Users with a password, for Kafka's clients. Brokers before 0.4.0 refuse them.
+    /// Users with a password, for Kafka's clients.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub users: Vec<User>,
 }
@@ -174,7 +174,7 @@ pub struct ClientInfo {
     pub who: Option<String>,
     /// Its address.
     pub address: Option<SocketAddr>,
-    /// What its connection travels over. `None` from a broker of 0.2.0, and where another broker forwards the client.
+    /// What its connection travels over. `None` where another broker forwards the client.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub transport: Option<Transport>,
     /// Its user agent.

@@ -4,7 +4,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::{Limits, Mode};
 
-/// The response of `GET /api/v1/broker`.
+/// The response of `GET /api/v1/broker`. It can be read from a broker of any release, so that the caller learns its version. For that
+/// reason, only the first three fields are required.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BrokerInfo {
@@ -20,9 +21,9 @@ pub struct BrokerInfo {
     /// The version of the catalogue that it has.
     #[serde(default)]
     pub catalogue_version: u64,
-    /// Whether clients need tokens. `None` from a broker that is too old to check tokens.
+    /// Whether clients need tokens.
     pub authentication: Option<Mode>,
-    /// The limits of its cluster. `None` from a broker before 0.3.0.
+    /// The limits of its cluster.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub limits: Option<Limits>,
     /// The buffers of its UDP sockets.
@@ -31,17 +32,16 @@ pub struct BrokerInfo {
     /// The health of its logs, as numbers of shards. `None` until it has a durable stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage<u64>>,
-    /// While its volume is full, the stream that takes most of it. `None` from a broker before 0.6.0.
+    /// While its volume is full, the stream that takes most of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub largest_stream: Option<String>,
-    /// The SHA-256 of each CA that it accepts from peers. `None` from a broker without peers, and from an older one.
+    /// The SHA-256 of each CA that it accepts from peers. `None` from a broker without peers.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub peer_cas: Option<Vec<String>>,
-    /// The release that its stored formats need, such as `0.3.0`. No rollback below it is possible. `None` from a broker before 0.4.0.
+    /// The release that its stored formats need, such as `0.7.0`. No rollback below it is possible.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub finalized_release: Option<String>,
-    /// The sorted names of the connected peers to which it sends records over UDP, because TCP has failed or they are older than
-    /// 0.4.0. Empty from a broker before 0.4.0, which has only UDP.
+    /// The sorted names of the connected peers to which it sends records over UDP, because TCP has failed.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub peers_over_udp: Vec<String>,
 }

@@ -5,8 +5,6 @@ use std::time::Duration;
 use felix_fields::{Field, Release, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 
-use crate::{JOBS_NEED_UPGRADE, restore::JOBS};
-
 /// The body of every response with an error status.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -26,21 +24,6 @@ pub struct ErrorBody {
     /// The current version of the catalogue, if the code is `VersionConflict`.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub catalogue_version: Option<u64>,
-}
-
-impl ErrorBody {
-    fn needs_class(&self) -> bool {
-        self.message.contains("spec.class: expected value")
-    }
-
-    /// The message, unless that is a parser's and names no remedy.
-    fn explanation(&self) -> &str {
-        if self.needs_class() {
-            "a broker before 0.8.0 does not choose the class of a stream; set spec.class, or upgrade the broker"
-        } else {
-            &self.message
-        }
-    }
 }
 
 /// A field of [`Config`](crate::Config), so that a program can name its own flag for it.
@@ -92,7 +75,7 @@ pub enum Error {
     #[error("admin API of {host}: the answer cannot be read: {message}; check that this is the admin port")]
     BadResponse { host: String, message: String },
     /// The broker responded with an error status.
-    #[error("admin API of {host} answered {status}: {}", .body.explanation())]
+    #[error("admin API of {host} answered {status}: {}", .body.message)]
     Rejected {
         host: String,
         status: u16,
@@ -101,7 +84,7 @@ pub enum Error {
 }
 
 impl Error {
-    /// The broker's error code, such as `NotFound`. An older broker responds with `NoSuchPath` to a route that it lacks.
+    /// The broker's error code, such as `NotFound`. It is `NoSuchPath` for a route that the broker lacks.
     pub fn code(&self) -> Option<&str> {
         let Self::Rejected { body, .. } = self else {
             return None;
@@ -127,21 +110,6 @@ impl Error {
     /// Whether the broker has rejected the request because it is too old to know this value of a field.
     pub fn is_unknown_value(&self, value: &str) -> bool {
         self.says(&format!("unknown variant `{value}`"))
-    }
-
-    /// Whether the broker has rejected [`StreamClass::Unset`](crate::StreamClass::Unset), because it is older than 0.8.0.
-    pub fn needs_class(&self) -> bool {
-        matches!(self, Self::Rejected { body, .. } if body.needs_class())
-    }
-
-    /// Whether the broker has rejected an upload because it is too old to know the codec of a batch.
-    pub fn is_unknown_codec(&self) -> bool {
-        self.says("codec ") && self.says(" is not known")
-    }
-
-    /// Whether the broker has rejected an upload because it is too old for unfinished jobs, or holds older formats.
-    pub fn is_refusal_of_jobs(&self) -> bool {
-        self.says(&format!("a piece has the kind {JOBS} ")) || self.says(JOBS_NEED_UPGRADE)
     }
 
     /// The field of a stream that the broker is too old to know, and the first release that knows it.

@@ -18,7 +18,7 @@ pub const MAX_REDRIVEN_OFFSETS: usize = 2000;
 pub struct GroupList {
     /// Ordered by name.
     pub groups: Vec<Group>,
-    /// Empty without teams, and before 0.7.0.
+    /// Empty without teams.
     #[serde(default, skip_serializing_if = "GroupNames::is_empty")]
     pub group_names: GroupNames,
 }

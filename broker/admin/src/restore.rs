@@ -13,7 +13,7 @@ const MAX_PIECE_BYTES: usize = 16 << 20;
 const BATCH: u8 = 1;
 const GAP: u8 = 2;
 const END: u8 = 3;
-pub(crate) const JOBS: u8 = 4;
+const JOBS: u8 = 4;
 
 /// The body of `PUT /api/v1/restores/{name}`.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -55,7 +55,7 @@ pub struct ShardEnd {
     pub subscriptions: BTreeMap<String, u64>,
     /// The kinds and positions of Felix's groups.
     pub groups: BTreeMap<String, (GroupKind, u64)>,
-    /// The users of those that share consumers have joined. Brokers before 0.7.0 refuse it.
+    /// The users of those that share consumers have joined.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub users: BTreeMap<String, GroupUsers>,
 }

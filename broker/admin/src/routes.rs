@@ -47,7 +47,7 @@ impl Client {
 
     /// Like [`Self::put_stream`], but changes of other streams cause no `VersionConflict` while this one has `revision`. Take it from the
     /// field `revision` of the response that showed the stream, or give [`NO_REVISION`](crate::NO_REVISION). The request needs its
-    /// `catalogue_version` too, because brokers before 0.5.0 neither show nor check revisions.
+    /// `catalogue_version` too.
     pub async fn put_stream_at(
         &self,
         name: &str,
@@ -104,12 +104,12 @@ impl Client {
         self.call(Method::DELETE, &path).await
     }
 
-    /// The shards of a stream. A broker of 0.1.0 responds with 404.
+    /// The shards of a stream.
     pub async fn shards(&self, stream: &str) -> Result<ShardList, Error> {
         self.get(&paths::shards(stream)).await
     }
 
-    /// Deletes the first records of a stream. It may be repeated. A broker before 0.5.0 responds with 404.
+    /// Deletes the first records of a stream. It may be repeated.
     pub async fn delete_records(
         &self,
         stream: &str,
@@ -119,7 +119,7 @@ impl Client {
         self.call_with(Method::POST, &path, request).await
     }
 
-    /// The named subscriptions of a stream. A broker of 0.1.0 responds with 404.
+    /// The named subscriptions of a stream.
     pub async fn subscriptions(&self, stream: &str) -> Result<SubscriptionList, Error> {
         self.get(&paths::subscriptions(stream)).await
     }
@@ -130,7 +130,7 @@ impl Client {
         self.call_without_result(Method::DELETE, &path).await
     }
 
-    /// The consumer groups of a stream. A broker before 0.3.0 responds with 404.
+    /// The consumer groups of a stream.
     pub async fn groups(&self, stream: &str) -> Result<GroupList, Error> {
         self.get(&paths::groups(stream)).await
     }
@@ -167,7 +167,7 @@ impl Client {
         self.call_with(Method::POST, &path, request).await
     }
 
-    /// Makes a namespace the only user of the name of a group or a named subscription. A broker before 0.7.0 responds with 404.
+    /// Makes a namespace the only user of the name of a group or a named subscription.
     pub async fn reserve_name(&self, stream: &str, name: &str, request: &ReserveName) -> Result<(), Error> {
         let path = format!("{}/{}/reserve", paths::groups(stream), encode(name));
         self.call_with(Method::POST, &path, request)
@@ -181,7 +181,7 @@ impl Client {
         self.call_without_result(Method::DELETE, &path).await
     }
 
-    /// Begins to restore a stream, and cancels an earlier restore of it. A broker before 0.4.0 responds with 404.
+    /// Begins to restore a stream, and cancels an earlier restore of it.
     pub async fn begin_restore(
         &self,
         name: &str,
@@ -190,7 +190,7 @@ impl Client {
         self.call_with(Method::PUT, &paths::restore(name), request).await
     }
 
-    /// Like [`Self::begin_restore`], but the stream gets `origin` as the second half of its incarnation. A broker before 0.5.0 ignores it.
+    /// Like [`Self::begin_restore`], but the stream gets `origin` as the second half of its incarnation.
     pub async fn begin_restore_from(
         &self,
         name: &str,
@@ -202,7 +202,7 @@ impl Client {
     }
 
     /// Like [`Self::begin_restore_from`], but Kafka's clients own the stream, which has these
-    /// [`topic_settings`](crate::Stream::topic_settings). They are in the query, which a broker before 0.5.0 ignores.
+    /// [`topic_settings`](crate::Stream::topic_settings).
     pub async fn begin_restore_of_topic(
         &self,
         name: &str,
@@ -214,8 +214,8 @@ impl Client {
             .await
     }
 
-    /// Like [`Self::begin_restore_from`] or [`Self::begin_restore_of_topic`], with what streams have since 0.6.0. An older broker
-    /// refuses `growths`, which are in the body, and ignores [`topic_replicas`](crate::Stream::topic_replicas).
+    /// Like [`Self::begin_restore_from`] or [`Self::begin_restore_of_topic`], with the stream's `growths` and
+    /// [`topic_replicas`](crate::Stream::topic_replicas).
     pub async fn begin_restore_with(
         &self,
         name: &str,
@@ -272,14 +272,14 @@ impl Client {
         self.call_with(Method::PUT, &path, &offsets).await
     }
 
-    /// Sets who uses the names of the stream's groups and named subscriptions. A broker before 0.7.0 responds with 404.
+    /// Sets who uses the names of the stream's groups and named subscriptions.
     pub async fn restore_group_names(&self, restore: &Restore, names: &GroupNames) -> Result<(), Error> {
         self.call_with(Method::PUT, &restore_path(restore, "/group-names"), names)
             .await
     }
 
     /// Announces a group that share consumers use, before the shards are uploaded. It gets these settings, unless the cluster has some
-    /// for its name. A broker before 0.7.0 responds with 404.
+    /// for its name.
     pub async fn restore_share_group(
         &self,
         restore: &Restore,
@@ -305,12 +305,12 @@ impl Client {
         .await
     }
 
-    /// The clients of all brokers. A broker of 0.1.0 responds with 404.
+    /// The clients of all brokers.
     pub async fn clients(&self) -> Result<ClientList, Error> {
         self.get(paths::CLIENTS).await
     }
 
-    /// The configuration of authentication. A broker of 0.1.0 responds with 404.
+    /// The configuration of authentication.
     pub async fn authentication(&self) -> Result<AuthenticationResponse, Error> {
         self.get(paths::AUTHENTICATION).await
     }
@@ -323,7 +323,7 @@ impl Client {
         self.call_with(Method::PUT, paths::AUTHENTICATION, request).await
     }
 
-    /// The limits of the cluster. A broker before 0.3.0 responds with 404.
+    /// The limits of the cluster.
     pub async fn limits(&self) -> Result<LimitsResponse, Error> {
         self.get(paths::LIMITS).await
     }
@@ -333,7 +333,7 @@ impl Client {
         self.call_with(Method::PUT, paths::LIMITS, request).await
     }
 
-    /// The teams and their charges. A broker before 0.6.0 responds with 404.
+    /// The teams and their charges.
     pub async fn teams(&self) -> Result<TeamsResponse, Error> {
         self.get(paths::TEAMS).await
     }
@@ -343,7 +343,7 @@ impl Client {
         self.call_with(Method::PUT, paths::TEAMS, request).await
     }
 
-    /// The unfinished transactions of Kafka's producers. A broker before 0.6.0 responds with 404.
+    /// The unfinished transactions of Kafka's producers.
     pub async fn transactions(&self) -> Result<TransactionList, Error> {
         self.get(paths::TRANSACTIONS).await
     }
@@ -365,12 +365,12 @@ impl Client {
             .await
     }
 
-    /// Whether this broker can stop now without costing a majority. An older broker responds with 404.
+    /// Whether this broker can stop now without costing a majority.
     pub async fn may_stop(&self) -> Result<MayStop, Error> {
         self.get(&format!("{}/may-stop", paths::CLUSTER)).await
     }
 
-    /// Whether a member can stop now without costing a majority. It may be down. A broker before 0.3.0 responds with 404.
+    /// Whether a member can stop now without costing a majority. It may be down.
     pub async fn member_may_stop(&self, id: &str) -> Result<MayStop, Error> {
         self.get(&(paths::member(id) + "/may-stop")).await
     }
@@ -382,7 +382,7 @@ impl Client {
             .await
     }
 
-    /// Sets the zone of a member. The first one ends the possibility of a rollback to 0.2.0, which responds with 404.
+    /// Sets the zone of a member.
     pub async fn set_zone(&self, id: &str, zone: &str) -> Result<(), Error> {
         let request = PutZone {
             zone: zone.to_owned(),
@@ -397,7 +397,7 @@ impl Client {
         self.call_without_result(Method::DELETE, &paths::member(id)).await
     }
 
-    /// Removes a member that is down, and gives up the logs on its volume. An older broker rejects that.
+    /// Removes a member that is down, and gives up the logs on its volume.
     pub async fn remove_lost_member(&self, id: &str) -> Result<(), Error> {
         let path = paths::member(id) + "?volumeLost=true";
         self.call_without_result(Method::DELETE, &path).await

@@ -41,10 +41,10 @@ pub struct Shard {
     pub oldest_record: Option<String>,
     /// Offsets whose records are damaged.
     pub damaged: Vec<OffsetRange>,
-    /// The offsets from `first_offset` on that jumps have skipped. They have no records. Brokers before 0.5.0 do not report them.
+    /// The offsets from `first_offset` on that jumps have skipped. They have no records.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub jumps: Vec<OffsetRange>,
-    /// The number of its records, if the broker has counted them. It does so for a small log. Brokers before 0.5.0 do not.
+    /// The number of its records, if the broker has counted them. It does so for a small log.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub records: Option<u64>,
     /// The offset below which users have deleted all its records, if they have deleted any.

@@ -156,8 +156,6 @@ pub struct PutOptions<'a> {
 }
 
 /// The configuration of a stream. In a request, `None` selects the broker's default.
-///
-/// [`felix_fields::STREAM_FIELDS`] says which release knows each field.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct StreamSpec {
@@ -176,7 +174,7 @@ pub struct StreamSpec {
     pub overload: Overload,
     /// The default for subscriptions that do not keep up.
     pub slow_subscriber: SlowSubscriber,
-    /// What a durable or quorum stream keeps. Brokers of 0.1.0 reject the field, so it is sent only if it sets a limit.
+    /// What a durable or quorum stream keeps.
     #[serde(skip_serializing_if = "is_default")]
     pub retention: Retention,
     /// Set for a compacted stream. Whether it is set cannot change.
@@ -225,8 +223,7 @@ impl Default for StreamSpec {
 
 impl StreamSpec {
     /// This spec as a request needs it for a stream that has the spec `held`. A stream keeps its codec unless the request says `none`.
-    /// Brokers before 0.5.0 refuse the field, so it is sent only if either spec has a codec. Likewise, only null removes `maxBytes`,
-    /// `deduplicationWindow` and the rules of a team's stream.
+    /// Likewise, only null removes `maxBytes`, `deduplicationWindow` and the rules of a team's stream.
     #[must_use]
     pub fn replacing(&self, held: &Self) -> Value {
         let mut spec = json!(self);

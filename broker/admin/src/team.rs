@@ -63,8 +63,7 @@ pub struct TeamsResponse {
     /// The volumes, while there are teams.
     #[serde(default)]
     pub volumes: Vec<VolumeRoom>,
-    /// The first [`MAX_SHARED_NAMES`] names that a team shares with another namespace. It is missing without teams, and while a broker is
-    /// older than 0.7.0 or holds its formats.
+    /// The first [`MAX_SHARED_NAMES`] names that a team shares with another namespace. It is missing without teams.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shared_names: Option<Vec<SharedName>>,
 }

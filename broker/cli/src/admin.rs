@@ -27,8 +27,8 @@ use serde_json::Value;
 use tokio::time::{Instant, sleep};
 
 use crate::{
-    command::{Listed, Options},
-    connection::{CONNECT_TIMEOUT, Connection, RESPONSE_TIMEOUT},
+    command::Options,
+    connection::{CONNECT_TIMEOUT, RESPONSE_TIMEOUT},
     exit::{Exit, Failure},
 };
 
@@ -64,23 +64,6 @@ impl Conflicts {
     }
 }
 
-/// `felix streams list` and `felix groups list`, or `ls`. Released versions take that `word` for the name of a stream, so if such a
-/// stream exists, the command is about that stream.
-pub(crate) async fn list(
-    listed: Listed,
-    word: &str,
-    connection: &Connection,
-    options: Options,
-) -> Result<(), Failure> {
-    let stream = get(&connection.admin(options)?, &paths::stream(word)).await?;
-    match (listed, stream) {
-        (Listed::Streams, None) => streams::list(connection, options).await,
-        (Listed::Streams, Some(_)) => streams::show(word, connection, options).await,
-        (Listed::Groups, None) => groups::list_all(connection, options).await,
-        (Listed::Groups, Some(_)) => groups::list(word, connection, options).await,
-    }
-}
-
 /// `None` if the broker has nothing at this path.
 async fn get(api: &Client, path: &str) -> Result<Option<Value>, Failure> {
     match api.get(path).await {
@@ -100,24 +83,14 @@ async fn get_when_served(api: &Client, path: &str, options: Options) -> Result<V
     }
 }
 
-/// Fetches the list of `what` that a stream has at `path`. Retries while the broker is opening the stream's logs, as it is right
+/// Fetches the list that a stream has at `path`. Retries while the broker is opening the stream's logs, as it is right
 /// after `streams create`.
-async fn get_of_stream(
-    api: &Client,
-    stream: &str,
-    path: &str,
-    what: &str,
-    options: Options,
-) -> Result<Value, Failure> {
-    let response = get_when_served(api, path, options).await;
-    // `subscriptions` has the same tips as `groups`.
-    response.map_err(|error| match error.code() {
-        Some("NoSuchPath") => Failure::permanent(format!(
-            "this broker's version does not support {what}; upgrade it"
-        )),
-        Some(_) if error.is_not_found() => no_such_stream_after("groups", stream, options),
-        _ => error.into(),
-    })
+async fn get_of_stream(api: &Client, stream: &str, path: &str, options: Options) -> Result<Value, Failure> {
+    match get_when_served(api, path, options).await {
+        // `subscriptions` has the same tips as `groups`.
+        Err(error) if error.is_missing() => Err(no_such_stream_after("groups", stream)),
+        response => Ok(response?),
+    }
 }
 
 /// Whether the shards are known to have no record. Their offsets may still have risen, by control batches.
@@ -160,10 +133,10 @@ pub(crate) fn no_such_stream(name: &str) -> Failure {
 }
 
 /// For a name that stands where `command` also takes a subcommand. It may be a word of another tool.
-fn no_such_stream_after(command: &str, name: &str, options: Options) -> Failure {
-    match crate::usage::foreign::tip(command, name).filter(|_| !options.has_subcommand) {
+fn no_such_stream_after(command: &str, name: &str) -> Failure {
+    match crate::usage::foreign::tip(command, name) {
         Some(tip) => Failure::permanent(format!(
-            "there is no stream {name}; if you meant a command: {tip}"
+            "there is no stream {name}; the command `streams` lists them; if you meant a command: {tip}"
         )),
         None => no_such_stream(name),
     }

@@ -55,10 +55,6 @@ pub(crate) struct Options {
     /// How long to wait for the broker, for example 30s [default: 5s to connect, 60s for a response, 10s for a reply]
     #[arg(long, global = true, value_name = "DURATION", value_parser = values::duration)]
     pub(crate) timeout: Option<Duration>,
-    /// The stream's name follows a subcommand, so it is no mistaken subcommand. The plugin cannot send this to an older `felix`.
-    #[arg(skip)]
-    #[serde(skip)]
-    pub(crate) has_subcommand: bool,
 }
 
 /// A command with its flags. [`CommandLine`] has the help texts.
@@ -86,7 +82,7 @@ pub(crate) enum Command {
     Groups(String),
     /// Lists the consumer groups of all streams.
     AllGroups,
-    /// `streams list` or `groups list`, where the word may also be the name of a stream.
+    /// What the plugin of 0.7.0 sends for `streams list` and `groups list`.
     List(Listed),
     ResetGroup(ResetGroup),
     Redrive(Redrive),
@@ -129,28 +125,22 @@ pub(crate) struct Publish {
     pub(crate) headers: Vec<(String, String)>,
     /// Deliver the records to groups only after a delay such as 10m, or at a time such as 2026-05-04T12:00Z. Subscriptions get them at once
     #[arg(long, value_name = "TIME", value_parser = values::later)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) deliver_at: Option<Timestamp>,
     /// Give the record this id, so that it is stored only once. The stream needs a --deduplication-window
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id: Option<String>,
     /// Give each record an id made of PREFIX and its position in the input, so that publishing the same input again stores nothing twice
     #[arg(long, value_name = "PREFIX", conflicts_with = "id")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) id_prefix: Option<String>,
     /// Store the records only if the key is unchanged since this version, which `get --with-version` prints. All of them are stored, or none
     #[arg(long, value_name = "VERSION", value_parser = values::version, requires = "key")]
     #[arg(conflicts_with_all = ["id", "id_prefix", "lines", "linger", "key_delimiter", "from_json"])]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) if_unchanged: Option<String>,
     /// Publish only these lines of the input, such as 2,7-9,31-. A failed command prints this list. The lines keep their ids
     #[arg(long, value_name = "LIST", allow_hyphen_values = true)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) lines: Option<LineSet>,
     /// Let each batch wait this long for further records, such as 5ms, so that slow input compresses better [default: 0]
     #[arg(long, value_name = "DURATION", value_parser = values::linger)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) linger: Option<Duration>,
     /// Publish all of standard input as one record, byte for byte
     #[arg(long)]
@@ -160,7 +150,7 @@ pub(crate) struct Publish {
     pub(crate) from_json: bool,
     /// Delete keys of a compacted stream: that of --key, or each VALUE, or each line of standard input
     #[arg(long, conflicts_with_all = ["raw", "key_delimiter", "from_json"])]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(crate) delete: bool,
 }
 
@@ -176,43 +166,36 @@ pub(crate) struct Tail {
     pub(crate) from: Option<Origin>,
     /// Begin with the last records of each shard, this many. With --key or --prefix, only matching records count
     #[arg(long, value_name = "RECORDS", conflicts_with_all = ["from", "group"])]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) last: Option<u64>,
     /// Resume this named subscription at its committed offsets, and commit the printed records. --from and --last apply only if the name is new
     #[arg(long, value_parser = values::subscription)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) name: Option<String>,
     /// Read only this shard, counted from 0
     #[arg(long, alias = "partition", value_name = "NUMBER", conflicts_with = "name")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) shard: Option<u32>,
     /// Print only the records with this key; may be repeated
     #[arg(long = "key", short, value_name = "KEY", conflicts_with_all = ["name", "group"])]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub(crate) keys: Vec<OsString>,
     /// Print only the records whose key begins with this; may be repeated
     #[arg(long = "prefix", value_name = "PREFIX", conflicts_with_all = ["name", "group"])]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     pub(crate) prefixes: Vec<OsString>,
     /// Join this consumer group, and acknowledge the printed records. --from applies only if the group is new
     #[arg(long, short, value_name = "NAME", value_parser = values::subscription, conflicts_with_all = ["name", "shard", "exit"])]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) group: Option<String>,
     /// Join as a member of an ordered group, which keeps the order of the records of each key
     #[arg(long, requires = "group")]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(crate) ordered: bool,
     /// Publish the group's records that have failed too often to this stream, instead of printing them
     #[arg(long, value_name = "STREAM", value_parser = values::stream, requires = "group")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) dead_letters: Option<String>,
     /// How often a record may fail before it becomes a dead letter [default: 5]
     #[arg(long, value_name = "NUMBER", requires = "dead_letters", value_parser = clap::value_parser!(u32).range(1..))]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) max_attempts: Option<u32>,
     /// How long the broker waits for a heartbeat before it gives this member's records to other members [default: 3s]
     #[arg(long, value_name = "DURATION", value_parser = values::duration, requires = "group")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) session_timeout: Option<Duration>,
     /// End after this many records
     #[arg(long, short, value_name = "RECORDS")]
@@ -423,8 +406,7 @@ impl fmt::Display for Origin {
 
 impl Request {
     /// The request of this process's command line. It refuses what the parser cannot know to be wrong.
-    pub(crate) fn new(line: CommandLine, mut options: Options, to_terminal: bool) -> Result<Self, Failure> {
-        options.has_subcommand = line.has_subcommand();
+    pub(crate) fn new(line: CommandLine, options: Options, to_terminal: bool) -> Result<Self, Failure> {
         let mut command = line.into_command()?;
         if let Command::Tail(tail) = &mut command {
             // The `felix` in a pod may be of another release, and have other defaults.

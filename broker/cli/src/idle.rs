@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use crate::stop::Stop;
 
-/// The variable of `--unused`. The plugin sets that and not the flag, which the `felix` of an older image would refuse.
+/// The variable of `--unused`, which the plugin sets.
 pub(crate) const UNUSED_VARIABLE: &str = "FELIX_IDLE_UNUSED_SECONDS";
 
 /// Ends after `seconds`, or once no command has run for `unused` seconds.

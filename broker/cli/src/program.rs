@@ -167,14 +167,8 @@ async fn execute(
             request::run(&flags, &connection, options, input, stop).await?;
         }
         Command::Reply(flags) => reply::run(&flags, &connection, options, stop).await?,
-        Command::Streams => stop.guard(streams::list(&connection, options)).await?,
-        Command::Shards(word) if word == "ls" => {
-            stop.guard(admin::list(Listed::Streams, &word, &connection, options))
-                .await?
-        }
-        Command::Groups(word) if word == "ls" => {
-            stop.guard(admin::list(Listed::Groups, &word, &connection, options))
-                .await?
+        Command::Streams | Command::List(Listed::Streams) => {
+            stop.guard(streams::list(&connection, options)).await?
         }
         Command::Shards(stream) => stop.guard(streams::show(&stream, &connection, options)).await?,
         Command::CreateStream(flags) => {
@@ -203,10 +197,8 @@ async fn execute(
                 .await?
         }
         Command::Groups(stream) => stop.guard(groups::list(&stream, &connection, options)).await?,
-        Command::AllGroups => stop.guard(groups::list_all(&connection, options)).await?,
-        Command::List(listed) => {
-            stop.guard(admin::list(listed, "list", &connection, options))
-                .await?
+        Command::AllGroups | Command::List(Listed::Groups) => {
+            stop.guard(groups::list_all(&connection, options)).await?
         }
         Command::ResetGroup(flags) => stop.guard(groups::reset(&flags, &connection, options)).await?,
         Command::Redrive(flags) => redrive::run(&flags, &connection, options, stop).await?,
@@ -302,15 +294,13 @@ mod tests {
         assert_eq!(serde_json::to_value(command).unwrap()["Tail"]["from"], "Earliest");
     }
 
-    /// The `felix` of 0.2.0 in a pod refuses any other field.
     #[test]
-    fn commands_of_the_last_release_are_relayed_in_its_format() {
-        let relayed = |line| serde_json::to_string(&request(line, false).unwrap().command).unwrap();
-        assert!(!relayed("felix request prices beer").contains("wait"));
-        assert_eq!(relayed("felix streams"), r#""Streams""#);
-        assert_eq!(
-            relayed("felix tail orders"),
-            r#"{"Tail":{"stream":"orders","from":null,"count":null,"exit":false,"verbose":false,"key_delimiter":null,"raw":false,"quiet":false}}"#
-        );
+    fn the_commands_of_the_last_releases_plugin_are_understood() {
+        for relayed in [
+            r#"{"List":"Streams"}"#,
+            r#"{"Tail":{"stream":"orders","from":null,"count":null,"exit":false,"verbose":false,"key_delimiter":null,"raw":false,"quiet":false}}"#,
+        ] {
+            serde_json::from_str::<Command>(relayed).unwrap();
+        }
     }
 }

@@ -67,9 +67,7 @@ impl Redrive {
 
     /// The error for a failed request about the group.
     pub(crate) fn explain(&self, error: felix_admin::Error) -> Error {
-        if error.code() == Some("NoSuchPath") {
-            Error::Unsuitable("this broker cannot redrive; upgrade it to 0.4.0".into())
-        } else if error.is_not_found() {
+        if error.is_missing() {
             self.no_such_group()
         } else {
             error.into()

@@ -120,19 +120,7 @@ impl<'a> Delivery<'a> {
                 .redrive
                 .retried(|| api.redrive_group(stream, group, &request))
                 .await;
-            let response = match response {
-                Err(error) if self.needs_upgrade(&error) && self.publisher.is_some() => {
-                    gone.extend(jobs.into_values());
-                    break;
-                }
-                Err(error) if self.needs_upgrade(&error) => {
-                    return Err(Error::Unsuitable(format!(
-                        "the ordered group {group} takes records back only once all brokers run 0.7.0 without held formats; until then, \
-                         republish the jobs, which puts them at the end of {stream}, or discard them"
-                    )));
-                }
-                response => response.map_err(|error| self.redrive.explain(error))?,
-            };
+            let response = response.map_err(|error| self.redrive.explain(error))?;
             for offset in &response.gone {
                 gone.extend(jobs.remove(offset));
             }
@@ -154,12 +142,6 @@ impl<'a> Delivery<'a> {
             }
         }
         Ok(gone)
-    }
-
-    /// Whether the brokers refuse the group only because of their release or feature level.
-    fn needs_upgrade(&self, error: &felix_admin::Error) -> bool {
-        self.kind == GroupKind::Ordered
-            && matches!(error.code(), Some("GroupKindMismatch" | "UpgradeInProgress"))
     }
 
     /// A job that the stream refuses is left, and holds up no other.

@@ -113,30 +113,6 @@ fn the_default_of_a_word_is_that_of_both_specs() {
 }
 
 #[test]
-fn a_later_field_names_its_release_and_is_left_out_by_default() {
-    // This list never grows: it has the fields of 0.2.0, and one that is only set inside a compacted stream of 0.4.0.
-    let known = [
-        "spec.class",
-        "spec.shards",
-        "spec.retention.ageSeconds",
-        "spec.retention.bytes",
-        "spec.compaction.deletionRetentionSeconds",
-        "spec.ringBytes",
-        "spec.slowSubscriber.allowBlock",
-        "spec.slowSubscriber.policy",
-        "spec.slowSubscriber.windowBytes",
-        "spec.overload",
-        "spec.access",
-    ];
-    for field in STREAM_FIELDS.iter().filter(|field| !known.contains(&field.path)) {
-        assert!(field.requirement.is_some(), "{}", field.path);
-        for default in defaults() {
-            assert!(!field.is_set(&default), "{}", field.path);
-        }
-    }
-}
-
-#[test]
 fn the_python_package_has_every_field() {
     let source = include_str!("../../../python/python/felix/_streams.py");
     for field in STREAM_FIELDS {

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 use felix_admin::{Authentication, AuthenticationResponse, Client, Error, Mode, Right, Rule, Stream, paths};
 use serde_json::{Value, json};
 
-use super::{Conflicts, about, get, no_such_stream, stream_changes::OPERATOR_OWNER, typed};
+use super::{Conflicts, about, no_such_stream, stream_changes::OPERATOR_OWNER, typed};
 use crate::{
     command::{Access, Options, Rights},
     confirm,
@@ -129,9 +129,7 @@ struct State {
 
 impl State {
     async fn read(api: &Client) -> Result<Self, Failure> {
-        let too_old =
-            || Failure::permanent("this broker's version does not support access rules; upgrade it");
-        let response = get(api, paths::AUTHENTICATION).await?.ok_or_else(too_old)?;
+        let response: Value = api.get(paths::AUTHENTICATION).await?;
         let found: AuthenticationResponse = typed(&response)?;
         let list = api.streams().await?;
         let streams = list

@@ -3,7 +3,6 @@
 use felix_admin::paths;
 use serde_json::Value;
 
-use super::get;
 use crate::{
     command::Options,
     connection::Connection,
@@ -23,9 +22,7 @@ const OPTIONAL_COLUMNS: [(&str, &str); 4] = [
 ];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let response = get(&connection.admin(options)?, paths::CLIENTS).await?;
-    let response =
-        response.ok_or_else(|| Failure::permanent("this broker cannot list its clients; upgrade it"))?;
+    let response: Value = connection.admin(options)?.get(paths::CLIENTS).await?;
     let clients = items(&response["clients"]);
     let printed = if options.json {
         clients.iter().map(escape::json_line).collect()

@@ -63,11 +63,8 @@ fn explain(name: &str, error: Error) -> Failure {
             Some(_) | None => {}
         }
     }
-    match error.code() {
-        Some("NoSuchPath") => {
-            Failure::permanent("this broker's version does not support deleting records; upgrade it")
-        }
-        Some(_) if error.is_not_found() => no_such_stream(name),
-        _ => error.into(),
+    if error.is_missing() {
+        return no_such_stream(name);
     }
+    error.into()
 }

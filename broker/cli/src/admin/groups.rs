@@ -158,15 +158,7 @@ pub(crate) async fn reserve(
     let request = felix_admin::ReserveName {
         namespace: owner.clone(),
     };
-    match api.reserve_name(stream, name, &request).await {
-        Ok(()) => {}
-        Err(error) if error.is_not_found() => {
-            return Err(Failure::permanent(
-                "reserved names need brokers of 0.7.0; upgrade them",
-            ));
-        }
-        Err(error) => return Err(error.into()),
-    }
+    api.reserve_name(stream, name, &request).await?;
     let json = json!({ "stream": stream, "name": name, "namespace": owner });
     let line = format!("name {name} on {stream} reserved for {owner}");
     output::result(&line, &json, options.json).await
@@ -188,11 +180,11 @@ pub(crate) async fn delete(
 
 /// A change calls this first, to wait for the stream's shards and to tell a missing stream from a missing group.
 pub(super) async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
-    get_of_stream(api, stream, &paths::groups(stream), "groups", options).await
+    get_of_stream(api, stream, &paths::groups(stream), options).await
 }
 
 pub(super) fn explain(error: Error, stream: &str, name: &str) -> Failure {
-    if error.is_not_found() {
+    if error.is_missing() {
         return no_such_group(stream, name);
     }
     error.into()

@@ -18,13 +18,12 @@ pub(crate) async fn of_cluster(
     options: Options,
 ) -> Result<(), Failure> {
     let api = connection.admin(options)?;
-    // Conflicts are retried, because setting the first limit of a cluster always gets one.
     let mut conflicts = Conflicts::new(options);
     let limits = loop {
         match change_cluster(&api, flags).await {
             Ok(response) => break response.spec,
             Err(error) if conflicts.pause_after(&error).await => {}
-            Err(error) => return Err(to_failure(error)),
+            Err(error) => return Err(to_usage_error(error)),
         }
     };
     let text = format!(
@@ -54,13 +53,6 @@ async fn change_cluster(api: &Client, flags: &ClusterLimits) -> Result<LimitsRes
         spec,
     })
     .await
-}
-
-fn to_failure(error: Error) -> Failure {
-    if error.code() == Some("NoSuchPath") {
-        return Failure::permanent("this broker's version does not support limits; upgrade it");
-    }
-    to_usage_error(error)
 }
 
 pub(super) fn or_none(limit: Option<u64>) -> String {

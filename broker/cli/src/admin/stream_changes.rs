@@ -1,7 +1,8 @@
 //! `felix streams create` and `felix streams delete`.
 
 use felix_admin::{
-    Client, Compression, Error, NO_REVISION, PutStream, Retention, Stream, StreamResponse, StreamSpec,
+    Client, Compression, Error, NO_REVISION, PutStream, Retention, Stream, StreamClass, StreamResponse,
+    StreamSpec,
 };
 use felix_fields::{Field, MAX_AGE_SECONDS};
 use serde_json::json;
@@ -58,7 +59,7 @@ async fn create_unless_it_exists(
     let mut conflicts = Conflicts::new(options);
     loop {
         // The version is read first, so that a stream which somebody else creates meanwhile causes a conflict, and is not changed.
-        let catalogue_version = Some(api.broker().await?.catalogue_version);
+        let broker = api.broker().await?;
         if let Some(StreamResponse { mut stream, .. }) = api.stream(name).await? {
             stream.spec.retention.bytes = stream.retention_bytes();
             let existing = stream.spec.clone();
@@ -74,14 +75,16 @@ async fn create_unless_it_exists(
         }
         let request = PutStream {
             owner: OWNER.to_owned(),
-            catalogue_version,
+            catalogue_version: Some(broker.catalogue_version),
             spec: flags.settings.spec(),
         };
+        if request.spec.class == StreamClass::Unset && broker.version.starts_with("0.7.") {
+            return Err(Failure::permanent(
+                "a broker of 0.7.0 does not choose the class of a stream; add --class",
+            ));
+        }
         match api.put_stream_at(name, Some(NO_REVISION), &request).await {
-            Ok(created) => {
-                check_forever(request.spec.retention, &created.stream)?;
-                return Ok((created.stream.spec, true));
-            }
+            Ok(created) => return Ok((created.stream.spec, true)),
             Err(error) if conflicts.pause_after(&error).await => {}
             Err(error) if error.code() == Some("Restoring") => {
                 return Err(Failure::permanent(
@@ -93,7 +96,7 @@ async fn create_unless_it_exists(
     }
 }
 
-/// Fails if the `given` retention is for ever, but the stream has the cluster's default size. Brokers before 0.7.0 apply that.
+/// Fails if the `given` retention is for ever, but the stream has the cluster's default size. Brokers before 0.7.0 stored that.
 pub(super) fn check_forever(given: Retention, stream: &Stream) -> Result<(), Failure> {
     let is_forever = given.age_seconds == Some(MAX_AGE_SECONDS) && given.bytes.is_none();
     match stream.default_retention_bytes {
@@ -116,16 +119,6 @@ pub(super) fn to_usage_error(error: Error) -> Failure {
             .replace("slowSubscriber.allowBlock: true", "--allow-block")
             .replace("name the class memory", "create the stream with --class memory");
         return Failure::usage(about(flag, &message));
-    }
-    if error.needs_class() {
-        return Failure::permanent(
-            "a broker before 0.8.0 does not choose the class of a stream; add --class, or upgrade the broker",
-        );
-    }
-    if let Some(flag) = error.unknown_stream_field().and_then(|(field, _)| field.flag) {
-        return Failure::permanent(format!(
-            "this broker's version does not support {flag}; upgrade it"
-        ));
     }
     error.into()
 }

@@ -2,9 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{
-    Client, Compression, SHORTEST_JUMP, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths,
-};
+use felix_admin::{Client, Compression, Shard, Stream, StreamClass, Subscription, SubscriptionList, paths};
 use felix_latency::units;
 use jiff::Timestamp;
 use serde_json::{Value, json};
@@ -62,9 +60,12 @@ pub(crate) async fn names(connection: &Connection, options: Options) -> Result<V
 
 pub(crate) async fn show(name: &str, connection: &Connection, options: Options) -> Result<(), Failure> {
     let api = connection.admin(options)?;
-    let response = get(&api, &paths::stream(name))
-        .await?
-        .ok_or_else(|| no_such_stream_after("streams", name, options))?;
+    let response = match get(&api, &paths::stream(name)).await? {
+        Some(response) => response,
+        // Other tools list with `streams ls`. That is no alias, because the plugin of 0.7.0 sends the word as a name.
+        None if name == "ls" => return list(connection, options).await,
+        None => return Err(no_such_stream_after("streams", name)),
+    };
     let stream = Some(&response["stream"]).filter(|stream| stream.is_object());
     let stream = with_shards(&api, stream.ok_or_else(not_a_broker)?.clone()).await?;
     if options.json {
@@ -88,7 +89,7 @@ pub(crate) async fn show(name: &str, connection: &Connection, options: Options) 
     Ok(())
 }
 
-/// Adds the field `shards`. It is null if the broker is too old to list shards, or the stream was deleted meanwhile.
+/// Adds the field `shards`. It is null if the stream was deleted meanwhile.
 async fn with_shards(api: &Client, mut stream: Value) -> Result<Value, Failure> {
     let response = get(api, &paths::shards(text(&stream["name"]))).await?;
     stream["shards"] = response.unwrap_or_default()["shards"].clone();
@@ -214,17 +215,11 @@ fn records(stream: &Stream, shards: &[Shard]) -> String {
         // A snapshot has records below the log's first offset.
         _ if stream.spec.compaction.is_some() => "-".to_owned(),
         _ if shards.iter().all(is_exact) => max_records.to_string(),
-        // Brokers before 0.5.0 do not say which offsets a jump has skipped.
-        _ if stream.losses.is_some() && shards.iter().any(may_hide_jump) => "-".to_owned(),
         // Committed offsets, the state of groups and elections take offsets too.
         StreamClass::Durable | StreamClass::Quorum | StreamClass::Unset | StreamClass::Unknown(_) => {
             table::at_most(max_records)
         }
     }
-}
-
-fn may_hide_jump(shard: &Shard) -> bool {
-    shard.jumps.is_empty() && shard.max_records() >= SHORTEST_JUMP
 }
 
 fn shard_row(shard: &Shard, now: Timestamp) -> Vec<String> {

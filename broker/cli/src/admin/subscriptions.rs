@@ -93,12 +93,5 @@ pub(super) async fn exists(
 }
 
 async fn fetch(api: &Client, stream: &str, options: Options) -> Result<Value, Failure> {
-    get_of_stream(
-        api,
-        stream,
-        &paths::subscriptions(stream),
-        "named subscriptions",
-        options,
-    )
-    .await
+    get_of_stream(api, stream, &paths::subscriptions(stream), options).await
 }

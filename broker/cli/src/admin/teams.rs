@@ -12,14 +12,7 @@ use crate::{
 };
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let response = match connection.admin(options)?.teams().await {
-        Err(error) if error.is_not_found() => {
-            return Err(Failure::permanent(
-                "this broker has no teams; upgrade it to 0.6.0",
-            ));
-        }
-        response => response?,
-    };
+    let response = connection.admin(options)?.teams().await?;
     let printed = if options.json {
         json_lines(&response)
     } else {

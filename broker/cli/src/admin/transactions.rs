@@ -2,8 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use felix_admin::{Client, Error, Transaction, TransactionList, paths};
-use serde_json::{Value, json};
+use felix_admin::{Error, Transaction, TransactionList, paths};
+use serde_json::json;
 
 use super::{get_when_served, typed};
 use crate::{
@@ -26,7 +26,7 @@ const HEADINGS: [&str; 7] = [
 ];
 
 pub(crate) async fn list(connection: &Connection, options: Options) -> Result<(), Failure> {
-    let response = fetch(&connection.admin(options)?, options).await?;
+    let response = get_when_served(&connection.admin(options)?, paths::TRANSACTIONS, options).await?;
     let printed = if options.json {
         items(&response["transactions"])
             .iter()
@@ -64,8 +64,8 @@ pub(crate) async fn abort(
     options: Options,
 ) -> Result<(), Failure> {
     let api = connection.admin(options)?;
-    // This waits for a coordinator, and explains an older broker.
-    fetch(&api, options).await?;
+    // This waits for a coordinator.
+    get_when_served(&api, paths::TRANSACTIONS, options).await?;
     let id = &flags.id;
     let request = felix_admin::AbortTransaction {
         id: id.clone(),
@@ -89,13 +89,4 @@ pub(crate) async fn abort(
     };
     let json = json!({ "id": id, "client": aborted.client, "aborted": true });
     output::result(&format!("transaction {id} aborted"), &json, options.json).await
-}
-
-async fn fetch(api: &Client, options: Options) -> Result<Value, Failure> {
-    match get_when_served(api, paths::TRANSACTIONS, options).await {
-        Err(error) if error.is_not_found() => Err(Failure::permanent(
-            "this broker's version does not support transactions; upgrade it to 0.6.0",
-        )),
-        response => Ok(response?),
-    }
 }

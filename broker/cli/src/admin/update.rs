@@ -88,21 +88,18 @@ async fn removes_unfinished(api: &Client, flags: &UpdateStream, stream: &Stream)
 fn growth(stream: &Stream, shards: u32) -> String {
     let spec = &stream.spec;
     let is_kafka = spec.partitioner == Partitioner::Kafka;
-    let also = if !is_kafka && spec.shards == 1 {
-        " and records with keys from Kafka's producers"
+    let effect = if !is_kafka && spec.shards == 1 {
+        ", after which it refuses records with keys from Kafka's producers"
     } else if is_kafka && spec.shards == 1 {
-        " and conditional writes"
+        ", after which it refuses conditional writes"
     } else if is_kafka && spec.compaction.is_some() {
-        " and keeps the old values of keys that move"
+        ", after which it keeps the old values of keys that move"
     } else if is_kafka && !shards.is_multiple_of(spec.shards) {
-        " and may deliver a key's new records before its old ones"
+        ", after which it may deliver a key's new records before its old ones"
     } else {
         ""
     };
-    format!(
-        "give the stream {} {shards} shards for good, after which it refuses Felix's clients before 0.6.0{also}",
-        stream.name
-    )
+    format!("give the stream {} {shards} shards for good{effect}", stream.name)
 }
 
 /// A topic keeps its `delete.retention.ms`, unless the flags give a deletion retention.
@@ -168,9 +165,6 @@ async fn change(
 }
 
 fn growth_failure(error: Error) -> Failure {
-    if error.code() == Some("Immutable") {
-        return Failure::permanent("--shards: this broker's version cannot add shards; upgrade it to 0.6.0");
-    }
     let may_pass = matches!(error.code(), Some("OlderClients" | "Growing"));
     let failure = to_usage_error(error);
     if may_pass {
@@ -180,7 +174,7 @@ fn growth_failure(error: Error) -> Failure {
     }
 }
 
-/// A stream, and its revision if the broker has revisions. Refuses a stream that the operator manages.
+/// A stream, and its revision. Refuses a stream that the operator manages.
 async fn fetch(api: &Client, name: &str) -> Result<(StreamResponse, Option<String>), Failure> {
     let response = get(api, &paths::stream(name))
         .await?

@@ -286,9 +286,6 @@ fn explain(error: Error) -> Failure {
         Error::Damaged(what) => Failure::permanent(format!(
             "{what}; put an intact version back, or accept a gap or repeated jobs with --skip-damaged"
         )),
-        Error::Admin(error) if error.code() == Some("NoSuchPath") => {
-            Failure::permanent("this broker cannot restore; upgrade it")
-        }
         Error::Admin(felix_admin::Error::Rejected { body, .. })
             if body.field.as_deref() == Some("spec.class") =>
         {

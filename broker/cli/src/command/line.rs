@@ -6,7 +6,7 @@ use clap::{Args, Subcommand};
 
 use super::{
     AbortTransaction, Access, Bench, ClusterLimits, Command, CreateStream, DeleteGroup, DeleteStream,
-    DeleteSubscription, GetKey, LimitStream, Listed, Publish, Redrive, Reply, ReserveName, ResetGroup,
+    DeleteSubscription, GetKey, LimitStream, Publish, Redrive, Reply, ReserveName, ResetGroup,
     ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream, values,
 };
 use crate::{completions::Shell, exit::Failure};
@@ -95,8 +95,7 @@ enum StreamChange {
     /// Show the shards and settings of a stream
     Show {
         /// Name of the stream
-        // Without a name, the word is itself the name of a stream.
-        #[arg(value_parser = values::stream, default_value = "show", hide_default_value = true)]
+        #[arg(value_parser = values::stream)]
         name: String,
     },
     /// Create a stream. An existing stream is never changed
@@ -126,8 +125,7 @@ enum SubscriptionChange {
     /// List the named subscriptions of a stream with their lag
     List {
         /// Name of the stream
-        // Without a name, the word is itself the name of a stream.
-        #[arg(value_parser = values::stream, default_value = "list", hide_default_value = true)]
+        #[arg(value_parser = values::stream)]
         stream: String,
     },
     /// Move a named subscription to other offsets. A program that uses it is disconnected
@@ -149,6 +147,7 @@ pub(crate) struct Groups {
 #[derive(Subcommand)]
 enum GroupChange {
     /// List consumer groups with their members and lag
+    #[command(alias = "ls")]
     List {
         /// Name of the stream [default: all streams]
         #[arg(value_parser = values::stream)]
@@ -185,16 +184,6 @@ fn is_standard_input(value: &OsStr) -> bool {
 }
 
 impl CommandLine {
-    /// Whether a command that takes either a stream's name or a subcommand has got the subcommand.
-    pub(super) const fn has_subcommand(&self) -> bool {
-        matches!(
-            self,
-            Self::Streams(Streams { change: Some(_), .. })
-                | Self::Subscriptions(Subscriptions { change: Some(_), .. })
-                | Self::Groups(Groups { change: Some(_), .. })
-        )
-    }
-
     pub(super) fn into_command(self) -> Result<Command, Failure> {
         Ok(match self {
             Self::Publish(mut publish) => {
@@ -226,8 +215,7 @@ impl CommandLine {
             }
             Self::Reply(reply) => Command::Reply(reply),
             Self::Streams(Streams { name, change }) => match (name, change) {
-                (None, None) => Command::Streams,
-                (None, Some(StreamChange::List)) => Command::List(Listed::Streams),
+                (None, None | Some(StreamChange::List)) => Command::Streams,
                 (Some(name), None) | (None, Some(StreamChange::Show { name })) => Command::Shards(name),
                 (None, Some(StreamChange::Create(flags))) => Command::CreateStream(flags),
                 (None, Some(StreamChange::Update(flags))) => Command::UpdateStream(flags),
@@ -253,8 +241,7 @@ impl CommandLine {
                 }
             },
             Self::Groups(Groups { stream, change }) => match (stream, change) {
-                (None, None) => Command::AllGroups,
-                (None, Some(GroupChange::List { stream: None })) => Command::List(Listed::Groups),
+                (None, None | Some(GroupChange::List { stream: None })) => Command::AllGroups,
                 (Some(stream), None) | (None, Some(GroupChange::List { stream: Some(stream) })) => {
                     Command::Groups(stream)
                 }

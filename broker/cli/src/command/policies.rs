@@ -6,7 +6,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{values, words::one_of};
 
-#[derive(Args, Debug, Default, Deserialize, PartialEq, Serialize)]
+#[derive(Args, Debug, Default, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Policies {
     /// Allow the policy block, with which a slow subscription of a memory stream makes the publishers wait [default: false]
@@ -26,10 +26,6 @@ pub(super) struct Policies {
 impl Policies {
     /// The ids of the flags.
     pub(super) const FLAGS: [&str; 4] = ["allow_block", "policy", "window_bytes", "overload"];
-
-    pub(super) fn is_empty(&self) -> bool {
-        *self == Self::default()
-    }
 
     /// Sets what was given, and keeps all else.
     pub(super) fn apply(&self, spec: &mut StreamSpec) {

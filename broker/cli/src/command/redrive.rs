@@ -1,10 +1,6 @@
 //! The flags of `groups redrive`.
 
-use std::{
-    ffi::OsString,
-    ops::{Not, RangeInclusive},
-    os::unix::ffi::OsStrExt,
-};
+use std::{ffi::OsString, ops::RangeInclusive, os::unix::ffi::OsStrExt};
 
 use clap::Args;
 use felix_client::Nanos;
@@ -28,39 +24,35 @@ pub(crate) struct Redrive {
     pub(crate) dead_letters: String,
     /// Take only the letters in this shard of the dead-letter stream
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     shard: Option<u32>,
     /// Take only the letters at these offsets of the dead-letter stream, such as 3 or 3,10-20
     #[arg(long = "offset", value_delimiter = ',', value_parser = offsets)]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     offsets: Vec<RangeInclusive<u64>>,
     /// Take only the letters with this key; may be repeated
     #[arg(long = "key", short, value_name = "KEY", allow_negative_numbers = true)]
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[serde(default)]
     keys: Vec<OsString>,
     /// Take only the letters whose reason contains this text
     #[arg(long, value_name = "TEXT")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     reason: Option<String>,
     /// Take only the jobs that failed since then: an age such as 2h, or a time
     #[arg(long, value_name = "TIME", value_parser = time)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     since: Option<Timestamp>,
     /// Take only the jobs that failed before then
     #[arg(long, value_name = "TIME", value_parser = time)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     until: Option<Timestamp>,
     /// Publish a job again if its original record cannot be handed back. All readers of the stream then get it
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "Not::not")]
+    #[serde(default)]
     republish: bool,
     /// Deliver nothing, and let later redrives skip these letters. They stay in their stream
     #[arg(long, conflicts_with = "republish")]
-    #[serde(default, skip_serializing_if = "Not::not")]
+    #[serde(default)]
     discard: bool,
     /// List the letters and what would happen to each, and change nothing
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "Not::not")]
+    #[serde(default)]
     pub(crate) dry_run: bool,
 }
 

@@ -27,7 +27,7 @@ pub(crate) struct SendRequest {
     pub(crate) raw: bool,
     /// If the stream has no responder yet, wait for one until the timeout
     #[arg(long, short)]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(crate) wait: bool,
 }
 

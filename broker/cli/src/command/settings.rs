@@ -26,15 +26,13 @@ pub(crate) struct Settings {
     shards: u32,
     /// How keys are mapped to shards. Choose kafka if Kafka's producers send records with keys to a stream with several shards [default: felix]
     #[arg(long, ignore_case = true, value_parser = partitioner())]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     partitioner: Option<Partitioner>,
     /// Keep the latest record of each key for ever, whatever the retention. The stream must be durable or quorum
     #[arg(long)]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     compacted: bool,
     /// How long a compacted stream keeps deletions, for example 7d [default: forever]
     #[arg(long, requires = "compacted", value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<u64>,
     /// How long a durable or quorum stream keeps records, for example 36h or forever [default: 7d, and longer while a group or a named subscription has yet to finish them, or a dead letter waits for its redrive; 1h if compacted]
     #[arg(long, value_name = "DURATION", value_parser = values::seconds, allow_negative_numbers = true)]
@@ -44,25 +42,21 @@ pub(crate) struct Settings {
     retention_bytes: Option<u64>,
     /// The size at which each shard of a durable or quorum stream refuses records, for example 10Gi. It deletes nothing [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes, allow_negative_numbers = true)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     max_bytes: Option<u64>,
     /// How many bytes of its newest records each shard keeps in memory [default: 64Mi]
     #[arg(long, value_name = "SIZE", value_parser = values::bytes)]
     ring_bytes: Option<u64>,
     /// How many bytes each shard accepts in a second, for example 10Mi [default: no limit]
     #[arg(long, value_name = "SIZE", value_parser = values::rate)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     publish_bytes_per_second: Option<u64>,
     /// How many record ids each shard remembers, in order to drop duplicates [default: records with an id are refused]
     #[arg(long, value_name = "NUMBER")]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<u32>,
     /// How publishers compress their batches: zstd saves more bytes, and lz4 takes less CPU time. Records with an id stay uncompressed [default: none]
     #[arg(long, value_name = "CODEC", ignore_case = true, value_parser = compression())]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     compression: Option<Compression>,
     #[command(flatten)]
-    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    #[serde(default)]
     policies: Policies,
 }
 

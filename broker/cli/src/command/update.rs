@@ -22,11 +22,9 @@ pub(crate) struct UpdateStream {
     retention_bytes: Option<NewLimit<u64>>,
     /// The size at which each shard refuses records, for example 10Gi. It deletes nothing. Write none for no limit
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = limits::size, allow_negative_numbers = true)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     max_bytes: Option<NewLimit<u64>>,
     /// How long a compacted stream keeps deletions, for example 7d or forever
     #[arg(long, group = "settings", value_name = "DURATION", value_parser = limits::age, allow_negative_numbers = true)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     deletion_retention: Option<NewLimit<u64>>,
     /// How many bytes of its newest records each shard keeps in memory, for example 64Mi
     #[arg(long, group = "settings", value_name = "SIZE", value_parser = values::bytes)]
@@ -36,14 +34,12 @@ pub(crate) struct UpdateStream {
     publish_bytes_per_second: Option<NewLimit<u64>>,
     /// How many record ids each shard remembers, in order to drop duplicates. Write none to refuse records with an id
     #[arg(long, group = "settings", value_name = "NUMBER", value_parser = limits::count)]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     deduplication_window: Option<NewLimit<u32>>,
     /// How publishers compress their batches from now on: zstd saves more bytes, and lz4 takes less CPU time. Stored records stay as they are
     #[arg(long, group = "settings", value_name = "CODEC", ignore_case = true, value_parser = settings::compression())]
-    #[serde(default, skip_serializing_if = "Option::is_none")]
     compression: Option<Compression>,
     #[command(flatten)]
-    #[serde(default, skip_serializing_if = "Policies::is_empty")]
+    #[serde(default)]
     policies: Policies,
     // The class cannot change. It is accepted, so that the flags of `create` can be reused.
     #[arg(long, group = "settings", hide = true, ignore_case = true, value_parser = settings::class())]
@@ -53,7 +49,7 @@ pub(crate) struct UpdateStream {
     pub(crate) shards: Option<u32>,
     /// Let a memory stream lose its records, which it does when it gets more shards
     #[arg(long, requires = "shards")]
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    #[serde(default)]
     pub(crate) discard_records: bool,
     /// Do not ask for confirmation if the stream will keep fewer records, or get more shards
     #[arg(long, short)]

@@ -146,7 +146,7 @@ fn job(template: &Template, work: &Work, options: Options) -> Value {
     arguments.extend(names);
     let mut pod = template.pod.clone();
     pod["spec"]["containers"][0]["args"] = json!(arguments);
-    // The operator reports this verification, so it has to warn as the scheduled one does. An older `felix` would refuse the flag.
+    // The operator reports this verification, so it has to warn as the scheduled one does.
     if matches!(work, Work::Verify(_))
         && let Some(variables) = pod["spec"]["containers"][0]["env"].as_array_mut()
     {
@@ -217,7 +217,6 @@ mod tests {
         let options = Options {
             json: true,
             timeout: Some(Duration::from_secs(1)),
-            has_subcommand: false,
         };
         let job = job(&template, &work, options);
         let arguments = items(&job["spec"]["template"]["spec"]["containers"][0]["args"]);

@@ -135,8 +135,7 @@ async fn save_page(kubectl: &Kubectl, status: &Value, path: &Path) -> Result<(),
     let results = kubectl.get(&["configmap", name]).await;
     let results = results.map_err(|failure| not_saved(&failure.message))?;
     let page = results["data"]["report.html"].as_str();
-    let page = page
-        .ok_or_else(|| not_saved("the benchmark has left no page, perhaps because its image is too old"))?;
+    let page = page.ok_or_else(|| not_saved("the benchmark has left no page"))?;
     std::fs::write(path, page).map_err(|error| not_saved(&error.to_string()))?;
     output::note(&format!("saved the page as {}", path.display()));
     Ok(())

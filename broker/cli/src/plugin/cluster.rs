@@ -24,8 +24,6 @@ pub(super) struct Cluster {
     pub(super) name: String,
     pub(super) namespace: String,
     pub(super) uid: String,
-    /// Whether the `felix` in its image is known to take more than one address in `--admin-api`.
-    pub(super) takes_several_admin_apis: bool,
     /// `spec.replicas`.
     pub(super) replicas: u64,
     /// `spec.commonLabels`, which an admission policy may demand of each object.
@@ -79,7 +77,6 @@ impl Cluster {
             name,
             namespace,
             uid,
-            takes_several_admin_apis: takes_several_admin_apis(&all[index]),
             replicas: all[index]["spec"]["replicas"].as_u64().unwrap_or(1),
             labels: all[index]["spec"]["commonLabels"]
                 .as_object()
@@ -201,19 +198,6 @@ fn working_spec(template: &Value, pods: &[Value]) -> Value {
     spec
 }
 
-/// `felix` takes several addresses since 0.4.0. During a rollback, its image has the held release before any broker reports that.
-fn takes_several_admin_apis(cluster: &Value) -> bool {
-    let is_older = |release: &Value| {
-        ["0.1.", "0.2.", "0.3."]
-            .iter()
-            .any(|old| text(release).starts_with(old))
-    };
-    let brokers = items(&cluster["status"]["brokers"]);
-    !brokers.is_empty()
-        && !brokers.iter().any(|broker| is_older(&broker["version"]))
-        && !is_older(&cluster["spec"]["holdFormatsAt"])
-}
-
 fn why_no_backups(cluster: &Value) -> Option<&'static str> {
     let phase = cluster["status"]["recovery"].as_str();
     if cluster["spec"]["backup"]["suspend"] == true {
@@ -298,25 +282,6 @@ mod tests {
         ] {
             let cluster = serde_json::json!({ "spec": { "backup": { "suspend": suspend }, "recovery": {} }, "status": { "recovery": phase } });
             assert_eq!(why_no_backups(&cluster).is_none(), may_write, "{cluster}");
-        }
-    }
-
-    #[test]
-    fn a_felix_that_may_be_older_gets_only_one_admin_api() {
-        for (versions, held, takes_several) in [
-            (&["0.4.0", "0.5.0"][..], Some("0.4.0"), true),
-            (&["0.10.0"][..], None, true),
-            (&["0.5.0", "0.3.0"][..], None, false),
-            (&["0.5.0"][..], Some("0.3.0"), false),
-            (&[][..], None, false),
-        ] {
-            let brokers = versions
-                .iter()
-                .map(|version| serde_json::json!({ "version": version }));
-            let brokers = Vec::from_iter(brokers);
-            let cluster =
-                serde_json::json!({ "spec": { "holdFormatsAt": held }, "status": { "brokers": brokers } });
-            assert_eq!(takes_several_admin_apis(&cluster), takes_several, "{cluster}");
         }
     }
 

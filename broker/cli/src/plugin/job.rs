@@ -281,7 +281,6 @@ mod tests {
                 name,
                 namespace,
                 uid,
-                takes_several_admin_apis: true,
                 labels: [("cost-centre".to_owned(), json!("7"))].into_iter().collect(),
                 requires_token: false,
                 kafka: None,

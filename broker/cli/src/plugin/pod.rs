@@ -128,11 +128,6 @@ fn has_started(pod: &Value) -> Result<bool, Failure> {
     let message = [waiting, terminated, &pod["status"]]
         .map(|part| text(&part["message"]))
         .concat();
-    if message.contains("no such file") {
-        return Err(Failure::permanent(
-            "the broker's image is too old to contain the program felix; set spec.image of the FelixCluster to a newer one",
-        ));
-    }
     if pod["status"]["phase"] == "Failed" || text(&waiting["reason"]).contains("Image") {
         return Err(Failure::retry(format!("the pod cannot start: {message}")));
     }
@@ -161,8 +156,7 @@ mod tests {
         assert!(started(json!({ "running": {} })).unwrap());
         assert!(!started(json!({ "waiting": { "reason": "ContainerCreating" } })).unwrap());
         assert!(started(json!({ "waiting": { "reason": "ErrImagePull" } })).is_err());
-        let old =
-            json!({ "terminated": { "message": "stat /usr/local/bin/felix: no such file or directory" } });
-        assert!(started(old).unwrap_err().message.contains("spec.image"));
+        let failed = json!({ "status": { "phase": "Failed", "message": "no such file" } });
+        assert!(has_started(&failed).unwrap_err().message.contains("no such file"));
     }
 }

@@ -164,7 +164,7 @@ impl Progress {
         let message = match shown["message"].as_str() {
             Some(_) if self.is_done() && replacing.is_null() => "the cluster is ready",
             Some(message) => message,
-            None => "the operator has not reported yet; it must run, with version 0.4.0 or later",
+            None => "the operator has not reported yet; check that it runs",
         };
         let json = json!({ "marked": marked, "done": self.is_done(), "reason": shown["reason"], "message": message });
         (format!("{} marked: {message}", marked.len()), json)

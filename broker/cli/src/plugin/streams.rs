@@ -188,7 +188,7 @@ async fn on_brokers(
     options: Options,
 ) -> Result<Option<Value>, Failure> {
     let listing = async {
-        // The `felix` of 0.2.0 in the pod cannot show a single stream.
+        // A command for one stream would fail alike for a missing stream and for other reasons.
         let request = Request {
             command: Command::Streams,
             options: Options {

@@ -52,9 +52,6 @@ fn admin_apis(cluster: &Cluster, pods: &[Value]) -> String {
         pods.retain(|pod| !is_terminating(pod));
     }
     pods.sort_by_key(|pod| !is_pod_ready(pod));
-    if !cluster.takes_several_admin_apis {
-        pods.truncate(1);
-    }
     if pods.is_empty() {
         return cluster.admin_api(&format!("{}-broker-0", cluster.name));
     }
@@ -69,7 +66,7 @@ mod tests {
     use super::*;
 
     /// The names of the chosen brokers. Each pod is named after its state.
-    fn chosen(names: &[&str], takes_several_admin_apis: bool) -> String {
+    fn chosen(names: &[&str]) -> String {
         let pods = names.iter().map(|name| {
             let deleted = (*name == "terminating").then_some("2026-01-01T00:00:00Z");
             let ready = if *name == "unready" { "False" } else { "True" };
@@ -81,7 +78,6 @@ mod tests {
         let cluster = Cluster {
             name: "demo".into(),
             namespace: "felix".into(),
-            takes_several_admin_apis,
             ..Cluster::default()
         };
         admin_apis(&cluster, &Vec::from_iter(pods)).replace(".demo-brokers.felix.svc:8443", "")
@@ -90,9 +86,8 @@ mod tests {
     #[test]
     fn ready_brokers_are_asked_first_and_a_terminating_one_only_if_it_is_alone() {
         let all = ["terminating", "unready", "ready"];
-        assert_eq!(chosen(&all, true), "ready,unready");
-        assert_eq!(chosen(&all, false), "ready");
-        assert_eq!(chosen(&all[..1], true), "terminating");
-        assert_eq!(chosen(&[], true), "demo-broker-0");
+        assert_eq!(chosen(&all), "ready,unready");
+        assert_eq!(chosen(&all[..1]), "terminating");
+        assert_eq!(chosen(&[]), "demo-broker-0");
     }
 }

@@ -16,7 +16,7 @@ use super::{
     target::Target,
 };
 use crate::{
-    command::{Command, Listed, Request},
+    command::{Command, Request},
     exit::{Exit, Failure},
     idle::UNUSED_VARIABLE,
     json::text,
@@ -81,11 +81,8 @@ impl Team {
             };
         }
         let stream = if let Command::Groups(stream) = &request.command {
-            (stream != "ls").then_some(stream.as_str())
-        } else if matches!(
-            request.command,
-            Command::AllGroups | Command::List(Listed::Groups)
-        ) {
+            Some(stream.as_str())
+        } else if matches!(request.command, Command::AllGroups) {
             None
         } else {
             return Err(Failure::permanent(advice_for_team(self.cluster_namespace())));

@@ -2,6 +2,7 @@
 
 use std::{fs, ops::Range, path::Path};
 
+use felix_broker::EmbeddedConfig;
 use felix_client::Record;
 use felix_kafka_protocol::StoredPayload;
 use felix_wire::Batch;

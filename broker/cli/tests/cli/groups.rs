@@ -140,14 +140,19 @@ async fn without_a_stream_the_groups_of_all_streams_are_listed() {
 }
 
 #[tokio::test]
-async fn a_stream_that_is_named_list_is_shown_by_that_word() {
+async fn a_stream_that_is_named_list_does_not_change_that_command() {
     let broker = Broker::start().await;
     broker.felix("streams create list --class durable").ends(0).await;
-    for command in ["groups", "subscriptions"] {
-        let line = format!("{command} list");
-        assert_eq!(broker.felix(&line).ends(0).await.rows(1), ["NAME"]);
+    for (line, rows) in [
+        ("streams list", &["NAME", "list", "orders", "payments"][..]),
+        ("groups list", &["STREAM"]),
+        ("groups ls", &["STREAM"]),
+        ("groups list list", &["NAME"]),
+        ("subscriptions list list", &["NAME"]),
+    ] {
+        assert_eq!(broker.felix(line).ends(0).await.rows(1), rows, "{line}");
     }
-    let shown = broker.felix("streams list --json").ends(0).await.json();
+    let shown = broker.felix("streams show list --json").ends(0).await.json();
     assert_eq!(shown.len(), 1);
     assert_eq!(shown[0]["name"], "list");
 }

@@ -71,8 +71,8 @@ async fn the_page_of_a_benchmark_is_saved() {
     let page = broker.0.data_dir().join("report.html");
     let line = format!("bench --output {}", page.display());
     broker.felix(&line).ends(2).await.noted("felix-bench report");
-    let old = broker.plugin(&format!("{line} --context old-image"));
-    old.ends(1).await.noted("has left no page");
+    let failed = broker.plugin(&format!("{line} --context no-page"));
+    failed.ends(1).await.noted("has left no page");
     assert!(!page.exists());
     broker.plugin(&line).ends(0).await;
     assert_eq!(std::fs::read_to_string(page).unwrap(), "<html>figures");

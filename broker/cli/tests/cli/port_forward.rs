@@ -196,11 +196,7 @@ async fn what_would_not_work_is_explained_and_not_printed() {
     let site = Site::start("another.felix.svc").await;
     for (flags, words) in [
         ("--json", "the TLS handshake"),
-        (
-            "--context old-operator",
-            "Service has no TCP port; upgrade the operator",
-        ),
-        ("--context old-broker", "the broker does not listen on TCP"),
+        ("--context no-tcp", "the broker does not listen on TCP"),
         ("--port 1", "choose another with --port"),
     ] {
         assert_eq!(site.forward(flags).ends(1).await.noted(words).text, "");

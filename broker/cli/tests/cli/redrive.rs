@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeSet, time::Duration};
 
-use felix_broker::EmbeddedConfig;
 use felix_client::{Client, Delivery, GroupEvent, Job, Member, Record, Start};
 use serde_json::{Value, json};
 
@@ -53,8 +52,8 @@ async fn dry_run(broker: &Broker, line: &str, code: i32) -> Value {
 }
 
 /// The ordered group has rejected the values 1 to 3, has acknowledged 4, and has yet to get 5. The letter of 2 is discarded.
-async fn with_ordered_letters(config: EmbeddedConfig) -> Broker {
-    let broker = Broker::start_with(config).await;
+async fn with_ordered_letters() -> Broker {
+    let broker = Broker::start().await;
     broker.stream("dead", json!({ "class": "durable" })).await;
     broker.felix("publish payments -K = a=1 b=2 a=3").ends(0).await;
     let client = in_time(broker.client().connect()).await.unwrap();
@@ -80,19 +79,9 @@ async fn ordered_jobs(broker: &Broker, count: usize) -> String {
 
 #[tokio::test]
 async fn an_ordered_group_gets_its_letters_before_the_records_that_wait() {
-    let broker = with_ordered_letters(EmbeddedConfig::default()).await;
+    let broker = with_ordered_letters().await;
     broker.felix(REDRIVE).ends(0).await;
     assert_eq!(ordered_jobs(&broker, 3).await, "1\n3\n5\n");
-}
-
-#[tokio::test]
-async fn under_a_hold_an_ordered_group_gets_its_letters_only_as_new_records() {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.6.0".parse().unwrap());
-    let broker = with_ordered_letters(config).await;
-    broker.felix(REDRIVE).ends(1).await.noted("republish the jobs");
-    broker.felix(&format!("{REDRIVE} --republish")).ends(0).await;
-    assert_eq!(ordered_jobs(&broker, 3).await, "5\n1\n3\n");
 }
 
 #[tokio::test]

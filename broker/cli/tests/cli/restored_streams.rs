@@ -3,7 +3,6 @@
 use std::path::Path;
 
 use felix_admin::{KAFKA_OWNER, PutStream};
-use felix_client::{Delivery, Start};
 use serde_json::json;
 
 use crate::{

@@ -2,7 +2,6 @@
 
 use std::process::Stdio;
 
-use felix_broker::EmbeddedConfig;
 use felix_client::{Record, Start};
 use serde_json::{Value, json};
 use tokio::io::{AsyncBufReadExt, BufReader};
@@ -264,13 +263,4 @@ async fn only_records_that_would_be_printed_count_among_the_last() {
         .ends(1)
         .await
         .noted("write --last");
-}
-
-#[tokio::test]
-async fn the_last_records_are_refused_under_a_hold() {
-    let mut config = EmbeddedConfig::default();
-    config.settings.hold_formats_at = Some("0.5.0".parse().unwrap());
-    let broker = Broker::start_with(config).await;
-    let refused = broker.felix("tail orders -e -n 1").ends(1).await;
-    refused.noted("remove hold_formats_at");
 }

@@ -122,7 +122,7 @@ async fn mistakes_name_the_remedy_and_change_nothing() {
     let before = stream(&broker, "payments").await;
     for (flags, code, words) in [
         ("payments", 2, "--retention-age"),
-        ("payments --shards 2", 2, "clients before 0.6.0"),
+        ("payments --shards 2", 2, "2 shards for good"),
         ("payments --shards 512 --yes", 2, "256"),
         ("orders --shards 8 --yes", 2, "add --discard-records"),
         ("payments --class memory --ring-bytes 1Gi", 2, "cannot change"),

@@ -55,14 +55,17 @@ class Attempt:
 
     async def create(self, name: str, settings: Json) -> Stream:
         # The version is read first, so that a stream which is created after the look at it causes a conflict, and is not changed.
-        version = (await self._json(self._native.broker()))["catalogueVersion"]
+        broker = await self._json(self._native.broker())
         try:
             found = (await self._json(self._native.stream(name)))["stream"]
         except FinalError as error:
             if error.code != "NotFound":
                 raise
-            read = {"catalogueVersion": version, "revision": NO_REVISION}
-            found = await self._put(name, OWNER, read, _streams.changed({}, settings))
+            spec = _streams.changed({}, settings)
+            if spec.get("class") is None and broker["version"].startswith("0.7."):
+                raise FinalError("a broker of 0.7.0 does not choose the class; give stream_class") from None
+            read = {"catalogueVersion": broker["catalogueVersion"], "revision": NO_REVISION}
+            found = await self._put(name, OWNER, read, spec)
         else:
             _streams.check_existing(found, settings)
         return _accepted(found, settings)
@@ -79,12 +82,7 @@ class Attempt:
             await self._put(name, owner, read, own_size)
             read, owner = await self._unmanaged(name)
         spec = _streams.changed(read["stream"]["spec"], settings)
-        try:
-            found = await self._put(name, owner, read, spec, discard_records=grows and discard_records)
-        except FinalError as error:
-            if grows and (error.code == "Immutable" or "discardRecords" in str(error)):
-                raise FinalError("the broker is too old to add shards; upgrade it to 0.6.0", error.code) from None
-            raise
+        found = await self._put(name, owner, read, spec, discard_records=grows and discard_records)
         return _accepted(found, settings)
 
     async def delete(self, name: str, missing_ok: bool) -> None:

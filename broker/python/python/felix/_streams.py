@@ -173,7 +173,7 @@ class _Field:
 
     def write(self, spec: Json, value: object) -> None:
         outer, _, key = self.path.rpartition(".")
-        # Older brokers refuse a field that they do not know, even with its default.
+        # A broker of the last release refuses a newer field, even with its default.
         if value is None or value == self.default:
             (spec.get(outer, {}) if outer else spec).pop(key, None)
         else:
@@ -238,7 +238,7 @@ def changed(spec: Json, settings: Json) -> Json:
     spec = copy.deepcopy(spec)
     for name, value in settings.items():
         _FIELDS[name].write(spec, value)
-    # Brokers before 0.8.0 refuse null, but would take a missing class for "memory".
+    # Brokers of 0.7.0 refuse null, but would take a missing class for "memory".
     spec.setdefault("class", None)
     for path, removal in _REMOVALS.items():
         if path in held:
@@ -283,7 +283,7 @@ def check_existing(existing: Json, settings: Json) -> None:
 
 
 def check_forever(found: Json, settings: Json) -> None:
-    """Raises if a stream is to keep its records for ever, but has the cluster's default size. Brokers before 0.7.0 apply that."""
+    """Raises if a stream is to keep its records for ever, but has the cluster's default size, as stored before 0.7.0."""
     is_forever = settings.get("retention_age") == FOREVER_SECONDS and settings.get("retention_bytes") is None
     if is_forever and "defaultRetentionBytes" in found:
         raise FinalError(
@@ -295,11 +295,6 @@ def check_forever(found: Json, settings: Json) -> None:
 def explain(error: FinalError) -> Exception:
     """Puts the keyword in the place of the field that the broker has refused."""
     message = str(error).replace("name the class memory", "create the stream with stream_class='memory'")
-    if "spec.class: expected value" in message:
-        return FinalError("a broker before 0.8.0 does not choose the class; give stream_class, or upgrade the broker", error.code)
-    for name, field in _FIELDS.items():
-        if f"unknown field `{field.path}`" in message:
-            return FinalError(f"the broker is too old for {name}; upgrade it", error.code)
     if error.code != "Invalid":
         return error
     for name, field in _FIELDS.items():

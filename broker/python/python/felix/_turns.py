@@ -1,7 +1,7 @@
 """Lets the calls of `Admin` that change streams take turns.
 
 A broker makes one change at a time anyway. Hundreds of calls at once would need a thread and a connection each, which is more
-than the admin API takes, and on brokers before 0.5.0 each change would make all others start over.
+than the admin API takes.
 """
 
 import asyncio

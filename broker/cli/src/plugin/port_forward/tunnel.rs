@@ -148,12 +148,8 @@ fn explain(target: Target, complaint: &str) -> Failure {
         Failure::retry(
             "the broker does not listen for Kafka's clients; unless it is restarting, condition KafkaReady of the FelixCluster says why",
         )
-    } else if complaint.contains("UDP protocol is not supported") {
-        Failure::permanent("the cluster's Service has no TCP port; upgrade the operator to 0.3.0 or later")
     } else if is_refused {
-        Failure::permanent(
-            "the broker does not listen on TCP; unless it is restarting, set spec.image of the FelixCluster to 0.3.0 or later",
-        )
+        Failure::permanent("the broker does not listen on TCP; it may be restarting")
     } else if complaint.contains("unable to listen") {
         Failure::permanent("the local port is in use or not allowed; choose another with --port")
     } else if complaint.contains("pod is not running") {

@@ -216,8 +216,7 @@ impl Diagnosis {
                 | ("ReplicatesOverTcp", _, "BrokerTooOld") => false,
                 ("BrokersConnected" | "ShardsReplicated", "False", _) | (_, _, "NoAnswer") => !is_planned,
                 (_, "False", _) => !EXPECTED_REASONS.contains(&reason),
-                // Operators up to 0.5.0 report the last two in conditions that are True.
-                (_, _, "Degraded" | "CannotGrow" | "Warning") => true,
+                (_, _, "Degraded") => true,
                 (_, "True", _) => continue,
                 _ => {
                     unknown.push(format!("{kind} ({reason})"));
@@ -326,7 +325,7 @@ mod tests {
             "No problems found.\n"
         );
         for bad in [
-            ["StorageBound", "True", "CannotGrow", "x"],
+            ["StorageBound", "False", "CannotGrow", "x"],
             ["Available", "True", "Degraded", "x"],
             ["UdpBuffersGranted", "Unknown", "NoAnswer", "x"],
             ["OfALaterRelease", "False", "Anything", "x"],
