@@ -219,7 +219,7 @@ const MIN_CATCH_UP_RATE: u64 = 1 << 20;
 const UDP_BUFFER_RANGE: std::ops::RangeInclusive<u64> = (64 << 10)..=(1 << 30);
 /// Size of datagrams, in bytes of UDP payload, that every path of QUIC carries.
 pub const SAFE_MTU: u16 = 1200;
-/// Clients of 0.1.0 send GSO batches of ten datagrams, which must fit into 65,507 bytes: above this size, their delivery stalls for good.
+/// The largest size of datagrams. Ten of them, which is one GSO batch, must fit into 65,507 bytes.
 pub const LARGEST_MTU: u16 = 6500;
 /// The allowed values of `ack_eliciting_threshold`. Far above them, a lost packet is noticed late.
 const ACK_THRESHOLD_RANGE: std::ops::RangeInclusive<u32> = 0..=1000;

@@ -10,8 +10,8 @@ use super::{Entry, Settings, SettingsError};
 /// Names the configuration file.
 pub(super) const CONFIG_VARIABLE: &str = "FELIX_CONFIG";
 
-/// The optional variables of 0.3.0 and 0.4.0, with their settings. These releases ignore `OPTIONAL_FELIX_NAME`, so the operator
-/// still uses these names. A new setting gets no such name.
+/// Further names of eight optional variables, with their settings. The pods and the manual of 0.7.0 have them. A new setting gets no
+/// such name.
 pub(crate) const OLDER_VARIABLES: [(&str, &str); 8] = [
     ("BUSY_POLL_FELIX_US", "busy_poll_us"),
     ("EXTRA_FELIX_TLS_CERT", "extra_tls_cert"),

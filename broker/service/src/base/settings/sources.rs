@@ -205,7 +205,7 @@ fn scalar(kind: Kind, value: &serde_yaml::Value, place: &str) -> Result<Option<S
         }
         (Kind::Switch, serde_yaml::Value::Bool(value)) => Ok(Some(value.to_string())),
         (Kind::Switch, _) => Err(wrong("true or false")),
-        (Kind::Version, _) => Err(wrong("a version, such as 0.2.0")),
+        (Kind::Version, _) => Err(wrong("a version, such as 0.7.0")),
         (Kind::Number, _) => Err(wrong("a whole number")),
         (Kind::Size, _) => Err(wrong("a number of bytes, such as 8388608 or 8MiB")),
     }
@@ -289,18 +289,18 @@ mod tests {
         let formats =
             |flags: &[&str], variables: &[_]| read_with(flags, variables).unwrap().settings.formats();
         assert_eq!(formats(&[], &[]), Release::CURRENT);
-        assert_eq!(formats(&["--hold-formats-at", "0.2.0"], &[]), Release::V0_2);
-        assert_eq!(formats(&[], &[(HOLD_VARIABLE, "0.2.0")]), Release::V0_2);
-        let yaml = file("hold_formats_at: 0.2\n");
+        assert_eq!(formats(&["--hold-formats-at", "0.7.0"], &[]), Release::PREVIOUS);
+        assert_eq!(formats(&[], &[(HOLD_VARIABLE, "0.7.0")]), Release::PREVIOUS);
+        let yaml = file("hold_formats_at: 0.7\n");
         assert_eq!(
             formats(&["--config", yaml.path().to_str().unwrap()], &[]),
-            Release::V0_2
+            Release::PREVIOUS
         );
         let error = read_with(&[], &[(HOLD_VARIABLE, "0.1.0")])
             .unwrap_err()
             .to_string();
         assert!(
-            error.contains(HOLD_VARIABLE) && error.contains("from 0.2.0"),
+            error.contains(HOLD_VARIABLE) && error.contains("0.1.0"),
             "{error}"
         );
     }

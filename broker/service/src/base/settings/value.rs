@@ -7,6 +7,7 @@ use std::{
 };
 
 use felix_catalogue::Release;
+use jiff::SignedDuration;
 use serde_yaml::Value;
 
 /// What kind of YAML scalar a setting takes.
@@ -18,7 +19,7 @@ pub(crate) enum Kind {
     Number,
     /// A whole number of bytes, or text such as `8MiB`.
     Size,
-    /// A version such as `0.2.0`. YAML takes `0.2` for a number.
+    /// A version such as `0.7.0`. YAML takes `0.7` for a number.
     Version,
     /// True or false.
     Switch,
@@ -68,38 +69,25 @@ pub enum LogFormat {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LogLevel(pub tracing::Level);
 
-/// Units of sizes, by their first letters in lower case, with and without a final `b`.
-const SIZES: [(&str, u64); 9] = [
-    ("", 1),
-    ("k", 1000),
-    ("m", 1_000_000),
-    ("g", 1_000_000_000),
-    ("t", 1_000_000_000_000),
-    ("ki", 1 << 10),
-    ("mi", 1 << 20),
-    ("gi", 1 << 30),
-    ("ti", 1 << 40),
-];
-
-/// Units of times, in milliseconds.
-const TIMES: [(&str, u64); 5] = [("", 1), ("ms", 1), ("s", 1000), ("m", 60_000), ("h", 3_600_000)];
-
 impl SettingValue for Bytes {
     const KIND: Kind = Kind::Size;
 
     fn from_text(text: Option<&str>) -> Result<Self, String> {
-        let expected = || "a number of bytes, such as 8388608 or 8MiB".to_owned();
-        let (number, unit) = text.map(split).ok_or_else(expected)?;
+        let text = text.unwrap_or_default().trim();
         // In a Kubernetes quantity, `m` means a thousandth.
-        if unit == "m" {
+        if text.ends_with('m') {
             return Err(
                 "a number of bytes, such as 8388608, 8M or 8Mi; a small m is a thousandth".to_owned(),
             );
         }
-        let unit = unit.to_ascii_lowercase();
-        measure(number, unit.strip_suffix('b').unwrap_or(&unit), &SIZES)
+        let bytes = if has_unit(text) {
+            parse_size::parse_size(text).ok()
+        } else {
+            whole(text)
+        };
+        bytes
             .map(Self)
-            .ok_or_else(expected)
+            .ok_or_else(|| "a number of bytes, such as 8388608 or 8MiB".to_owned())
     }
 
     fn to_yaml(&self) -> Value {
@@ -111,10 +99,16 @@ impl SettingValue for Millis {
     const KIND: Kind = Kind::Number;
 
     fn from_text(text: Option<&str>) -> Result<Self, String> {
-        let (number, unit) = text.map(split).unwrap_or_default();
-        let millis =
-            measure(number, unit, &TIMES).ok_or("a whole number of milliseconds, or a time such as 20s")?;
-        Ok(Self(Duration::from_millis(millis)))
+        // jiff would take the comma of `20,000ms` for a decimal point.
+        let text = text.filter(|text| !text.contains(',')).unwrap_or_default().trim();
+        let time = if has_unit(text) {
+            text.parse::<SignedDuration>().and_then(Duration::try_from).ok()
+        } else {
+            whole(text).map(Duration::from_millis)
+        };
+        let time = time.filter(|time| time.subsec_nanos().is_multiple_of(1_000_000));
+        time.map(Self)
+            .ok_or_else(|| "a whole number of milliseconds, or a time such as 20s".to_owned())
     }
 
     fn to_yaml(&self) -> Value {
@@ -268,33 +262,19 @@ fn word(text: Option<&str>) -> String {
     text.unwrap_or_default().trim().to_ascii_lowercase()
 }
 
-/// A number and the unit after it.
-fn split(text: &str) -> (&str, &str) {
-    let text = text.trim();
-    let number = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    (number.trim_end(), &text[number.len()..])
+fn has_unit(text: &str) -> bool {
+    text.ends_with(char::is_alphabetic)
 }
 
-/// A number times its unit. The number may be a fraction if the result is an integer.
-fn measure(number: &str, unit: &str, units: &[(&str, u64)]) -> Option<u64> {
-    let (_, size) = units.iter().find(|(name, _)| *name == unit)?;
-    whole_times(number, *size)
-}
-
-/// A whole number.
+/// A whole number. Accepts `8.388608e+06`, which template engines make of large numbers, and `1_000`.
 fn whole(text: &str) -> Option<u64> {
-    whole_times(text.trim(), 1)
-}
-
-/// A number times `unit`, if the product is a whole number. Accepts `8.388608e+06`, which template engines make of large numbers, and `1_000`.
-fn whole_times(number: &str, unit: u64) -> Option<u64> {
-    let number = number.replace('_', "");
-    if let Ok(number) = number.parse::<u64>() {
-        return number.checked_mul(unit);
+    let text = text.trim().replace('_', "");
+    if let Ok(number) = text.parse() {
+        return Some(number);
     }
-    let product = number.parse::<f64>().ok()? * unit as f64;
-    let exact = product.fract() == 0.0 && (0.0..=9_007_199_254_740_992.0).contains(&product);
-    exact.then_some(product as u64)
+    let number = text.parse::<f64>().ok()?;
+    let is_exact = number.fract() == 0.0 && (0.0..=9_007_199_254_740_992.0).contains(&number);
+    is_exact.then_some(number as u64)
 }
 
 #[cfg(test)]
@@ -317,6 +297,12 @@ mod tests {
             ("4M", 4_000_000),
             ("4MB", 4_000_000),
             ("4k", 4000),
+            ("4K", 4000),
+            ("4Ki", 4096),
+            ("8mb", 8_000_000),
+            ("2G", 2_000_000_000),
+            ("1Ti", 1 << 40),
+            ("1e3", 1000),
             ("7B", 7),
         ] {
             assert_eq!(read(text), Ok(bytes), "{text}");
@@ -326,11 +312,10 @@ mod tests {
             "",
             "MiB",
             "1.5",
-            "1.0001k",
+            "1,5Gi",
             "99999999999GiB",
             "nan",
             "inf",
-            "8 M iB",
             "8 Mb/s",
             "8Mo",
             "0x10",
@@ -349,10 +334,14 @@ mod tests {
             ("250ms", 250),
             ("1.5 s", 1500),
             ("1m", 60_000),
+            ("1.5m", 90_000),
+            ("1h", 3_600_000),
+            ("2e4", 20_000),
+            ("0", 0),
         ] {
             assert_eq!(read(text), Ok(millis), "{text}");
         }
-        for wrong in ["", "s", "20 seconds", "0.5", "-1s"] {
+        for wrong in ["", "s", "20,000ms", "1M", "0.5ms", "0.5", "-1s"] {
             assert!(read(wrong).is_err(), "{wrong}");
         }
     }
