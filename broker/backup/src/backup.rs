@@ -13,6 +13,7 @@ mod transactions;
 
 use std::{collections::BTreeMap, sync::atomic::AtomicBool, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use felix_client::{Builder, Client};
 use jiff::{SignedDuration, Timestamp};
 use tokio::time::{Instant, sleep};
@@ -88,7 +89,11 @@ pub(crate) async fn run(
     let mut done = BackedUp::default();
     let mut failed = attempt(source, store, options, &mut done).await?;
     let began = Instant::now();
-    let mut pause = RETRY_PAUSE;
+    let pauses = ExponentialBuilder::new()
+        .with_min_delay(RETRY_PAUSE)
+        .without_max_delay();
+    let mut pauses = pauses.without_max_times().build();
+    let mut pause = pauses.next().unwrap_or_default();
     while failed.values().any(Error::may_pass) && began.elapsed() + pause < source.timeout() {
         sleep(pause).await;
         let Ok(streams) = source.streams().await else {
@@ -98,7 +103,7 @@ pub(crate) async fn run(
         if served.any(|stream| failed.get(&stream.name).is_some_and(Error::may_pass)) {
             failed = attempt(source, store, options, &mut done).await?;
             // Each attempt writes a manifest, so the pauses grow.
-            pause *= 2;
+            pause = pauses.next().unwrap_or(pause);
         }
     }
     if !failed.is_empty() && done.streams > 0 {

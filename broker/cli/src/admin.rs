@@ -21,6 +21,7 @@ pub(crate) mod update;
 
 use std::time::Duration;
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use felix_admin::{Client, Error, Setting, Shard, ShardList, paths};
 use serde::Deserialize;
 use serde_json::Value;
@@ -35,21 +36,24 @@ use crate::{
 /// Pause between requests to a broker that is not ready yet.
 const RETRY_PAUSE: Duration = Duration::from_millis(100);
 
-/// The upper limit of the random pause after the first conflict. It doubles with each further one.
-const FIRST_CONFLICT_PAUSE: Duration = Duration::from_millis(20);
-const MAX_CONFLICT_PAUSE: Duration = Duration::from_secs(1);
+/// The pauses after conflicts. Each is lengthened at random, up to twice its time.
+const CONFLICT_PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(10))
+    .with_max_delay(Duration::from_millis(500))
+    .with_jitter()
+    .without_max_times();
 
 /// Repeats a change that another change of the catalogue has got in the way of, until the timeout.
 struct Conflicts {
     deadline: Instant,
-    longest_pause: Duration,
+    pauses: ExponentialBackoff,
 }
 
 impl Conflicts {
     fn new(options: Options) -> Self {
         Self {
             deadline: Instant::now() + options.timeout.unwrap_or(RESPONSE_TIMEOUT),
-            longest_pause: FIRST_CONFLICT_PAUSE,
+            pauses: CONFLICT_PAUSES.build(),
         }
     }
 
@@ -58,8 +62,7 @@ impl Conflicts {
         if !matches!(error.code(), Some("VersionConflict" | "Growing")) || Instant::now() >= self.deadline {
             return false;
         }
-        sleep(self.longest_pause.mul_f64(rand::random())).await;
-        self.longest_pause = MAX_CONFLICT_PAUSE.min(2 * self.longest_pause);
+        sleep(self.pauses.next().unwrap_or_default()).await;
         true
     }
 }

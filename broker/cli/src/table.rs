@@ -1,33 +1,30 @@
 //! Tables for people, laid out like those of kubectl. Every cell is escaped.
 
+use std::{io::Write as _, iter};
+
 use serde_json::Value;
+use tabwriter::TabWriter;
 
 use crate::escape;
 
-/// A longer cell moves the rest of its own row only, so one client cannot make a whole table unreadable.
-const MAX_COLUMN_WIDTH: usize = 64;
-
 /// Cells without a heading are left out.
 pub(crate) fn render(headings: &[&str], rows: impl Iterator<Item = Vec<String>>) -> String {
-    let mut lines: Vec<Vec<String>> = vec![headings.iter().map(escape::text).collect()];
-    lines.extend(rows.map(|row| row.iter().map(escape::text).collect()));
-    let mut widths = vec![0; headings.len()];
-    for line in &lines {
-        for (width, cell) in widths.iter_mut().zip(line) {
-            *width = cell.chars().count().clamp(*width, MAX_COLUMN_WIDTH);
-        }
+    let mut writer = TabWriter::new(Vec::new()).padding(3);
+    let first = Vec::from_iter(headings.iter().map(ToString::to_string));
+    for mut row in iter::once(first).chain(rows) {
+        // A shorter row would end the alignment of the columns that it lacks.
+        row.resize(headings.len(), String::new());
+        // Writing to memory cannot fail.
+        writeln!(
+            writer,
+            "{}",
+            Vec::from_iter(row.iter().map(escape::text)).join("\t")
+        )
+        .ok();
     }
-    let mut table = String::new();
-    for line in &lines {
-        let cells: Vec<_> = line
-            .iter()
-            .zip(&widths)
-            .map(|(cell, width)| format!("{cell:width$}"))
-            .collect();
-        table += cells.join("   ").trim_end();
-        table.push('\n');
-    }
-    table
+    let table = writer.into_inner().unwrap_or_default();
+    let table = String::from_utf8_lossy(&table);
+    table.lines().flat_map(|line| [line.trim_end(), "\n"]).collect()
 }
 
 /// A value of the admin API as a cell; `-` stands for nothing.
@@ -58,4 +55,21 @@ pub(crate) fn age(seconds: u64) -> String {
         .find(|(size, _)| seconds >= 2 * size)
         .unwrap_or((1, 's'));
     format!("{}{unit}", seconds / size)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn short_and_long_rows_keep_the_columns_aligned() {
+        let rows = [&["a\tb"][..], &["c", "orders", "1", "hidden"]];
+        let rows = rows
+            .into_iter()
+            .map(|row| row.iter().map(ToString::to_string).collect());
+        assert_eq!(
+            render(&["A", "B", "C"], rows),
+            "A      B        C\na\\tb\nc      orders   1\n"
+        );
+    }
 }

@@ -13,6 +13,9 @@ use crate::{
     table::{self, cell},
 };
 
+/// A longer cell is cut, so that one client cannot make the whole table unreadable.
+const MAX_CELL_CHARS: usize = 64;
+
 /// The heading and the field of each column that is shown only if a client has a value for it.
 const OPTIONAL_COLUMNS: [(&str, &str); 4] = [
     ("TRANSPORT", "transport"),
@@ -51,18 +54,33 @@ fn render(clients: &[Value]) -> String {
         let mut row = vec![
             cell(&client["who"]),
             cell(&client["address"]),
-            cell(&client["agent"]),
+            short_cell(&client["agent"]),
             table::age(client["connectedSeconds"].as_u64().unwrap_or(0)),
-            cell(&client["publishes"]),
-            cell(&client["subscribes"]),
+            short_cell(&client["publishes"]),
+            short_cell(&client["subscribes"]),
             client["lagRecords"]
                 .as_u64()
                 .map_or_else(|| "-".to_owned(), table::at_most),
         ];
-        row.extend(optional.iter().map(|(_, field)| cell(&client[field])));
+        row.extend(optional.iter().map(|(_, field)| {
+            let value = &client[field];
+            if value.is_array() {
+                short_cell(value)
+            } else {
+                cell(value)
+            }
+        }));
         row
     });
     table::render(&headings, rows)
+}
+
+fn short_cell(value: &Value) -> String {
+    let text = cell(value);
+    if text.chars().count() <= MAX_CELL_CHARS {
+        return text;
+    }
+    format!("{text:.MAX_CELL_CHARS$}...")
 }
 
 #[cfg(test)]
@@ -80,5 +98,11 @@ WHO       ADDRESS   AGENT   AGE   PUBLISHES   SUBSCRIBES   LAG   WOULD BE REFUSE
 a:\x1bc   [::1]:9   x\ny    2h    -           a,b          <=5   \u{9b}
 ";
         assert_eq!(render(&[client]), expected.trim_start());
+    }
+
+    #[test]
+    fn the_long_list_of_one_client_is_cut() {
+        let table = render(&[serde_json::json!({ "subscribes": vec!["orders"; 100] })]);
+        assert!(table.contains("orders,o...") && table.len() < 300, "{table}");
     }
 }

@@ -7,6 +7,7 @@ pub(super) mod tunnel;
 
 use std::{collections::BTreeMap, convert::Infallible, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use clap::Args;
 use felix_client::{Client, Transport};
 use tokio::{
@@ -26,9 +27,12 @@ use crate::{
 use credentials::Credentials;
 use tunnel::{Target, Tunnel};
 
-/// The pause before kubectl is started again. It doubles with each failure, up to [`MAX_PAUSE`].
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
-const MAX_PAUSE: Duration = Duration::from_secs(5);
+/// The pauses before kubectl is started again.
+const PAUSES: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(FIRST_PAUSE)
+    .with_max_delay(Duration::from_secs(5))
+    .without_max_times();
 
 /// How often CA and token are fetched again. A new CA is published two minutes before the brokers use it.
 const RENEWAL_INTERVAL: Duration = Duration::from_secs(60);
@@ -151,11 +155,11 @@ async fn reopen<F>(open: impl Fn() -> F, mut failure: Failure) -> Tunnel
 where
     F: Future<Output = Result<Tunnel, Failure>>,
 {
-    let mut pause = FIRST_PAUSE;
+    let mut pauses = PAUSES.build();
     let mut told = String::new();
     loop {
         // Ctrl-C ends kubectl too. It arrives within this pause, and then needs no message.
-        sleep(pause).await;
+        sleep(pauses.next().unwrap_or_default()).await;
         if failure.message != told {
             told = failure.message;
             output::note(&format!("{told}; trying again"));
@@ -164,7 +168,6 @@ where
             Ok(tunnel) => return tunnel,
             Err(next) => failure = next,
         }
-        pause = MAX_PAUSE.min(pause * 2);
     }
 }
 

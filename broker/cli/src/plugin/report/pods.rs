@@ -1,12 +1,12 @@
 //! Reads the logs and metrics of pods for a report.
 
-use std::{cmp::Reverse, io};
+use std::{cmp::Reverse, error::Error};
 
+use bytes::Bytes;
+use http_body_util::{BodyExt as _, Empty, Limited};
+use hyper_util::{client::legacy::Client, rt::TokioExecutor};
 use serde_json::Value;
-use tokio::{
-    io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
-    net::TcpStream,
-};
+use tokio::io::{AsyncBufReadExt, BufReader};
 
 use crate::{
     exit::Failure,
@@ -20,7 +20,7 @@ use crate::{
 
 const LOG_LINES: usize = 5000;
 /// The most bytes of one log, or of one pod's metrics.
-const MAX_PART_BYTES: u64 = 16 << 20;
+const MAX_PART_BYTES: usize = 16 << 20;
 /// Finished Jobs can pile up, so only the logs of the newest are read.
 const MAX_JOB_PODS: usize = 10;
 /// The port of brokers and operator.
@@ -116,14 +116,16 @@ async fn metrics(kubectl: &Kubectl, pod: &str) -> Result<String, Failure> {
         .map_err(|error| Failure::retry(format!("port {METRICS_PORT} of the pod: {error}")))
 }
 
-/// A response of HTTP/1.0 has no chunks, and ends with its connection.
-async fn scrape(port: u16) -> io::Result<String> {
-    let mut connection = TcpStream::connect((LOOPBACK, port)).await?;
-    connection.write_all(b"GET /metrics HTTP/1.0\r\n\r\n").await?;
-    let mut response = Vec::new();
-    connection.take(MAX_PART_BYTES).read_to_end(&mut response).await?;
-    match String::from_utf8_lossy(&response).split_once("\r\n\r\n") {
-        Some((head, body)) if head.split(' ').nth(1) == Some("200") => Ok(body.to_owned()),
-        _ => Err(io::Error::other("it has sent no metrics")),
+async fn scrape(port: u16) -> Result<String, Box<dyn Error + Send + Sync>> {
+    let client = Client::builder(TokioExecutor::new()).build_http::<Empty<Bytes>>();
+    let response = client
+        .get(format!("http://{LOOPBACK}:{port}/metrics").parse()?)
+        .await?;
+    if !response.status().is_success() {
+        return Err(format!("it has answered {}", response.status()).into());
     }
+    let body = Limited::new(response.into_body(), MAX_PART_BYTES)
+        .collect()
+        .await?;
+    Ok(String::from_utf8_lossy(&body.to_bytes()).into_owned())
 }
