@@ -14,7 +14,10 @@ use felix_crds::{AuthenticationSpec, FelixCluster};
 use parking_lot::Mutex as ShortMutex;
 use tokio::{sync::Mutex, time::Instant};
 
-use crate::{brokers::api::BrokerApi, k8s::names::ClusterNames};
+use crate::{
+    brokers::{api::BrokerApi, version},
+    k8s::names::ClusterNames,
+};
 
 /// Maximum age of a cache entry with a broker. Watches invalidate entries earlier; this covers what they miss.
 const BROKER_AGE: Duration = Duration::from_secs(60);
@@ -31,6 +34,8 @@ pub(crate) enum Broker {
     ClusterGone,
     /// The cluster exists, but no broker is reachable, for this reason.
     NotYet(String),
+    /// A broker has this version, which is too old, so nothing may be changed at any of them.
+    TooOld(String),
     /// A broker is reachable.
     At(Box<SharedBroker>),
 }
@@ -158,6 +163,9 @@ impl Lookup {
 
     /// The broker that the lookup has found.
     pub(crate) fn broker(&self, resync: Duration) -> Broker {
+        if let Some(broker) = version::too_old_in_status(&self.cluster) {
+            return Broker::TooOld(broker.version.clone());
+        }
         match self.broker.clone() {
             Err(why) => Broker::NotYet(why),
             Ok(api) => Broker::At(Box::new(SharedBroker {

@@ -7,6 +7,7 @@ mod cache;
 pub(crate) mod convert;
 pub(crate) mod log_conditions;
 mod password_hashes;
+pub(crate) mod version;
 mod view;
 
 pub(crate) use self::{

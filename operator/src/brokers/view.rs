@@ -26,16 +26,6 @@ impl Deref for ClusterView {
 }
 
 impl ClusterView {
-    /// Whether all brokers support quorum streams and draining.
-    pub(crate) fn can_move_shards(&self) -> bool {
-        self.level >= 2
-    }
-
-    /// Whether this broker is new enough to store zones.
-    pub(crate) fn knows_zones(&self) -> bool {
-        self.shards_with_zone_majority.is_some()
-    }
-
     /// Whether one zone has a majority of a quorum shard's replicas, or of the catalogue's voters.
     pub(crate) fn has_zone_majority(&self) -> bool {
         let voters = || self.brokers.iter().filter(|member| member.voter);

@@ -1,5 +1,5 @@
-//! Applies, reads and deletes the CronJobs of `spec.backup`, the Job of `spec.recovery` and their ServiceAccounts. Roles that were
-//! written for 0.3.0 have no rule for CronJobs, so a cluster without `spec.backup` must work without that permission.
+//! Applies, reads and deletes the CronJobs of `spec.backup`, the Job of `spec.recovery` and their ServiceAccounts. Users may
+//! write the operator's Role by hand, so a cluster without `spec.backup` must work without the permission for CronJobs.
 
 pub(super) mod recovery;
 pub(super) mod run;

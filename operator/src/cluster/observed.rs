@@ -68,7 +68,7 @@ pub(crate) enum BrokerTrust {
         shows_newest: bool,
         /// Whether its pod is made for a cluster of several brokers.
         has_peers: bool,
-        /// The fingerprints of the CAs that it accepts from peers. An older broker does not report them.
+        /// The fingerprints of the CAs that it accepts from peers. A single broker has none.
         peer_cas: Option<Vec<String>>,
     },
 }

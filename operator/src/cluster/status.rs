@@ -21,6 +21,7 @@ mod storage;
 mod summary;
 mod transport;
 mod unapplied_teams;
+mod upgrade;
 mod workload;
 
 use felix_crds::{
@@ -29,8 +30,8 @@ use felix_crds::{
 use kube::ResourceExt;
 
 pub(crate) use self::{
-    expiry::CERTIFICATE_EXPIRED, formats::major_and_minor, health::is_planned, logs::has_log_conditions,
-    membership::VOLUME_LOST, shards::SHARDS_REPLICATED, stall::stall,
+    expiry::CERTIFICATE_EXPIRED, health::is_planned, logs::has_log_conditions, membership::VOLUME_LOST,
+    shards::SHARDS_REPLICATED, stall::stall,
 };
 use self::{health::Health, storage::storage_bound, workload::diagnose};
 use super::{
@@ -123,10 +124,6 @@ fn findings(
     let ready = ready.unwrap_or_else(|| readiness(cluster, state, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let ready = shards::readiness(ready, cluster, state);
-    let kafka = kafka::finding(cluster, state);
-    let ready = kafka::readiness(ready, kafka.as_ref());
-    let external_kafka = external_kafka::finding(cluster, state);
-    let ready = kafka::readiness(ready, external_kafka.as_ref());
     let progressing = progress(observed, state, &health, change);
     let progressing = shards::progress(progressing, observed, cluster, state);
     let mut findings = vec![
@@ -150,19 +147,16 @@ fn findings(
     findings.extend(replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.finding));
     findings.extend(retention::finding(&observed.cluster, cluster, state));
     findings.extend(applied);
-    findings.extend(kafka);
-    findings.extend(external_kafka);
+    findings.extend(kafka::finding(cluster, state));
+    findings.extend(external_kafka::finding(cluster, state));
     findings.extend(backup::findings(&observed.cluster, cluster, &state.backups, now));
     findings.extend(state.outcomes.teams.finding.clone());
     findings.extend(leftovers::finding(&cluster.names, state));
     findings.extend(shared_names::finding(state.outcomes.teams.held.as_ref()));
     findings.extend(limits::finding(&observed.cluster.spec, state));
-    let finalized = state
-        .reports
-        .reached
-        .as_ref()
-        .and_then(|broker| broker.finalized_release.as_deref());
-    findings.extend(formats::finding(cluster.hold_formats_at.as_deref(), finalized));
+    if let (Some(held), Some(broker)) = (&cluster.hold_formats_at, &state.reports.reached) {
+        findings.extend(formats::finding(held, &broker.finalized_release));
+    }
     findings.extend(ca_replacement::finding(observed, now));
     if let Some(now) = parse_time(now) {
         findings.extend(own_certificate::finding(observed, state, now));
@@ -174,6 +168,7 @@ fn findings(
     recovery::add(&mut findings, cluster, state);
     membership::report_awaited_broker(&mut findings, state, consent);
     unapplied_teams::correct(&mut findings);
+    upgrade::correct(&mut findings, cluster, state);
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
     summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);

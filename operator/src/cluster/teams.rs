@@ -164,14 +164,9 @@ fn select(object: &FelixCluster, namespaces: &[Namespace]) -> (BTreeMap<String, 
 
 /// The host is left out, so that the status stays the same whichever broker is asked.
 fn explain(error: BrokerApiError) -> Finding {
-    let BrokerApiError::Rejected { status, body, .. } = error else {
+    let BrokerApiError::Rejected { body, .. } = error else {
         return no_answer();
     };
-    if status == 404 {
-        let message =
-            "spec.teams needs brokers of 0.6.0: upgrade the brokers with spec.image, or remove the field";
-        return Finding::no(TEAMS_APPLIED, "BrokerTooOld", message);
-    }
     Finding::no(
         TEAMS_APPLIED,
         "TeamsRefused",

@@ -66,7 +66,7 @@ fn is_empty_list(value: &Value) -> bool {
 }
 
 /// The value without fields that are null, which mean "absent".
-pub(crate) fn without_nulls(value: Value) -> Value {
+pub(super) fn without_nulls(value: Value) -> Value {
     match value {
         Value::Object(map) => {
             let kept: Map<String, Value> = map

@@ -150,6 +150,7 @@ impl StreamReconciler {
         Ok(match find(&self.context, stream, freshness).await? {
             Broker::ClusterGone => Err(Outcome::ClusterMissing(cluster.clone())),
             Broker::NotYet(why) => Err(not_ready(stream, &why)),
+            Broker::TooOld(version) => Err(Outcome::BrokerTooOld(version)),
             Broker::At(broker) if broker.is_terminating => Err(Outcome::ClusterMissing(cluster.clone())),
             Broker::At(broker) => Ok(broker),
         })
@@ -288,6 +289,11 @@ impl StreamReconciler {
     async fn finish(&self, stream: &FelixStream) -> Result<Action, ReconcileError> {
         match deletion::finish(&self.context, stream).await? {
             Progress::Done => Ok(Action::await_change()),
+            Progress::BrokerTooOld(version) => {
+                self.write_status(stream, &Outcome::BrokerTooOld(version), None)
+                    .await?;
+                Ok(Action::requeue(NOT_YET))
+            }
             Progress::Waiting(why) => {
                 let message = format!(
                     "the broker of FelixCluster {} cannot be asked to delete the stream: {why}. The FelixStream is removed once the \
@@ -390,7 +396,7 @@ async fn enforces_rules(
 }
 
 /// Whether the broker may take the same request without one of its fields. The first two codes refuse a first rate limit while
-/// another broker is older or away.
+/// the formats are held or another broker is away.
 fn refuses_a_field(error: &BrokerApiError) -> bool {
     matches!(error, BrokerApiError::Rejected { status: 422, .. })
         || matches!(

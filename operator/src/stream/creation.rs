@@ -75,9 +75,7 @@ async fn not_placeable(
         return Ok(is_quorum.then_some(Outcome::TooFewBrokers));
     }
     match broker.api.view().await {
-        Ok(view) if view.pods().len() >= broker.replicas as usize => {
-            Ok((is_quorum && !view.can_move_shards()).then_some(Outcome::BrokerTooOld))
-        }
+        Ok(view) if view.pods().len() >= broker.replicas as usize => Ok(None),
         Ok(_) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
             let why = "new streams wait until all its brokers have joined, so that each gets its part of the shards";
             Ok(Some(not_ready(stream, why)))

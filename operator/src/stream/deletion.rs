@@ -35,6 +35,8 @@ pub(crate) enum Progress {
     Done,
     /// No broker is reachable, for this reason.
     Waiting(String),
+    /// A broker has this version, which is too old.
+    BrokerTooOld(String),
 }
 
 /// The ownership of a stream, as the broker has recorded it.
@@ -112,6 +114,7 @@ async fn apply_policy(context: &Context, stream: &FelixStream) -> Result<Progres
     let broker = match find(context, stream, CachePolicy::After(Instant::now())).await? {
         Broker::ClusterGone => return remove_finalizer(context, stream).await,
         Broker::NotYet(why) => return Ok(Progress::Waiting(why)),
+        Broker::TooOld(version) => return Ok(Progress::BrokerTooOld(version)),
         Broker::At(broker) => broker,
     };
     match delete_or_release(&plan::identify(stream), &broker.api).await {

@@ -21,7 +21,6 @@ pub(crate) enum Shortfall {
     Waiting(String),
     /// A memory stream would lose its records.
     NeedsConsent,
-    BrokerTooOld,
     OverBudget(String),
     NoRoom(String),
     Refused(String),
@@ -34,12 +33,11 @@ impl Shortfall {
         Some(match refusal.code.as_str() {
             "OlderClients" | "Growing" => Self::Waiting(message),
             "Immutable" if lacks_consent => Self::NeedsConsent,
-            "Immutable" => Self::BrokerTooOld,
             // A growth for which the readers have no room would succeed while they are stopped.
             "GrowthRefused" => Self::Refused(format!(
                 "{message}. Until then, set spec.shards back, or the stream grows at any moment at which this does not apply"
             )),
-            "UpgradeInProgress" | "Invalid" => Self::Refused(message),
+            "UpgradeInProgress" | "Immutable" | "Invalid" => Self::Refused(message),
             "OverBudget" => Self::OverBudget(message),
             "NoRoom" => Self::NoRoom(message),
             _ => return None,
@@ -69,11 +67,6 @@ impl Shortfall {
             Self::Refused(why) => ("GrowthRefused", why.clone()),
             Self::OverBudget(why) => ("OverBudget", why.clone()),
             Self::NoRoom(why) => ("NoRoom", why.clone()),
-            Self::BrokerTooOld => (
-                "BrokerTooOld",
-                "more shards need brokers of 0.6.0; upgrade them with spec.image of the FelixCluster"
-                    .to_owned(),
-            ),
             Self::NeedsConsent => (
                 "ConsentRequired",
                 format!(

@@ -176,7 +176,7 @@ pub(crate) fn rules_only_request(stream: &ValidatedStream, found: &StreamRespons
 
 /// Whether the broker's stream has this owner and the desired settings.
 pub(crate) fn is_up_to_date(stream: &ValidatedStream, held: &Stream) -> bool {
-    // Brokers before 0.7.0 give the default size also to a stream that keeps records for ever. A put lifts it after their upgrade.
+    // A catalogue from before 0.7.0 may have the default size also for a stream that keeps records for ever. A put lifts it.
     let has_wrong_default =
         held.default_retention_bytes.is_some() && held.spec.retention_age() == MAX_AGE_SECONDS;
     held.owner.as_ref() == Some(&stream.owner) && held.spec == stream.settings && !has_wrong_default

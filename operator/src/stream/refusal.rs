@@ -24,17 +24,6 @@ pub(super) fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result
     else {
         return Ok(Outcome::ClusterNotReady(error.to_string()));
     };
-    if let Some((field, release)) = error.unknown_stream_field() {
-        let or_remove = if field.can_change {
-            ", or remove the field"
-        } else {
-            ""
-        };
-        return Ok(Outcome::Refused(format!(
-            "{} needs brokers of {release}: upgrade the brokers with spec.image of the FelixCluster{or_remove}",
-            field.resource_path
-        )));
-    }
     match (refusal.code.as_str(), &refusal.owner) {
         ("VersionConflict", _) => Err(error.into()),
         ("UnknownTeam", _) => Ok(Outcome::ClusterNotReady(refusal.message.clone())),
@@ -44,8 +33,6 @@ pub(super) fn refused(wanted: &ValidatedStream, error: BrokerApiError) -> Result
             name: wanted.name.clone(),
             owner: owner.clone(),
         }),
-        // The version number of a broker does not reveal whether it knows this class.
-        ("Invalid", _) if error.is_unknown_value("durable") => Ok(Outcome::BrokerTooOld),
         _ if matches!(status, 409 | 422) => Ok(Outcome::Refused(refusal_message(refusal))),
         _ => Ok(Outcome::ClusterNotReady(error.to_string())),
     }
@@ -140,20 +127,6 @@ mod tests {
                 "{message}"
             );
         }
-    }
-
-    #[test]
-    fn a_released_broker_is_too_old_for_durable_streams() {
-        let response = json!({
-            "code": "Invalid", "field": "body",
-            "message": "Failed to deserialize the JSON body into the target type: spec.class: unknown variant `durable`, expected `memory`",
-        });
-        let error = BrokerApiError::Rejected {
-            host: "h".to_owned(),
-            status: 422,
-            body: serde_json::from_value(response).unwrap(),
-        };
-        assert_eq!(refused(&wanted(), error).unwrap(), Outcome::BrokerTooOld);
     }
 
     #[test]

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use felix_admin::{Resources, Storage, StreamClass};
 use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, RetentionSpec, merge};
+use felix_fields::Release;
 
 use super::{growth::Shortfall, logs};
 use crate::{
@@ -87,8 +88,8 @@ pub(crate) enum Outcome {
     OverBudget(String),
     /// The brokers' volumes are too small for the spec.
     NoRoom(String),
-    /// The broker does not know this class.
-    BrokerTooOld,
+    /// A broker has this version, which is too old.
+    BrokerTooOld(String),
     /// A quorum stream is requested from a single broker.
     TooFewBrokers,
     /// The broker has refused the request permanently.
@@ -124,7 +125,7 @@ impl Outcome {
             Self::Invalid(_)
             | Self::ClusterMissing(_)
             | Self::NoOperator
-            | Self::BrokerTooOld
+            | Self::BrokerTooOld(_)
             | Self::TooFewBrokers
             | Self::Refused(_)
             | Self::Terminating(_) => resync,
@@ -188,12 +189,7 @@ impl Outcome {
             ),
             Self::OverBudget(message) => Finding::no("Ready", "OverBudget", message.as_str()),
             Self::NoRoom(message) => Finding::no("Ready", "NoRoom", message.as_str()),
-            Self::BrokerTooOld => Finding::no(
-                "Ready",
-                "BrokerTooOld",
-                "the broker's image is too old for this class, and an upgrade of the operator does not change it. Set \
-                 spec.image of the FelixCluster to a newer one. That restarts the broker, which empties its memory streams",
-            ),
+            Self::BrokerTooOld(version) => Finding::no("Ready", "BrokerTooOld", too_old(stream, version)),
             Self::TooFewBrokers => Finding::no(
                 "Ready",
                 "TooFewBrokers",
@@ -205,6 +201,21 @@ impl Outcome {
             Self::Failed(obstacle, _) => Finding::no("Ready", obstacle.reason, &obstacle.message),
         }
     }
+}
+
+/// A team may not read the FelixCluster, so the message has the remedy too.
+fn too_old(stream: &FelixStream, version: &str) -> String {
+    let effect = if stream.metadata.deletion_timestamp.is_some() {
+        "this FelixStream stays, and its stream is not deleted. If the FelixCluster or the namespace is deleted first, the records \
+         stay on the brokers' volumes"
+    } else {
+        "the stream is neither created nor changed, and keeps its former access rules"
+    };
+    format!(
+        "FelixCluster {} has a broker of version {version}: upgrade it to {} or later with spec.image there. Until then {effect}",
+        stream.spec.cluster_ref.name,
+        Release::PREVIOUS
+    )
 }
 
 /// The status that follows the one that `stream` has. `now` is an RFC 3339 time stamp.

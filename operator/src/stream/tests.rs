@@ -8,6 +8,7 @@ mod durable;
 mod growth;
 mod ids;
 mod limits;
+mod old_brokers;
 mod partitioner;
 mod recovery;
 mod several_brokers;

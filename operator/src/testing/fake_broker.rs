@@ -149,11 +149,12 @@ impl FakeBroker {
     }
 }
 
-/// The response to `GET /api/v1/broker`. `mode` is null for a broker without token support.
+/// The response to `GET /api/v1/broker`.
 pub(crate) fn broker_info(mode: &Value) -> Value {
     let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
     json!({
-        "clusterId": "c", "brokerId": "b", "version": "0.1.0", "authentication": mode,
+        "clusterId": "c", "brokerId": "b", "version": env!("CARGO_PKG_VERSION"), "authentication": mode,
+        "limits": {}, "finalizedRelease": "0.7.0",
         "udpBuffers": { "receive": buffer, "send": buffer },
     })
 }

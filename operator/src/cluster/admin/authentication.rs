@@ -42,8 +42,6 @@ pub(crate) struct Applied {
 /// Why a broker does not match `spec.authentication`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Trouble {
-    /// Its image does not support tokens.
-    BrokerTooOld,
     /// The cluster is paused.
     Paused,
     /// It keeps requiring tokens while the external Service exists.
@@ -56,10 +54,8 @@ pub(crate) enum Trouble {
     CaMissing { index: usize, config_map: String },
     /// The user with this index has no usable password.
     NoPassword { index: usize, why: NoPassword },
-    /// It has all settings but the users, which it refuses with these words.
-    UsersRefused(String),
-    /// It has all settings but prefixes and the right `manage`, which it refuses with these words.
-    PrefixRulesRefused(String),
+    /// It refuses the settings with these words, because its formats are held at a release that lacks one of them.
+    Refused(String),
     /// A request has failed.
     Failed(String),
 }
@@ -83,13 +79,10 @@ pub(crate) async fn sync(
     limits: Limits,
 ) -> Applied {
     let asked = convert::mode(cluster.authentication.kind);
-    let mode = broker.mode.unwrap_or_default();
+    let mode = broker.mode;
     let unchanged = |trouble| Applied { mode, trouble };
     if asked == Mode::None && mode == Mode::None {
         return unchanged(None);
-    }
-    if broker.mode.is_none() {
-        return unchanged(Some(Trouble::BrokerTooOld));
     }
     let (wanted, delay) = match asked {
         Mode::None | Mode::Audit if limits.exposed => (Mode::Token, Some(Trouble::StillExposed)),
@@ -104,6 +97,12 @@ pub(crate) async fn sync(
             }
             applied
         }
+        // The host is left out, so that the status stays the same whichever broker is asked.
+        Err(ReconcileError::Broker(BrokerApiError::Rejected { body, .. }))
+            if body.code == "UpgradeInProgress" =>
+        {
+            unchanged(Some(Trouble::Refused(body.message)))
+        }
         Err(error) => unchanged(Some(Trouble::Failed(error.to_string()))),
     }
 }
@@ -116,7 +115,7 @@ async fn push(
     limits: Limits,
 ) -> Result<Applied, ReconcileError> {
     let held = broker.authentication().await?.spec;
-    let (spec, mut trouble) = match mode {
+    let (spec, trouble) = match mode {
         Mode::None => (Authentication::default(), None),
         Mode::Audit | Mode::Token | Mode::Unknown => wanted(context, cluster, mode, &held).await?,
     };
@@ -140,56 +139,13 @@ async fn push(
         ?mode,
         "sending keys and rules to the broker"
     );
-    let mut request = PutAuthentication {
+    let request = PutAuthentication {
         catalogue_version: None,
         spec,
         streams,
     };
-    // Each round leaves out one more part, so this ends.
-    while request.spec != held {
-        match broker.put_authentication(&request).await {
-            Ok(response) => {
-                let mode = response.spec.mode;
-                return Ok(Applied { mode, trouble });
-            }
-            Err(error) => trouble = Some(leave_out_newest(&mut request.spec, &held, &error).ok_or(error)?),
-        }
-    }
+    let mode = broker.put_authentication(&request).await?.spec.mode;
     Ok(Applied { mode, trouble })
-}
-
-/// After a refusal, removes the newest feature of `spec` that the broker does not use yet. The first use of a feature waits for the end
-/// of an upgrade, and new keys and revocations must not wait with it. `None` if there is no such feature.
-///
-/// The trouble leaves out the host, so that the status stays the same whichever broker is asked.
-fn leave_out_newest(
-    spec: &mut Authentication,
-    held: &Authentication,
-    error: &BrokerApiError,
-) -> Option<Trouble> {
-    let BrokerApiError::Rejected { body, .. } = error else {
-        return None;
-    };
-    let reason = |is_too_old: bool, release: &str| {
-        if is_too_old {
-            format!("they need brokers of {release}; set spec.image")
-        } else {
-            body.message.clone()
-        }
-    };
-    if document::has_prefix_rules(spec) && !document::has_prefix_rules(held) {
-        document::remove_prefix_rules(spec);
-        let is_too_old = error.is_unknown_field("prefix") || error.is_unknown_value("manage");
-        return Some(Trouble::PrefixRulesRefused(reason(is_too_old, "0.5.0")));
-    }
-    if !spec.users.is_empty() && held.users.is_empty() {
-        document::remove_users(spec);
-        return Some(Trouble::UsersRefused(reason(
-            error.is_unknown_field("users"),
-            "0.4.0",
-        )));
-    }
-    None
 }
 
 /// Reads keys, CAs and passwords, and builds the settings from those that are available.

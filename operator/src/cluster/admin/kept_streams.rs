@@ -12,7 +12,10 @@ use serde_json::json;
 
 use super::admin_connection::any_broker;
 use crate::{
-    brokers::api::{BrokerApi, BrokerApiError},
+    brokers::{
+        api::{BrokerApi, BrokerApiError},
+        version,
+    },
     k8s::{
         api_error::is_not_found,
         apply::merge_patch,
@@ -185,7 +188,8 @@ pub(crate) fn how_to_delete(namespace: &str, cluster: &str, names: &str) -> Stri
     )
 }
 
-/// Deletes the streams that the annotation names, and then removes the annotation. It stays while no broker is ready.
+/// Deletes the streams that the annotation names, and then removes the annotation. It stays while no broker is ready, or one is
+/// too old.
 pub(crate) async fn delete_requested(
     context: &Context,
     cluster: &mut FelixCluster,
@@ -193,6 +197,9 @@ pub(crate) async fn delete_requested(
     let Some(asked) = cluster.annotations().get(DELETE_STREAMS).cloned() else {
         return Ok(());
     };
+    if version::too_old_in_status(cluster).is_some() {
+        return Ok(());
+    }
     let names = ClusterNames::new(cluster.namespace().unwrap_or_default(), cluster.name_any());
     let Some(broker) = any_broker(context, &names, None).await? else {
         return Ok(());

@@ -10,10 +10,10 @@ use crate::{
 
 const LIMITS_APPLIED: &str = "LimitsApplied";
 
-/// The limits to send, if the brokers have others and can take them.
+/// The limits to send, if the brokers have others.
 pub(crate) fn due(spec: &FelixClusterSpec, state: &ClusterState) -> Option<Limits> {
     let wanted = convert::limits(spec.limits);
-    let held = state.reports.reached.as_ref()?.limits?;
+    let held = state.reports.reached.as_ref()?.limits;
     (wanted != held && !spec.paused).then_some(wanted)
 }
 
@@ -27,7 +27,7 @@ pub(crate) async fn put(spec: Limits, state: &mut ClusterState) {
         spec,
     };
     match broker.api.put_limits(&request).await {
-        Ok(response) => broker.limits = Some(response.spec),
+        Ok(response) => broker.limits = response.spec,
         // The host is left out, so that the status stays the same whichever broker is asked.
         Err(BrokerApiError::Rejected { body, .. }) => state.outcomes.limits_refusal = Some(body.message),
         Err(error) => state.outcomes.limits_refusal = Some(error.to_string()),
@@ -38,28 +38,24 @@ pub(crate) async fn put(spec: Limits, state: &mut ClusterState) {
 pub(crate) fn finding(spec: &FelixClusterSpec, state: &ClusterState) -> Option<Finding> {
     let wanted = convert::limits(spec.limits);
     let held = state.reports.reached.as_ref().map(|broker| broker.limits);
-    if wanted == Limits::default() && held.flatten().unwrap_or_default() == wanted {
+    if wanted == Limits::default() && held.unwrap_or_default() == wanted {
         return None;
     }
     let no = |reason, message: &str| Finding::no(LIMITS_APPLIED, reason, message);
     let has_identities = spec.authentication.kind == AuthenticationKind::Token;
     Some(match (held, &state.outcomes.limits_refusal) {
         (None, _) => Finding::unknown(LIMITS_APPLIED, "NoAnswer", "no broker responds at present"),
-        (Some(None), _) => no(
-            "BrokerTooOld",
-            "spec.limits needs brokers of 0.3.0: upgrade the brokers with spec.image, or remove the field",
-        ),
-        (Some(Some(_)), Some(refusal)) => no(
+        (Some(_), Some(refusal)) => no(
             "Refused",
             &format!("the brokers have refused spec.limits: {refusal}"),
         ),
-        (Some(Some(held)), None) if held != wanted => {
+        (Some(held), None) if held != wanted => {
             no("Paused", "the brokers get spec.limits once spec.paused is false")
         }
-        (Some(Some(_)), None) if wanted.connections_per_identity.is_some() && !has_identities => no(
+        (Some(_), None) if wanted.connections_per_identity.is_some() && !has_identities => no(
             "NoIdentities",
             "limits.connectionsPerIdentity has no effect while clients need no token: set authentication.type to Token",
         ),
-        (Some(Some(_)), None) => Finding::yes(LIMITS_APPLIED, "Applied", "the brokers apply spec.limits"),
+        (Some(_), None) => Finding::yes(LIMITS_APPLIED, "Applied", "the brokers apply spec.limits"),
     })
 }

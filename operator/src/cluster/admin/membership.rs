@@ -104,10 +104,7 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
         return None;
     }
     let reason = match broker.may_stop().await {
-        // A broker without this route is too old to have quorum shards.
-        Ok(MayStop { may_stop: true, .. }) | Err(BrokerApiError::Rejected { status: 404, .. }) => {
-            return Some(pod.name_any());
-        }
+        Ok(MayStop { may_stop: true, .. }) => return Some(pod.name_any()),
         Ok(MayStop { reason, .. }) => reason.unwrap_or_default(),
         Err(error) => error.to_string(),
     };

@@ -12,7 +12,7 @@ use super::{
     membership::Views,
 };
 use crate::{
-    brokers::{api::BrokerApi, convert},
+    brokers::{api::BrokerApi, convert, version},
     cluster::{observed::Observed, restarts::restart::is_ready, validated::ValidatedCluster},
     k8s::names::ClusterNames,
     runtime::context::Context,
@@ -23,9 +23,11 @@ use crate::{
 pub(crate) struct Reports {
     /// A ready broker that does not respond keeps its entry from the previous status.
     pub(crate) brokers: Vec<BrokerStatus>,
+    /// By the pod of each broker with peers that responds but is not ready, its version.
+    pub(crate) unready_versions: BTreeMap<String, String>,
     /// The state of the logs, from each broker that has responded and has any.
     pub(crate) storage: Vec<Storage<u64>>,
-    /// By the pod of each broker whose volume is full, its largest stream. Brokers before 0.6.0 name none.
+    /// By the pod of each broker whose volume is full, its largest stream.
     pub(crate) full_volumes: BTreeMap<String, Option<String>>,
     /// By the pod of each broker that has responded, the peers to which it sends records over UDP.
     pub(crate) peers_over_udp: BTreeMap<String, Vec<String>>,
@@ -33,11 +35,18 @@ pub(crate) struct Reports {
     pub(crate) failure: Option<String>,
     /// All streams, if they could be listed.
     pub(crate) streams: Option<StreamList>,
-    /// A broker that has responded, if possible on the side of the majority.
+    /// The broker that the operator configures: one that has responded, if possible on the side of the majority.
     pub(crate) reached: Option<Reached>,
 }
 
 impl Reports {
+    /// The pod and the version of a broker that is too old. The operator then changes nothing through the admin API.
+    pub(crate) fn too_old(&self) -> Option<(&String, &String)> {
+        let ready = self.brokers.iter().map(|broker| (&broker.pod, &broker.version));
+        let mut all = ready.chain(&self.unready_versions);
+        all.find(|(_, version)| version::is_too_old(version))
+    }
+
     /// A broker whose node grants smaller UDP buffers than it requests.
     pub(crate) fn clamped(&self) -> Option<&BrokerStatus> {
         let mut brokers = self.brokers.iter();
@@ -71,12 +80,12 @@ impl Reports {
 pub(crate) struct Reached {
     /// Its admin API.
     pub(crate) api: BrokerApi,
-    /// Its authentication mode, unless it is too old to support tokens.
-    pub(crate) mode: Option<Mode>,
-    /// The limits of its cluster, unless it is too old to have any.
-    pub(crate) limits: Option<Limits>,
-    /// The release that its stored formats need, unless it is too old to tell.
-    pub(crate) finalized_release: Option<String>,
+    /// Its authentication mode.
+    pub(crate) mode: Mode,
+    /// The limits of its cluster.
+    pub(crate) limits: Limits,
+    /// The release that its stored formats need.
+    pub(crate) finalized_release: String,
 }
 
 /// A new spec may revoke a permission, which must not wait for a back-off.
@@ -117,9 +126,9 @@ pub(crate) async fn observe(
                 if reports.reached.is_none() || views.of_majority().is_some_and(|(pod, _)| *pod == name) {
                     reports.reached = Some(Reached {
                         api,
-                        mode: info.authentication,
-                        limits: info.limits,
-                        finalized_release: info.finalized_release,
+                        mode: info.authentication.unwrap_or_default(),
+                        limits: info.limits.unwrap_or_default(),
+                        finalized_release: info.finalized_release.unwrap_or_default(),
                     });
                 }
                 if info.storage.as_ref().is_some_and(|storage| storage.full) {
@@ -141,8 +150,17 @@ pub(crate) async fn observe(
             None => reports.brokers.extend(previous_report(&name)),
         }
     }
+    let unready = pods.iter().filter(|pod| !is_ready(pod));
+    for pod in unready.filter(|pod| views.by_pod.contains_key(&pod.name_any())) {
+        if let Some(Ok((info, _))) = ask(context, pod, names, credentials).await {
+            reports.unready_versions.insert(pod.name_any(), info.version);
+        }
+    }
     if let Some(reached) = &reports.reached {
         reports.streams = reached.api.streams().await.ok();
+    }
+    if reports.too_old().is_some() {
+        reports.reached = None;
     }
     reports
 }

@@ -50,7 +50,7 @@ pub(crate) struct ZoneChange {
 #[derive(Clone, Debug)]
 pub(crate) struct ZoneRefusal {
     pub(crate) message: String,
-    /// Whether it lasts until all brokers are upgraded and hold no formats.
+    /// Whether it lasts until the hold of the formats is raised.
     pub(crate) awaits_upgrade: bool,
 }
 
@@ -136,7 +136,7 @@ async fn zone_of(client: &Client, node: &str) -> Result<String, UnknownZone> {
     }
 }
 
-/// The zones to send. The first one ends the possibility of a rollback, so none is sent where it could change no placement: three
+/// The zones to send. None is sent where it could change no placement: three
 /// brokers each have every replica, and one zone leaves no choice. None is sent either if the spec says `zones: None`.
 pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Views) -> Vec<ZoneChange> {
     let Some((_, view)) = views.of_majority() else {
@@ -145,7 +145,7 @@ pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Vie
     let has_stored_zones = view.brokers.iter().any(|member| member.zone.is_some());
     let is_wanted = locations.distinct_zones().len() > 1 && policy(cluster) != Some(SpreadPolicy::None);
     let can_matter = is_wanted || has_stored_zones;
-    if cluster.replicas > SMALLEST_CLUSTER && can_matter && view.knows_zones() {
+    if cluster.replicas > SMALLEST_CLUSTER && can_matter {
         locations.not_stored(view)
     } else {
         Vec::new()

@@ -155,17 +155,6 @@ fn is_as_wanted(run: &Run, recovery: &Recovery) -> bool {
     run.arguments() == build::backup::recovery_arguments(&recovery.spec)
 }
 
-/// The version of a broker whose image has a `felix` that lacks a flag of this recovery.
-pub(crate) fn too_old<'a>(recovery: &Recovery, state: &'a ClusterState) -> Option<&'a str> {
-    recovery.spec.writer.as_ref()?;
-    let mut versions = state.reports.brokers.iter().map(|broker| broker.version.as_str());
-    versions.find(|version| {
-        ["0.1.", "0.2.", "0.3.", "0.4."]
-            .iter()
-            .any(|old| version.starts_with(old))
-    })
-}
-
 /// The next step, if there is one.
 pub(crate) fn next<'a>(
     object: &FelixCluster,
@@ -181,7 +170,7 @@ pub(crate) fn next<'a>(
         // A killed Job leaves an unfinished restore, which holds up a drain. So the next Job cannot wait for the
         // cluster to become ready.
         let may_start = waits_only_for_it(object) || state.reports.unfinished_restore().is_some();
-        return (may_start && too_old(recovery, state).is_none()).then_some(RecoveryStep::Start);
+        return (may_start && state.reports.too_old().is_none()).then_some(RecoveryStep::Start);
     };
     let is_outdated = is_outdated(run, cluster, recovery);
     let is_replaced = match &run.state {

@@ -20,8 +20,6 @@ const MAX_OUTPUT_BYTES: usize = 1300;
 const FINAL_CODES: [i32; 2] = [1, 2];
 /// The exit code with which `felix restore` says that it has read the store, and found nothing to restore.
 const NO_BACKUP_CODE: i32 = 5;
-/// Before 0.6.0, `felix` says that with the code 1 and these last words.
-const NO_BACKUP_WORDS: &str = "has no backup of a stream; check its bucket and prefix";
 
 /// One Job of `felix`.
 #[derive(Clone, Debug)]
@@ -64,7 +62,6 @@ impl FailureKind {
     fn of(end: &ContainerStateTerminated) -> Self {
         match end.exit_code {
             NO_BACKUP_CODE => Self::NoBackup,
-            1 if output(end).is_some_and(|text| text.ends_with(NO_BACKUP_WORDS)) => Self::NoBackup,
             code if FINAL_CODES.contains(&code) => Self::Final,
             _ => Self::Transient,
         }

@@ -7,7 +7,8 @@ use felix_crds::{AuthenticationKind, BrokerStatus};
 use k8s_openapi::api::core::v1::{EnvVar, PodSpec};
 
 use crate::{
-    cluster::{status::major_and_minor, validated::ValidatedCluster},
+    brokers::version::major_and_minor,
+    cluster::validated::ValidatedCluster,
     k8s::pods::{self, find_variable},
 };
 

@@ -1,8 +1,8 @@
 //! Builds the CronJobs of `spec.backup`, the Job of `spec.recovery`, their ServiceAccounts, and the rule that lets a backup read all
 //! streams.
 //!
-//! The Jobs run the `felix` of the brokers' image, which may be that of 0.4.0. So they get a newer flag only if the spec asks for it.
-//! `felix` ignores variables that it does not know.
+//! The Jobs run the `felix` of the brokers' image, which may be that of the last release. So they get a newer flag only if the spec
+//! asks for it. `felix` ignores variables that it does not know.
 
 use std::collections::BTreeMap;
 
@@ -319,7 +319,7 @@ fn variables(cluster: &ValidatedCluster, task: &Task<'_>) -> Vec<EnvVar> {
         all.insert(*name, (*value).to_owned());
     }
     if store.ca_config_map.is_some() {
-        // Unlike FELIX_STORE_CA, these also work with 0.4.0. The folder keeps the public CAs trusted.
+        // The folder keeps the public CAs trusted.
         all.insert("SSL_CERT_FILE", format!("{FOLDER}/{STORE_CA}"));
         all.insert("SSL_CERT_DIR", "/etc/ssl/certs".to_owned());
     }

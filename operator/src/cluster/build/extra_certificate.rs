@@ -1,7 +1,6 @@
 //! Gives a pod the copy of the certificate that `tls.secretName` names.
 //!
-//! The pod depends only on whether the spec names a Secret, so a renewal, other names or another Secret restart nothing. The settings
-//! are variables that brokers before 0.3.0 ignore, so these go on serving with the managed certificate.
+//! The pod depends only on whether the spec names a Secret, so a renewal, other names or another Secret restart nothing.
 
 use k8s_openapi::api::core::v1::{EnvVar, KeyToPath, PodSpec};
 
@@ -11,19 +10,23 @@ use crate::{
         certificates::material::own::{EXTRA_CERTIFICATE, EXTRA_KEY},
         validated::ValidatedCluster,
     },
-    k8s::pods::{find_variable, variable},
+    k8s::pods::variable,
 };
 
-const CERTIFICATE_VARIABLE: &str = "EXTRA_FELIX_TLS_CERT";
 /// Each variable with its key in the Secret of the server certificate.
 const FILES: [(&str, &str); 2] = [
-    (CERTIFICATE_VARIABLE, EXTRA_CERTIFICATE),
-    ("EXTRA_FELIX_TLS_KEY", EXTRA_KEY),
+    ("OPTIONAL_FELIX_EXTRA_TLS_CERT", EXTRA_CERTIFICATE),
+    ("OPTIONAL_FELIX_EXTRA_TLS_KEY", EXTRA_KEY),
 ];
 
 /// Whether a pod, or the template of one, mounts the copy.
 pub(crate) fn has_extra_certificate(pod: Option<&PodSpec>) -> bool {
-    find_variable(pod, CERTIFICATE_VARIABLE).is_some()
+    let volumes = pod.into_iter().flat_map(|pod| pod.volumes.iter().flatten());
+    let sources = volumes.filter_map(|volume| volume.projected.as_ref()?.sources.as_ref());
+    let items = sources
+        .flatten()
+        .filter_map(|source| source.secret.as_ref()?.items.as_ref());
+    items.flatten().any(|item| item.key == EXTRA_CERTIFICATE)
 }
 
 /// The variables that name the files.

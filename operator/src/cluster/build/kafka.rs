@@ -1,6 +1,4 @@
 //! Gives a pod the port for Kafka's clients.
-//!
-//! The settings are variables that brokers before 0.4.0 ignore, so these start all the same, and serve Felix's own clients.
 
 use std::net::SocketAddr;
 
@@ -15,14 +13,16 @@ use crate::{
     },
 };
 
-const BIND_VARIABLE: &str = "KAFKA_FELIX_BIND";
+const PORT_NAME: &str = "kafka";
 const EXTERNAL_VARIABLE: &str = "OPTIONAL_FELIX_KAFKA_EXTERNAL_ADDRESS";
 /// The name of the port for clients outside of Kubernetes.
 pub(super) const EXTERNAL_PORT_NAME: &str = "kafka-external";
 
 /// Whether a pod was made with `spec.kafka`.
 pub(crate) fn has_kafka(pod: Option<&PodSpec>) -> bool {
-    find_variable(pod, BIND_VARIABLE).is_some()
+    let containers = pod.into_iter().flat_map(|pod| &pod.containers);
+    let mut ports = containers.flat_map(|container| container.ports.iter().flatten());
+    ports.any(|port| port.name.as_deref() == Some(PORT_NAME))
 }
 
 /// Whether a pod was made with this domain and port.
@@ -42,10 +42,13 @@ pub(super) fn add(pod: &mut PodSpec, cluster: &ValidatedCluster) {
     };
     let bind = SocketAddr::new(cluster.wildcard_address, KAFKA_PORT);
     let mut variables = vec![
-        variable(BIND_VARIABLE, bind.to_string()),
-        variable("KAFKA_FELIX_ADVERTISED_ADDRESS", advertised),
-        variable("KAFKA_FELIX_PLAINTEXT", kafka.plaintext.to_string()),
-        variable("KAFKA_FELIX_MANAGE_TOPICS", kafka.manage_topics.to_string()),
+        variable("OPTIONAL_FELIX_KAFKA_BIND", bind.to_string()),
+        variable("OPTIONAL_FELIX_KAFKA_ADVERTISED_ADDRESS", advertised),
+        variable("OPTIONAL_FELIX_KAFKA_PLAINTEXT", kafka.plaintext.to_string()),
+        variable(
+            "OPTIONAL_FELIX_KAFKA_MANAGE_TOPICS",
+            kafka.manage_topics.to_string(),
+        ),
     ];
     if kafka.auto_create_topics == Some(true) {
         variables.push(variable(
@@ -56,7 +59,7 @@ pub(super) fn add(pod: &mut PodSpec, cluster: &ValidatedCluster) {
     for container in &mut pod.containers {
         container.env.get_or_insert_default().extend(variables.clone());
         let ports = container.ports.get_or_insert_default();
-        ports.push(port("kafka", "TCP", KAFKA_PORT));
+        ports.push(port(PORT_NAME, "TCP", KAFKA_PORT));
     }
     if let Some(external) = cluster.external_kafka() {
         add_external(pod, cluster, &external);

@@ -10,8 +10,8 @@ use k8s_openapi::api::core::v1::{Container, EnvVar, EnvVarSource, ObjectFieldSel
 use super::config::CONFIG_FOLDER;
 use crate::{cluster::validated::ValidatedCluster, k8s::names::PEER_PORT};
 
-/// The first of the peer flags. A broker that is too old to know them names this one in its error message.
-pub(crate) const PEER_FLAG: &str = "--peer-ca";
+/// The first of the peer flags.
+const PEER_FLAG: &str = "--peer-ca";
 
 /// Whether a pod, or the template of one, is made for a cluster of several brokers.
 pub(crate) fn has_peers(pod: Option<&PodSpec>) -> bool {
@@ -46,7 +46,7 @@ fn add_settings(container: &mut Container, cluster: &ValidatedCluster) {
         from_field("POD_IP", "status.podIP"),
         from_field("POD_NAME", "metadata.name"),
     ]);
-    // The operator has no permission to read logs. The termination message tells it when an image does not know the flags.
+    // The pod's status then shows why its broker has refused to start.
     container.termination_message_policy = Some("FallbackToLogsOnError".to_owned());
 }
 

@@ -26,19 +26,18 @@ use crate::{
             ADMIN_PORT, BROKER_CONTAINER, CLAIM_TEMPLATE, CONFIG_HASH, METRICS_PORT, PEER_PORT, QUIC_PORT,
             RESTARTED_AT,
         },
-        pods::{not_empty, scheduling, variable, without_mesh_injection},
+        pods::{find_variable, not_empty, scheduling, variable, without_mesh_injection},
         security_context,
     },
 };
 
 /// The volume with configuration, certificate and token.
 const CONFIG_VOLUME: &str = "config";
-/// Passes `spec.holdFormatsAt`, the release that must stay able to read the broker's data. Brokers of 0.2.0 refuse unknown settings
-/// and flags, but ignore this variable, so it can stay set during a rollback.
-const HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
-/// Passes `spec.config.busyPollMicroseconds`. Brokers of 0.2.0 ignore this variable too.
-const BUSY_POLL_VARIABLE: &str = "BUSY_POLL_FELIX_US";
-/// Sets `many_connections`. Brokers before 0.5.0 ignore it.
+/// Passes `spec.holdFormatsAt`, the release that must stay able to read the broker's data.
+const HOLD_VARIABLE: &str = "OPTIONAL_FELIX_HOLD_FORMATS_AT";
+/// The same in the pods that the operator of 0.7.0 has made.
+const FORMER_HOLD_VARIABLE: &str = "HOLD_FELIX_FORMATS_AT";
+const BUSY_POLL_VARIABLE: &str = "OPTIONAL_FELIX_BUSY_POLL_US";
 const MANY_CONNECTIONS_VARIABLE: &str = "OPTIONAL_FELIX_MANY_CONNECTIONS";
 
 /// Builds the pod template. It carries a hash of `config`, so that a change of the settings restarts the brokers.
@@ -152,6 +151,12 @@ fn variables(cluster: &ValidatedCluster) -> Vec<EnvVar> {
         .chain(extra_certificate::variables(cluster))
         .chain(anonymous::variable(cluster))
         .collect()
+}
+
+/// The release at which the broker of a pod holds its formats.
+pub(crate) fn hold_of(pod: Option<&PodSpec>) -> Option<&str> {
+    let variable = find_variable(pod, HOLD_VARIABLE).or_else(|| find_variable(pod, FORMER_HOLD_VARIABLE));
+    variable?.value.as_deref()
 }
 
 /// One projected volume: certificate and token change in it without a restart. The CA's key is not part of it.

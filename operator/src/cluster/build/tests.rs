@@ -363,10 +363,10 @@ fn labels_of_the_user_never_win_over_ours() {
 }
 
 #[test]
-fn busy_polling_is_set_by_a_variable_that_older_brokers_ignore() {
+fn busy_polling_is_set_by_a_variable() {
     let cluster =
         checked(&json!({ "storage": { "size": "1Gi" }, "config": { "busyPollMicroseconds": 200 } }));
-    let variable = json!({ "name": "BUSY_POLL_FELIX_US", "value": "200" });
+    let variable = json!({ "name": "OPTIONAL_FELIX_BUSY_POLL_US", "value": "200" });
     assert_eq!(template(&cluster)["spec"]["containers"][0]["env"][0], variable);
     assert!(
         !serde_json::to_string(&objects(&cluster))
@@ -387,11 +387,11 @@ fn the_larger_share_for_connections_is_set_by_a_variable_only_if_it_is_asked_for
 }
 
 #[test]
-fn formats_are_held_by_a_variable_that_older_brokers_ignore() {
+fn formats_are_held_by_a_variable() {
     for replicas in [1, 3] {
-        let spec = json!({ "replicas": replicas, "storage": { "size": "1Gi" }, "holdFormatsAt": "0.2.0" });
+        let spec = json!({ "replicas": replicas, "storage": { "size": "1Gi" }, "holdFormatsAt": "0.7.0" });
         let held = checked(&spec);
-        let variable = json!({ "name": "HOLD_FELIX_FORMATS_AT", "value": "0.2.0" });
+        let variable = json!({ "name": "OPTIONAL_FELIX_HOLD_FORMATS_AT", "value": "0.7.0" });
         assert_eq!(template(&held)["spec"]["containers"][0]["env"][0], variable);
         let everything = serde_json::to_string(&objects(&held)).unwrap();
         assert!(!everything.contains("hold_formats_at") && !everything.contains("hold-formats-at"));

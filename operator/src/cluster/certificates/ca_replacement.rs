@@ -134,24 +134,17 @@ pub(crate) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
     };
     let (reason, obstacle) = lagging_broker(observed, &authority, &step)
         .map_or((WAITING_FOR_BROKERS, String::new()), |(pod, broker)| {
-            explain(&step, pod, broker)
+            explain(pod, broker)
         });
     no(reason, format!("{awaited}{obstacle}"))
 }
 
 /// The reason and the message for a broker that has not completed the step.
-fn explain(step: &Step, pod: &str, broker: &BrokerTrust) -> (&'static str, String) {
+fn explain(pod: &str, broker: &BrokerTrust) -> (&'static str, String) {
     match broker {
         BrokerTrust::NoAnswer(error) => (
             "NoAnswer",
             format!(". Pod {pod} does not answer: {error}. If its node is gone, delete the pod"),
-        ),
-        BrokerTrust::Answered { .. } if is_stuck(step, broker) => (
-            "BrokerTooOld",
-            format!(
-                ". The image of pod {pod} is too old to close the connections between brokers that still use the old CA. Set \
-                 spec.image to a newer one"
-            ),
         ),
         BrokerTrust::Answered { .. } => (
             WAITING_FOR_BROKERS,
@@ -181,7 +174,7 @@ pub(crate) fn awaited(observed: &Observed, now: OffsetDateTime) -> Option<Pendin
         }
         Step::Trusting | Step::Switching | Step::Withdrawing => {
             match lagging_broker(observed, &authority, &step) {
-                Some((_, broker)) if is_stuck(&step, broker) => Some(PendingStep::Other),
+                Some((_, BrokerTrust::NoAnswer(_))) => Some(PendingStep::Other),
                 _ => Some(PendingStep::Brokers),
             }
         }
@@ -201,12 +194,4 @@ fn lagging_broker<'a>(
 ) -> Option<(&'a String, &'a BrokerTrust)> {
     let mut brokers = observed.broker_trust.iter().flatten();
     brokers.find(|(_, broker)| !authority.is_followed_by(step, broker))
-}
-
-/// Whether a lagging broker needs a person: it is unreachable, or too old to report the CAs that it trusts.
-fn is_stuck(step: &Step, broker: &BrokerTrust) -> bool {
-    match broker {
-        BrokerTrust::NoAnswer(_) => true,
-        BrokerTrust::Answered { peer_cas, .. } => peer_cas.is_none() && *step == Step::Withdrawing,
-    }
 }

@@ -73,7 +73,7 @@ pub(crate) async fn sync(
     let may_write = !dry_run;
     // The Service stays while a broker restarts: a new load balancer would have another address.
     let Some((broker, applied)) = broker else {
-        return pending("no broker answers at present");
+        return pending("no broker can be configured at present; condition Ready says why");
     };
     let refused = |error: ReconcileError| {
         if error.is_race() {

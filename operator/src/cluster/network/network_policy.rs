@@ -1,5 +1,5 @@
-//! Applies or deletes the NetworkPolicy of a cluster. Roles that were written for 0.2.0 have no rule for that kind, so a cluster
-//! without `spec.networkPolicy` must work without the permission.
+//! Applies or deletes the NetworkPolicy of a cluster. Users may write the operator's Role by hand, so a cluster
+//! without `spec.networkPolicy` must work without the permission for that kind.
 
 use k8s_openapi::api::networking::v1::NetworkPolicy;
 

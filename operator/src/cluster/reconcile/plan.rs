@@ -3,14 +3,13 @@
 use std::time::Duration;
 
 use felix_admin::{Limits, Mode};
-use felix_crds::{AuthenticationKind, Condition, ConditionStatus};
+use felix_crds::{Condition, ConditionStatus};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt;
 use time::OffsetDateTime;
 
 use crate::cluster::{
     admin::{
-        authentication::Trouble,
         limits,
         membership::{self, Change, MemberChange},
         zones::{self, ZoneChange},
@@ -158,7 +157,7 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     let paused = inputs.observed.cluster.spec.paused;
     let mut steps = Vec::new();
     // The StatefulSet of a paused cluster is not applied, so its members stay, too.
-    if inputs.applied.has_stateful_set {
+    if inputs.applied.has_stateful_set && state.reports.too_old().is_none() {
         // Zones come first, because a change of members places replicas.
         let zones = zones::due(cluster, &state.locations, views);
         if !zones.is_empty() {
@@ -301,16 +300,7 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
             "pod {pod} is drained first, because its claim is already deleted"
         ));
     }
-    let authentication = state.outcomes.authentication.as_ref();
-    let checks_tokens = authentication
-        .is_some_and(|applied| applied.mode != Mode::None && applied.trouble != Some(Trouble::AwaitsRestart));
-    let why = if checks_tokens
-        && !cluster.has_peers()
-        && cluster.authentication.kind == AuthenticationKind::None
-    {
-        // The restart may bring an older image, which can only read the catalogue of a single broker without authentication.
-        "the broker is restarted once it has stopped asking for tokens; see condition AuthenticationApplied"
-    } else if inputs.observed.cluster.spec.paused {
+    let why = if inputs.observed.cluster.spec.paused {
         "the next pod is restarted once spec.paused is false"
     } else if !inputs.applied.has_stateful_set {
         "the next pod is restarted once the StatefulSet is applied"

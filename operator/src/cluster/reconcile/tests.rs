@@ -27,6 +27,7 @@ mod strict;
 mod teams;
 mod transport;
 mod unmounted_disks;
+mod upgrade;
 mod users;
 mod waiting;
 mod zones;

@@ -133,50 +133,24 @@ mod tests {
 
     #[test]
     fn an_upgrade_of_kubernetes_gives_the_template_another_revision_and_restarts_nothing() {
-        let made_from = |hash: Option<&str>| {
-            let mut template = json!({
-                "metadata": { "annotations": { "felix.dev/config-hash": "1" } },
-                "spec": { "containers": [{ "name": "broker", "image": "felix:1" }], "tolerations": [{ "key": "a" }] },
-            });
-            if let Some(hash) = hash {
-                template["metadata"]["annotations"]["felix.dev/template-hash"] = json!(hash);
-            }
-            template
-        };
-        // An older operator wrote no hash into the template.
-        for hash in [Some("same"), None] {
-            let mut workload = workload(Vec::new());
-            let set = workload.stateful_set.as_mut().unwrap();
-            set.spec = serde_json::from_value(json!({
-                "serviceName": "demo-brokers", "selector": {}, "template": made_from(hash),
+        // The stored template of the first operator has no hash.
+        for annotations in [json!({ "felix.dev/template-hash": "same" }), json!({})] {
+            let mut old = pod(0, "old", true);
+            old.metadata.annotations = serde_json::from_value(annotations.clone()).unwrap();
+            let mut workload = workload(vec![old]);
+            workload.stateful_set.as_mut().unwrap().spec = serde_json::from_value(json!({
+                "serviceName": "demo-brokers", "selector": {}, "template": { "metadata": { "annotations": annotations } },
             }))
             .unwrap();
-            let mut old = serde_json::to_value(pod(0, "old", true)).unwrap();
-            old["metadata"]["annotations"] = made_from(hash)["metadata"]["annotations"].clone();
-            old["spec"] = made_from(hash)["spec"].clone();
-            // What Kubernetes adds to each pod.
-            old["spec"]["nodeName"] = json!("node-1");
-            old["spec"]["tolerations"] = json!([{ "key": "a" }, { "key": "node.kubernetes.io/not-ready" }]);
-            workload.pods = vec![serde_json::from_value(old.clone()).unwrap()];
-            assert_eq!(next(&workload, 1, is_ready), RestartStep::Settled, "{hash:?}");
-            for (pointer, value) in [
-                ("/metadata/annotations/felix.dev~1template-hash", json!("other")),
-                ("/spec/containers/0/image", json!("felix:0")),
-            ] {
-                if hash.is_some() != pointer.ends_with("hash") {
-                    continue;
-                }
-                let mut other = old.clone();
-                let Some(place) = other.pointer_mut(pointer) else {
-                    continue;
-                };
-                *place = value;
-                workload.pods = vec![serde_json::from_value(other).unwrap()];
-                assert!(
-                    matches!(next(&workload, 1, is_ready), RestartStep::Restart(_)),
-                    "{hash:?} {pointer}"
-                );
-            }
+            assert_eq!(
+                next(&workload, 1, is_ready),
+                RestartStep::Settled,
+                "{annotations}"
+            );
+            let of_pod = workload.pods[0].annotations_mut();
+            of_pod.insert("felix.dev/template-hash".to_owned(), "other".to_owned());
+            let step = next(&workload, 1, is_ready);
+            assert!(matches!(step, RestartStep::Restart(_)), "{annotations}");
         }
     }
 

@@ -9,7 +9,7 @@ use k8s_openapi::api::{
     core::v1::{Pod, PodTemplateSpec},
 };
 use kube::ResourceExt;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::restart::is_ready;
 use crate::{
@@ -21,7 +21,7 @@ use crate::{
         volumes::offset_jumps,
     },
     k8s::{
-        difference::{difference, hex_digest, without_nulls},
+        difference::hex_digest,
         names::{
             BROKER_CONTAINER, RESTARTED_AT, ROLLOUT_RESTART, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH,
             string_map,
@@ -60,18 +60,8 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
         (TEMPLATE_HASH, &hash),
     ]);
     let same = |key: &str| live.is_some_and(|set| set.annotations().get(key) == origin.get(key));
-    if same(TEMPLATE_HASH) {
-        // A template of an older operator has no hash in it. Adding one would change the template.
-        if live
-            .and_then(template_of)
-            .is_some_and(|template| hash_in(template).is_none())
-            && let Some(annotations) = pod
-                .metadata
-                .as_mut()
-                .and_then(|metadata| metadata.annotations.as_mut())
-        {
-            annotations.remove(TEMPLATE_HASH);
-        }
+    // Adding the hash to a stored template that lacks it would restart the brokers.
+    if same(TEMPLATE_HASH) && live.and_then(template_of).and_then(hash_in).is_some() {
         let change = Change::Nothing;
         return Template { pod, origin, change };
     }
@@ -120,8 +110,7 @@ pub(crate) fn restarts_to_open(observed: &Observed) -> bool {
 pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -> bool {
     let live = observed.workload.stateful_set.as_ref();
     let is_from_spec = |template: &PodTemplateSpec| {
-        hash_in(template).is_some()
-            && rollout_restart(template).is_none()
+        rollout_restart(template).is_none()
             && restarted_at(template) == observed.cluster.annotations().get(RESTARTED_AT)
     };
     match choose(live, cluster).change {
@@ -148,27 +137,12 @@ pub(crate) fn template_of(stateful_set: &StatefulSet) -> Option<&PodTemplateSpec
 }
 
 /// Whether a pod was created from the StatefulSet's template, ignoring what Kubernetes adds to either. The hash that a pod
-/// inherits decides. A template of an older operator has none, so the pod is compared with it field by field.
+/// inherits decides.
 pub(crate) fn is_made_from_template(pod: &Pod, stateful_set: &StatefulSet) -> bool {
-    let Some(template) = template_of(stateful_set) else {
-        return false;
-    };
-    if let Some(hash) = hash_in(template) {
-        return pod.annotations().get(TEMPLATE_HASH) == Some(hash)
-            && pod.annotations().get(ROLLOUT_RESTART) == rollout_restart(template);
-    }
-    let mut expected = json!({ "metadata": template.metadata, "spec": template.spec });
-    // Kubernetes appends tolerations to those of the template.
-    let tolerations = |spec: &Value| spec["tolerations"].as_array().cloned().unwrap_or_default();
-    let pod = json!(pod);
-    let has = tolerations(&pod["spec"]);
-    if tolerations(&expected["spec"])
-        .iter()
-        .all(|toleration| has.contains(toleration))
-    {
-        expected["spec"]["tolerations"] = json!(has);
-    }
-    expected["spec"].is_object() && difference(&pod, &without_nulls(expected)).is_none()
+    template_of(stateful_set).is_some_and(|template| {
+        pod.annotations().get(TEMPLATE_HASH) == hash_in(template)
+            && pod.annotations().get(ROLLOUT_RESTART) == rollout_restart(template)
+    })
 }
 
 /// When `kubectl rollout restart` was last run.

@@ -102,12 +102,6 @@ pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, state: &Clust
 
 fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
     match trouble {
-        Trouble::BrokerTooOld => (
-            "BrokerTooOld",
-            "the broker lets everybody in: its image is too old for spec.authentication, and an upgrade of the operator does not \
-             change it. Set spec.image to a newer one. That restarts the broker, which empties its memory streams"
-                .to_owned(),
-        ),
         Trouble::Paused => (
             "Paused",
             "the broker's keys or rules are out of date: set spec.paused to false".to_owned(),
@@ -143,13 +137,9 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
             let (reason, message) = explain_password(why);
             (reason, format!("spec.authentication.users[{index}].passwordSecret: {message}"))
         }
-        Trouble::UsersRefused(why) => (
-            "UsersRefused",
-            format!("spec.authentication.users: the brokers have all keys and rules, but no users: {why}"),
-        ),
-        Trouble::PrefixRulesRefused(why) => (
+        Trouble::Refused(why) => (
             "RulesRefused",
-            format!("spec.authentication.access: the brokers have all settings but the rules with a prefix and the right manage: {why}"),
+            format!("the brokers keep their former keys, users and rules, because they refuse spec.authentication: {why}"),
         ),
         Trouble::Failed(error) => ("NotApplied", format!("spec.authentication was not applied: {error}")),
     }

@@ -3,7 +3,7 @@
 use felix_crds::{ConditionStatus, Finding};
 use kube::ResourceExt;
 
-use super::{ClusterState, formats::major_and_minor, kafka::TOO_OLD};
+use super::ClusterState;
 use crate::cluster::{
     build::has_external_kafka, certificates::material::own::has_host, network::external_kafka::ExternalKafka,
     validated::ValidatedCluster,
@@ -12,16 +12,12 @@ use crate::cluster::{
 /// Whether Kafka's clients outside of Kubernetes can use every broker, provided that DNS has the domain.
 const EXTERNAL_KAFKA_READY: &str = "ExternalKafkaReady";
 
-/// The first release whose brokers have the external port.
-const FIRST_RELEASE: (u32, u32) = (0, 5);
-
 pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {
     let external = cluster.external_kafka()?;
     // No pod is restarted for a Service that is refused.
     let trouble = no_service(state)
         .filter(|_| state.outcomes.external.is_refused)
         .or_else(|| restarting(&external, state))
-        .or_else(|| too_old(state))
         .or_else(|| no_service(state))
         .or_else(|| missing_names(&external, cluster, state));
     Some(trouble.unwrap_or_else(|| {
@@ -45,18 +41,6 @@ fn restarting(external: &ExternalKafka, state: &ClusterState) -> Option<Finding>
         external.setting()
     );
     Some(Finding::no(EXTERNAL_KAFKA_READY, "Restarting", message))
-}
-
-fn too_old(state: &ClusterState) -> Option<Finding> {
-    let is_too_old = |version: &str| major_and_minor(version).is_some_and(|release| release < FIRST_RELEASE);
-    let mut brokers = state.reports.brokers.iter();
-    let broker = brokers.find(|broker| is_too_old(&broker.version))?;
-    let message = format!(
-        "spec.external.kafka: pod {} runs version {}, which does not serve Kafka's clients outside. Set spec.image to 0.5.0 or later, or \
-         remove spec.external.kafka",
-        broker.pod, broker.version
-    );
-    Some(Finding::no(EXTERNAL_KAFKA_READY, TOO_OLD, message))
 }
 
 /// ExternalReady knows whether the brokers ask for tokens, and whether the Service has an address.

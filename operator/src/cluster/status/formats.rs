@@ -2,14 +2,15 @@
 
 use felix_crds::Finding;
 
+use super::upgrade::advice_on_old_hold;
+use crate::brokers::version::{is_too_old, major_and_minor};
+
 /// Whether the stored formats allow a rollback to the release that `holdFormatsAt` names.
 const FORMATS_HELD: &str = "FormatsHeld";
 
-/// `finalized` is the release that the stored formats need. Brokers before 0.4.0 do not report it, and there is no condition then.
-pub(super) fn finding(held: Option<&str>, finalized: Option<&str>) -> Option<Finding> {
-    let held = held?;
-    let finalized = finalized?;
-    Some(if major_and_minor(finalized)? <= major_and_minor(held)? {
+/// `finalized` is the release that the stored formats need.
+pub(super) fn finding(held: &str, finalized: &str) -> Option<Finding> {
+    let mut finding = if major_and_minor(finalized)? <= major_and_minor(held)? {
         Finding::yes(
             FORMATS_HELD,
             "Held",
@@ -21,13 +22,11 @@ pub(super) fn finding(held: Option<&str>, finalized: Option<&str>) -> Option<Fin
              set the field to {finalized}, or remove it"
         );
         Finding::no(FORMATS_HELD, "TooLate", message)
-    })
-}
-
-/// The numbers of a version such as `v0.3.1`.
-pub(crate) fn major_and_minor(release: &str) -> Option<(u32, u32)> {
-    let mut numbers = release.trim_start_matches('v').split('.').map(str::parse);
-    Some((numbers.next()?.ok()?, numbers.next()?.ok()?))
+    };
+    if is_too_old(held) {
+        finding.message += &format!(". {}", advice_on_old_hold(held));
+    }
+    Some(finding)
 }
 
 #[cfg(test)]
@@ -35,17 +34,18 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_hold_is_too_late_once_the_formats_need_a_later_release() {
-        for (held, finalized, reason) in [
-            (Some("0.3.0"), Some("0.2.0"), Some("Held")),
-            (Some("v0.3"), Some("0.3.0"), Some("Held")),
-            (Some("0.3.7"), Some("0.4.0"), Some("TooLate")),
-            (Some("0.9.0"), Some("0.10.0"), Some("TooLate")),
-            (Some("0.3.0"), None, None),
-            (None, Some("0.4.0"), None),
+    fn a_hold_is_too_late_after_a_newer_release_is_finalized_and_an_old_one_is_named() {
+        for (held, finalized, reason, is_old) in [
+            ("0.7.0", "0.2.0", "Held", false),
+            ("v0.7", "0.7.0", "Held", false),
+            ("0.7.1", "0.8.0", "TooLate", false),
+            ("0.9.0", "0.10.0", "TooLate", false),
+            ("0.6.0", "0.2.0", "Held", true),
+            ("0.3.0", "0.4.0", "TooLate", true),
         ] {
-            let found = finding(held, finalized).map(|finding| finding.reason);
-            assert_eq!(found, reason, "{held:?} {finalized:?}");
+            let found = finding(held, finalized).unwrap();
+            assert_eq!(found.reason, reason, "{held} {finalized}");
+            assert_eq!(found.message.contains("Set spec.holdFormatsAt to 0.7.0"), is_old);
         }
     }
 }

@@ -7,7 +7,7 @@ use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::SEVERE, shards, workload};
+use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::SEVERE, shards, upgrade, workload};
 use crate::{
     cluster::{
         observed::{Observed, Workload},
@@ -105,7 +105,7 @@ impl Health {
             .as_ref()
             .map_or(&[][..], |status| &status.conditions);
         let is_severe = connected.is_some_and(|connected| SEVERE.contains(&connected.reason));
-        if is_severe || health.lost_nodes.is_some() {
+        if is_severe || health.lost_nodes.is_some() || upgrade::refused_pod(state).is_some() {
             return health;
         }
         // The pod of a replaced broker is away on purpose, however old it is. This counts as a start, which the new pod

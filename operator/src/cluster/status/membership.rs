@@ -2,14 +2,13 @@
 
 use felix_admin::{Member, MemberState};
 use felix_crds::{ConditionStatus, Finding};
-use k8s_openapi::api::core::v1::Pod;
 
 use super::{ClusterState, READY, health::AVAILABLE, workload};
 use crate::{
     brokers::ClusterView,
     cluster::{
         admin::membership::{Change, LossConsent, Views},
-        build::{PEER_FLAG, has_peers},
+        build::has_peers,
         observed::Observed,
         validated::ValidatedCluster,
     },
@@ -20,13 +19,7 @@ use crate::{
 pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 
 /// Reasons that only the brokers know of, and that may need a person.
-pub(super) const SEVERE: [&str; 5] = [
-    "BrokerTooOld",
-    "ListedAsLost",
-    VOLUME_LOST,
-    "VolumeRefused",
-    "VolumesEmpty",
-];
+pub(super) const SEVERE: [&str; 4] = ["ListedAsLost", VOLUME_LOST, "VolumeRefused", "VolumesEmpty"];
 
 /// The reason while a pod runs on another volume than the one with its broker's logs.
 pub(crate) const VOLUME_LOST: &str = "VolumeLost";
@@ -47,7 +40,7 @@ pub(super) fn finding(
     }
     let views = &state.views;
     let is_bootstrapped = views.min_replicas(cluster).is_some();
-    let finding = too_old(state, is_bootstrapped).or_else(|| refused_volume(cluster, state));
+    let finding = refused_volume(cluster, state);
     Some(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
             (Some((_, view)), _) => with_majority(cluster, view, state, consent),
@@ -84,29 +77,6 @@ pub(super) fn readiness(
         }
         _ => ready,
     }
-}
-
-fn too_old(state: &ClusterState, is_bootstrapped: bool) -> Option<Finding> {
-    state.workload.pods.iter().any(refuses_peers).then(|| {
-        let way_back = if is_bootstrapped { "" } else { ", or spec.replicas to 1" };
-        let message = format!(
-            "the broker's image is too old for several brokers, and an upgrade of the operator does not change it. Set spec.image to \
-             a newer one{way_back}"
-        );
-        Finding::no(BROKERS_CONNECTED, "BrokerTooOld", message)
-    })
-}
-
-/// Whether a pod has exited with the error of a broker that does not know the peer flags. The version number does not reveal
-/// that.
-fn refuses_peers(pod: &Pod) -> bool {
-    let containers = pod
-        .status
-        .iter()
-        .flat_map(|status| status.container_statuses.iter().flatten());
-    let states = containers.flat_map(|container| container.state.iter().chain(&container.last_state));
-    let mut messages = states.filter_map(|state| state.terminated.as_ref()?.message.as_ref());
-    messages.any(|words| words.contains(&format!("unexpected argument '{PEER_FLAG}'")))
 }
 
 fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Finding> {

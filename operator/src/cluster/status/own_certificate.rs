@@ -83,20 +83,6 @@ fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'stat
 
 /// A broker that cannot show the certificate although it is copied.
 fn lagging_broker(state: &ClusterState) -> Option<Finding> {
-    let is_too_old = |version: &str| version.starts_with("0.1.") || version.starts_with("0.2.");
-    if let Some(broker) = state
-        .reports
-        .brokers
-        .iter()
-        .find(|broker| is_too_old(&broker.version))
-    {
-        let message = format!(
-            "spec.tls.secretName: pod {} runs version {}, which shows only the managed certificate. Upgrade the brokers: set \
-             spec.image to 0.3.0 or later",
-            broker.pod, broker.version
-        );
-        return Some(Finding::no(CERTIFICATE_ACCEPTED, "BrokerTooOld", message));
-    }
     let mut pods = state.workload.pods.iter();
     let pod = pods.find(|pod| !has_extra_certificate(pod.spec.as_ref()))?;
     let message = format!("pod {} shows the certificate after its restart", pod.name_any());

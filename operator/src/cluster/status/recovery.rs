@@ -152,19 +152,11 @@ fn no_backup(cluster: &ValidatedCluster, wanted: &Recovery) -> Finding {
 fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {
     let job = cluster.names.recovery();
     let Some(run) = recovery::run(cluster, state) else {
-        return match recovery::too_old(wanted, state) {
-            Some(version) => {
-                let message = format!(
-                    "spec.recovery.writer needs brokers of 0.5.0, and these have {version}; change spec.image"
-                );
-                Finding::no(RECOVERED, "BrokerTooOld", message)
-            }
-            None => Finding::no(
-                RECOVERED,
-                "WaitingForBrokers",
-                "the restore begins when all brokers serve as the spec says",
-            ),
-        };
+        return Finding::no(
+            RECOVERED,
+            "WaitingForBrokers",
+            "the restore begins when all brokers serve as the spec says",
+        );
     };
     match &run.state {
         RunState::Starting | RunState::Running | RunState::Succeeded { .. } => {

@@ -110,12 +110,6 @@ fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'s
         .or_else(|| state.views.refusal(Change::Remove));
     Some(match (next_to_leave(cluster, view), refusal) {
         (None, _) => ("ScalingDown", "the last pod is about to stop".to_owned()),
-        (Some(_), _) if !view.can_move_shards() => (
-            "BrokerTooOld",
-            format!(
-                "the brokers' image is too old to move shards: set spec.image to a newer one. {way_back}"
-            ),
-        ),
         (Some(member), _) if !member.draining && state.locations.forbids_scale_down(cluster) => (
             "UnevenZones",
             format!(

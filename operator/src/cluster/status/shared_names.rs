@@ -11,7 +11,7 @@ const MAX_LISTED: usize = 5;
 pub(super) fn finding(teams: Option<&TeamsResponse>) -> Option<Finding> {
     let teams = teams.filter(|teams| !teams.spec.teams.is_empty())?;
     let Some(shared) = &teams.shared_names else {
-        let message = "all readers of a stream share the names without a team's prefix, until all brokers have 0.7.0 and hold no older formats";
+        let message = "all readers of a stream share the names without a team's prefix, until spec.holdFormatsAt is 0.7.0 or later, or removed";
         return Some(Finding::unknown(TEAMS_ISOLATED, "NotUpgraded", message));
     };
     if shared.is_empty() {

@@ -97,15 +97,9 @@ fn over_zones(cluster: &ValidatedCluster, state: &ClusterState, zones: &str) -> 
         let message = "no majority of the brokers responds; see condition BrokersConnected";
         return Finding::unknown(SPREAD, "NoAnswer", message);
     };
-    let not_stored = |why: &str| {
-        let message = format!("replicas are placed without regard to zones: {why}");
-        Finding::no(SPREAD, "ZonesNotStored", message)
-    };
-    if !view.knows_zones() {
-        return not_stored("upgrade the brokers to 0.3.0 or later");
-    }
     if let Some(refusal) = &state.outcomes.zone_refusal {
-        return not_stored(&refusal.message);
+        let message = format!("replicas are placed without regard to zones: {}", refusal.message);
+        return Finding::no(SPREAD, "ZonesNotStored", message);
     }
     let has_all_zones = state.locations.not_stored(view).is_empty()
         && view.brokers.iter().all(|member| member.zone.is_some());

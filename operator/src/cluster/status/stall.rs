@@ -29,6 +29,7 @@ const LASTING: [&str; 29] = [
     "ContainerWaiting",
     "CrashLoop",
     "ForeignClaim",
+    "HoldTooOld",
     "ImagePull",
     "KeysUnreadable",
     "ListedAsLost",
@@ -47,7 +48,6 @@ const LASTING: [&str; 29] = [
     "TooManyTeams",
     "UnevenZones",
     "UnknownStorageClass",
-    "UsersRefused",
     "VolumeLost",
     "VolumeRefused",
     "VolumesEmpty",
@@ -63,7 +63,7 @@ pub(crate) fn stall(conditions: &[Condition]) -> Stall {
     let is_recovery_stuck = [RECOVERING, RECOVERY_FAILED].contains(&reason)
         && conditions
             .iter()
-            .any(|c| c.kind == RECOVERED && ["Failed", "BrokerTooOld"].contains(&c.reason.as_str()));
+            .any(|c| c.kind == RECOVERED && c.reason == "Failed");
     if FINAL.contains(&reason) {
         Stall::Now
     } else if is_recovery_stuck || LASTING.contains(&reason) {

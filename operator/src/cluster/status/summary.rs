@@ -47,9 +47,7 @@ fn is_problem(finding: &Finding, is_planned: bool) -> bool {
         (READY | PROGRESSING | AVAILABLE | BROKERS_CONNECTED | "Recovered", _) => true,
         (_, "Unlimited" | "Moving" | "Suspended" | "Recovering" | "Restarting") => true,
         ("CaReplaced", "Pending" | "WaitingForClients" | "WaitingForBrokers") => true,
-        // Clusters keep their image when the operator is upgraded.
-        ("ReplicatesOverTcp", "BrokerTooOld") => true,
-        (SHARDS_REPLICATED, _) | (_, "NoAnswer" | "BrokerTooOld") => is_planned,
+        (SHARDS_REPLICATED, _) | (_, "NoAnswer") => is_planned,
         _ => false,
     };
     finding.status == ConditionStatus::False && !is_expected

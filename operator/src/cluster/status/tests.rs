@@ -45,7 +45,7 @@ fn broker(receive: (i64, i64), send: (i64, i64)) -> BrokerStatus {
     BrokerStatus {
         id: "b-1".to_owned(),
         pod: "demo-broker-0".to_owned(),
-        version: "0.1.0".to_owned(),
+        version: "0.8.0".to_owned(),
         udp_buffers: UdpBufferStatus {
             receive: buffer(receive),
             send: buffer(send),

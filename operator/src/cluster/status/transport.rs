@@ -7,7 +7,6 @@
 use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding};
 use jiff::{SignedDuration, Timestamp};
 
-use super::formats::major_and_minor;
 use crate::{cluster::admin::reports::Reports, k8s::names::PEER_PORT};
 
 /// Whether the brokers send records to each other over TCP.
@@ -15,10 +14,7 @@ const REPLICATES_OVER_TCP: &str = "ReplicatesOverTcp";
 const CONNECTED: &str = "Connected";
 const CONNECTING: &str = "Connecting";
 const UNREACHABLE: &str = "PortUnreachable";
-const TOO_OLD: &str = "BrokerTooOld";
 
-/// The first release whose brokers have a TCP port for peers.
-const FIRST_RELEASE: (u32, u32) = (0, 4);
 /// The time that links get to return to TCP.
 const CONNECTING_FOR: SignedDuration = SignedDuration::from_mins(1);
 
@@ -31,17 +27,8 @@ pub(super) fn finding(
 ) -> Option<Finding> {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     let before = conditions.find(|condition| condition.kind == REPLICATES_OVER_TCP);
-    let mut releases = reports
-        .brokers
-        .iter()
-        .filter_map(|broker| major_and_minor(&broker.version));
     if reports.brokers.len() < 2 {
         return None;
-    }
-    if releases.any(|release| release < FIRST_RELEASE) {
-        let message = "brokers before 0.4.0 replicate over UDP, which takes more processor time. status.brokers has their versions; \
-                       to upgrade them, set spec.image";
-        return Some(Finding::no(REPLICATES_OVER_TCP, TOO_OLD, message));
     }
     if is_planned || reports.failure.is_some() {
         return before.and_then(unchanged);
@@ -84,7 +71,7 @@ fn has_lasted(before: &Condition, now: &str) -> bool {
 
 /// The previous finding, unless a reconcile that did not ask the brokers has replaced it.
 fn unchanged(before: &Condition) -> Option<Finding> {
-    let mut reasons = [CONNECTED, CONNECTING, UNREACHABLE, TOO_OLD].into_iter();
+    let mut reasons = [CONNECTED, CONNECTING, UNREACHABLE].into_iter();
     Some(Finding {
         kind: REPLICATES_OVER_TCP,
         status: before.status,

@@ -69,7 +69,6 @@ async fn consents(views: &Views) -> BTreeMap<String, Consent> {
         let consent = match broker.member_may_stop(&member.id).await {
             Ok(MayStop { may_stop: true, .. }) => Consent::Given,
             Ok(MayStop { reason, .. }) => Consent::Refused(reason.unwrap_or_default()),
-            Err(error) if error.is_not_found() => Consent::BrokerTooOld,
             Err(error) => Consent::Refused(error.to_string()),
         };
         (member.id.clone(), consent)

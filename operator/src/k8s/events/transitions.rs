@@ -64,8 +64,6 @@ pub(super) fn events<'a>(
             ("Ready", _) if new.message.contains(SEE_CONDITION) => false,
             // Streams without a limit are the default, and may well be intended.
             ("RetentionFits", "Unlimited") => false,
-            // Clusters keep their image when the operator is upgraded.
-            ("ReplicatesOverTcp", "BrokerTooOld") => false,
             // Each restart of a pod makes this condition Unknown for a moment.
             ("Spread", _) if planned => false,
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own

@@ -7,8 +7,7 @@ const NAME: &str = "stream-0";
 
 /// A cluster of this many brokers, and a FelixStream without any option.
 async fn with_brokers(replicas: usize) -> Lab {
-    let mut view = cluster_view(&[true; 3]);
-    view["level"] = json!(2);
+    let view = cluster_view(&[true; 3]);
     let lab = lab_with(1, move |asked| {
         (asked.path == "/api/v1/cluster").then(|| (200, view.clone()))
     })

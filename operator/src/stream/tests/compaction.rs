@@ -1,4 +1,4 @@
-//! A compacted stream: what the broker gets, and the status if it is too old or keeps a plain stream of that name.
+//! A compacted stream: what the broker gets, and the status if it keeps a plain stream of that name.
 
 use super::*;
 
@@ -31,28 +31,21 @@ async fn only_a_compacted_stream_is_sent_with_the_field() {
 
 #[tokio::test]
 async fn refused_compaction_names_the_remedy() {
-    for (status, refusal, remedy) in [
-        (
-            422,
-            json!({ "code": "Invalid", "message": "spec: unknown field `compaction`" }),
-            "spec.compacted needs brokers of 0.4.0",
-        ),
-        (
-            409,
-            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.compaction" }),
-            "with compacted: false",
-        ),
-    ] {
-        let lab = lab_with(1, move |asked| {
-            let compaction = asked.body["spec"].get("compaction");
-            compaction.map(|_| (status, refusal.clone()))
-        })
-        .await;
-        write(&lab, false).await;
-        write(&lab, true).await;
-        assert_ne!(lab.ready(NAME), "Serving");
-        assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
-    }
+    let lab = lab_with(1, |asked| {
+        let refusal =
+            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.compaction" });
+        let compaction = asked.body["spec"].get("compaction");
+        compaction.map(|_| (409, refusal))
+    })
+    .await;
+    write(&lab, false).await;
+    write(&lab, true).await;
+    assert_ne!(lab.ready(NAME), "Serving");
+    assert!(
+        lab.message(NAME).contains("with compacted: false"),
+        "{}",
+        lab.message(NAME)
+    );
 }
 
 #[tokio::test]

@@ -31,29 +31,18 @@ async fn each_change_reaches_the_broker_and_none_is_sent_only_to_remove_a_codec(
 }
 
 #[tokio::test]
-async fn older_brokers_and_held_formats_get_a_remedy() {
-    for (status, code, message, remedy) in [
-        (
-            422,
-            "Invalid",
-            "spec: unknown field `compression`",
-            "spec.compression needs brokers of 0.5.0",
-        ),
-        (
-            409,
-            "UpgradeInProgress",
-            "remove holdFormatsAt",
-            "remove holdFormatsAt",
-        ),
-    ] {
-        let lab = lab_with(1, move |asked| {
-            let refusal = (status, json!({ "code": code, "message": message }));
-            asked.body["spec"].get("compression").map(|_| refusal)
-        })
-        .await;
-        write(&lab, Some("zstd")).await;
-        assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
-        write(&lab, Some("none")).await;
-        assert_eq!(lab.ready(NAME), "Serving");
-    }
+async fn held_formats_get_a_remedy() {
+    let lab = lab_with(1, |asked| {
+        let refusal = json!({ "code": "UpgradeInProgress", "message": "remove holdFormatsAt" });
+        asked.body["spec"].get("compression").map(|_| (409, refusal))
+    })
+    .await;
+    write(&lab, Some("zstd")).await;
+    assert!(
+        lab.message(NAME).contains("remove holdFormatsAt"),
+        "{}",
+        lab.message(NAME)
+    );
+    write(&lab, Some("none")).await;
+    assert_eq!(lab.ready(NAME), "Serving");
 }

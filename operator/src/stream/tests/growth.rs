@@ -48,7 +48,7 @@ async fn a_refused_growth_holds_up_no_other_field_and_can_be_taken_back() {
         ("Growing", "GrowthWaiting", "the way out"),
         ("UpgradeInProgress", "GrowthRefused", "the way out"),
         ("OlderClients", "GrowthWaiting", "the way out"),
-        ("Immutable", "BrokerTooOld", "spec.image"),
+        ("Immutable", "GrowthRefused", "the way out"),
     ] {
         let lab = lab_with(1, move |asked| {
             let refusal = json!({ "code": code, "field": "spec.shards", "message": "the way out" });

@@ -1,4 +1,4 @@
-//! The deduplication window of a stream: what the broker gets, and the status if it is too old.
+//! The deduplication window of a stream.
 
 use super::*;
 
@@ -24,21 +24,4 @@ async fn the_window_is_sent_only_if_it_is_set() {
     write(&lab).await;
     assert_eq!(lab.ready(NAME), "Serving");
     assert_eq!(held(), Some(json!(5000)));
-}
-
-#[tokio::test]
-async fn an_older_broker_gets_a_remedy() {
-    let lab = lab_with(1, |asked| {
-        let refusal = json!({ "code": "Invalid", "message": "spec: unknown field `deduplicationWindow`" });
-        asked.body["spec"]
-            .get("deduplicationWindow")
-            .map(|_| (422, refusal))
-    })
-    .await;
-    write(&lab).await;
-    let message = lab.message(NAME);
-    assert!(
-        message.contains("spec.deduplicationWindow needs brokers of 0.4.0"),
-        "{message}"
-    );
 }

@@ -28,12 +28,6 @@ async fn the_broker_gets_the_rate_limit_only_while_it_is_set() {
 async fn a_refused_rate_limit_names_the_remedy_and_delays_no_revocation() {
     for (status, code, message, remedy) in [
         (
-            422,
-            "Invalid",
-            "spec: unknown field `publishBytesPerSecond`",
-            "upgrade the brokers",
-        ),
-        (
             409,
             "UpgradeInProgress",
             "remove holdFormatsAt",

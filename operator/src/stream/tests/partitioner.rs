@@ -1,4 +1,4 @@
-//! The partitioner of a stream: what the broker gets, and the status if it is too old or has another.
+//! The partitioner of a stream: what the broker gets, and the status if it has another.
 
 use super::*;
 
@@ -11,7 +11,7 @@ async fn write(lab: &Lab, partitioner: &str) {
 }
 
 #[tokio::test]
-async fn the_default_partitioner_is_left_out_for_older_brokers() {
+async fn the_default_partitioner_is_left_out() {
     for (partitioner, sent) in [("kafka", Some(json!("kafka"))), ("felix", None)] {
         let lab = lab(1).await;
         write(&lab, partitioner).await;
@@ -29,26 +29,15 @@ async fn the_default_partitioner_is_left_out_for_older_brokers() {
 
 #[tokio::test]
 async fn a_refused_partitioner_names_the_remedy() {
-    for (status, refusal, remedy) in [
-        (
-            422,
-            json!({ "code": "Invalid", "message": "spec: unknown field `partitioner`" }),
-            "spec.partitioner needs brokers of 0.4.0",
-        ),
-        (
-            409,
-            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.partitioner" }),
-            "with partitioner: \"felix\"",
-        ),
-    ] {
-        let lab = lab_with(1, move |asked| {
-            let partitioner = asked.body["spec"].get("partitioner");
-            partitioner.map(|_| (status, refusal.clone()))
-        })
-        .await;
-        lab.reconcile(NAME).await;
-        write(&lab, "kafka").await;
-        assert_ne!(lab.ready(NAME), "Serving");
-        assert!(lab.message(NAME).contains(remedy), "{}", lab.message(NAME));
-    }
+    let lab = lab_with(1, |asked| {
+        let refusal =
+            json!({ "code": "Immutable", "message": "delete the stream", "field": "spec.partitioner" });
+        asked.body["spec"].get("partitioner").map(|_| (409, refusal))
+    })
+    .await;
+    lab.reconcile(NAME).await;
+    write(&lab, "kafka").await;
+    assert_ne!(lab.ready(NAME), "Serving");
+    let message = lab.message(NAME);
+    assert!(message.contains("with partitioner: \"felix\""), "{message}");
 }

@@ -87,11 +87,9 @@ async fn shards_that_wait_for_their_broker_are_named() {
 }
 
 #[tokio::test]
-async fn a_quorum_stream_needs_three_brokers_that_know_its_class() {
-    for (replicas, level, reason) in [(1, 2, "TooFewBrokers"), (3, 1, "BrokerTooOld"), (3, 2, "Serving")] {
-        let mut view = cluster_view(&[true; 3]);
-        view["level"] = json!(level);
-        let lab = three(move |_| view.clone()).await;
+async fn a_quorum_stream_needs_three_brokers() {
+    for (replicas, reason) in [(1, "TooFewBrokers"), (3, "Serving")] {
+        let lab = three(|_| cluster_view(&[true; 3])).await;
         lab.edit(CLUSTER, "/spec/replicas", json!(replicas));
         set_class(&lab, "quorum");
         lab.reconcile("stream-0").await;

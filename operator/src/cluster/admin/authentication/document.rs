@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::{Authentication, Issuer, Kubernetes, Mode, Right, User};
+use felix_admin::{Authentication, Issuer, Kubernetes, Mode, User};
 use felix_crds::{AccessRule, AuthenticationSpec, IssuerSpec};
 
 use crate::{brokers::convert, k8s::signing_keys::Signer};
@@ -49,27 +49,6 @@ pub(super) fn document(
         issuers,
         users: sources.users,
     }
-}
-
-/// Whether a rule has a prefix or the right `manage`.
-pub(super) fn has_prefix_rules(document: &Authentication) -> bool {
-    let mut rules = document.access.iter();
-    rules.any(|rule| rule.prefix.is_some() || rule.may.contains(&Right::Manage))
-}
-
-/// Makes the settings fit brokers before 0.5.0. A rule with a prefix goes altogether, because without it the rule would allow more.
-pub(super) fn remove_prefix_rules(document: &mut Authentication) {
-    document.access.retain_mut(|rule| {
-        rule.may.retain(|right| *right != Right::Manage);
-        rule.prefix.is_none() && !rule.may.is_empty()
-    });
-}
-
-/// Makes the settings fit brokers that take no users. Those of 0.3.0 refuse the rules for them too.
-pub(super) fn remove_users(document: &mut Authentication) {
-    document.users.clear();
-    let rules = &mut document.access;
-    rules.retain(|rule| rule.user.as_deref().and_then(convert::password_user).is_none());
 }
 
 /// Whether every pod is refused, because there are no keys to check its token with.

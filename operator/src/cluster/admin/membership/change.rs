@@ -92,7 +92,7 @@ fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(
     let awaits_volume = view
         .replaced()
         .any(|lost| lost.name == member.name || lost.durable_shards > 0);
-    if !view.can_move_shards() || !others_are_up || awaits_volume {
+    if !others_are_up || awaits_volume {
         return None;
     }
     // A surplus member that is down is drained first: no other replica of its shards can move while its own is missing.

@@ -220,11 +220,8 @@ impl Authority {
         match (step, peer_cas) {
             (Step::Switching, _) => *shows_newest,
             (Step::Withdrawing, Some(cas)) => *cas == [newest],
-            (Step::Withdrawing, None) => !has_peers,
             (_, Some(cas)) => cas.contains(&newest),
-            // An older broker does not report its CAs. It reloads its files anyway, and has had the clients' grace period for
-            // that.
-            (_, None) => true,
+            (_, None) => !has_peers,
         }
     }
 

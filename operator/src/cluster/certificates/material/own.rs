@@ -4,7 +4,7 @@
 //! CA stays there until the brokers have certainly loaded the new certificate. All of this is stored in the Secret of the server
 //! certificate, in one write, so the operator may crash at any point.
 //!
-//! The managed certificate replaces a copy that has expired, because brokers of 0.3.0 would go on showing that.
+//! The managed certificate replaces a copy that has expired, so that no broker is given an expired certificate.
 
 mod check;
 

@@ -74,9 +74,9 @@ fn reached() -> Reached {
     };
     Reached {
         api: BrokerApi::new(endpoint).unwrap(),
-        mode: Some(Mode::None),
-        limits: None,
-        finalized_release: None,
+        mode: Mode::None,
+        limits: Limits::default(),
+        finalized_release: "0.8.0".to_owned(),
     }
 }
 
@@ -201,7 +201,6 @@ fn a_surplus_broker_is_drained_and_polled_until_it_is_empty() {
     let mut case = healthy(json!({ "replicas": 4 }));
     case.cluster.final_replicas = 3;
     let mut view = cluster_view(&[true; 4]);
-    view["level"] = json!(2);
     case.all_report(&view);
     let changes = vec![MemberChange {
         change: Change::Drain,
@@ -251,22 +250,13 @@ fn a_member_restarts_only_after_an_earlier_reconcile_has_closed_the_budget() {
 }
 
 #[test]
-fn a_restart_waits_for_the_stateful_set_and_for_a_single_broker_to_be_open() {
+fn a_restart_waits_for_the_stateful_set() {
     let mut case = healthy(json!({}));
     case.outdate_pods();
     assert_eq!(case.restart().unwrap(), "demo-broker-0");
     assert_eq!(case.requeue_seconds(), Some(15));
     case.applied.has_stateful_set = false;
     assert!(case.restart().unwrap().ends_with("the StatefulSet is applied"));
-    case.applied.has_stateful_set = true;
-    case.authenticates(Mode::Token, None);
-    assert!(
-        case.restart()
-            .unwrap()
-            .contains("once it has stopped asking for tokens")
-    );
-    case.cluster.authentication.kind = AuthenticationKind::Token;
-    assert_eq!(case.restart().unwrap(), "demo-broker-0");
 }
 
 #[test]
@@ -322,9 +312,9 @@ fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
             Some(60),
         ),
         (
-            "old image",
+            "refused rules",
             external(),
-            |case| case.authenticates(Mode::None, Some(Trouble::BrokerTooOld)),
+            |case| case.authenticates(Mode::None, Some(Trouble::Refused(String::new()))),
             Some(15),
         ),
         ("no address", external(), pending, Some(15)),

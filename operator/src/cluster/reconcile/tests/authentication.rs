@@ -12,7 +12,7 @@ use crate::{
 pub(super) struct Served {
     pub(super) lab: Lab,
     pub(super) broker: FakeBroker,
-    /// The body of the last PUT. Null stands for a broker that knows no tokens.
+    /// The body of the last PUT.
     pub(super) put: Arc<Mutex<Value>>,
     /// The error with which it responds to a PUT that has users, or rules for them. Null: it takes them.
     pub(super) refusal_of_users: Arc<Mutex<Value>>,
@@ -35,13 +35,6 @@ pub(super) async fn served_by(version: &'static str) -> Served {
             let refusal = refusal.lock().unwrap().clone();
             if !refusal.is_null() && asked.body["spec"].to_string().contains("password") {
                 return (409, refusal);
-            }
-            // Like a broker of 0.4.0.
-            if asked.body["spec"].to_string().contains("prefix") {
-                return (
-                    422,
-                    json!({ "code": "Invalid", "message": "unknown field `prefix`" }),
-                );
             }
             *put = asked.body;
         }
@@ -107,23 +100,6 @@ impl Served {
 
 fn rules(account: &str) -> Value {
     json!([{ "serviceAccount": account, "may": ["publish"] }])
-}
-
-#[tokio::test]
-async fn a_broker_that_knows_no_prefixes_gets_the_other_rules_and_no_wider_ones() {
-    let served = served().await;
-    let access = json!([
-        { "serviceAccount": "shop/*", "may": ["manage", "publish"], "prefix": "shop-" },
-        { "serviceAccount": "ops/*", "may": ["manage", "publish"] },
-    ]);
-    served.set(json!({ "type": "Token", "access": access })).await;
-    assert_eq!(served.reported(), "Token RulesRefused");
-    let message = served.lab.condition("AuthenticationApplied").message;
-    assert!(
-        message.ends_with("they need brokers of 0.5.0; set spec.image"),
-        "{message}"
-    );
-    assert_eq!(served.document()["access"], rules("ops/*"));
 }
 
 #[tokio::test]
@@ -249,13 +225,10 @@ async fn a_broker_that_stays_open_is_shown_as_open() {
         .write(json!({ "authentication": { "type": "Token" }, "paused": true }))
         .await;
     assert_eq!(served.reported(), "Open Paused");
-    *served.put.lock().unwrap() = Value::Null;
     served.set(json!({ "type": "None" })).await;
     assert_eq!(served.reported(), "Open Serving");
-    served.set(json!({ "type": "Token" })).await;
-    assert_eq!(served.reported(), "Open BrokerTooOld");
     let stranger = FakeBroker::start(|_| (500, Value::Null)).await;
     served.lab.context.admin_port = stranger.address.port();
-    served.lab.settle().await;
+    served.set(json!({ "type": "Token" })).await;
     assert_eq!(served.reported(), "Open NoAnswer");
 }

@@ -112,7 +112,6 @@ async fn the_cron_jobs_come_and_go_with_the_field_and_restart_nothing() {
         lab.api.get(ACCOUNT).unwrap()["metadata"]["annotations"]["azure.workload.identity/client-id"],
         "1"
     );
-    // The `felix` of 0.4.0 takes these arguments too.
     for (cron_job, arguments) in [
         (CRON_JOB, ["backup", "s3://bucket/felix", "--keep=7d"]),
         (VERIFICATION, ["backup", "verify", "s3://bucket/felix"]),

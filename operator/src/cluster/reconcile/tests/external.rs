@@ -97,7 +97,7 @@ async fn a_service_of_somebody_else_is_left_alone() {
 }
 
 #[tokio::test]
-async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
+async fn a_service_that_cannot_be_deleted_keeps_the_tokens_but_holds_up_no_rule() {
     let served = served().await;
     let lab = &served.lab;
     expose(&served, json!({ "type": "LoadBalancer" })).await;
@@ -106,17 +106,14 @@ async fn a_service_that_cannot_be_deleted_holds_up_a_restart_but_no_rule() {
     let access = json!([{ "serviceAccount": "ops/*", "may": ["publish"] }]);
     let mut open = spec();
     open["authentication"] = json!({ "type": "None", "access": access });
-    open["image"] = json!({ "repository": "localhost/felix-broker", "tag": "older" });
     lab.edit(CLUSTER, "/spec", open);
-    lab.edit(STATEFUL_SET, "/status/updateRevision", json!("two"));
     lab.reconcile().await.unwrap_err();
     assert!(lab.condition("Ready").message.contains("a webhook says no"));
     assert_eq!(served.document()["access"], access);
-    assert!(lab.api.get(POD).is_some());
+    assert_eq!(served.document()["type"], "token");
     lab.api.refuse_no_more();
     lab.reconcile().await.unwrap();
     assert_eq!(served.document(), json!({ "type": "none" }));
-    assert_eq!(lab.api.get(POD), None);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! `spec.kafka` in whole reconciles: ports, advertised names, older brokers and own certificates.
+//! `spec.kafka` in whole reconciles: ports, advertised names and own certificates.
 
 use super::{
     maintenance::model::{MAX_STEPS, Model},
@@ -51,17 +51,18 @@ async fn a_single_broker_advertises_the_service() {
         variables(&lab),
         [
             "OPTIONAL_FELIX_ALLOW_ANONYMOUS=true",
-            "KAFKA_FELIX_BIND=0.0.0.0:9092",
-            "KAFKA_FELIX_ADVERTISED_ADDRESS=demo.ns.svc:9092",
-            "KAFKA_FELIX_PLAINTEXT=true",
-            "KAFKA_FELIX_MANAGE_TOPICS=false",
+            "OPTIONAL_FELIX_KAFKA_BIND=0.0.0.0:9092",
+            "OPTIONAL_FELIX_KAFKA_ADVERTISED_ADDRESS=demo.ns.svc:9092",
+            "OPTIONAL_FELIX_KAFKA_PLAINTEXT=true",
+            "OPTIONAL_FELIX_KAFKA_MANAGE_TOPICS=false",
         ]
     );
-    // The broker ignores a variable that it does not know. Every setting has one of the first kind.
-    let known = include_str!("../../../../../broker/service/src/base/settings/environment.rs");
+    // The broker ignores an optional variable that it does not know.
+    let known = felix_released::text("settings-printed.yaml");
     for variable in &variables(&lab)[1..] {
         let (name, _) = variable.split_once('=').unwrap();
-        assert!(known.contains(&format!("\"{name}\"")), "{name}");
+        let setting = name.trim_start_matches("OPTIONAL_FELIX_").to_lowercase();
+        assert!(known.contains(&format!("{setting}:")), "{name}");
     }
 }
 
@@ -95,10 +96,10 @@ async fn the_port_comes_and_goes_with_one_rolling_restart_each() {
         variables(lab)[2..],
         [
             "POD_NAME=",
-            "KAFKA_FELIX_BIND=0.0.0.0:9092",
-            "KAFKA_FELIX_ADVERTISED_ADDRESS=$(POD_NAME).demo-brokers.ns.svc:9092",
-            "KAFKA_FELIX_PLAINTEXT=false",
-            "KAFKA_FELIX_MANAGE_TOPICS=true",
+            "OPTIONAL_FELIX_KAFKA_BIND=0.0.0.0:9092",
+            "OPTIONAL_FELIX_KAFKA_ADVERTISED_ADDRESS=$(POD_NAME).demo-brokers.ns.svc:9092",
+            "OPTIONAL_FELIX_KAFKA_PLAINTEXT=false",
+            "OPTIONAL_FELIX_KAFKA_MANAGE_TOPICS=true",
         ]
     );
     let secret = serde_json::from_value(lab.api.get(SERVER).unwrap()).unwrap();
@@ -112,45 +113,12 @@ async fn the_port_comes_and_goes_with_one_rolling_restart_each() {
 }
 
 #[tokio::test]
-async fn older_brokers_and_held_formats_are_named_with_their_remedy() {
-    let model = Model::of(3).await;
-    let lab = &model.lab;
-    set(lab, "kafka", json!({}));
-    model.finish().await;
-    model.brokers().members[1].version = Some("0.3.0");
-    lab.settle().await;
-    for kind in [KIND, "Ready"] {
-        assert_eq!(lab.state(kind), "False BrokerTooOld");
-        let message = lab.condition(kind).message;
-        assert!(
-            message.starts_with("spec.kafka: pod demo-broker-1 runs version 0.3.0"),
-            "{message}"
-        );
-    }
-    model.brokers().members[1].version = None;
-    set(lab, "holdFormatsAt", json!("0.3.0"));
-    model.finish().await;
-    assert_eq!(
-        [KIND, "Ready"].map(|kind| lab.state(kind)),
-        ["False FormatsHeld", "True FormatsHeld"]
-    );
-}
-
-#[tokio::test]
-async fn automatic_creation_is_an_optional_variable_and_needs_new_brokers() {
+async fn automatic_creation_is_an_optional_variable() {
     let model = Model::of(3).await;
     let lab = &model.lab;
     set(lab, "kafka", json!({ "autoCreateTopics": true }));
     model.finish().await;
     assert!(variables(lab).contains(&"OPTIONAL_FELIX_KAFKA_AUTO_CREATE_TOPICS=true".to_owned()));
-    model.brokers().members[0].version = Some("0.4.0");
-    lab.settle().await;
-    assert_eq!(lab.state(KIND), "False BrokerTooOld");
-    let message = lab.condition(KIND).message;
-    assert!(
-        message.starts_with("spec.kafka.autoCreateTopics: pod demo-broker-0"),
-        "{message}"
-    );
 }
 
 #[tokio::test]

@@ -9,7 +9,7 @@ use crate::testing::fake_broker::broker_info;
 struct Limited {
     lab: Lab,
     broker: FakeBroker,
-    /// The broker's limits. Null stands for a broker that knows none.
+    /// The broker's limits.
     held: Arc<Mutex<Value>>,
 }
 
@@ -116,10 +116,6 @@ async fn a_default_that_was_set_by_hand_is_removed_or_reported() {
 #[tokio::test]
 async fn brokers_that_cannot_take_limits_stay_ready_and_the_condition_has_the_remedy() {
     let fields = json!({ "limits": { "defaultRetentionBytes": "2Mi" } });
-    let old = limited(Value::Null, false).await;
-    assert_eq!(old.write(json!({})).await, (None, 0));
-    assert_eq!(old.write(fields.clone()).await, (reason("BrokerTooOld"), 0));
-
     let held = limited(json!({}), true).await;
     assert_eq!(held.write(fields).await.0, reason("Refused"));
     assert!(
@@ -128,14 +124,12 @@ async fn brokers_that_cannot_take_limits_stay_ready_and_the_condition_has_the_re
             .message
             .ends_with("remove holdFormatsAt")
     );
-    for cluster in [old, held] {
-        assert_eq!(cluster.lab.condition("Ready").status, ConditionStatus::True);
-    }
+    assert_eq!(held.lab.condition("Ready").status, ConditionStatus::True);
 }
 
 #[tokio::test]
 async fn a_stream_without_a_limit_is_named_and_causes_no_warning() {
-    let cluster = limited(Value::Null, false).await;
+    let cluster = limited(json!({}), false).await;
     cluster.write(json!({})).await;
     let fits = cluster.lab.condition("RetentionFits");
     assert!(

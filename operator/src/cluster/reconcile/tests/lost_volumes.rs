@@ -284,7 +284,7 @@ async fn any_response_but_absent_deletes_nothing_and_restarts_the_time() {
 #[tokio::test]
 async fn nothing_is_deleted_while_anything_speaks_against_it() {
     type Change = fn(&Model);
-    let cases: [(&str, Change); 12] = [
+    let cases: [(&str, Change); 11] = [
         ("False NoFreeVolume", |model| {
             drop(model.lab.api.remove(FREE_VOLUME))
         }),
@@ -313,7 +313,6 @@ async fn nothing_is_deleted_while_anything_speaks_against_it() {
         ("False ClusterDegraded", |model| {
             model.brokers().members[2].behind = 1
         }),
-        ("False BrokerTooOld", |model| model.brokers().is_old = true),
         ("Unknown Paused", |model| {
             model.lab.edit(CLUSTER, "/spec/paused", json!(true))
         }),

@@ -1,5 +1,4 @@
-//! Clusters of several brokers: bootstrap, scale-up, restarts, and the status during failures. The fake brokers act as an
-//! older version, which cannot move shards and has no `may-stop` endpoint.
+//! Clusters of several brokers: bootstrap, scale-up, restarts, and the status during failures.
 
 use std::sync::{Arc, Mutex};
 
@@ -79,8 +78,9 @@ async fn scaling_up() -> Three {
             _ if view.is_null() => return (500, json!({})),
             (_, "/api/v1/broker") => return (200, broker_info(&json!("none"))),
             (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
-            (_, "/api/v1/cluster/may-stop") => return (404, json!({})),
+            (_, "/api/v1/cluster/may-stop") => return (200, json!({ "mayStop": true })),
             ("POST", _) => *view = cluster_view(&[true]),
+            ("PUT", "/api/v1/cluster/brokers/id-4/drain") => view["brokers"][4]["draining"] = json!(true),
             ("DELETE", _) => *view = cluster_view(&[true; 3]),
             _ => {}
         }
@@ -168,23 +168,6 @@ async fn the_single_broker_serves_until_the_new_ones_run_and_then_bootstraps_the
 }
 
 #[tokio::test]
-async fn an_older_image_is_named_and_the_single_broker_is_left_alone() {
-    let three = scaling_up().await;
-    three.start(&[1, 2], false);
-    let end = json!({ "exitCode": 2, "message": "error: unexpected argument '--peer-ca' found\n" });
-    three.lab.edit(
-        &pod(1),
-        "/status/containerStatuses/0",
-        json!({ "lastState": { "terminated": end } }),
-    );
-    three.lab.settle().await;
-    assert_eq!(three.reported(), "BrokerTooOld BrokerTooOld");
-    three.scale(1).await;
-    assert_eq!(three.pods(), [0]);
-    assert_eq!(three.lab.condition("Ready").reason, "Serving");
-}
-
-#[tokio::test]
 async fn nothing_is_bootstrapped_while_paused_or_while_a_pod_may_be_a_member() {
     let three = scaling_up().await;
     three.start(&[0, 1, 2], false);
@@ -237,7 +220,7 @@ async fn a_bootstrap_counts_although_the_operator_died_before_recording_it_and_t
 }
 
 #[tokio::test]
-async fn a_further_scale_up_restarts_nothing_and_no_member_is_removed() {
+async fn a_further_scale_up_restarts_nothing_and_no_member_loses_its_pod() {
     let three = connected().await;
     let template = three.template();
     three.scale(9).await;
@@ -253,10 +236,8 @@ async fn a_further_scale_up_restarts_nothing_and_no_member_is_removed() {
     start(&three.lab, 3, true);
     start(&three.lab, 4, true);
     three.lab.settle().await;
-    assert_eq!(
-        (three.reported().as_str(), three.changes()),
-        ("BrokerTooOld Connected", vec![])
-    );
+    assert_eq!(three.reported(), "ScalingDown Connected");
+    assert_eq!(three.changes(), ["0 PUT /api/v1/cluster/brokers/id-4/drain"]);
 }
 
 #[tokio::test]

@@ -1,6 +1,6 @@
 //! `tls.secretName` in whole reconciles.
 
-use super::{authentication::served_by, *};
+use super::*;
 use crate::{
     cluster::certificates::material::own::tests::Issuer,
     k8s::names::{REPLACE_CA, REPLACE_CA_DELAY},
@@ -238,21 +238,4 @@ async fn the_operators_own_secrets_are_refused() {
     let lab = lab(&with_secret("demo-tls"));
     lab.settle().await;
     assert_eq!(lab.state(ACCEPTED), "False InvalidSecret");
-}
-
-#[tokio::test]
-async fn an_old_broker_gets_no_flag_that_it_would_refuse_and_is_named() {
-    let served = served_by("0.1.0").await;
-    let lab = &served.lab;
-    let arguments = || pod_template(lab)["spec"]["containers"][0]["args"].clone();
-    let before = arguments();
-    lab.api.put(MINE, Issuer::new().secret(NAME, 30));
-    lab.edit(
-        CLUSTER,
-        "/metadata/annotations",
-        json!({ REPLACE_CA_DELAY: "0s" }),
-    );
-    served.write(json!({ "tls": { "secretName": "mine" } })).await;
-    assert_eq!(arguments(), before);
-    assert_eq!(lab.state(ACCEPTED), "False BrokerTooOld");
 }

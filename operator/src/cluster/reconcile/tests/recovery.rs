@@ -356,16 +356,15 @@ async fn a_failure_is_reported_and_repeated_if_that_can_help() {
 }
 
 #[tokio::test]
-async fn an_older_image_gets_no_flag_that_it_lacks() {
+async fn no_job_restores_into_a_broker_that_is_too_old() {
     let lab = restoring().await;
     lab.api.remove(&job_path(JOB));
     let mut cluster = lab.api.get(CLUSTER).unwrap();
     let buffer = json!({ "askedBytes": 1, "grantedBytes": 1 });
-    cluster["status"]["brokers"] = json!([{ "id": "b", "pod": "demo-broker-0", "version": "0.4.0", "udpBuffers": { "receive": buffer, "send": buffer } }]);
-    cluster["spec"]["recovery"]["writer"] = json!("0f");
+    cluster["status"]["brokers"] = json!([{ "id": "b", "pod": "demo-broker-0", "version": "0.6.0", "udpBuffers": { "receive": buffer, "send": buffer } }]);
     lab.api.put(CLUSTER, cluster);
     lab.settle().await;
-    assert_eq!(lab.state(KIND), "False BrokerTooOld");
+    assert_eq!(lab.state("Ready"), "False BrokerTooOld");
     assert!(!lab.has_job(JOB));
 }
 
@@ -387,25 +386,22 @@ fn confirm_empty_start(lab: &Lab) {
 
 #[tokio::test]
 async fn an_empty_start_needs_a_confirmation_which_the_next_cluster_does_not_inherit() {
-    let of_0_5_0 = "felix: s3://bucket/felix has no backup of a stream; check its bucket and prefix\n";
-    for end in [exit(5, ""), exit(1, of_0_5_0)] {
-        let lab = restoring().await;
-        for _ in 0..2 {
-            lab.set_job(JOB, &end, Some(("Failed", 60)));
-            lab.settle().await;
-            lab.assert_says(KIND, "False NoBackup", "s3://bucket/felix has no stream");
-            lab.assert_says("Ready", "False NoBackup", "start-empty");
-            assert!(!lab.is_open());
-            confirm_empty_start(&lab);
-            lab.settle().await;
-            lab.assert_says(KIND, "True Complete", "started empty");
-            assert!(lab.is_open());
+    let lab = restoring().await;
+    for _ in 0..2 {
+        lab.set_job(JOB, &exit(5, ""), Some(("Failed", 60)));
+        lab.settle().await;
+        lab.assert_says(KIND, "False NoBackup", "s3://bucket/felix has no stream");
+        lab.assert_says("Ready", "False NoBackup", "start-empty");
+        assert!(!lab.is_open());
+        confirm_empty_start(&lab);
+        lab.settle().await;
+        lab.assert_says(KIND, "True Complete", "started empty");
+        assert!(lab.is_open());
 
-            for path in [POD, CLAIM, CA] {
-                lab.api.remove(path);
-            }
-            lab.recreate().await;
+        for path in [POD, CLAIM, CA] {
+            lab.api.remove(path);
         }
+        lab.recreate().await;
     }
 }
 

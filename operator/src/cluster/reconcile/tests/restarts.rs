@@ -85,7 +85,8 @@ async fn an_upgrade_of_kubernetes_restarts_nothing_whoever_made_the_pods() {
         lab.settle().await;
         assert_eq!(lab.api.get(POD).unwrap()["metadata"]["uid"], before, "{adopted}");
         assert_eq!(template(&lab), made_from, "{adopted}");
-        assert_eq!(lab.condition("Progressing").reason, "Settled", "{adopted}");
+        let expected = if adopted { "PendingRestart" } else { "Settled" };
+        assert_eq!(lab.condition("Progressing").reason, expected);
         // A change of the spec still restarts the broker.
         let mut changed = spec();
         changed["config"] = json!({ "maxConnections": 7 });
@@ -139,6 +140,31 @@ async fn an_upgrade_from_a_released_version_restarts_nothing() {
         assert_eq!(lab.condition("Ready").status, ConditionStatus::True);
         assert_eq!(lab.condition("Progressing").reason, "PendingRestart");
     }
+}
+
+#[tokio::test]
+async fn the_variables_of_the_last_release_restart_nothing_and_count_as_applied() {
+    let mut spec = spec();
+    spec["kafka"] = json!({});
+    spec["tls"] = json!({ "secretName": "mine" });
+    let lab = lab(&spec);
+    lab.serve().await;
+    for path in [STATEFUL_SET, POD] {
+        let object = lab.api.get(path).unwrap();
+        let hash = object["metadata"]["annotations"]["felix.dev/template-hash"]
+            .as_str()
+            .unwrap();
+        let text = object.to_string().replace(hash, "older");
+        let text = text.replace("OPTIONAL_FELIX_KAFKA_", "KAFKA_FELIX_");
+        let text = text.replace("OPTIONAL_FELIX_EXTRA_", "EXTRA_FELIX_");
+        lab.api.put(path, serde_json::from_str(&text).unwrap());
+    }
+    let before = (template(&lab), lab.api.get(POD));
+    assert!(before.0.to_string().contains("EXTRA_FELIX_TLS_CERT"));
+    lab.settle().await;
+    assert_eq!((template(&lab), lab.api.get(POD)), before);
+    assert_eq!(lab.state("Progressing"), "False PendingRestart");
+    assert_eq!(lab.state("KafkaReady"), "True Listening");
 }
 
 #[tokio::test]

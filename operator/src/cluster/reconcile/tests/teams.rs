@@ -6,11 +6,11 @@ use super::*;
 use crate::{cluster::teams::groups, testing::fake_broker::broker_info};
 
 /// A cluster that selects `shop` twice, `bank` once and `stranger` not at all. Its broker has an overcommitted volume.
-async fn shared(knows_teams: bool) -> Lab {
+async fn shared() -> Lab {
     let teams = Mutex::new(json!({ "teams": {} }));
     let broker = FakeBroker::start(move |asked| match asked.path {
         "/api/v1/broker" => (200, broker_info(&json!("token"))),
-        "/api/v1/teams" if knows_teams => {
+        "/api/v1/teams" => {
             let mut teams = teams.lock().unwrap();
             if asked.method == "PUT" {
                 *teams = asked.body["spec"].clone();
@@ -81,7 +81,7 @@ fn has_ca(lab: &Lab, namespace: &str) -> bool {
 
 #[tokio::test]
 async fn teams_follow_labels_and_spec_and_get_the_ca_and_the_network() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     assert_eq!(lab.state("TeamsApplied"), "True Applied");
     assert_eq!(teams(&lab), ["bank 0/1Gi", "shop 3Mi/9Gi"]);
     assert_eq!(
@@ -123,7 +123,7 @@ fn annotations(lab: &Lab, team: &str) -> Value {
 
 #[tokio::test]
 async fn a_team_learns_the_image_and_the_lag_of_its_own_groups() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     report_groups(&lab).await;
     for (team, name, lag) in [("bank", "bank.audit", 7), ("shop", "workers", 2)] {
         let annotations = annotations(&lab, team);
@@ -146,7 +146,7 @@ async fn a_team_learns_the_image_and_the_lag_of_its_own_groups() {
 
 #[tokio::test]
 async fn a_config_map_of_the_team_itself_gets_no_report() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     let theirs = json!({ "metadata": { "name": "demo-ca" } });
     lab.api.put("/api/v1/namespaces/bank/configmaps/demo-ca", theirs);
     report_groups(&lab).await;
@@ -156,7 +156,7 @@ async fn a_config_map_of_the_team_itself_gets_no_report() {
 
 #[tokio::test]
 async fn what_a_team_has_left_behind_is_named_until_it_returns() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     for (team, command) in [
         ("bank", "-- shop.topic bank.audit`"),
         ("shop", "delete-streams=shop.topic`"),
@@ -176,7 +176,7 @@ async fn what_a_team_has_left_behind_is_named_until_it_returns() {
 
 #[tokio::test]
 async fn no_team_is_removed_while_the_namespaces_are_unknown() {
-    let mut lab = shared(true).await;
+    let mut lab = shared().await;
     let before = teams(&lab);
     lab.api.refuse("GET /api/v1/namespaces", 500, "not now");
     lab.settle().await;
@@ -189,7 +189,7 @@ async fn no_team_is_removed_while_the_namespaces_are_unknown() {
 
 #[tokio::test]
 async fn an_amount_beyond_its_range_changes_no_team() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     let before = teams(&lab);
     for (disk, default) in [("2Pi", "1Mi"), ("1Pi", "1023Ki")] {
         let budget = json!({ "disk": disk, "memory": 0, "shards": 4 });
@@ -204,7 +204,7 @@ async fn an_amount_beyond_its_range_changes_no_team() {
 
 #[tokio::test]
 async fn too_many_namespaces_displace_no_team() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     for number in 0..felix_crds::MAX_TEAMS {
         label(&lab, &format!("a{number}"), "small");
     }
@@ -215,7 +215,7 @@ async fn too_many_namespaces_displace_no_team() {
 
 #[tokio::test]
 async fn a_deleted_cluster_first_frees_the_felixstreams_of_its_teams() {
-    let lab = shared(true).await;
+    let lab = shared().await;
     let path = |name| format!("/apis/felix.dev/v1alpha1/namespaces/shop/felixstreams/{name}");
     for (name, cluster) in [("blocked", "demo"), ("orders", "demo"), ("other", "second")] {
         let stream = json!({
@@ -240,9 +240,4 @@ async fn a_deleted_cluster_first_frees_the_felixstreams_of_its_teams() {
     assert!(!has_finalizer(CLUSTER));
     assert!(!has_finalizer(&path("orders")));
     assert!(has_finalizer(&path("other")));
-}
-
-#[tokio::test]
-async fn an_old_broker_is_named() {
-    assert_eq!(shared(false).await.state("TeamsApplied"), "False BrokerTooOld");
 }

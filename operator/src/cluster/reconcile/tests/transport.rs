@@ -1,4 +1,4 @@
-//! The condition ReplicatesOverTcp: with a blocked port, after a stall, in a restart, and in a roll from 0.3.0.
+//! The condition ReplicatesOverTcp: with a blocked port, after a stall, and in a restart.
 
 use super::{
     maintenance::{
@@ -128,31 +128,4 @@ async fn links_that_reconnect_in_a_restart_do_not_show() {
         set_blocked(&model, is_catching_up);
     };
     assert_eq!(states_in_restart(&model, reconnect).await, ["True Connected"]);
-}
-
-#[tokio::test]
-async fn older_brokers_and_the_roll_from_them_are_no_warning() {
-    let model = Model::of(3).await;
-    let lab = &model.lab;
-    lab.take_events("Warning");
-    for member in &mut model.brokers().members {
-        member.version = Some("0.3.0");
-    }
-    lab.settle().await;
-    assert_eq!(
-        [lab.state(KIND), lab.state("Ready")],
-        ["False BrokerTooOld", "True Serving"]
-    );
-    let upgrade = || {
-        let members = &mut model.brokers().members;
-        for member in members.iter_mut().filter(|member| member.behind > 0) {
-            member.version = None;
-        }
-        members[0].peers_over_udp = Vec::from_iter(members[2].version.and(Some("demo-broker-2")));
-    };
-    assert_eq!(
-        states_in_restart(&model, upgrade).await,
-        ["False BrokerTooOld", "True Connected"]
-    );
-    assert_eq!(lab.take_events("Warning"), [""; 0]);
 }

@@ -139,7 +139,7 @@ async fn a_claim_that_was_recreated_while_its_broker_lived_on_is_no_consent() {
     assert_eq!(history(&model).await, ["PUT 1/drain"]);
 }
 
-/// Brokers of 0.3.0 place new durable shards on a stand-in.
+/// A stand-in may have durable shards that an earlier release has placed there.
 #[tokio::test]
 async fn durable_shards_of_the_stand_in_need_consent_too() {
     let model = with_stand_in(3).await;

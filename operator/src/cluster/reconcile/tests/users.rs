@@ -111,23 +111,18 @@ async fn a_wrong_secret_revokes_its_user_and_an_unreadable_one_does_not() {
 }
 
 #[tokio::test]
-async fn a_broker_that_refuses_users_gets_the_other_settings() {
+async fn a_hold_that_withholds_users_is_named_and_the_former_settings_stay() {
     let served = served().await;
+    served.set(json!({ "type": "Token" })).await;
+    let before = served.document();
     put_password(&served, "password", FIRST);
-    for (code, message, words) in [
-        ("Invalid", "unknown field `users`", "set spec.image"),
-        (
-            "UpgradeInProgress",
-            "remove hold_formats_at",
-            "remove hold_formats_at",
-        ),
-    ] {
-        *served.refusal_of_users.lock().unwrap() = json!({ "code": code, "message": message });
-        add_user(&served).await;
-        assert_eq!(served.reported(), "Token UsersRefused");
-        assert!(served.lab.condition(APPLIED).message.ends_with(words));
-        assert_eq!(served.document()["access"], json!(rules()[..1]));
-    }
+    *served.refusal_of_users.lock().unwrap() =
+        json!({ "code": "UpgradeInProgress", "message": "remove hold_formats_at" });
+    add_user(&served).await;
+    served
+        .lab
+        .assert_says("Ready", "False RulesRefused", "remove hold_formats_at");
+    assert_eq!(served.document(), before);
     *served.refusal_of_users.lock().unwrap() = Value::Null;
     served.lab.settle().await;
     assert_eq!(served.reported(), "Token Serving");

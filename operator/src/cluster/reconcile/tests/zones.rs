@@ -29,7 +29,6 @@ async fn expect(model: &Model, state: &str, words: &str) -> Vec<String> {
 #[tokio::test]
 async fn three_brokers_get_a_condition_and_no_zones() {
     let model = Model::of(3).await;
-    model.brokers().zone_majorities = Some(0);
     expect(&model, "Unknown Unscheduled", "").await;
     for (nodes, state, words) in [
         ("a1 b1 c1", "True Zones", "in a, b, c"),
@@ -71,11 +70,7 @@ async fn the_spec_says_whether_zones_are_missed() {
 async fn five_brokers_get_their_zones_once_they_can_store_them_and_never_lose_them() {
     let model = Model::of(5).await;
     schedule(&model, "a1 a1 b1 b1 c1");
-    assert_eq!(
-        expect(&model, "False ZonesNotStored", "upgrade the brokers").await,
-        [""; 0]
-    );
-    model.brokers().zone_majorities = Some(2);
+    model.brokers().zone_majorities = 2;
     model.brokers().holds_formats = true;
     expect(&model, "False ZonesNotStored", "remove hold_formats_at").await;
 
@@ -85,7 +80,7 @@ async fn five_brokers_get_their_zones_once_they_can_store_them_and_never_lose_th
     schedule(&model, "a1 a1 b1 b1 c1");
     let sent = expect(&model, "False Moving", "").await;
     assert_eq!(sent, ["0 in a", "1 in a", "2 in b", "3 in b", "4 in c"]);
-    model.brokers().zone_majorities = Some(0);
+    model.brokers().zone_majorities = 0;
     assert_eq!(expect(&model, "True Zones", "").await, [""; 0]);
 
     model.lab.api.refuse("GET /api/v1/nodes/b1", 500, "etcd is slow");
@@ -114,5 +109,7 @@ async fn scaling_down_waits_while_it_would_break_a_required_spread() {
     assert_eq!(model.brokers().members.len(), 5);
     assert_eq!(model.lab.condition("Ready").reason, "UnevenZones");
     schedule(&model, "a1 a2 b1 c1 b2");
-    assert_eq!(model.finish().await, ["PUT 4/drain", "DELETE 4"]);
+    let mut history = model.finish().await;
+    history.retain(|change| !change.contains(" in "));
+    assert_eq!(history, ["PUT 4/drain", "DELETE 4"]);
 }

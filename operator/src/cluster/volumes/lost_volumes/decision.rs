@@ -60,6 +60,10 @@ pub(crate) fn decide(
     cluster: &ValidatedCluster,
     state: &ClusterState,
 ) -> Option<Decision> {
+    // The former member could not be removed afterwards.
+    if state.reports.too_old().is_some() {
+        return None;
+    }
     let case = Case {
         policy: object.spec.storage.replace_lost_volumes.as_ref()?,
         object,
@@ -418,12 +422,6 @@ impl Case<'_> {
             Some(Consent::Given) => Ok(()),
             Some(Consent::Refused(reason)) => Err(degraded(reason)),
             None => Err(degraded("the brokers were not asked")),
-            Some(Consent::BrokerTooOld) => {
-                let message = format!(
-                    "Brokers before 0.3.0 cannot tell whether the cluster needs it. For now, {BY_HAND}; then upgrade the brokers"
-                );
-                Err(Finding::no(REPLACEABLE, "BrokerTooOld", message))
-            }
         }
     }
 }

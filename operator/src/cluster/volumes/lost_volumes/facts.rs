@@ -62,8 +62,6 @@ pub(super) enum Consent {
     Given,
     /// They do not, or the request has failed.
     Refused(String),
-    /// The broker does not know the question.
-    BrokerTooOld,
 }
 
 /// The only host name from which a volume can be used, provided that it is bound to this very claim.

@@ -85,6 +85,10 @@ pub(crate) fn decide(
     cluster: &ValidatedCluster,
     state: &ClusterState,
 ) -> Option<Replacement> {
+    // No member can be drained then.
+    if state.reports.too_old().is_some() {
+        return None;
+    }
     let marks = Marks::read(cluster, state);
     let case = Case {
         object,
@@ -336,10 +340,6 @@ impl Case<'_> {
         let holds_restart = marked.iter().any(|marked| storage::is_terminating(marked.claim));
         if !holds_restart && restart::outdated(&self.state.workload).next().is_some() {
             return Err(waiting("the rolling restart is over"));
-        }
-        if !view.can_move_shards() {
-            let message = "the brokers' image is too old to move shards: set spec.image to a newer one";
-            return Err(Finding::no(REPLACING, "BrokerTooOld", message));
         }
         match view.brokers.iter().find(|member| member.draining) {
             Some(other) => Err(waiting(&format!("pod {} takes shards again", other.name))),

@@ -195,7 +195,7 @@ fn the_condition_reports_each_step_and_whom_it_waits_for() {
 }
 
 #[test]
-fn a_broker_that_does_not_report_is_not_taken_to_have_withdrawn_the_old_ca() {
+fn a_broker_that_does_not_report_is_not_taken_to_follow_unless_it_has_no_peers() {
     let mut world = World::new();
     annotate(&mut world.observed, REPLACE_CA, "one");
     annotate(&mut world.observed, REPLACE_CA_DELAY, "0s");
@@ -207,14 +207,14 @@ fn a_broker_that_does_not_report_is_not_taken_to_have_withdrawn_the_old_ca() {
         }
         world.reported()
     };
-    let older = |has_peers| BrokerTrust::Answered {
+    let without_cas = |has_peers| BrokerTrust::Answered {
         shows_newest: true,
         has_peers,
         peer_cas: None,
     };
     assert!(settle_with(BrokerTrust::NoAnswer("silence".to_owned())).starts_with("NoAnswer: step 1"));
-    assert!(settle_with(older(true)).starts_with("BrokerTooOld: step 3"));
-    assert!(settle_with(older(false)).starts_with("Replaced"));
+    assert!(settle_with(without_cas(true)).starts_with("WaitingForBrokers: step 1"));
+    assert!(settle_with(without_cas(false)).starts_with("Replaced"));
 }
 
 #[test]

@@ -45,12 +45,10 @@ pub(crate) struct Brokers {
     pub(crate) mute: Option<usize>,
     /// Whether changes of members are refused.
     pub(crate) refuses: bool,
-    /// The number of shards with a majority in one zone. `None`: the brokers are too old for zones.
-    pub(crate) zone_majorities: Option<usize>,
+    /// The number of shards with a majority in one zone.
+    pub(crate) zone_majorities: usize,
     /// Whether zones are refused, because formats are held.
     pub(crate) holds_formats: bool,
-    /// Whether the brokers cannot be asked about other members, like those of 0.2.0.
-    pub(crate) is_old: bool,
     /// Whether a broker that is no longer a member has logs, and is therefore refused.
     pub(crate) removed_keep_logs: bool,
     /// The streams whose restore has not ended.
@@ -129,7 +127,7 @@ impl Brokers {
             })
         });
         json!({
-            "brokerId": self.volumes[&ordinal].to_string(), "state": "serving", "leader": "0", "level": 2, "quorumStreams": 1,
+            "brokerId": self.volumes[&ordinal].to_string(), "state": "serving", "leader": "0", "quorumStreams": 1,
             "shardsShortOfCopies": self.lagging().count(), "brokers": members.collect::<Vec<_>>(),
             "shardsWithZoneMajority": self.zone_majorities,
         })
@@ -138,9 +136,6 @@ impl Brokers {
     fn answer(&mut self, asked: &AdminRequest<'_>) -> (u16, Value) {
         if let Some(rest) = asked.path.strip_prefix("/api/v1/cluster/brokers/") {
             if let Some(id) = rest.strip_suffix("/may-stop") {
-                if self.is_old {
-                    return (404, json!({ "code": "NotFound", "message": "no such path" }));
-                }
                 let may_stop = self.lagging().all(|member| member.id.to_string() == id);
                 return (200, json!({ "mayStop": may_stop }));
             }

@@ -319,7 +319,6 @@ fn all_other_brokers_must_be_up_and_have_caught_up() {
             |w| w.state.volumes.consents.clear(),
         ],
     );
-    each_gives("False BrokerTooOld", &[|w| w.consent(Consent::BrokerTooOld)]);
 }
 
 #[test]

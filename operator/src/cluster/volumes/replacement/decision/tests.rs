@@ -46,7 +46,7 @@ impl World {
             state.workload.claims.push(serde_json::from_value(claim).unwrap());
             members.push(json!({ "id": ordinal.to_string(), "name": name, "voter": true, "up": true, "durableShards": 1 }));
         }
-        let view = json!({ "state": "serving", "leader": "0", "level": 2, "brokers": members });
+        let view = json!({ "state": "serving", "leader": "0", "brokers": members });
         let mut world = Self {
             cluster: validate(&observed, &defaults()).unwrap(),
             object: observed.cluster,
@@ -152,7 +152,6 @@ fn a_drain_begins_only_in_a_healthy_and_settled_cluster_with_a_spare_broker() {
     ];
     expect(AS_IT_IS, &waits, "True Waiting");
     expect(AS_IT_IS, &[|w| w.make_unschedulable(3)], "False Unschedulable");
-    expect(AS_IT_IS, &[|w| w.view.level = 1], "False BrokerTooOld");
     expect(AS_IT_IS, &[|w| w.object.spec.paused = true], "Unknown Paused");
     let single: Edit = |w| {
         w.mark(0, "true");
