@@ -3,6 +3,7 @@
 use std::{convert::Infallible, sync::Arc, time::Duration};
 
 use anyhow::Context as _;
+use backon::{BackoffBuilder as _, ExponentialBuilder};
 use futures::future::join_all;
 use kube::{Client, Config, client::ClientBuilder};
 use prometheus_client::registry::Registry;
@@ -148,7 +149,11 @@ fn stop_on_signal(stop: CancellationToken) -> std::io::Result<impl Future<Output
 
 /// Waits until every watched kind can be listed in one of these targets. Returns false if the operator was stopped before.
 async fn wait_for_access(context: &Context, targets: &[WatchTarget], stop: &CancellationToken) -> bool {
-    let mut wait = ACCESS_RETRY;
+    let mut waits = ExponentialBuilder::new()
+        .with_min_delay(ACCESS_RETRY)
+        .with_max_delay(MAX_ACCESS_RETRY)
+        .without_max_times()
+        .build();
     loop {
         for target in targets {
             match check_access(context, target).await {
@@ -160,9 +165,8 @@ async fn wait_for_access(context: &Context, targets: &[WatchTarget], stop: &Canc
         }
         tokio::select! {
             () = stop.cancelled() => return false,
-            () = tokio::time::sleep(wait) => {}
+            () = tokio::time::sleep(waits.next().unwrap_or(MAX_ACCESS_RETRY)) => {}
         }
-        wait = (wait * 2).min(MAX_ACCESS_RETRY);
     }
 }
 

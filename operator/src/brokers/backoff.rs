@@ -4,15 +4,19 @@
 
 use std::{collections::HashMap, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::brokers::api::BrokerApiError;
 
-/// The back-off after the first timeout. It doubles with each further one.
-const FIRST_BACKOFF: Duration = Duration::from_secs(30);
 /// The maximum back-off.
 const MAX_BACKOFF: Duration = Duration::from_secs(600);
+/// The back-off doubles with each timeout.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_secs(30))
+    .with_max_delay(MAX_BACKOFF)
+    .without_max_times();
 
 /// The fixed back-off for the FelixStreams of the broker's cluster.
 const STREAM_BACKOFF: Duration = Duration::from_secs(5);
@@ -24,6 +28,7 @@ pub(crate) struct BrokerBackoff(Mutex<HashMap<String, Backoff>>);
 struct Backoff {
     tried: Instant,
     wait: Duration,
+    later_waits: ExponentialBackoff,
     error: String,
 }
 
@@ -53,10 +58,11 @@ impl BrokerBackoff {
         };
         // Drops the entries of pods that have not been tried for long, because they are gone.
         all.retain(|_, backoff| backoff.tried.elapsed() < MAX_BACKOFF * 2);
-        let wait = before.map_or(FIRST_BACKOFF, |backoff| (backoff.wait * 2).min(MAX_BACKOFF));
+        let mut waits = before.map_or_else(|| BACKOFF.build(), |backoff| backoff.later_waits);
         let backoff = Backoff {
             tried: Instant::now(),
-            wait,
+            wait: waits.next().unwrap_or(MAX_BACKOFF),
+            later_waits: waits,
             error: error.to_string(),
         };
         all.insert(pod.to_owned(), backoff);

@@ -85,13 +85,7 @@ pub(super) fn without_nulls(value: Value) -> Value {
 pub(crate) fn hex_digest(value: &Value) -> String {
     let mut context = Context::new(&SHA256);
     feed(&mut context, value);
-    let digest = context.finish();
-    digest
-        .as_ref()
-        .iter()
-        .take(16)
-        .map(|byte| format!("{byte:02x}"))
-        .collect()
+    data_encoding::HEXLOWER.encode(&context.finish().as_ref()[..16])
 }
 
 fn feed(context: &mut Context, value: &Value) {

@@ -164,7 +164,7 @@ fn error_policy<R: Reconciler>(
     }
     shared
         .retries
-        .failed((object.namespace(), object.name_any()), error, rand::random())
+        .failed((object.namespace(), object.name_any()), error)
 }
 
 /// The watch of owned objects: those with the operator's managed-by label.

@@ -2,6 +2,7 @@
 
 use std::{collections::HashMap, hash::Hash, time::Duration};
 
+use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
 use kube::runtime::controller::Action;
 use parking_lot::Mutex;
 
@@ -13,10 +14,14 @@ use crate::{
     },
 };
 
-/// The back-off after the first failure.
-const FIRST_BACKOFF: Duration = Duration::from_millis(500);
-/// The maximum back-off.
-const MAX_BACKOFF: Duration = Duration::from_secs(60);
+/// The maximum back-off without its jitter, which makes it up to twice as long.
+const MAX_BACKOFF: Duration = Duration::from_secs(30);
+/// The back-off doubles with each failure.
+const BACKOFF: ExponentialBuilder = ExponentialBuilder::new()
+    .with_min_delay(Duration::from_millis(250))
+    .with_max_delay(MAX_BACKOFF)
+    .with_jitter()
+    .without_max_times();
 
 /// Why a reconcile has failed.
 #[derive(Debug, thiserror::Error)]
@@ -86,9 +91,9 @@ impl ReconcileError {
     }
 }
 
-/// How often each object has failed in a row.
+/// The back-off of each object whose last reconcile has failed.
 #[derive(Debug)]
-pub(crate) struct Retries<K>(Mutex<HashMap<K, u32>>);
+pub(crate) struct Retries<K>(Mutex<HashMap<K, ExponentialBackoff>>);
 
 impl<K> Default for Retries<K> {
     fn default() -> Self {
@@ -102,28 +107,23 @@ impl<K: Eq + Hash> Retries<K> {
         self.0.lock().remove(key);
     }
 
-    /// Counts a failure and returns when to retry. `jitter` is a random number from 0 to 1.
-    pub(crate) fn failed(&self, key: K, error: &ReconcileError, jitter: f64) -> Action {
+    /// Counts a failure and returns when to retry.
+    pub(crate) fn failed(&self, key: K, error: &ReconcileError) -> Action {
         if matches!(error, ReconcileError::Unreadable(_)) {
             return Action::await_change();
         }
-        let mut failures = self.0.lock();
-        let count = failures.entry(key).or_insert(0);
-        *count = count.saturating_add(1);
-        let wait = wait_after(*count, jitter);
+        let wait = self.next_wait(key);
         if let ReconcileError::Reported { requeue, .. } = error {
             return Action::requeue(wait.min(*requeue));
         }
         Action::requeue(wait)
     }
-}
 
-/// Doubles with each failure, up to the maximum. The jitter shortens it by up to half.
-fn wait_after(failures: u32, jitter: f64) -> Duration {
-    let doubled = FIRST_BACKOFF.saturating_mul(1 << (failures.clamp(1, 16) - 1));
-    doubled
-        .min(MAX_BACKOFF)
-        .mul_f64(1.0 - 0.5 * jitter.clamp(0.0, 1.0))
+    fn next_wait(&self, key: K) -> Duration {
+        let mut all = self.0.lock();
+        let waits = all.entry(key).or_insert_with(|| BACKOFF.build());
+        waits.next().unwrap_or(MAX_BACKOFF)
+    }
 }
 
 #[cfg(test)]
@@ -133,21 +133,16 @@ mod tests {
     #[test]
     fn the_wait_doubles_up_to_a_minute_and_starts_over_after_a_success() {
         let retries = Retries::default();
-        let error = ReconcileError::Internal("x".to_owned());
-        let waits: Vec<Action> = (0..9).map(|_| retries.failed("a", &error, 0.0)).collect();
-        let seconds = |s: f64| Action::requeue(Duration::from_secs_f64(s));
-        assert_eq!(
-            waits[..4],
-            [seconds(0.5), seconds(1.0), seconds(2.0), seconds(4.0)]
-        );
-        assert_eq!(waits[8], seconds(60.0));
-        assert_eq!(
-            retries.failed("b", &error, 0.0),
-            seconds(0.5),
-            "each object has its own count"
-        );
+        let expect = |key, least: f64| {
+            let wait = retries.next_wait(key).as_secs_f64();
+            assert!((least..=2.0 * least).contains(&wait), "{key}: {wait} for {least}");
+        };
+        for least in [0.25, 0.5, 1.0, 2.0, 4.0, 8.0, 16.0, 30.0, 30.0] {
+            expect("a", least);
+        }
+        expect("b", 0.25);
         retries.succeeded(&"a");
-        assert_eq!(retries.failed("a", &error, 0.0), seconds(0.5));
+        expect("a", 0.25);
     }
 
     #[test]
@@ -156,23 +151,14 @@ mod tests {
         let requeue = Duration::from_secs(3);
         let error = Box::new(ReconcileError::Internal("x".to_owned()));
         let error = ReconcileError::Reported { error, requeue };
-        let waits: Vec<Action> = (0..9).map(|_| retries.failed("a", &error, 0.0)).collect();
-        assert_eq!(waits[0], Action::requeue(FIRST_BACKOFF));
+        let waits: Vec<Action> = (0..9).map(|_| retries.failed("a", &error)).collect();
+        assert_ne!(waits[0], Action::requeue(requeue));
         assert_eq!(waits[8], Action::requeue(requeue));
-    }
-
-    #[test]
-    fn jitter_shortens_by_up_to_half() {
-        assert_eq!(wait_after(2, 1.0), Duration::from_millis(500));
-        assert_eq!(wait_after(2, 0.0), Duration::from_millis(1000));
     }
 
     #[test]
     fn an_unreadable_object_waits_for_a_change() {
         let error = ReconcileError::Unreadable("x".to_owned());
-        assert_eq!(
-            Retries::default().failed("a", &error, 0.0),
-            Action::await_change()
-        );
+        assert_eq!(Retries::default().failed("a", &error), Action::await_change());
     }
 }

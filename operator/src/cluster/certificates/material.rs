@@ -208,11 +208,7 @@ fn new_token() -> Result<String, MaterialError> {
     SystemRandom::new()
         .fill(&mut bytes)
         .map_err(|_| MaterialError::Random)?;
-    Ok(hex(&bytes))
-}
-
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
+    Ok(data_encoding::HEXLOWER.encode(&bytes))
 }
 
 #[cfg(test)]

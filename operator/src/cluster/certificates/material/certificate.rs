@@ -10,7 +10,7 @@ use ring::digest::{SHA256, digest};
 use time::OffsetDateTime;
 use x509_parser::{extensions::GeneralName, parse_x509_certificate, pem::Pem};
 
-use super::{KeyPairPem, MaterialError, hex};
+use super::{KeyPairPem, MaterialError};
 
 /// A new CA for a cluster.
 pub(super) fn new_ca(
@@ -122,7 +122,7 @@ impl Parsed {
 
     /// Its SHA-256 in hexadecimal digits, as brokers name it.
     pub(super) fn fingerprint(&self) -> String {
-        hex(digest(&SHA256, &self.der).as_ref())
+        data_encoding::HEXLOWER.encode(digest(&SHA256, &self.der).as_ref())
     }
 
     /// Whether two thirds of its lifetime have passed.
