@@ -85,7 +85,7 @@ def membership() -> list[Panel]:
         ),
         graph(
             "Forwarded streams",
-            "Publishers and subscriptions that reach a shard through another broker. They stay if a client is older or cannot "
+            "Publishers and subscriptions that reach a shard through another broker. They stay if a client cannot "
             "reach the pods.",
             {POD: value_of("felix_forwarded_streams_open")},
         ),
@@ -235,7 +235,7 @@ def kafka() -> list[Panel]:
             "Transactions that end, by their outcome. Those that time out have held up their readers until then.",
             {"{{outcome}}": total("felix_kafka_transactions_total", "outcome")},
             units.CountsPerSecond,
-        ).no_value("needs brokers of 0.6.0"),
+        ),
     ]
 
 

@@ -8,7 +8,7 @@ import conditions
 import stream
 from layout import Layout, cluster_variables
 from panels import BYTES_HELP, Column, colours, figures, graph, list_legend, tile, with_widths
-from promql import by_stream, in_last_hour, of_brokers, of_clusters, rate, recent, selector, with_cluster
+from promql import by_stream, in_last_hour, of_brokers, of_clusters, rate, recent, with_cluster
 
 # Series in a panel that ranks streams or subscribers.
 TOP = 10
@@ -29,12 +29,6 @@ def now(metric: str, *matchers: str) -> str:
     return recent(of_brokers(metric, *matchers))
 
 
-def in_any_release(metric: str, *matchers: str) -> str:
-    """A metric of the operator, which named the cluster in the label `cluster` before 0.3.0."""
-    older = selector(metric, 'felix_cluster=""', 'cluster=~"$cluster"', *matchers)
-    return f"({recent(of_clusters(metric, *matchers))} or {recent(older)})"
-
-
 def per_cluster(query: str) -> str:
     return f"max by (namespace, felix_cluster) ({query})"
 
@@ -45,7 +39,7 @@ def own_colours(panel: stat.Panel, legend: str, colour: str) -> stat.Panel:
 
 
 def availability() -> list[stat.Panel]:
-    available = f"{recent(of_clusters('felix_cluster_available'))} or ({in_any_release('felix_cluster_ready_brokers')} > bool 0)"
+    available = recent(of_clusters("felix_cluster_available"))
     # The brokers tell while the operator is away, and the operator while no broker answers.
     members, desired = with_cluster(now("felix_cluster_brokers")), recent(of_clusters("felix_cluster_desired_brokers"))
     up = per_cluster(f"{with_cluster(now('felix_cluster_brokers_up'))} or 0 * {desired}")
@@ -108,12 +102,12 @@ def backlogs() -> list[stat.Panel]:
 
 
 def warnings() -> list[stat.Panel]:
-    unready_streams = in_any_release("felix_cluster_streams", 'ready="false"')
+    unready_streams = recent(of_clusters("felix_cluster_streams", 'ready="false"'))
     return [
         tile(
             "Clusters not ready",
             "FelixClusters that are not as their spec says, also during a planned restart. The condition Ready says why.",
-            {"not ready": f"sum(1 - {in_any_release('felix_cluster_ready')})"},
+            {"not ready": f"sum(1 - {recent(of_clusters('felix_cluster_ready'))})"},
         ).thresholds(colours("green", yellow=1)),
         tile(
             "Streams not ready",

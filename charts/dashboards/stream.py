@@ -17,10 +17,8 @@ TOP = 20
 
 
 def build() -> Layout:
-    # Brokers before 0.4.0 have only the last two.
-    names = '__name__=~"felix_stream_stored_bytes|felix_subscribe_dropped_total|felix_log_bytes"'
     # The sum of the other streams, or the offsets of Kafka's groups, would be sorted first, and so be chosen.
-    named = of_brokers("", names + ', stream!~"_others|__kafka_groups"')
+    named = of_brokers("felix_stream_stored_bytes", 'stream!~"_others|__kafka_groups"')
     variables = [*cluster_variables(), variable("stream", "Stream, or several to compare them", named, "stream")]
     layout = Layout(UID, "Stream", "Traffic, storage, subscriptions and consumer groups of a stream.", variables)
     layout.line(3, *rate_tiles())
@@ -97,10 +95,8 @@ def traffic() -> list[Panel]:
     def at_each_broker(query: str) -> dict[str, str]:
         return {"{{stream}} {{namespace}}/{{pod}}": f"sum by (namespace, pod, stream) ({query})"}
 
-    stored_rate = rates("bytes")["published"]
-    stored = by_stream(stored_rate)
-    # Brokers of 0.4.0 lack this counter, and all their bytes are plain.
-    plain = by_stream(f"{rate(of_stream('felix_stream_published_plain_bytes_total'))} or {stored_rate}")
+    stored = by_stream(rates("bytes")["published"])
+    plain = by_stream(rate(of_stream("felix_stream_published_plain_bytes_total")))
 
     return [
         graph(
@@ -134,14 +130,14 @@ def traffic() -> list[Panel]:
         graph(
             "Compression ratio",
             "Plain bytes of the published records, divided by their stored bytes. It is 1 without compression. With a codec, a "
-            "ratio near 1 points to small batches, to older publishers, or to records that do not compress.",
+            "ratio near 1 points to small batches, or to records that do not compress.",
             {NAME: f"{plain} / ({stored} > 0)"},
         ).no_value("nothing published"),
         graph(
             "Shards at each broker",
             "The stream's shards by the broker that leads them. Their sum rises when the stream gets more shards.",
             at_each_broker(of_stream("felix_stream_shards_led")),
-        ).no_value("needs brokers of 0.6.0"),
+        ),
     ]
 
 

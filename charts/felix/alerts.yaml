@@ -1,13 +1,13 @@
 # Alerts for the Prometheus operator, and for any Prometheus as a rule file. Each says in `description` what to do.
 # `runbook_url` points at its section of the manual, under the address in the chart's value monitoring.prometheusRule.runbookUrl.
-# The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name, and for an operator before 0.3.0 from
-# the label cluster. The label team names the namespace of the team that can act. Where a metric lacks it, it is the prefix of the
-# group or else of the stream, if the brokers report a budget for that name.
+# The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name. The label team names the namespace of the
+# team that can act. Where a metric lacks it, it is the prefix of the group or else of the stream, if the brokers report a budget
+# for that name.
 groups:
   - name: felix
     rules:
       - alert: FelixClusterDown
-        expr: max by (namespace, felix_cluster) (felix_cluster_ready_brokers{felix_cluster!=""} or label_replace(felix_cluster_ready_brokers{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) == 0
+        expr: max by (namespace, felix_cluster) (felix_cluster_ready_brokers) == 0
         for: 5m
         labels:
           severity: critical
@@ -16,7 +16,7 @@ groups:
           summary: No broker of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} serves clients
           description: The condition Ready of the FelixCluster says why, and what to do.
       - alert: FelixClusterNotReady
-        expr: max by (namespace, felix_cluster) (felix_cluster_ready{felix_cluster!=""} or label_replace(felix_cluster_ready{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)")) == 0
+        expr: max by (namespace, felix_cluster) (felix_cluster_ready) == 0
         for: 15m
         labels:
           severity: warning
@@ -61,7 +61,6 @@ groups:
           runbook_url: docs/src/alerts.md#felixshardswithoutleader
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has {{ $value }} quorum shards without a leader
           description: These shards have lost two of their three replicas, or one broker is cut off from the others. The condition BrokersConnected of the FelixCluster says which brokers are missing.
-      # Peers of 0.3.0 count too, so the alert waits for longer than most upgrades take.
       - alert: FelixReplicationOverUdp
         expr: count by (namespace, felix_cluster) (label_replace(felix_peer_transport{transport="udp"} == 1, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"))
         for: 30m
@@ -72,7 +71,7 @@ groups:
           summary: Brokers of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} replicate over UDP on {{ $value }} links
           description: That takes more processor time than TCP. The condition ReplicatesOverTcp of the FelixCluster names the pods. Let them reach each other at TCP port 5001.
       - alert: FelixStreamsNotReady
-        expr: max by (namespace, felix_cluster, team) (felix_team_streams{ready="false"} or on (namespace, felix_cluster) (felix_cluster_streams{ready="false",felix_cluster!=""} or label_replace(felix_cluster_streams{ready="false",felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)"))) > 0
+        expr: max by (namespace, felix_cluster, team) (felix_team_streams{ready="false"} or on (namespace, felix_cluster) felix_cluster_streams{ready="false"}) > 0
         for: 15m
         labels:
           severity: warning
@@ -137,9 +136,8 @@ groups:
           summary: A stuck key holds up the other keys of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
           description: Group {{ $labels.group }} waits in {{ $value }} of its shards. `kubectl felix groups {{ $labels.stream }}` names the key.
       # Only with durable streams: the volume of another broker does not fill up, and may be a disk that its node shares.
-      # Brokers before 0.5.0 do not say how much of the free space they keep from records.
       - alert: FelixVolumeNearlyFull
-        expr: (clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) or felix_volume_free_bytes) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
+        expr: clamp_min(felix_volume_free_bytes - felix_volume_kept_bytes, 0) / felix_volume_size_bytes < 0.15 and on (namespace, pod) felix_log_bytes
         for: 5m
         labels:
           severity: warning
@@ -282,7 +280,7 @@ groups:
           summary: The backups of FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} succeed with a warning
           description: The prefix may have the backups of another cluster. The condition BackedUp has the warning.
       - alert: FelixStreamsLost
-        expr: max by (namespace, felix_cluster, team) (felix_team_lost_streams or on (namespace, felix_cluster) (felix_cluster_lost_streams{felix_cluster!=""} or label_replace(felix_cluster_lost_streams{felix_cluster=""}, "felix_cluster", "$1", "cluster", "(.+)"))) > 0
+        expr: max by (namespace, felix_cluster, team) (felix_team_lost_streams or on (namespace, felix_cluster) felix_cluster_lost_streams) > 0
         labels:
           severity: critical
         annotations:
@@ -338,7 +336,7 @@ groups:
           description: >-
             Raise net.core.rmem_max on its node to 8 MiB, or set the chart's nodeTuner.enabled; neither needs a restart. If the
             condition UdpBuffersGranted shows the full size already, raise the broker's CPU limit or udpBuffers.
-      # The ratio keeps short-lived certificates silent until their renewal is overdue. Brokers before 0.4.0 do not export it.
+      # The ratio keeps short-lived certificates silent until their renewal is overdue.
       - alert: FelixCertificateExpires
         expr: felix_tls_certificate_expiry_seconds < 14 * 86400 unless felix_tls_certificate_remaining_ratio > 0.16
         for: 5m

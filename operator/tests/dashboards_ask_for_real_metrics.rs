@@ -69,24 +69,15 @@ fn alert_queries() -> Vec<String> {
 }
 
 #[test]
-fn the_label_cluster_is_read_only_for_an_older_operator_and_always_for_its_metrics() {
-    const RELEASED: [&str; 4] = [
-        "felix_cluster_ready",
-        "felix_cluster_ready_brokers",
-        "felix_cluster_streams",
-        "felix_cluster_lost_streams",
-    ];
+fn no_query_reads_the_label_cluster_which_prometheus_may_set_itself() {
     let mut queries = alert_queries();
     for (_, dashboard) in dashboards() {
         let targets = panels(&dashboard).flat_map(|panel| panel["targets"].as_array().unwrap());
         queries.extend(targets.map(|target| text(target, "expr").to_owned()));
     }
     for query in queries {
-        let words = query.split(|c: char| !(c.is_ascii_alphanumeric() || "_$".contains(c)));
-        let uses = words.filter(|word| *word == "cluster").count();
-        let fallbacks = query.matches(r#"felix_cluster="""#).count();
-        let released = metrics_in(&query).filter(|name| RELEASED.contains(name)).count();
-        assert_eq!((uses, released), (fallbacks, 2 * fallbacks), "{query}");
+        let mut words = query.split(|c: char| !(c.is_ascii_alphanumeric() || "_$".contains(c)));
+        assert!(words.all(|word| word != "cluster"), "{query}");
     }
 }
 
