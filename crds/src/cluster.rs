@@ -194,12 +194,14 @@ pub struct FelixClusterSpec {
     /// (status.defaultImage).
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
-    /// The version of a release that the brokers must be able to roll back to. They then write no newer formats. Set it before or
-    /// with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+    /// The release that the brokers must be able to roll back to, such as 0.7.0. They then write no newer formats. Without it, the way
+    /// back closes as soon as all brokers run the new release. Set it before or with an upgrade, and remove it when you trust the new
+    /// version. A change restarts the brokers. Brokers of 0.8.0 do not start with a value below 0.7.0.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 16))]
+    // The older values keep stored objects valid.
     #[x_kube(validation = Rule::new("self.matches('^v?0[.][2345678]([.][0-9]+)?$')").message(
-        "holdFormatsAt: name a release from 0.2.0 to 0.8.0, or remove the field"
+        "holdFormatsAt: name a release such as 0.7.0 or 0.8.0, or remove the field"
     ))]
     pub hold_formats_at: Option<String>,
     /// Secrets with registry credentials, for the brokers and benchmarks of this cluster.

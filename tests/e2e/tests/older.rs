@@ -53,7 +53,7 @@ fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
         );
 
         for tag in [version, "older"] {
-            space.change(Kind::Cluster, "demo", spec(tag, "None")).await?;
+            space.change(Kind::Cluster, "demo", held_with_image(tag)).await?;
             for name in names {
                 space.await_ready(Kind::Stream, name).await?;
                 expect(space, &format!("tail {name} --exit"), 0, "kept").await?;
@@ -84,8 +84,13 @@ async fn stored_streams(space: &Space) -> Result<Vec<Value>> {
     Ok(streams)
 }
 
-fn spec(tag: &str, kind: &str) -> Value {
-    json!({ "image": { "repository": "localhost/felix-broker", "tag": tag }, "authentication": { "type": kind } })
+/// Without the hold, the new broker would finalize the upgrade at once, and the older one could not start again.
+fn held_with_image(tag: &str) -> Value {
+    json!({
+        "image": { "repository": "localhost/felix-broker", "tag": tag },
+        "holdFormatsAt": "0.7.0",
+        "authentication": { "type": "None" },
+    })
 }
 
 async fn install(space: &Space, chart: &str, tag: &str) -> Result<()> {

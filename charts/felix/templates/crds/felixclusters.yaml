@@ -651,12 +651,13 @@ spec:
                   rule: self.type != 'NodePort' || !has(self.nodePort) || !has(self.kafka) || !has(self.kafka.port) || self.kafka.port != self.nodePort
               holdFormatsAt:
                 description: |-
-                  The version of a release that the brokers must be able to roll back to. They then write no newer formats. Set it before or
-                  with an upgrade, and remove it when you trust the new version. A change restarts the brokers.
+                  The release that the brokers must be able to roll back to, such as 0.7.0. They then write no newer formats. Without it, the way
+                  back closes as soon as all brokers run the new release. Set it before or with an upgrade, and remove it when you trust the new
+                  version. A change restarts the brokers. Brokers of 0.8.0 do not start with a value below 0.7.0.
                 maxLength: 16
                 type: string
                 x-kubernetes-validations:
-                - message: 'holdFormatsAt: name a release from 0.2.0 to 0.8.0, or remove the field'
+                - message: 'holdFormatsAt: name a release such as 0.7.0 or 0.8.0, or remove the field'
                   rule: self.matches('^v?0[.][2345678]([.][0-9]+)?$')
               image:
                 description: |-
