@@ -3,7 +3,7 @@
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use crate::bounds;
+use crate::{Reason, bounds};
 
 /// Maximum length of a condition's message, in bytes.
 pub const MAX_MESSAGE_BYTES: usize = 2048;
@@ -32,6 +32,18 @@ pub struct Condition {
     pub message: String,
 }
 
+impl Condition {
+    /// Its reason, unless another version of the operator has written one that this one lacks.
+    pub fn known_reason(&self) -> Option<Reason> {
+        Reason::parse(&self.reason)
+    }
+
+    /// Whether it has this reason.
+    pub fn has_reason(&self, reason: Reason) -> bool {
+        self.known_reason() == Some(reason)
+    }
+}
+
 /// Whether a condition holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 pub enum ConditionStatus {
@@ -58,14 +70,14 @@ pub struct Finding {
     /// Whether it holds.
     pub status: ConditionStatus,
     /// Why, in one word.
-    pub reason: &'static str,
+    pub reason: Reason,
     /// Why, and what to do.
     pub message: String,
 }
 
 impl Finding {
     /// A finding with status True.
-    pub fn yes(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn yes(kind: &'static str, reason: Reason, message: impl Into<String>) -> Self {
         Self {
             kind,
             status: ConditionStatus::True,
@@ -75,7 +87,7 @@ impl Finding {
     }
 
     /// A finding with status False.
-    pub fn no(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn no(kind: &'static str, reason: Reason, message: impl Into<String>) -> Self {
         Self {
             kind,
             status: ConditionStatus::False,
@@ -85,7 +97,7 @@ impl Finding {
     }
 
     /// A finding with status Unknown.
-    pub fn unknown(kind: &'static str, reason: &'static str, message: impl Into<String>) -> Self {
+    pub fn unknown(kind: &'static str, reason: Reason, message: impl Into<String>) -> Self {
         Self {
             kind,
             status: ConditionStatus::Unknown,
@@ -111,7 +123,7 @@ pub fn merge(before: &[Condition], findings: &[Finding], generation: i64, now: &
                 status: finding.status,
                 observed_generation: generation,
                 last_transition_time: unchanged_since.unwrap_or_else(|| now.to_owned()),
-                reason: finding.reason.to_owned(),
+                reason: finding.reason.to_string(),
                 message: bounded(&finding.message),
             }
         })
@@ -134,28 +146,36 @@ mod tests {
     fn the_transition_time_moves_only_with_the_status() {
         let first = merge(
             &[],
-            &[Finding::no("Ready", "Starting", "one")],
+            &[Finding::no("Ready", Reason::Starting, "one")],
             1,
             "2026-01-01T00:00:00Z",
         );
         let same = merge(
             &first,
-            &[Finding::no("Ready", "Pulling", "two")],
+            &[Finding::no("Ready", Reason::ImagePull, "two")],
             2,
             "2026-01-02T00:00:00Z",
         );
         assert_eq!(same[0].last_transition_time, "2026-01-01T00:00:00Z");
         assert_eq!(
             (same[0].observed_generation, same[0].reason.as_str()),
-            (2, "Pulling")
+            (2, "ImagePull")
         );
         let moved = merge(
             &same,
-            &[Finding::yes("Ready", "Serving", "")],
+            &[Finding::yes("Ready", Reason::Serving, "")],
             2,
             "2026-01-03T00:00:00Z",
         );
         assert_eq!(moved[0].last_transition_time, "2026-01-03T00:00:00Z");
+    }
+
+    #[test]
+    fn a_stored_reason_is_read_back_and_one_of_another_version_is_none() {
+        let mut stored = merge(&[], &[Finding::no("Ready", Reason::NoPod, "")], 1, "").remove(0);
+        assert!(stored.has_reason(Reason::NoPod) && !stored.has_reason(Reason::NoClaim));
+        stored.reason = "UsersRefused".to_owned();
+        assert_eq!(stored.known_reason(), None);
     }
 
     #[test]

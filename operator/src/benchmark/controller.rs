@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_crds::{BenchmarkPhase, FelixBenchmark, FelixBenchmarkStatus};
+use felix_crds::{BenchmarkPhase, FelixBenchmark, FelixBenchmarkStatus, Reason};
 use k8s_openapi::api::{batch::v1::Job, core::v1::ConfigMap};
 use kube::{
     Resource, ResourceExt,
@@ -119,7 +119,7 @@ impl BenchmarkReconciler {
             failures.obstacle(None)
         };
         if let Some(Obstacle { reason, message }) = &obstacle {
-            progress = Progress::new(progress.phase, reason, message);
+            progress = Progress::new(progress.phase, *reason, message);
         }
         self.write_status(benchmark, &progress, &run, obstacle.is_some())
             .await?;
@@ -135,7 +135,7 @@ impl BenchmarkReconciler {
         if is_over(benchmark) {
             self.context
                 .events
-                .warning(benchmark, obstacle.reason, obstacle.message)
+                .warning(benchmark, obstacle.reason.as_str(), obstacle.message)
                 .await;
             return Ok(());
         }
@@ -204,7 +204,7 @@ impl BenchmarkReconciler {
         }
         Ok(Progress::new(
             BenchmarkPhase::Pending,
-            "JobCreated",
+            Reason::JobCreated,
             format!("Job {} was created", run.name),
         ))
     }
@@ -292,7 +292,7 @@ impl BenchmarkReconciler {
     ) -> Result<(), ReconcileError> {
         let before = benchmark.status.clone().unwrap_or_default();
         let name = run_name(benchmark);
-        let begun = run.job.is_some() || before.job_name.is_some() || progress.reason == "JobCreated";
+        let begun = run.job.is_some() || before.job_name.is_some() || progress.reason == Reason::JobCreated;
         let findings = Findings {
             progress,
             run_name: begun.then_some(name.as_str()),
@@ -313,9 +313,9 @@ impl BenchmarkReconciler {
         let events = &self.context.events;
         let message = progress.message.as_str();
         if failed || progress.phase == BenchmarkPhase::Failed {
-            events.warning(benchmark, progress.reason, message).await;
+            events.warning(benchmark, progress.reason.as_str(), message).await;
         } else {
-            events.normal(benchmark, progress.reason, message).await;
+            events.normal(benchmark, progress.reason.as_str(), message).await;
         }
         Ok(())
     }

@@ -46,7 +46,7 @@ pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> 
     let mut status = FelixBenchmarkStatus {
         observed_generation: Some(findings.generation),
         phase: Some(progress.phase),
-        reason: Some(progress.reason.to_owned()),
+        reason: Some(progress.reason.to_string()),
         message: Some(progress.message.chars().take(1000).collect()),
         conditions: conditions(before, findings),
         ..before.clone()
@@ -113,9 +113,9 @@ fn conditions(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> Vec<Con
     } = findings.progress;
     let finding = |kind, holds| {
         if holds {
-            Finding::yes(kind, reason, message.as_str())
+            Finding::yes(kind, *reason, message.as_str())
         } else {
-            Finding::no(kind, reason, message.as_str())
+            Finding::no(kind, *reason, message.as_str())
         }
     };
     let complete = finding("Complete", *phase == BenchmarkPhase::Succeeded);
@@ -170,6 +170,7 @@ fn ended(job: Option<&Job>) -> Option<Timestamp> {
 
 #[cfg(test)]
 mod tests {
+    use felix_crds::Reason;
     use serde_json::json;
 
     use super::{super::summary::tests::document, *};
@@ -200,7 +201,7 @@ mod tests {
         } }))
         .unwrap();
         let summary = Summary::parse(&document(true)).unwrap();
-        let progress = Progress::new(BenchmarkPhase::Succeeded, "ChecksPassed", "all");
+        let progress = Progress::new(BenchmarkPhase::Succeeded, Reason::ChecksPassed, "all");
         let status = after(&progress, Some(&job), Some(&summary), "2026-01-01T00:02:00Z");
         assert_eq!(status.passed, Some(true));
         assert_eq!(status.rows, summary.rows);
@@ -223,7 +224,7 @@ mod tests {
 
     #[test]
     fn the_same_findings_later_change_nothing() {
-        let progress = Progress::new(BenchmarkPhase::Failed, "OutOfMemory", "more than it may");
+        let progress = Progress::new(BenchmarkPhase::Failed, Reason::OutOfMemory, "more than it may");
         let first = after(&progress, None, None, "2026-01-01T00:00:00Z");
         let findings = Findings {
             progress: &progress,
@@ -245,7 +246,7 @@ mod tests {
             let pod = |node| json!({ "spec": { "containers": [], "nodeName": node } });
             serde_json::from_value(nodes.iter().map(pod).collect()).unwrap()
         };
-        let progress = Progress::new(BenchmarkPhase::Running, "Measuring", "");
+        let progress = Progress::new(BenchmarkPhase::Running, Reason::Measuring, "");
         let mut current = FelixBenchmarkStatus::default();
         for (pods, nodes, shared) in [
             (vec![], vec![], None),
@@ -271,7 +272,7 @@ mod tests {
 
     #[test]
     fn a_run_under_way_has_not_passed_and_not_failed() {
-        let progress = Progress::new(BenchmarkPhase::Running, "Measuring", "the pod measures");
+        let progress = Progress::new(BenchmarkPhase::Running, Reason::Measuring, "the pod measures");
         let status = after(&progress, None, None, "2026-01-01T00:00:00Z");
         assert_eq!((status.passed, status.completion_time), (None, None));
     }
@@ -284,7 +285,7 @@ mod tests {
             BenchmarkPhase::Pending,
             BenchmarkPhase::Running,
         ] {
-            let progress = Progress::new(phase, "Any", "");
+            let progress = Progress::new(phase, Reason::Starting, "");
             let status = after(&progress, None, Some(&left), "2026-01-01T00:00:00Z");
             assert!(
                 status.rows.is_empty() && status.result_refs.is_empty(),

@@ -3,15 +3,12 @@
 //! Two runs on one cluster would spoil each other's figures, and on one stream also their checks. The Jobs say whose turn it is, so a
 //! restart of the operator loses nothing.
 
-use felix_crds::{BenchmarkPhase, FelixBenchmark};
+use felix_crds::{BenchmarkPhase, FelixBenchmark, Reason};
 use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
 
 use super::{status::is_over, validate::run_name, verdict::Progress};
 use crate::k8s::jobs::{has_ended, is_suspended};
-
-/// The reason of a benchmark that lacks nothing but its turn.
-const WAITING_FOR_TURN: &str = "WaitingForTurn";
 
 /// Why `benchmark` must wait, given all benchmarks and the Jobs of its cluster. The oldest of those that wait goes first.
 pub(crate) fn wait(benchmark: &FelixBenchmark, all: &[&FelixBenchmark], jobs: &[Job]) -> Option<Progress> {
@@ -30,13 +27,18 @@ pub(crate) fn wait(benchmark: &FelixBenchmark, all: &[&FelixBenchmark], jobs: &[
         awaited.name_any(),
         benchmark.spec.cluster_ref.name
     );
-    Some(Progress::new(BenchmarkPhase::Pending, WAITING_FOR_TURN, message))
+    Some(Progress::new(
+        BenchmarkPhase::Pending,
+        Reason::WaitingForTurn,
+        message,
+    ))
 }
 
 /// Whether a benchmark waits for its turn. One that waits for something else, such as its stream, holds up no other.
 pub(crate) fn is_waiting(benchmark: &FelixBenchmark) -> bool {
     let status = benchmark.status.as_ref();
-    !benchmark.spec.suspend && status.and_then(|status| status.reason.as_deref()) == Some(WAITING_FOR_TURN)
+    !benchmark.spec.suspend
+        && status.and_then(|status| Reason::parse(status.reason.as_ref()?)) == Some(Reason::WaitingForTurn)
 }
 
 /// Whether `other` is an unfinished benchmark of the same cluster.
@@ -69,7 +71,7 @@ mod tests {
                 "creationTimestamp": format!("2026-01-01T00:00:{second:02}Z"),
             },
             "spec": { "clusterRef": { "name": "c" }, "streamRef": { "name": name }, "latency": { "preset": "quick" }, "suspend": false },
-            "status": { "phase": "Pending", "reason": WAITING_FOR_TURN },
+            "status": { "phase": "Pending", "reason": "WaitingForTurn" },
         });
         if let Some((pointer, value)) = change {
             *object.pointer_mut(pointer).unwrap() = value;

@@ -4,8 +4,8 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
-    FelixStream, PullPolicy, ResourceAmounts, ResourceSpec, Right, SchedulingSpec, ServiceAccountSpec,
-    StreamClass,
+    FelixStream, PullPolicy, Reason, ResourceAmounts, ResourceSpec, Right, SchedulingSpec,
+    ServiceAccountSpec, StreamClass,
 };
 use k8s_openapi::{
     api::core::v1::{LocalObjectReference, Pod, PodSecurityContext, ResourceRequirements},
@@ -15,7 +15,6 @@ use kube::{Resource, ResourceExt};
 
 use super::{command, pods, verdict::Progress};
 use crate::{
-    cluster::CERTIFICATE_EXPIRED,
     k8s::{
         names::{ClusterNames, stream_name},
         security_context,
@@ -221,22 +220,22 @@ fn check_rights(
     );
     Err(Progress {
         stall: Stall::After(SAME_RELEASE),
-        ..pending("RuleMissing", message)
+        ..pending(Reason::RuleMissing, message)
     })
 }
 
 fn invalid(message: impl Into<String>) -> Progress {
-    Progress::new(BenchmarkPhase::Failed, "Invalid", message)
+    Progress::new(BenchmarkPhase::Failed, Reason::Invalid, message)
 }
 
-fn pending(reason: &'static str, message: String) -> Progress {
+fn pending(reason: Reason, message: String) -> Progress {
     Progress::new(BenchmarkPhase::Pending, reason, message)
 }
 
 fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'a FelixCluster, Progress> {
     let Some(cluster) = cluster else {
         return Err(pending(
-            "ClusterMissing",
+            Reason::ClusterMissing,
             format!("there is no FelixCluster {name} in this namespace: create it"),
         ));
     };
@@ -247,7 +246,7 @@ fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'
         Err(Progress {
             stall: stall_of(cluster, status.map(|status| &status.conditions[..])),
             ..pending(
-                "ClusterNotReady",
+                Reason::ClusterNotReady,
                 format!("FelixCluster {name} is not ready; its conditions say why"),
             )
         })
@@ -259,7 +258,7 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
     let name = &benchmark.spec.stream_ref.name;
     let Some(stream) = stream else {
         return Err(pending(
-            "StreamMissing",
+            Reason::StreamMissing,
             format!("there is no FelixStream {name} in this namespace: create it"),
         ));
     };
@@ -281,7 +280,7 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
         _ => Err(Progress {
             stall: stall_of(stream, status.map(|status| &status.conditions[..])),
             ..pending(
-                "StreamNotReady",
+                Reason::StreamNotReady,
                 format!("FelixStream {name} is not ready; its conditions say why"),
             )
         }),
@@ -303,7 +302,7 @@ fn stall_of(object: &impl Resource, conditions: Option<&[Condition]>) -> Stall {
 fn holds_ready(object: &impl Resource, conditions: &[Condition]) -> bool {
     conditions.iter().any(|c| {
         c.kind == "Ready"
-            && (c.status == ConditionStatus::True || c.reason == CERTIFICATE_EXPIRED)
+            && (c.status == ConditionStatus::True || c.has_reason(Reason::CertificateExpired))
             && Some(c.observed_generation) == object.meta().generation
     })
 }

@@ -1,6 +1,6 @@
 //! Decides the phase of a benchmark run from its Job, its pods, its summary and the brokers. Pure.
 
-use felix_crds::{BenchmarkPhase, LatencyResult};
+use felix_crds::{BenchmarkPhase, LatencyResult, Reason};
 use k8s_openapi::{
     api::{
         batch::v1::{Job, JobCondition},
@@ -63,7 +63,7 @@ pub(crate) struct Progress {
     /// The phase.
     pub(crate) phase: BenchmarkPhase,
     /// Why, in one word.
-    pub(crate) reason: &'static str,
+    pub(crate) reason: Reason,
     /// Why, for people.
     pub(crate) message: String,
     /// Whether a run that has not ended waits for a person.
@@ -72,7 +72,7 @@ pub(crate) struct Progress {
 
 impl Progress {
     /// A phase with its reason.
-    pub(crate) fn new(phase: BenchmarkPhase, reason: &'static str, message: impl Into<String>) -> Self {
+    pub(crate) fn new(phase: BenchmarkPhase, reason: Reason, message: impl Into<String>) -> Self {
         Self {
             phase,
             reason,
@@ -81,7 +81,7 @@ impl Progress {
         }
     }
 
-    fn failed(reason: &'static str, message: impl Into<String>) -> Self {
+    fn failed(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(BenchmarkPhase::Failed, reason, message)
     }
 }
@@ -90,7 +90,7 @@ impl Progress {
 pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
     let Some(job) = evidence.job else {
         return Progress::failed(
-            "JobDeleted",
+            Reason::JobDeleted,
             "the Job was deleted before it had stored its results; create another FelixBenchmark to run again",
         );
     };
@@ -103,7 +103,7 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
     if end.is_none() && is_suspended(job) {
         return Progress::new(
             BenchmarkPhase::Suspended,
-            "Suspended",
+            Reason::Suspended,
             "set spec.suspend to false to run",
         );
     }
@@ -121,16 +121,16 @@ fn completed(summary: Option<&Result<Summary, SummaryError>>) -> Progress {
     match summary {
         Some(Ok(summary)) if summary.passed => Progress::new(
             BenchmarkPhase::Succeeded,
-            "ChecksPassed",
+            Reason::ChecksPassed,
             format!(
                 "all records of all rows ({}) arrived exactly once and unchanged",
                 summary.rows.len()
             ),
         ),
         Some(Ok(summary)) => checks_failed(summary),
-        Some(Err(error)) => Progress::failed("ResultsUnreadable", error.to_string()),
+        Some(Err(error)) => Progress::failed(Reason::ResultsUnreadable, error.to_string()),
         None => Progress::failed(
-            "ResultsMissing",
+            Reason::ResultsMissing,
             "the Job succeeded, but left no summary in its ConfigMap",
         ),
     }
@@ -140,7 +140,7 @@ fn checks_failed(summary: &Summary) -> Progress {
     let mut failed = summary.rows.iter().filter(|row| !row.passed);
     let Some(first) = failed.next() else {
         return Progress::failed(
-            "ChecksFailed",
+            Reason::ChecksFailed,
             summary.failure.as_deref().unwrap_or("not every row ran"),
         );
     };
@@ -152,7 +152,7 @@ fn checks_failed(summary: &Summary) -> Progress {
         let unmeasured = failed.count() + 1;
         let rows = summary.rows.len();
         let message = format!("{unmeasured} of {rows} rows could not be measured: {failure}");
-        return Progress::failed("NotMeasured", message);
+        return Progress::failed(Reason::NotMeasured, message);
     }
     let mut message = format!(
         "{} of {} rows did not pass, the first with payload {}, fanout {}, batch {}: {} dropped, {} lost, {} twice, {} out \
@@ -176,18 +176,18 @@ fn checks_failed(summary: &Summary) -> Progress {
              stream, or give a durable stream a retention that holds all records of a row",
         );
     }
-    Progress::failed("ChecksFailed", message)
+    Progress::failed(Reason::ChecksFailed, message)
 }
 
 /// Names the cause of a failed Job. One pod's failure makes the others fail too, so the order matters.
 fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
     let message = failure.message.as_deref().unwrap_or("no reason given");
     if failure.reason.as_deref() == Some("DeadlineExceeded") {
-        return Progress::failed("DeadlineExceeded", "the run took longer than spec.deadline");
+        return Progress::failed(Reason::DeadlineExceeded, "the run took longer than spec.deadline");
     }
     let by_policy = (failure.reason.as_deref() == Some("PodFailurePolicy")).then(|| message.to_owned());
     if let Some(message) = evidence.pods.iter().find_map(pods::evicted).or(by_policy) {
-        return Progress::failed("Evicted", format!("a pod was evicted: {message}"));
+        return Progress::failed(Reason::Evicted, format!("a pod was evicted: {message}"));
     }
     let mut ends: Vec<_> = evidence
         .remaining_pods()
@@ -203,7 +203,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
             "pod {} used more than spec.resources.limits.memory: raise it",
             pod.name_any()
         );
-        return Progress::failed("OutOfMemory", message);
+        return Progress::failed(Reason::OutOfMemory, message);
     }
     if let Some((pod, end)) = ends.iter().find(|(_, end)| end.exit_code > SIGNAL_EXIT_CODES) {
         return process_failed(pod, end);
@@ -214,7 +214,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
         .and_then(|(pod, end)| deleted_partner(pod, end, summary, evidence))
     {
         return Progress::failed(
-            "PodLost",
+            Reason::PodLost,
             format!("pod {index} left the run: it was deleted, lost its node, or could not reach the broker"),
         );
     }
@@ -226,7 +226,7 @@ fn failed(failure: &JobCondition, evidence: &Evidence<'_>) -> Progress {
         (Some((pod, _)), Some(summary)) if has_failed_rows(pod, summary) => checks_failed(summary),
         (Some((pod, end)), _) => process_failed(pod, end),
         (None, _) => Progress::failed(
-            "PodLost",
+            Reason::PodLost,
             format!("a pod was deleted, perhaps with its node: {message}"),
         ),
     }
@@ -262,7 +262,7 @@ fn process_failed(pod: &Pod, end: &ContainerStateTerminated) -> Progress {
         pod.name_any(),
         end.exit_code
     );
-    Progress::failed("ProcessFailed", message)
+    Progress::failed(Reason::ProcessFailed, message)
 }
 
 /// A broker that stops or starts between the scheduling of the last load pod and `until` spoils the figures, even if the clients
@@ -288,7 +288,7 @@ fn broker_restarted(evidence: &Evidence<'_>, until: Timestamp) -> Option<Progres
             "broker {} {what} during the run; measure again with another FelixBenchmark",
             broker.name_any()
         );
-        Some(Progress::failed("BrokerRestarted", message))
+        Some(Progress::failed(Reason::BrokerRestarted, message))
     })
 }
 
@@ -297,7 +297,7 @@ fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
     if condition(job, FAILURE_TARGET).is_some() || evidence.remaining_pods().any(pods::is_over) {
         return Progress::new(
             BenchmarkPhase::Running,
-            "Ending",
+            Reason::Ending,
             "waiting for the pods and their Job to end",
         );
     }
@@ -311,7 +311,7 @@ fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
             "pod {} was deleted and does not end, probably because its node has failed",
             pod.name_any()
         );
-        return Progress::failed("PodLost", message);
+        return Progress::failed(Reason::PodLost, message);
     }
     let waiting = evidence
         .remaining_pods()
@@ -325,9 +325,9 @@ fn under_way(job: &Job, evidence: &Evidence<'_>) -> Progress {
         let message = format!(
             "the Job has {running} of {wanted} pods; if that lasts, its events say why (a quota, for example)"
         );
-        return Progress::new(BenchmarkPhase::Pending, "WaitingForPod", message);
+        return Progress::new(BenchmarkPhase::Pending, Reason::WaitingForPod, message);
     }
-    Progress::new(BenchmarkPhase::Running, "Measuring", "all pods run")
+    Progress::new(BenchmarkPhase::Running, Reason::Measuring, "all pods run")
 }
 
 /// Why a pod does not run yet, or never will.
@@ -344,9 +344,9 @@ fn not_running(pod: &Pod, now: Timestamp) -> Option<Progress> {
             pods::scheduled_at(pod).is_some_and(|since| now.duration_since(since) >= IMAGE_PULL_TIMEOUT);
         if never || (not_yet && timed_out) {
             let message = format!("the benchmark's image cannot be pulled: {message}");
-            return Some(Progress::failed("ImageMissing", message));
+            return Some(Progress::failed(Reason::ImageMissing, message));
         }
-        return pending("Starting", message);
+        return pending(Reason::Starting, message);
     }
     let status = pod.status.as_ref();
     if status.and_then(|status| status.phase.as_deref()) == Some("Running") {
@@ -357,8 +357,8 @@ fn not_running(pod: &Pod, now: Timestamp) -> Option<Progress> {
         .flat_map(|status| status.conditions.iter().flatten());
     let unscheduled = conditions.find(|c| c.type_ == "PodScheduled" && c.status == "False");
     match unscheduled.and_then(|c| c.message.as_deref()) {
-        Some(message) => pending("Unschedulable", message),
-        None => pending("Starting", "a pod starts"),
+        Some(message) => pending(Reason::Unschedulable, message),
+        None => pending(Reason::Starting, "a pod starts"),
     }
 }
 

@@ -2,7 +2,7 @@
 //!
 //! Messages hold no sizes or offsets: those change all the time, and each change would be a write to the API server.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 
 use crate::k8s::names::{ClusterNames, RESTARTED_AT};
 
@@ -39,21 +39,21 @@ impl Troubles {
                  FelixCluster {name}, lower spec.retention of a FelixStream, or delete a stream with its records. Publishing then \
                  resumes by itself"
             );
-            return Finding::no(STORAGE_WRITABLE, "DiskFull", message);
+            return Finding::no(STORAGE_WRITABLE, Reason::DiskFull, message);
         }
         let (reason, what) = match (&self.failed, &self.unreadable) {
             (Some(shards), _) => (
-                "WriteFailed",
+                Reason::WriteFailed,
                 format!("a write or sync has failed, so nobody can publish to {shards}"),
             ),
             (None, Some(shards)) => (
-                "LogUnreadable",
+                Reason::LogUnreadable,
                 format!(
                     "the broker cannot read the files of {shards}, so nobody can publish or subscribe there"
                 ),
             ),
             (None, None) => {
-                return Finding::yes(STORAGE_WRITABLE, "Writable", "durable streams take records");
+                return Finding::yes(STORAGE_WRITABLE, Reason::Writable, "durable streams take records");
             }
         };
         let message = format!(
@@ -69,17 +69,17 @@ impl Troubles {
                 "stored records of {shards} are damaged. Subscribers get a gap in place of these records, and still get all others. \
                  Check the disk. This condition ends when retention has deleted the damaged records"
             );
-            return Finding::no(LOGS_INTACT, "Damaged", message);
+            return Finding::no(LOGS_INTACT, Reason::Damaged, message);
         }
         match &self.unreadable {
             Some(shards) => Finding::unknown(
                 LOGS_INTACT,
-                "LogUnreadable",
+                Reason::LogUnreadable,
                 format!("the broker cannot read the files of {shards}"),
             ),
             None => Finding::yes(
                 LOGS_INTACT,
-                "NoDamageFound",
+                Reason::NoDamageFound,
                 "the broker has found no damage in what it has read",
             ),
         }

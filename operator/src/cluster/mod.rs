@@ -53,7 +53,7 @@ pub(crate) use self::{
     },
     backup::recovery::holds_streams as recovery_holds_streams,
     network::udp_buffers::sync as sync_udp_buffers,
-    status::{CERTIFICATE_EXPIRED, is_planned},
+    status::is_planned,
     teams::{TEAMS_APPLIED, collector::AbandonedGroups, consent as team_consent},
 };
 use crate::{

@@ -1,5 +1,6 @@
 //! Applies the Kubernetes objects of a cluster. One that is refused holds back only those that depend on it.
 
+use felix_crds::Reason;
 use k8s_openapi::{
     ByteString,
     api::{
@@ -18,7 +19,7 @@ use super::{
     observed::Observed,
     restarts::{restart, template},
     validated::ValidatedCluster,
-    volumes::storage::{self, Correction, FOREIGN_CLAIM},
+    volumes::storage::{self, Correction},
 };
 use crate::{
     k8s::apply::{Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged},
@@ -86,7 +87,7 @@ pub(super) async fn apply_all(
     failures.record(backup::sync_recovery(context, cluster).await)?;
     match plan {
         Err(Correction::Foreign(message)) => {
-            let reason = FOREIGN_CLAIM;
+            let reason = Reason::ForeignClaim;
             applied.obstacle = Some(Obstacle { reason, message });
         }
         // A pod that is created from the new template with the old settings would count as up to date.
@@ -160,7 +161,7 @@ async fn correct_storage(
         Correction::Wait(message) | Correction::Foreign(message) => message,
     };
     Ok(Obstacle {
-        reason: "CorrectingStorage",
+        reason: Reason::CorrectingStorage,
         message,
     })
 }

@@ -6,7 +6,7 @@ mod plan;
 
 use std::time::Duration;
 
-use felix_crds::{Condition, FelixCluster, FelixClusterStatus};
+use felix_crds::{Condition, FelixCluster, FelixClusterStatus, Reason};
 use kube::{Api, ResourceExt, runtime::controller::Action};
 
 use self::{
@@ -27,7 +27,7 @@ use super::{
     validated::ValidatedCluster,
 };
 use crate::{
-    k8s::names::ClusterNames,
+    k8s::{events::Situation, names::ClusterNames},
     runtime::{
         clock,
         context::Context,
@@ -60,7 +60,7 @@ async fn report(context: &Context, cluster: &FelixCluster, obstacle: Obstacle) -
         &obstacle,
         &crate::runtime::status::now(),
     );
-    Ok(write_status(context, cluster, status).await?)
+    Ok(write_status(context, cluster, status, false).await?)
 }
 
 async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, ReconcileError> {
@@ -78,7 +78,7 @@ async fn steps(context: &Context, cluster: &FelixCluster) -> Result<Action, Reco
             DeletionProgress::WaitingForStreams => Action::requeue(AWAIT_STREAMS),
             DeletionProgress::Waiting => {
                 if !observed.workload.pods.is_empty() {
-                    write_status(context, &observed.cluster, terminating(&observed)).await?;
+                    write_status(context, &observed.cluster, terminating(&observed), false).await?;
                 }
                 Action::requeue(AWAIT_PODS)
             }
@@ -137,15 +137,16 @@ async fn reconcile_valid(
     if state.obstacle.is_some() {
         requeue = requeue.min(requeue_when_blocked(cluster));
     }
+    let (status, borrows_reason) = status::status(observed, cluster, &state, &crate::runtime::status::now());
     let status = FelixClusterStatus {
         kept_stream_count: kept.kept_stream_count,
         kept_streams: kept.kept_streams,
         client_stream_count: kept.client_stream_count,
         client_streams: kept.client_streams,
-        ..status::status(observed, cluster, &state, &crate::runtime::status::now())
+        ..status
     };
     requeue = requeue.min(requeue_when_not_ready(&status.conditions).unwrap_or(Duration::MAX));
-    write_status(context, &observed.cluster, status).await?;
+    write_status(context, &observed.cluster, status, borrows_reason).await?;
     failures.into_result(requeue)
 }
 
@@ -177,12 +178,12 @@ async fn refuse(
         failures.record(objects::renew_certificate(context, observed).await)?;
     }
     let invalid = Obstacle {
-        reason: "Invalid",
+        reason: Reason::Invalid,
         message: invalid.to_string(),
     };
     let obstacle = failures.obstacle(Some(invalid.clone())).unwrap_or(invalid);
     let status = status::refused(observed, &obstacle, &crate::runtime::status::now());
-    write_status(context, &observed.cluster, status).await?;
+    write_status(context, &observed.cluster, status, false).await?;
     failures.into_result(context.resync)
 }
 
@@ -190,7 +191,7 @@ async fn refuse(
 fn terminating(observed: &Observed) -> FelixClusterStatus {
     let pods: Vec<String> = observed.workload.pods.iter().map(ResourceExt::name_any).collect();
     let obstacle = Obstacle {
-        reason: "Leaving",
+        reason: Reason::Leaving,
         message: format!(
             "its volumes are deleted once its pods have stopped ({}); a pod on a node that is gone stops when that node \
              is deleted",
@@ -200,23 +201,28 @@ fn terminating(observed: &Observed) -> FelixClusterStatus {
     status::terminating(observed, &obstacle, &crate::runtime::status::now())
 }
 
-/// Writes the status if it has changed, and events for the conditions that have changed.
+/// Writes the status if it has changed, and events for the conditions that have changed. `borrows_reason`: Ready has
+/// its reason from another condition.
 async fn write_status(
     context: &Context,
     cluster: &FelixCluster,
     mut status: FelixClusterStatus,
+    borrows_reason: bool,
 ) -> Result<(), kube::Error> {
-    let stall = status::stall(&status.conditions);
+    let stall = status::stall(&status.conditions, borrows_reason);
     let now = crate::runtime::status::now();
     stalled::set(&mut status.conditions, conditions(cluster), stall, &now);
     let api: Api<FelixCluster> = context.api(&cluster.namespace().unwrap_or_default());
     if !crate::runtime::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
         return Ok(());
     }
-    let planned = status::is_planned(&status.conditions);
+    let situation = Situation {
+        is_planned: status::is_planned(&status.conditions),
+        borrows_reason,
+    };
     context
         .events
-        .transitions(cluster, conditions(cluster), &status.conditions, planned)
+        .transitions(cluster, conditions(cluster), &status.conditions, situation)
         .await;
     kept_streams::publish_event(context, cluster, &status).await;
     Ok(())

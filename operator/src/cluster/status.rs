@@ -25,15 +25,14 @@ mod upgrade;
 mod workload;
 
 use felix_crds::{
-    Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, UdpBufferSpec, merge,
+    Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, Reason, UdpBufferSpec, merge,
 };
 use kube::ResourceExt;
 
-pub(crate) use self::{
-    expiry::CERTIFICATE_EXPIRED, health::is_planned, logs::has_log_conditions, membership::VOLUME_LOST,
-    shards::SHARDS_REPLICATED, stall::stall,
-};
 use self::{health::Health, storage::storage_bound, workload::diagnose};
+pub(crate) use self::{
+    health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED, stall::stall,
+};
 use super::{
     admin::{limits, membership::single_broker, reports::Reports},
     build::Change,
@@ -60,26 +59,21 @@ pub(crate) const PROGRESSING: &str = "Progressing";
 /// Whether the nodes grant the requested UDP buffers.
 pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 
-/// The reason of conditions while `spec.replicas` is 0.
-pub(crate) const STOPPED: &str = "Stopped";
-
-/// The reason of conditions while the cluster waits for `spec.recovery`.
-pub(crate) const RECOVERING: &str = "Recovering";
-
-/// The status of a valid cluster, without its kept streams.
+/// The status of a valid cluster, without its kept streams, and whether Ready has borrowed its reason from another condition.
 pub(crate) fn status(
     observed: &Observed,
     cluster: &ValidatedCluster,
     state: &ClusterState,
     now: &str,
-) -> FelixClusterStatus {
+) -> (FelixClusterStatus, bool) {
     let live = state.workload.stateful_set.as_ref();
     let image = live.and_then(|set| template::image(template::template_of(set)?));
     // The default image is only stored once a broker was ready with it. Until then, a mistake in the operator's settings can be
     // corrected there.
     let is_kept = |default: &String| was_kept(observed) || (image == Some(default) && all_serve(state));
     let backups = backup::record(&observed.cluster, cluster, &state.backups, now);
-    FelixClusterStatus {
+    let (findings, borrows_reason) = findings(observed, cluster, state, now);
+    let status = FelixClusterStatus {
         cluster_id: Some(cluster.cluster_id.clone()),
         image: image.cloned(),
         default_image: cluster.image.default.clone().filter(is_kept),
@@ -100,17 +94,18 @@ pub(crate) fn status(
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         teams: teams::status(&observed.cluster, state),
         brokers: state.reports.brokers.clone(),
-        ..with_findings(&observed.cluster, &findings(observed, cluster, state, now), now)
-    }
+        ..with_findings(&observed.cluster, &findings, now)
+    };
+    (status, borrows_reason)
 }
 
-/// One finding for each condition of a valid cluster.
+/// One finding for each condition of a valid cluster, and whether Ready has borrowed its reason.
 fn findings(
     observed: &Observed,
     cluster: &ValidatedCluster,
     state: &ClusterState,
     now: &str,
-) -> Vec<Finding> {
+) -> (Vec<Finding>, bool) {
     let storage = storage_bound(cluster, state, now);
     let change = template::choose(state.workload.stateful_set.as_ref(), cluster).change;
     let held_back = observed.cluster.spec.paused && change == Change::Wanted;
@@ -171,8 +166,8 @@ fn findings(
     upgrade::correct(&mut findings, cluster, state);
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
-    summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
-    findings
+    let borrows_reason = summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
+    (findings, borrows_reason)
 }
 
 /// The status of an invalid cluster: the known fields stay, and Ready says why.
@@ -229,7 +224,7 @@ pub(crate) fn interrupted(
                 status: ConditionStatus::Unknown,
                 observed_generation: cluster.metadata.generation.unwrap_or_default(),
                 last_transition_time: since.to_owned(),
-                reason: obstacle.reason.to_owned(),
+                reason: obstacle.reason.to_string(),
                 message: "the operator cannot check this; condition Ready says why".to_owned(),
             });
         }
@@ -296,15 +291,19 @@ fn blocker(
     if held_back {
         let message =
             "the brokers do not match the spec: set spec.paused to false, so that the operator applies it";
-        return Some(Finding::no(READY, "Paused", message));
+        return Some(Finding::no(READY, Reason::Paused, message));
     }
     if cluster.replicas == 0 {
         return Some(if state.workload.pods.is_empty() {
             let fewest = cluster.min_replicas.unwrap_or(1);
             let message = format!("spec.replicas is 0: set it to {fewest} to start the cluster again");
-            Finding::no(READY, STOPPED, message)
+            Finding::no(READY, Reason::Stopped, message)
         } else {
-            Finding::no(READY, "ShuttingDown", "spec.replicas is 0: a pod is stopping")
+            Finding::no(
+                READY,
+                Reason::ShuttingDown,
+                "spec.replicas is 0: a pod is stopping",
+            )
         });
     }
     // Without its pod a claim may stay unbound forever, so the refusal of the pod is the cause to report.
@@ -322,7 +321,7 @@ fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) 
         RestartStep::Restart(pod) => {
             return Finding::no(
                 READY,
-                "Updating",
+                Reason::Updating,
                 format!("pod {} is restarting to apply the change", pod.name_any()),
             );
         }
@@ -332,7 +331,7 @@ fn readiness(cluster: &ValidatedCluster, state: &ClusterState, health: &Health) 
     if state.workload.pods.iter().all(restart::is_ready) {
         Finding::yes(
             READY,
-            "Serving",
+            Reason::Serving,
             format!("clients connect to {}", cluster.names.client_address()),
         )
     } else {
@@ -345,7 +344,7 @@ fn with_open_services(ready: Finding, cluster: &ValidatedCluster) -> Finding {
     if ready.status == ConditionStatus::True && (cluster.awaits_authentication || cluster.awaits_volume) {
         return Finding::no(
             READY,
-            "Starting",
+            Reason::Starting,
             "the Services route no client to the brokers yet",
         );
     }
@@ -356,7 +355,7 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
     if observed.cluster.spec.paused {
         return Finding::no(
             PROGRESSING,
-            "Paused",
+            Reason::Paused,
             "spec.paused is true, so the operator only updates this status",
         );
     }
@@ -366,7 +365,7 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
     if observed.cluster.spec.replicas == 0 && state.workload.pods.is_empty() {
         return Finding::no(
             PROGRESSING,
-            STOPPED,
+            Reason::Stopped,
             "no broker runs; volumes and certificates are kept",
         );
     }
@@ -376,17 +375,17 @@ fn progress(observed: &Observed, state: &ClusterState, health: &Health, change: 
     match &state.outcomes.restart {
         RestartStep::Restart(pod) => Finding::yes(
             PROGRESSING,
-            "Restarting",
+            Reason::Restarting,
             format!("pod {} is restarting", pod.name_any()),
         ),
-        RestartStep::Wait(why) => Finding::yes(PROGRESSING, "Waiting", why),
+        RestartStep::Wait(why) => Finding::yes(PROGRESSING, Reason::Waiting, why),
         RestartStep::Settled if all_serve(state) => match change {
-            Change::Postponed => Finding::no(PROGRESSING, "PendingRestart", pending_restart(observed)),
+            Change::Postponed => Finding::no(PROGRESSING, Reason::PendingRestart, pending_restart(observed)),
             Change::Nothing | Change::Wanted => {
-                Finding::no(PROGRESSING, "Settled", "the cluster matches its spec")
+                Finding::no(PROGRESSING, Reason::Settled, "the cluster matches its spec")
             }
         },
-        RestartStep::Settled => Finding::yes(PROGRESSING, "Starting", "a pod is starting"),
+        RestartStep::Settled => Finding::yes(PROGRESSING, Reason::Starting, "a pod is starting"),
     }
 }
 
@@ -409,19 +408,19 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
         let message = format!(
             "{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers; a NetworkPolicy may keep it out"
         );
-        return Finding::unknown(UDP_BUFFERS_GRANTED, "NoAnswer", message);
+        return Finding::unknown(UDP_BUFFERS_GRANTED, Reason::NoAnswer, message);
     }
     if brokers.is_empty() {
         return Finding::unknown(
             UDP_BUFFERS_GRANTED,
-            "NoBroker",
+            Reason::NoBroker,
             "no broker has reported its buffers yet",
         );
     }
     let Some(broker) = reports.clamped() else {
         return Finding::yes(
             UDP_BUFFERS_GRANTED,
-            "Granted",
+            Reason::Granted,
             "every broker has the UDP buffers that it asks for",
         );
     };
@@ -432,7 +431,7 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
              bursts cost throughput, set spec.udpBuffers and raise the node's limits",
             buffers.receive.granted_bytes, buffers.send.granted_bytes, broker.pod,
         );
-        return Finding::yes(UDP_BUFFERS_GRANTED, "NodeDefault", message);
+        return Finding::yes(UDP_BUFFERS_GRANTED, Reason::NodeDefault, message);
     }
     let asked = buffers.receive.asked_bytes.max(buffers.send.asked_bytes);
     let tuner = match cluster.tuner_max_bytes.filter(|max| *max < asked) {
@@ -453,7 +452,7 @@ fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
         buffers.receive.asked_bytes,
         buffers.send.asked_bytes,
     );
-    Finding::no(UDP_BUFFERS_GRANTED, "Clamped", message)
+    Finding::no(UDP_BUFFERS_GRANTED, Reason::Clamped, message)
 }
 
 fn was_kept(observed: &Observed) -> bool {

@@ -6,7 +6,7 @@ pub(super) mod groups;
 use std::collections::BTreeMap;
 
 use felix_admin::{KAFKA_OWNER, PutTeams, Stream, Team, Teams, TeamsResponse};
-use felix_crds::{FelixCluster, Finding, MAX_OTHER_STREAMS, MAX_TEAMS, TeamSpec, TeamStatus};
+use felix_crds::{FelixCluster, Finding, MAX_OTHER_STREAMS, MAX_TEAMS, Reason, TeamSpec, TeamStatus};
 use k8s_openapi::api::core::v1::Namespace;
 use kube::{Api, ResourceExt, api::ListParams};
 
@@ -60,7 +60,7 @@ pub(crate) async fn sync(
         Ok(()) if object.spec.teams.is_empty() => None,
         Ok(()) => Some(Finding::yes(
             TEAMS_APPLIED,
-            "Applied",
+            Reason::Applied,
             "the brokers know each namespace that spec.teams selects; status.teams lists them",
         )),
         Err(finding) => Some(finding),
@@ -95,7 +95,7 @@ async fn push(
         if object.spec.paused {
             return Err(Finding::no(
                 TEAMS_APPLIED,
-                "Paused",
+                Reason::Paused,
                 "the brokers get spec.teams once spec.paused is false",
             ));
         }
@@ -114,7 +114,7 @@ async fn push(
         let message = format!(
             "spec.teams selects more than {MAX_TEAMS} namespaces, so some are no teams, such as {name}: narrow the selectors"
         );
-        return Err(Finding::no(TEAMS_APPLIED, "TooManyTeams", message));
+        return Err(Finding::no(TEAMS_APPLIED, Reason::TooManyTeams, message));
     }
     Ok(())
 }
@@ -123,7 +123,7 @@ fn check_ranges(object: &FelixCluster) -> Result<(), Finding> {
     for (index, team) in object.spec.teams.iter().enumerate() {
         if let Err(problem) = team.check_ranges() {
             let message = format!("spec.teams[{index}].{problem}. Until then, the teams stay as they are");
-            return Err(Finding::no(TEAMS_APPLIED, "TeamsRefused", message));
+            return Err(Finding::no(TEAMS_APPLIED, Reason::TeamsRefused, message));
         }
     }
     Ok(())
@@ -139,7 +139,7 @@ async fn list_namespaces(context: &Context, object: &FelixCluster) -> Result<Vec
             "the operator has no rights in the teams' namespaces: add {name} to teams.clusters of the chart. Without Helm, apply \
              charts/plain/teams.yaml with that name in place of demo, and restart the operator"
         );
-        return Err(Finding::no(TEAMS_APPLIED, "TeamsNotEnabled", message));
+        return Err(Finding::no(TEAMS_APPLIED, Reason::TeamsNotEnabled, message));
     }
     let api: Api<Namespace> = Api::all(context.client.clone());
     let listed = api.list(&ListParams::default()).await;
@@ -148,7 +148,7 @@ async fn list_namespaces(context: &Context, object: &FelixCluster) -> Result<Vec
             "the teams stay as they are, because the namespaces cannot be listed: {}",
             message(&error)
         );
-        Finding::no(TEAMS_APPLIED, "ApiRefused", message)
+        Finding::no(TEAMS_APPLIED, Reason::ApiRefused, message)
     })
 }
 
@@ -169,13 +169,13 @@ fn explain(error: BrokerApiError) -> Finding {
     };
     Finding::no(
         TEAMS_APPLIED,
-        "TeamsRefused",
+        Reason::TeamsRefused,
         format!("the brokers have refused spec.teams: {}", body.message),
     )
 }
 
 fn no_answer() -> Finding {
-    Finding::unknown(TEAMS_APPLIED, "NoAnswer", "no broker responds at present")
+    Finding::unknown(TEAMS_APPLIED, Reason::NoAnswer, "no broker responds at present")
 }
 
 /// The value of `status.teams`. It stays while no broker responds.

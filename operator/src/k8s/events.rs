@@ -22,10 +22,8 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 
+pub(crate) use self::transitions::Situation;
 use crate::k8s::{api_error::is_not_found, names::FIELD_MANAGER};
-
-/// Stands in the message of a condition before the name of another one, whose problem it only repeats.
-pub(crate) const SEE_CONDITION: &str = ", but see condition ";
 
 /// Maximum length of an event's note in bytes. The API server refuses more than 1 kB.
 const MAX_NOTE_BYTES: usize = 1000;
@@ -95,17 +93,17 @@ impl Events {
             .await;
     }
 
-    /// Writes an event for each condition that has changed. `planned`: brokers start or restart on request.
+    /// Writes an event for each condition that has changed.
     pub(crate) async fn transitions<K>(
         &self,
         object: &K,
         before: &[Condition],
         after: &[Condition],
-        planned: bool,
+        situation: Situation,
     ) where
         K: Resource<DynamicType = ()>,
     {
-        for (type_, reason, note) in transitions::events(before, after, planned) {
+        for (type_, reason, note) in transitions::events(before, after, situation) {
             self.publish(object, type_, &reason, note.to_owned()).await;
         }
     }

@@ -108,7 +108,7 @@ impl Collector for Conditions {
 
 #[cfg(test)]
 mod tests {
-    use felix_crds::{Finding, merge};
+    use felix_crds::{Finding, Reason, merge};
     use prometheus_client::{encoding::text, registry::Registry};
     use serde_json::{Value, json};
 
@@ -128,17 +128,18 @@ mod tests {
     fn each_condition_of_each_kind_is_a_series_unless_its_cluster_is_stopped() {
         let mut registry = Registry::default();
         let metrics = Metrics::register(&mut registry);
-        let unfit = [Finding::no("FitsMemory", "RingsTooLarge", "")];
+        let unfit = [Finding::no("FitsMemory", Reason::RingsTooLarge, "")];
         let of_cluster = [
-            Finding::no("Spread", "SharedNode", ""),
-            Finding::unknown("Novel", "a\"b", ""),
+            Finding::no("Spread", Reason::SharedNode, ""),
+            Finding::unknown("Novel", Reason::NoAnswer, ""),
         ];
-        let clusters = [
+        let mut clusters = [
             object("demo", "", 3, &of_cluster),
             object("off", "", 0, &of_cluster),
         ];
+        clusters[0]["status"]["conditions"][1]["reason"] = json!("a\"b");
         let streams = [object("a", "demo", 0, &unfit), object("b", "off", 0, &unfit)];
-        let run = object("run", "demo", 0, &[Finding::yes("Failed", "PodLost", "")]);
+        let run = object("run", "demo", 0, &[Finding::yes("Failed", Reason::PodLost, "")]);
         metrics.ready.clusters.add(store(&clusters));
         metrics.ready.streams.add(store(&streams));
         metrics.results.0.add(store(&[run]));

@@ -7,7 +7,7 @@ use std::{
     sync::Arc,
 };
 
-use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixStream};
+use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixStream, Reason};
 use kube::{Resource, ResourceExt};
 use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
@@ -197,7 +197,7 @@ fn encode(
             Some(
                 cluster
                     .condition("Available")
-                    .is_some_and(|available| available.reason == "Restarting")
+                    .is_some_and(|available| available.has_reason(Reason::Restarting))
                     .into(),
             )
         },

@@ -198,7 +198,7 @@ where
 
 #[cfg(test)]
 mod tests {
-    use felix_crds::{FelixCluster, FelixClusterStatus, Finding};
+    use felix_crds::{FelixCluster, FelixClusterStatus, Finding, Reason};
     use serde_json::json;
 
     use super::*;
@@ -266,8 +266,8 @@ mod tests {
         let context = Arc::new(testing::context(&api, "felix-operator run"));
         let readable: FelixCluster = serde_json::from_value(odd.clone()).unwrap();
         let findings = [
-            Finding::yes("Ready", "Serving", ""),
-            Finding::yes("StorageBound", "Bound", ""),
+            Finding::yes("Ready", Reason::Serving, ""),
+            Finding::yes("StorageBound", Reason::Bound, ""),
         ];
         let known = FelixClusterStatus {
             default_image: Some("felix-broker:of-then".to_owned()),

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use felix_crds::Reason;
 use kube::{Resource, runtime::controller::Action};
 
 use crate::runtime::{
@@ -17,7 +18,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(10);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Obstacle {
     /// The reason of the condition.
-    pub(crate) reason: &'static str,
+    pub(crate) reason: Reason,
     /// The cause and the remedy.
     pub(crate) message: String,
 }

@@ -3,6 +3,7 @@
 use std::{collections::HashMap, hash::Hash, time::Duration};
 
 use backon::{BackoffBuilder as _, ExponentialBackoff, ExponentialBuilder};
+use felix_crds::Reason;
 use kube::runtime::controller::Action;
 use parking_lot::Mutex;
 
@@ -73,20 +74,20 @@ impl ReconcileError {
     }
 
     /// The reason for a condition.
-    pub(crate) fn reason(&self) -> &'static str {
+    pub(crate) fn reason(&self) -> Reason {
         match self {
             Self::Reported { error, .. } => error.reason(),
-            Self::Apply(ApplyError::Taken { .. }) => "NameTaken",
-            Self::Apply(ApplyError::Terminating { .. }) => "WaitingForDeletion",
+            Self::Apply(ApplyError::Taken { .. }) => Reason::NameTaken,
+            Self::Apply(ApplyError::Terminating { .. }) => Reason::WaitingForDeletion,
             Self::Apply(
                 ApplyError::Api { .. } | ApplyError::Malformed { .. } | ApplyError::Conflict { .. },
             )
-            | Self::Kube(_) => "ApiRefused",
+            | Self::Kube(_) => Reason::ApiRefused,
             Self::Broker(_)
             | Self::OwnerGone(_)
             | Self::TimedOut(_)
             | Self::Unreadable(_)
-            | Self::Internal(_) => "Failed",
+            | Self::Internal(_) => Reason::Failed,
         }
     }
 }

@@ -77,7 +77,7 @@ fn has_lasted(stalled: &Condition, time: Duration, now: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use felix_crds::{Finding, merge};
+    use felix_crds::{Finding, Reason, merge};
 
     use super::*;
 
@@ -97,7 +97,12 @@ mod tests {
             (46, 2, Stall::Now, Some(True)),
         ] {
             let now = format!("2026-01-01T00:00:{second:02}Z");
-            let mut next = merge(&stored, &[Finding::no("Ready", "NoRoom", "")], generation, &now);
+            let mut next = merge(
+                &stored,
+                &[Finding::no("Ready", Reason::NoRoom, "")],
+                generation,
+                &now,
+            );
             set(&mut next, &stored, stall, &now);
             assert_eq!(next.get(1).map(|c| c.status), expected, "at {second} s");
             stored = next;

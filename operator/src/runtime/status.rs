@@ -2,7 +2,7 @@
 
 use std::fmt::Debug;
 
-use felix_crds::{Condition, Finding};
+use felix_crds::{Condition, Finding, Reason};
 use kube::{
     Api, Resource, ResourceExt,
     api::{ApiResource, DynamicObject, Patch, PatchParams},
@@ -116,8 +116,8 @@ fn unreadable(before: &Value, error: &str, generation: i64) -> Value {
     let message = format!("this operator cannot read the object: {error}");
     let mut conditions = before["conditions"].as_array().cloned().unwrap_or_default();
     for finding in [
-        Finding::no("Ready", "Unreadable", &message),
-        Finding::yes(STALLED, "Unreadable", &message),
+        Finding::no("Ready", Reason::Unreadable, &message),
+        Finding::yes(STALLED, Reason::Unreadable, &message),
     ] {
         let index = conditions.iter().position(|c| c["type"] == finding.kind);
         let old = index.and_then(|index| serde_json::from_value::<Condition>(conditions[index].clone()).ok());

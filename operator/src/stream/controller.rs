@@ -24,6 +24,7 @@ use crate::{
     brokers::{Broker, CachePolicy, SharedBroker, api::BrokerApiError},
     k8s::{
         api_error::{is_conflict, is_not_found},
+        events::Situation,
         names::stream_name,
     },
     runtime::{
@@ -334,10 +335,13 @@ impl StreamReconciler {
             outcome,
             Outcome::ClusterNotReady(_) | Outcome::Ready { waiting: Some(_), .. }
         );
-        let planned = waits && before != after && is_cluster_starting(&self.context, stream).await;
+        let situation = Situation {
+            is_planned: waits && before != after && is_cluster_starting(&self.context, stream).await,
+            ..Situation::default()
+        };
         self.context
             .events
-            .transitions(stream, &before.conditions, &after.conditions, planned)
+            .transitions(stream, &before.conditions, &after.conditions, situation)
             .await;
         Ok(())
     }

@@ -3,7 +3,7 @@
 //! That is a request of its own, after the one for all other fields. A growth may wait for days, and must not hold up a revocation.
 
 use felix_admin::{ErrorBody, PutOptions, PutStream, Stream, StreamClass, StreamResponse, StreamSpec};
-use felix_crds::{FelixStream, Finding};
+use felix_crds::{FelixStream, Finding, Reason};
 use kube::ResourceExt;
 
 use super::plan::ValidatedStream;
@@ -61,14 +61,14 @@ impl Shortfall {
             Self::InProgress => {
                 let message =
                     "each new shard takes records once the former shard of its keys has stored the growth";
-                return Finding::no("Ready", "AddingShards", message);
+                return Finding::no("Ready", Reason::AddingShards, message);
             }
-            Self::Waiting(why) => ("GrowthWaiting", why.clone()),
-            Self::Refused(why) => ("GrowthRefused", why.clone()),
-            Self::OverBudget(why) => ("OverBudget", why.clone()),
-            Self::NoRoom(why) => ("NoRoom", why.clone()),
+            Self::Waiting(why) => (Reason::GrowthWaiting, why.clone()),
+            Self::Refused(why) => (Reason::GrowthRefused, why.clone()),
+            Self::OverBudget(why) => (Reason::OverBudget, why.clone()),
+            Self::NoRoom(why) => (Reason::NoRoom, why.clone()),
             Self::NeedsConsent => (
-                "ConsentRequired",
+                Reason::ConsentRequired,
                 format!(
                     "a memory stream loses its records when it gets more shards. To allow that: kubectl annotate felixstream {} \
                      --namespace {} --overwrite {DISCARD_RECORDS}={}",

@@ -1,7 +1,7 @@
 //! The conditions of a FelixStream about its logs, its unavailable shards, and lost records. Pure.
 
 use felix_admin::{Storage, Stream, StreamClass};
-use felix_crds::{ConditionStatus, FelixStream, Finding};
+use felix_crds::{ConditionStatus, FelixStream, Finding, Reason};
 use felix_fields::MAX_AGE_SECONDS;
 use kube::ResourceExt;
 
@@ -29,7 +29,7 @@ pub(super) fn troubles(stream: &FelixStream, storage: &Storage<Vec<usize>>) -> V
             "publishers wait until there is room; reading still works. Raise spec.maxBytes, or free space by a shorter spec.retention \
              or by deleting records or keys. The limit maxBytes is reached in {full}"
         );
-        writable = Finding::no(STORAGE_WRITABLE, "ShardFull", message);
+        writable = Finding::no(STORAGE_WRITABLE, Reason::ShardFull, message);
     }
     [writable, intact]
         .into_iter()
@@ -43,7 +43,7 @@ pub(super) fn unlimited_history(held: &Stream) -> Option<Finding> {
     (held.spec.compaction.is_some() && keeps_all).then(|| {
         let message = "with the age forever, this compacted stream keeps every replaced value, so its logs only grow. The latest value \
             of each key stays without that. Set spec.retention.age to how long replaced values should stay, such as 1h";
-        Finding::no("HistoryLimited", "Unlimited", message)
+        Finding::no("HistoryLimited", Reason::Unlimited, message)
     })
 }
 
@@ -117,5 +117,5 @@ pub(super) fn loss(stream: &FelixStream, incarnation: &str) -> Finding {
         stream.name_any(),
         stream.namespace().unwrap_or_default(),
     );
-    Finding::no("RecordsKept", "RecordsLost", message)
+    Finding::no("RecordsKept", Reason::RecordsLost, message)
 }

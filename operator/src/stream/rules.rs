@@ -1,7 +1,7 @@
 //! Finds the access rules of a FelixStream that have no effect, for its status. Pure.
 
 use felix_admin::Stream;
-use felix_crds::{AuthenticationSpec, FelixStream, Finding};
+use felix_crds::{AuthenticationSpec, FelixStream, Finding, Reason};
 
 use crate::brokers::convert;
 
@@ -34,6 +34,6 @@ pub(super) fn unchecked(stream: &FelixStream, held: &Stream) -> Option<Finding> 
             "spec.access has no effect while FelixCluster {} is open: it needs spec.authentication.type Token",
             stream.spec.cluster_ref.name
         );
-        Finding::no("AccessChecked", "ClusterOpen", message)
+        Finding::no("AccessChecked", Reason::ClusterOpen, message)
     })
 }

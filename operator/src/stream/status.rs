@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_admin::{Resources, Storage, StreamClass};
-use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, RetentionSpec, merge};
+use felix_crds::{ConditionStatus, FelixStream, FelixStreamStatus, Finding, Reason, RetentionSpec, merge};
 use felix_fields::Release;
 
 use super::{growth::Shortfall, logs};
@@ -138,47 +138,47 @@ impl Outcome {
             | Self::Ready {
                 bad_rule: Some(message),
                 ..
-            } => Finding::no("Ready", "Invalid", message.as_str()),
+            } => Finding::no("Ready", Reason::Invalid, message.as_str()),
             Self::Ready {
                 waiting: Some(message),
                 ..
-            } => Finding::no("Ready", "ShardsWaiting", message.as_str()),
+            } => Finding::no("Ready", Reason::ShardsWaiting, message.as_str()),
             Self::Ready {
                 shortfall: Some(shortfall),
                 shards,
                 ..
             } => shortfall.finding(stream, *shards),
             Self::Ready { name, .. } => {
-                Finding::yes("Ready", "Serving", format!("clients can use stream {name}"))
+                Finding::yes("Ready", Reason::Serving, format!("clients can use stream {name}"))
             }
             Self::ClusterMissing(cluster) => Finding::no(
                 "Ready",
-                "ClusterMissing",
+                Reason::ClusterMissing,
                 format!(
                     "there is no FelixCluster {cluster} in namespace {}: create it. If spec.clusterRef is wrong, delete this FelixStream \
                      and create it again",
                     stream.cluster_namespace()
                 ),
             ),
-            Self::ClusterNotReady(message) => Finding::no("Ready", "ClusterNotReady", message.as_str()),
+            Self::ClusterNotReady(message) => Finding::no("Ready", Reason::ClusterNotReady, message.as_str()),
             Self::NameTaken { name, owner } => {
                 let message =
                     format!("stream {name} already belongs to {owner}: {RENAME}, or delete that owner");
-                Finding::no("Ready", "NameTaken", message)
+                Finding::no("Ready", Reason::NameTaken, message)
             }
-            Self::TopicNotAdopted(message) => Finding::no("Ready", "NameTaken", message.as_str()),
+            Self::TopicNotAdopted(message) => Finding::no("Ready", Reason::NameTaken, message.as_str()),
             Self::OtherTeam(name) => {
                 let holder = stream.team().map_or("a team", |_| "the cluster's owner");
                 Finding::no(
                     "Ready",
-                    "NameTaken",
+                    Reason::NameTaken,
                     format!("stream {name} belongs to {holder}: {RENAME}"),
                 )
             }
-            Self::NotAllowed(message) => Finding::no("Ready", "NotAllowed", message.as_str()),
+            Self::NotAllowed(message) => Finding::no("Ready", Reason::NotAllowed, message.as_str()),
             Self::NoOperator => Finding::no(
                 "Ready",
-                "NoOperator",
+                Reason::NoOperator,
                 format!(
                     "no operator has taken this FelixStream, which names FelixCluster {} in namespace {}. If that is wrong, delete this \
                      FelixStream and create it again with the right spec.clusterRef.namespace. Otherwise check that the operator runs, \
@@ -187,17 +187,19 @@ impl Outcome {
                     stream.cluster_namespace()
                 ),
             ),
-            Self::OverBudget(message) => Finding::no("Ready", "OverBudget", message.as_str()),
-            Self::NoRoom(message) => Finding::no("Ready", "NoRoom", message.as_str()),
-            Self::BrokerTooOld(version) => Finding::no("Ready", "BrokerTooOld", too_old(stream, version)),
+            Self::OverBudget(message) => Finding::no("Ready", Reason::OverBudget, message.as_str()),
+            Self::NoRoom(message) => Finding::no("Ready", Reason::NoRoom, message.as_str()),
+            Self::BrokerTooOld(version) => {
+                Finding::no("Ready", Reason::BrokerTooOld, too_old(stream, version))
+            }
             Self::TooFewBrokers => Finding::no(
                 "Ready",
-                "TooFewBrokers",
+                Reason::TooFewBrokers,
                 "spec.class: a quorum stream keeps its replicas on three brokers. Set spec.replicas of the FelixCluster to 3 or \
                  more, or create a stream with class durable",
             ),
-            Self::Refused(message) => Finding::no("Ready", "Refused", message.as_str()),
-            Self::Terminating(message) => Finding::no("Ready", "Leaving", message.as_str()),
+            Self::Refused(message) => Finding::no("Ready", Reason::Refused, message.as_str()),
+            Self::Terminating(message) => Finding::no("Ready", Reason::Leaving, message.as_str()),
             Self::Failed(obstacle, _) => Finding::no("Ready", obstacle.reason, &obstacle.message),
         }
     }
@@ -259,7 +261,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         troubles = logs::troubles(stream, storage);
         let fits_memory = too_much
             .as_ref()
-            .map(|message| Finding::no("FitsMemory", "RingsTooLarge", message));
+            .map(|message| Finding::no("FitsMemory", Reason::RingsTooLarge, message));
         remarks.extend(fits_memory.into_iter().chain(unchecked.clone()));
         remarks.extend(unlimited_history.clone());
     }

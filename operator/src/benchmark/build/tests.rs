@@ -1,6 +1,6 @@
 //! The objects that a FelixBenchmark gets, and the specs that get none.
 
-use felix_crds::{FelixBenchmark, FelixCluster, FelixStream};
+use felix_crds::{FelixBenchmark, FelixCluster, FelixStream, Reason};
 use serde_json::json;
 
 use super::{
@@ -177,7 +177,7 @@ fn a_run_has_a_token_and_waits_for_both_rights() {
     let readers =
         |who| json!({ "type": "Token", "access": [{ "serviceAccount": who, "may": ["subscribe"] }] });
     let waiting = run(readers("team-b/*"), publish.clone()).unwrap_err();
-    assert_eq!(waiting.reason, "RuleMissing");
+    assert_eq!(waiting.reason, Reason::RuleMissing);
     assert!(waiting.message.contains(ACCOUNT), "{}", waiting.message);
     run(readers("team-a/*"), publish).unwrap();
     run(json!({ "type": "Audit" }), json!([])).unwrap();
@@ -213,7 +213,7 @@ fn what_may_still_come_is_waited_for_and_what_cannot_is_refused() {
                 ..found()
             }
         ),
-        "ClusterMissing"
+        Reason::ClusterMissing
     );
     assert_eq!(
         reason(
@@ -223,7 +223,7 @@ fn what_may_still_come_is_waited_for_and_what_cannot_is_refused() {
                 ..found()
             }
         ),
-        "StreamMissing"
+        Reason::StreamMissing
     );
     let mut young = cluster();
     young.status = None;
@@ -235,7 +235,7 @@ fn what_may_still_come_is_waited_for_and_what_cannot_is_refused() {
                 ..found()
             }
         ),
-        "ClusterNotReady"
+        Reason::ClusterNotReady
     );
     let mut young = stream();
     young.status = None;
@@ -247,7 +247,7 @@ fn what_may_still_come_is_waited_for_and_what_cannot_is_refused() {
                 ..found()
             }
         ),
-        "StreamNotReady"
+        Reason::StreamNotReady
     );
     let mut elsewhere = stream();
     elsewhere.spec.cluster_ref.name = "other".to_owned();
@@ -259,12 +259,12 @@ fn what_may_still_come_is_waited_for_and_what_cannot_is_refused() {
                 ..found()
             }
         ),
-        "Invalid"
+        Reason::Invalid
     );
     let mut hasty = quick.clone();
     hasty.spec.deadline = felix_crds::DurationText::new("0s");
-    assert_eq!(reason(&hasty, found()), "Invalid");
-    assert_eq!(reason(&benchmark("nightly", json!({})), found()), "Invalid");
+    assert_eq!(reason(&hasty, found()), Reason::Invalid);
+    assert_eq!(reason(&benchmark("nightly", json!({})), found()), Reason::Invalid);
 }
 
 #[test]
@@ -273,8 +273,8 @@ fn a_run_waits_until_what_it_measures_is_ready_as_it_is_written_now() {
     let mut changed = found();
     changed.stream.as_mut().unwrap().metadata.generation = Some(2);
     let progress = validate(&quick, &changed, &DEFAULTS).unwrap_err();
-    assert_eq!(progress.reason, "StreamNotReady");
+    assert_eq!(progress.reason, Reason::StreamNotReady);
     changed.cluster.as_mut().unwrap().metadata.generation = Some(2);
     let progress = validate(&quick, &changed, &DEFAULTS).unwrap_err();
-    assert_eq!(progress.reason, "ClusterNotReady");
+    assert_eq!(progress.reason, Reason::ClusterNotReady);
 }

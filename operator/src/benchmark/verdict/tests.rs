@@ -59,7 +59,7 @@ fn check_at(
         now: now.parse().unwrap(),
     });
     assert!(!progress.message.is_empty());
-    (progress.phase, progress.reason)
+    (progress.phase, progress.reason.as_str())
 }
 
 #[test]
@@ -109,10 +109,14 @@ fn a_run_that_never_connected_names_the_cause_and_no_lost_records() {
     summary["failure"] = json!("connecting the publisher: certificate expired");
     summary["rows"][0]["deliveredPerSecond"] = json!(0);
     let verdict = |summary: &Value| checks_failed(&Summary::parse(&summary.to_string()).unwrap());
-    assert_eq!(verdict(&summary).reason, "ChecksFailed", "3 records are lost");
+    assert_eq!(
+        verdict(&summary).reason,
+        Reason::ChecksFailed,
+        "3 records are lost"
+    );
     summary["rows"][0]["lost"] = json!(0);
     let message = "1 of 1 rows could not be measured: connecting the publisher: certificate expired";
-    assert_eq!(verdict(&summary), Progress::failed("NotMeasured", message));
+    assert_eq!(verdict(&summary), Progress::failed(Reason::NotMeasured, message));
 }
 
 #[test]
@@ -270,7 +274,7 @@ fn the_pod_that_caused_the_failure_is_named_and_not_those_that_followed() {
             summary: Some(&Summary::parse(&document(false))),
             now: Timestamp::UNIX_EPOCH,
         });
-        assert_eq!(progress.reason, reason);
+        assert_eq!(progress.reason.as_str(), reason);
         assert!(progress.message.contains(words), "{progress:?}");
     }
 }
@@ -370,9 +374,9 @@ fn a_broker_that_stops_during_the_run_fails_it_and_at_other_times_does_not() {
         progress(&evidence).reason
     };
     for broker in [&crashed as &dyn Fn(u32) -> Value, &replaced, &deleted] {
-        assert_eq!(reason(&active, broker(4)), "Starting");
-        assert_eq!(reason(&active, broker(6)), "BrokerRestarted");
-        assert_eq!(reason(&done, broker(6)), "BrokerRestarted");
-        assert_eq!(reason(&done, broker(11)), "ChecksPassed");
+        assert_eq!(reason(&active, broker(4)), Reason::Starting);
+        assert_eq!(reason(&active, broker(6)), Reason::BrokerRestarted);
+        assert_eq!(reason(&done, broker(6)), Reason::BrokerRestarted);
+        assert_eq!(reason(&done, broker(11)), Reason::ChecksPassed);
     }
 }

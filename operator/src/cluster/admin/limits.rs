@@ -1,7 +1,7 @@
 //! Gives the brokers `spec.limits`, and computes the condition LimitsApplied.
 
 use felix_admin::{Limits, PutLimits};
-use felix_crds::{AuthenticationKind, FelixClusterSpec, Finding};
+use felix_crds::{AuthenticationKind, FelixClusterSpec, Finding, Reason};
 
 use crate::{
     brokers::{api::BrokerApiError, convert},
@@ -44,18 +44,19 @@ pub(crate) fn finding(spec: &FelixClusterSpec, state: &ClusterState) -> Option<F
     let no = |reason, message: &str| Finding::no(LIMITS_APPLIED, reason, message);
     let has_identities = spec.authentication.kind == AuthenticationKind::Token;
     Some(match (held, &state.outcomes.limits_refusal) {
-        (None, _) => Finding::unknown(LIMITS_APPLIED, "NoAnswer", "no broker responds at present"),
+        (None, _) => Finding::unknown(LIMITS_APPLIED, Reason::NoAnswer, "no broker responds at present"),
         (Some(_), Some(refusal)) => no(
-            "Refused",
+            Reason::Refused,
             &format!("the brokers have refused spec.limits: {refusal}"),
         ),
-        (Some(held), None) if held != wanted => {
-            no("Paused", "the brokers get spec.limits once spec.paused is false")
-        }
+        (Some(held), None) if held != wanted => no(
+            Reason::Paused,
+            "the brokers get spec.limits once spec.paused is false",
+        ),
         (Some(_), None) if wanted.connections_per_identity.is_some() && !has_identities => no(
-            "NoIdentities",
+            Reason::NoIdentities,
             "limits.connectionsPerIdentity has no effect while clients need no token: set authentication.type to Token",
         ),
-        (Some(_), None) => Finding::yes(LIMITS_APPLIED, "Applied", "the brokers apply spec.limits"),
+        (Some(_), None) => Finding::yes(LIMITS_APPLIED, Reason::Applied, "the brokers apply spec.limits"),
     })
 }

@@ -3,7 +3,7 @@
 //! Only a new cluster is recovered. The phase is stored on the CA's Secret before any broker starts, and also in the status, so
 //! either may be lost. The Secret outlives the FelixCluster, as the volumes do.
 
-use felix_crds::{FelixCluster, RecoveryPhase};
+use felix_crds::{FelixCluster, Reason, RecoveryPhase};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::{batch::v1::Job, core::v1::PersistentVolumeClaim};
 use kube::ResourceExt;
@@ -17,7 +17,7 @@ use crate::{
         build,
         observed::Observed,
         state::ClusterState,
-        status::{READY, RECOVERING},
+        status::READY,
         validated::{Recovery, ValidatedCluster},
         volumes::storage::is_terminating,
     },
@@ -188,6 +188,8 @@ pub(crate) fn next<'a>(
 fn waits_only_for_it(object: &FelixCluster) -> bool {
     let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|c| {
-        c.kind == READY && c.reason == RECOVERING && Some(c.observed_generation) == object.metadata.generation
+        c.kind == READY
+            && c.has_reason(Reason::Recovering)
+            && Some(c.observed_generation) == object.metadata.generation
     })
 }

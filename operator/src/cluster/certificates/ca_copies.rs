@@ -5,7 +5,7 @@
 
 use std::collections::BTreeSet;
 
-use felix_crds::{Finding, MAX_CA_NAMESPACES};
+use felix_crds::{Finding, MAX_CA_NAMESPACES, Reason};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{Api, ResourceExt, api::PropagationPolicy};
 
@@ -106,7 +106,7 @@ pub(crate) fn finding(observed: &Observed, copies: Option<&Copies>) -> Option<Fi
         let message = format!(
             "ConfigMap {bundle} is not copied while the cluster is paused, or its certificates cannot be written"
         );
-        return Some(Finding::unknown(CA_COPIED, "NotChecked", message));
+        return Some(Finding::unknown(CA_COPIED, Reason::NotChecked, message));
     };
     let messages = Vec::from_iter(copies.obstacles.iter().map(|obstacle| obstacle.message.as_str()));
     let of_teams = if has_teams { " and spec.teams" } else { "" };
@@ -114,7 +114,7 @@ pub(crate) fn finding(observed: &Observed, copies: Option<&Copies>) -> Option<Fi
         Some(first) => Finding::no(CA_COPIED, first.reason, messages.join(". ")),
         None => Finding::yes(
             CA_COPIED,
-            "Copied",
+            Reason::Copied,
             format!("each namespace of spec.tls.caNamespaces{of_teams} has ConfigMap {bundle}"),
         ),
     })
@@ -187,7 +187,7 @@ fn explain_for_team(names: &ClusterNames, namespace: &str, error: ApplyError) ->
         return explain(names, namespace, error);
     }
     Obstacle {
-        reason: "ApiRefused",
+        reason: Reason::ApiRefused,
         message: format!("namespace {namespace}: {error}"),
     }
 }
@@ -195,12 +195,12 @@ fn explain_for_team(names: &ClusterNames, namespace: &str, error: ApplyError) ->
 fn explain(names: &ClusterNames, namespace: &str, error: ApplyError) -> Obstacle {
     let (reason, advice) = match &error {
         ApplyError::Api { source, .. } if is_not_found(source) => {
-            ("NoNamespace", "it does not exist; create it".to_owned())
+            (Reason::NoNamespace, "it does not exist; create it".to_owned())
         }
         ApplyError::Api { source, .. } if is_forbidden(source) => {
             let grant = format!("rbac.caNamespaces.{namespace}={{{}}}", names.cluster());
             (
-                "Forbidden",
+                Reason::Forbidden,
                 format!(
                     "check that it exists, and set the chart's {grant} ({})",
                     message(source)
@@ -208,7 +208,7 @@ fn explain(names: &ClusterNames, namespace: &str, error: ApplyError) -> Obstacle
             )
         }
         ApplyError::Taken { object } => (
-            "NameTaken",
+            Reason::NameTaken,
             format!(
                 "its {object} is not this cluster's copy; delete it, so that the operator can create the copy"
             ),

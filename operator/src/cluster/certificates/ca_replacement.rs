@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use felix_admin::BrokerInfo;
-use felix_crds::Finding;
+use felix_crds::{Finding, Reason};
 use futures::future::join_all;
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
@@ -29,8 +29,6 @@ use crate::{
 
 /// Whether only the newest CA is trusted. A cluster has it while its CA is replaced, and while it has the annotation.
 pub(crate) const CA_REPLACED: &str = "CaReplaced";
-const WAITING_FOR_CLIENTS: &str = "WaitingForClients";
-const WAITING_FOR_BROKERS: &str = "WaitingForBrokers";
 
 /// The certificate and the trusted CAs of each running broker, by pod. `None`: the current step does not depend on them.
 pub(crate) async fn ask_brokers(
@@ -101,17 +99,20 @@ pub(crate) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
         Step::Settled => {
             let value = requested(observed)?;
             let message = format!("only the new CA is trusted, as {REPLACE_CA}={value} asks");
-            return Some(Finding::yes(CA_REPLACED, "Replaced", message));
+            return Some(Finding::yes(CA_REPLACED, Reason::Replaced, message));
         }
         Step::Making if is_first_ca(observed) => return None,
         Step::Making | Step::Publishing => {
             return no(
-                "Pending",
+                Reason::Pending,
                 format!("step 1 of 3: a new CA is added to ConfigMap {ca}, unless spec.paused is true"),
             );
         }
         Step::InvalidDelay(error) => {
-            return no("InvalidDelay", format!("annotation {REPLACE_CA_DELAY}: {error}"));
+            return no(
+                Reason::InvalidDelay,
+                format!("annotation {REPLACE_CA_DELAY}: {error}"),
+            );
         }
         Step::WaitingForClients { until } => {
             let until = timestamp(*until);
@@ -121,7 +122,7 @@ pub(crate) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
                 ", or with their next certificate, because the old CA's key is lost"
             };
             return no(
-                WAITING_FOR_CLIENTS,
+                Reason::WaitingForClients,
                 format!(
                     "step 1 of 3: ConfigMap {ca} has a new CA beside the old one. Renew all copies of it: the brokers switch \
                      to the new CA at {until}{earlier}"
@@ -133,21 +134,21 @@ pub(crate) fn finding(observed: &Observed, now: &str) -> Option<Finding> {
         Step::Withdrawing => "step 3 of 3: all brokers have to stop trusting the old CA",
     };
     let (reason, obstacle) = lagging_broker(observed, &authority, &step)
-        .map_or((WAITING_FOR_BROKERS, String::new()), |(pod, broker)| {
+        .map_or((Reason::WaitingForBrokers, String::new()), |(pod, broker)| {
             explain(pod, broker)
         });
     no(reason, format!("{awaited}{obstacle}"))
 }
 
 /// The reason and the message for a broker that has not completed the step.
-fn explain(pod: &str, broker: &BrokerTrust) -> (&'static str, String) {
+fn explain(pod: &str, broker: &BrokerTrust) -> (Reason, String) {
     match broker {
         BrokerTrust::NoAnswer(error) => (
-            "NoAnswer",
+            Reason::NoAnswer,
             format!(". Pod {pod} does not answer: {error}. If its node is gone, delete the pod"),
         ),
         BrokerTrust::Answered { .. } => (
-            WAITING_FOR_BROKERS,
+            Reason::WaitingForBrokers,
             format!(". Kubernetes brings the files to pod {pod} within two minutes"),
         ),
     }

@@ -2,7 +2,7 @@
 //! requires tokens, and is gone before that broker stops requiring them.
 
 use felix_admin::Mode;
-use felix_crds::{ExternalKind, ExternalSpec, Finding};
+use felix_crds::{ExternalKind, ExternalSpec, Finding, Reason};
 use k8s_openapi::api::core::v1::Service;
 use kube::{Api, ResourceExt, api::PropagationPolicy};
 
@@ -69,7 +69,13 @@ pub(crate) async fn sync(
         finding: Some(finding),
         is_refused: false,
     };
-    let pending = |message: &str| Ok(with_finding(Finding::no(EXTERNAL_READY, "Pending", message)));
+    let pending = |message: &str| {
+        Ok(with_finding(Finding::no(
+            EXTERNAL_READY,
+            Reason::Pending,
+            message,
+        )))
+    };
     let may_write = !dry_run;
     // The Service stays while a broker restarts: a new load balancer would have another address.
     let Some((broker, applied)) = broker else {
@@ -117,7 +123,11 @@ pub(crate) async fn sync(
         ));
     }
     let message = format!("clients outside connect to {}", address(host, *port));
-    Ok(with_finding(Finding::yes(EXTERNAL_READY, "Serving", message)))
+    Ok(with_finding(Finding::yes(
+        EXTERNAL_READY,
+        Reason::Serving,
+        message,
+    )))
 }
 
 /// Why there must be no Service at present. The class of a load balancer is immutable, so a new class needs a new Service.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_admin::{Limits, Mode};
-use felix_crds::{Condition, ConditionStatus};
+use felix_crds::{Condition, ConditionStatus, Reason};
 use k8s_openapi::api::{batch::v1::Job, core::v1::Pod};
 use kube::ResourceExt;
 use time::OffsetDateTime;
@@ -31,14 +31,13 @@ use crate::cluster::{
         restart::{RestartStep, is_ready},
     },
     state::ClusterState,
-    status::{READY, STOPPED},
+    status::READY,
     teams,
     validated::{Evictions, ValidatedCluster},
     volumes::{
         claim_annotations, expansion,
         lost_volumes::{self, Deletion},
         replacement::{self, Phase},
-        storage::FOREIGN_CLAIM,
     },
 };
 
@@ -218,7 +217,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
         });
         // The claims of another cluster must not be changed.
         let obstacle = inputs.applied.obstacle.as_ref();
-        if obstacle.is_none_or(|obstacle| obstacle.reason != FOREIGN_CLAIM) {
+        if obstacle.is_none_or(|obstacle| obstacle.reason != Reason::ForeignClaim) {
             let refused_before = expansion::refused_before(object);
             steps.push(Step::ExpandVolumes { refused_before });
             let is_outdated =
@@ -426,7 +425,7 @@ pub(super) fn requeue_when_blocked(cluster: &ValidatedCluster) -> Duration {
 /// The longest time until the next reconcile of a cluster that should run and is not ready, even if no step is pending.
 pub(super) fn requeue_when_not_ready(conditions: &[Condition]) -> Option<Duration> {
     let ready = conditions.iter().find(|condition| condition.kind == READY)?;
-    (ready.status != ConditionStatus::True && ready.reason != STOPPED).then_some(PENDING)
+    (ready.status != ConditionStatus::True && !ready.has_reason(Reason::Stopped)).then_some(PENDING)
 }
 
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Applies the disruption budget, also under an admission policy that refuses `maxUnavailable: 0` or rewrites it.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use k8s_openapi::api::policy::v1::PodDisruptionBudget;
 
 use crate::{
@@ -63,7 +63,7 @@ pub(crate) async fn sync(
             Err(error) => return Err(error.into()),
         }
     };
-    Ok(Some(Finding::no(BUDGET_APPLIED, "ApiRefused", explanation)))
+    Ok(Some(Finding::no(BUDGET_APPLIED, Reason::ApiRefused, explanation)))
 }
 
 async fn put(

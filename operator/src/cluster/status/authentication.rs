@@ -1,7 +1,7 @@
 //! Computes `status.authentication` and the condition AuthenticationApplied. Pure.
 
 use felix_admin::Mode;
-use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding};
+use felix_crds::{AuthenticationKind, AuthenticationStatus, ConditionStatus, Finding, Reason};
 
 use super::{ClusterState, READY};
 use crate::{
@@ -65,15 +65,19 @@ pub(super) fn finding(
                 "the broker has its keys and rules; client pods need a token with the audience {}",
                 cluster.names.audience()
             );
-            Finding::yes(AUTHENTICATION_APPLIED, "Applied", message)
+            Finding::yes(AUTHENTICATION_APPLIED, Reason::Applied, message)
         }
         (None, Some(failure)) => {
             let message = format!(
                 "the broker gets no new keys or rules: {failure}. Let the operator connect to its TCP port {ADMIN_PORT}"
             );
-            Finding::unknown(AUTHENTICATION_APPLIED, "NoAnswer", message)
+            Finding::unknown(AUTHENTICATION_APPLIED, Reason::NoAnswer, message)
         }
-        (None, None) => Finding::unknown(AUTHENTICATION_APPLIED, "NoBroker", "no broker serves at present"),
+        (None, None) => Finding::unknown(
+            AUTHENTICATION_APPLIED,
+            Reason::NoBroker,
+            "no broker serves at present",
+        ),
     })
 }
 
@@ -100,21 +104,21 @@ pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, state: &Clust
     }
 }
 
-fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
+fn explain(trouble: &Trouble, names: &ClusterNames) -> (Reason, String) {
     match trouble {
         Trouble::Paused => (
-            "Paused",
+            Reason::Paused,
             "the broker's keys or rules are out of date: set spec.paused to false".to_owned(),
         ),
         Trouble::StillExposed => (
-            "StillExposed",
+            Reason::StillExposed,
             format!(
                 "the broker asks for tokens until Service {} is gone; its events or the operator's log say why it stays",
                 names.external_service()
             ),
         ),
         Trouble::AwaitsRestart => (
-            "Restarting",
+            Reason::Restarting,
             "the brokers restart for the type None. Until then they have the type Audit, which admits everybody too".to_owned(),
         ),
         Trouble::KeysUnreadable { failure, refuses_all_pods } => {
@@ -123,10 +127,10 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
                 "the API server's signing keys cannot be read, so {effect}: {failure}. The operator's ServiceAccount needs the \
                  ClusterRole system:service-account-issuer-discovery, and the API server an HTTPS address as --service-account-issuer"
             );
-            ("KeysUnreadable", message)
+            (Reason::KeysUnreadable, message)
         }
         Trouble::CaMissing { index, config_map } => (
-            "CaMissing",
+            Reason::CaMissing,
             format!(
                 "spec.authentication.issuers[{index}].caConfigMap: create a ConfigMap {config_map} in this namespace whose key \
                  ca.crt holds certificates in PEM, at most {MAX_CA_BYTES} bytes. Until then the issuer keeps its former CA, or is \
@@ -138,27 +142,27 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (&'static str, String) {
             (reason, format!("spec.authentication.users[{index}].passwordSecret: {message}"))
         }
         Trouble::Refused(why) => (
-            "RulesRefused",
+            Reason::RulesRefused,
             format!("the brokers keep their former keys, users and rules, because they refuse spec.authentication: {why}"),
         ),
-        Trouble::Failed(error) => ("NotApplied", format!("spec.authentication was not applied: {error}")),
+        Trouble::Failed(error) => (Reason::NotApplied, format!("spec.authentication was not applied: {error}")),
     }
 }
 
-fn explain_password(why: &NoPassword) -> (&'static str, String) {
+fn explain_password(why: &NoPassword) -> (Reason, String) {
     match why {
         NoPassword::Missing { secret, key } => (
-            "PasswordMissing",
+            Reason::PasswordMissing,
             format!(
                 "create a Secret {secret} in this namespace with the key {key}. Until then the user is refused"
             ),
         ),
         NoPassword::Invalid(why) => (
-            "PasswordInvalid",
+            Reason::PasswordInvalid,
             format!("{why}. Until then the user is refused"),
         ),
         NoPassword::Unreadable(why) => (
-            "PasswordUnreadable",
+            Reason::PasswordUnreadable,
             format!("the user keeps its former password, if it has one: {why}"),
         ),
     }

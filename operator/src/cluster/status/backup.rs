@@ -4,11 +4,10 @@
 
 use std::time::Duration;
 
-use felix_crds::{BackupSpec, BackupStatus, FelixCluster, Finding, NEVER, RunStatus};
+use felix_crds::{BackupSpec, BackupStatus, FelixCluster, Finding, NEVER, Reason, RunStatus};
 use jiff::Timestamp;
 use kube::ResourceExt;
 
-use super::RECOVERING;
 use crate::{
     cluster::{
         backup::{
@@ -23,8 +22,6 @@ use crate::{
 
 const BACKED_UP: &str = "BackedUp";
 const BACKUP_VERIFIED: &str = "BackupVerified";
-const FAILED: &str = "Failed";
-const WARNING: &str = "Warning";
 
 /// The fields of the status.
 pub(super) struct Record {
@@ -121,13 +118,13 @@ pub(super) fn findings(
     let backed_up = if backups.cron_job.is_none() {
         Finding::no(
             BACKED_UP,
-            "NoCronJob",
+            Reason::NoCronJob,
             "the CronJob cannot be created; condition Ready says why",
         )
     } else if cluster.is_recovering() {
         Finding::no(
             BACKED_UP,
-            RECOVERING,
+            Reason::Recovering,
             "backups begin when the recovery is complete",
         )
     } else {
@@ -167,30 +164,30 @@ fn backed_up(cluster: &ValidatedCluster, spec: &BackupSpec, record: &Record, now
         };
         Finding::no(
             BACKED_UP,
-            "Stale",
+            Reason::Stale,
             format!("{state}, and the limit is {limit}. {cause}"),
         )
     } else if spec.suspend {
         Finding::no(
             BACKED_UP,
-            "Suspended",
+            Reason::Suspended,
             format!("spec.backup.suspend is true; {state}"),
         )
     } else if has_failed {
         Finding::no(
             BACKED_UP,
-            FAILED,
+            Reason::Failed,
             format!("the last run has failed, and {state}. {message}"),
         )
     } else if record.last_time.is_none() {
-        Finding::unknown(BACKED_UP, "NoBackupYet", state)
+        Finding::unknown(BACKED_UP, Reason::NoBackupYet, state)
     } else if message.is_empty() {
         let message = format!("the last good backup is within {limit}; status.lastBackupTime has its time");
-        Finding::yes(BACKED_UP, "Recent", message)
+        Finding::yes(BACKED_UP, Reason::Recent, message)
     } else {
         Finding::no(
             BACKED_UP,
-            WARNING,
+            Reason::Warning,
             format!("the last run has succeeded, but it warns: {message}"),
         )
     }
@@ -224,7 +221,7 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
     let Some(last) = &runs.last_verification else {
         let message = "no verification has ended yet; `kubectl felix backup verify` runs one now";
         return (spec.verify_schedule.trim() != NEVER)
-            .then(|| Finding::unknown(BACKUP_VERIFIED, "NotVerifiedYet", message));
+            .then(|| Finding::unknown(BACKUP_VERIFIED, Reason::NotVerifiedYet, message));
     };
     Some(if last.succeeded {
         let intact = format!("all backups were read and found intact at {}", last.time);
@@ -233,9 +230,9 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
                 let message = format!(
                     "{intact}, but with a warning; remove its cause, and then run `kubectl felix backup verify`: {warning}"
                 );
-                Finding::no(BACKUP_VERIFIED, WARNING, message)
+                Finding::no(BACKUP_VERIFIED, Reason::Warning, message)
             }
-            None => Finding::yes(BACKUP_VERIFIED, "Intact", intact),
+            None => Finding::yes(BACKUP_VERIFIED, Reason::Intact, intact),
         }
     } else {
         let message = format!(
@@ -243,6 +240,6 @@ fn verified(spec: &BackupSpec, runs: &BackupStatus) -> Option<Finding> {
             last.time,
             last.message.as_deref().unwrap_or_default()
         );
-        Finding::no(BACKUP_VERIFIED, FAILED, message)
+        Finding::no(BACKUP_VERIFIED, Reason::Failed, message)
     })
 }

@@ -1,6 +1,6 @@
 //! Corrects Ready and Available while an expired certificate keeps clients out. Pods stay ready then, so nothing else shows it. Pure.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use time::OffsetDateTime;
 
 use super::{READY, health::AVAILABLE};
@@ -12,9 +12,6 @@ use crate::{
     },
     runtime::status::timestamp,
 };
-
-/// The reason of Ready if the cluster serves all clients but those that need the certificate of `tls.secretName`.
-pub(crate) const CERTIFICATE_EXPIRED: &str = "CertificateExpired";
 
 /// A condition that already reports a failure stays as it is.
 pub(super) fn correct(
@@ -29,7 +26,7 @@ pub(super) fn correct(
     for finding in findings {
         if finding.kind == READY && finding.status == ConditionStatus::True {
             finding.clone_from(&ready);
-        } else if finding.kind == AVAILABLE && finding.reason == "Healthy" {
+        } else if finding.kind == AVAILABLE && finding.reason == Reason::Healthy {
             finding.clone_from(&available);
         }
     }
@@ -42,8 +39,8 @@ fn managed(observed: &Observed, now: OffsetDateTime) -> Option<(Finding, Finding
         "the managed certificate expired at {end}; the operator renews it unless spec.paused is true"
     );
     Some((
-        Finding::no(READY, "ManagedCertificateExpired", &message),
-        Finding::no(AVAILABLE, "Down", message),
+        Finding::no(READY, Reason::ManagedCertificateExpired, &message),
+        Finding::no(AVAILABLE, Reason::Down, message),
     ))
 }
 
@@ -56,7 +53,7 @@ fn own(observed: &Observed, state: &ClusterState, now: OffsetDateTime) -> Option
          see condition CertificateAccepted"
     );
     Some((
-        Finding::no(READY, CERTIFICATE_EXPIRED, &message),
-        Finding::yes(AVAILABLE, "Degraded", message),
+        Finding::no(READY, Reason::CertificateExpired, &message),
+        Finding::yes(AVAILABLE, Reason::Degraded, message),
     ))
 }

@@ -1,6 +1,6 @@
 //! Computes the condition ExternalKafkaReady, which only clusters with `spec.external.kafka` have. Pure.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use kube::ResourceExt;
 
 use super::ClusterState;
@@ -27,7 +27,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
             external.host("*"),
             cluster.names.external_service()
         );
-        Finding::yes(EXTERNAL_KAFKA_READY, "Serving", message)
+        Finding::yes(EXTERNAL_KAFKA_READY, Reason::Serving, message)
     }))
 }
 
@@ -40,7 +40,7 @@ fn restarting(external: &ExternalKafka, state: &ClusterState) -> Option<Finding>
         pod.name_any(),
         external.setting()
     );
-    Some(Finding::no(EXTERNAL_KAFKA_READY, "Restarting", message))
+    Some(Finding::no(EXTERNAL_KAFKA_READY, Reason::Restarting, message))
 }
 
 /// ExternalReady knows whether the brokers ask for tokens, and whether the Service has an address.
@@ -54,7 +54,7 @@ fn no_service(state: &ClusterState) -> Option<Finding> {
         )),
         None => Some(Finding::no(
             EXTERNAL_KAFKA_READY,
-            "Pending",
+            Reason::Pending,
             "the Service was not checked yet",
         )),
     }
@@ -83,5 +83,5 @@ fn missing_names(
     );
     hosts
         .any(|host| !has_host(chain, &host))
-        .then(|| Finding::no(EXTERNAL_KAFKA_READY, "MissingNames", message))
+        .then(|| Finding::no(EXTERNAL_KAFKA_READY, Reason::MissingNames, message))
 }

@@ -2,12 +2,12 @@
 //!
 //! The last pod of a rolling restart looks like one that has failed. So the previous reason of the condition is an input, too.
 
-use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding};
+use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding, Reason};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::{ClusterState, PROGRESSING, READY, STOPPED, membership::SEVERE, shards, upgrade, workload};
+use super::{ClusterState, PROGRESSING, READY, membership::SEVERE, shards, upgrade, workload};
 use crate::{
     cluster::{
         observed::{Observed, Workload},
@@ -20,20 +20,18 @@ use crate::{
 
 /// Whether clients are served: by the single broker, or by a majority of several.
 pub(super) const AVAILABLE: &str = "Available";
-const STARTING: &str = "Starting";
-const RESTARTING: &str = "Restarting";
 
 /// Timeout for a broker to stop, start or catch up. After it, its absence counts as a failure.
 const PLANNED_FOR: SignedDuration = SignedDuration::from_mins(5);
 
 /// Whether these conditions of a cluster say that brokers are away because somebody has asked for a start or a restart.
 pub(crate) fn is_planned(conditions: &[Condition]) -> bool {
-    reason_in(conditions).is_none_or(|reason| [STARTING, RESTARTING].contains(&reason))
+    reason_in(conditions).is_none_or(|reason| [Reason::Starting, Reason::Restarting].contains(&reason))
 }
 
-fn reason_in(conditions: &[Condition]) -> Option<&str> {
+fn reason_in(conditions: &[Condition]) -> Option<Reason> {
     let available = conditions.iter().find(|c| c.kind == AVAILABLE)?;
-    Some(&available.reason)
+    available.known_reason()
 }
 
 /// The planned reason for which brokers are away.
@@ -118,7 +116,8 @@ impl Health {
         if health.is_overdue(before, pods, now) {
             return health;
         }
-        let was_starting = before.is_empty() || matches!(reason_in(before), Some(STARTING | STOPPED));
+        let was_starting =
+            before.is_empty() || matches!(reason_in(before), Some(Reason::Starting | Reason::Stopped));
         let scales_up = members.unwrap_or(1) < cluster.replicas;
         if (was_starting || scales_up) && !(health.away.is_empty() && health.has_majority) {
             health.planned = Some(PlannedAbsence::Start);
@@ -164,7 +163,7 @@ impl Health {
     fn is_restarting(&self, before: &[Condition], state: &ClusterState, paused: bool) -> bool {
         let pods = &state.workload.pods;
         let is_over = self.away.is_empty() && !self.is_under_replicated;
-        let is_due = !self.outdated.is_empty() || (reason_in(before) == Some(RESTARTING) && !is_over);
+        let is_due = !self.outdated.is_empty() || (reason_in(before) == Some(Reason::Restarting) && !is_over);
         let is_explained = match &self.away[..] {
             [] => self.has_majority,
             [name] => match pods.iter().find(|pod| pod.name_any() == *name) {
@@ -200,11 +199,11 @@ impl Health {
     /// The condition Ready, if a lost node or a restart is why it is False.
     pub(super) fn unready(&self) -> Option<Finding> {
         match (&self.lost_nodes, &self.planned) {
-            (Some(nodes), _) => Some(Finding::no(READY, "NodeNotReady", nodes)),
+            (Some(nodes), _) => Some(Finding::no(READY, Reason::NodeNotReady, nodes)),
             (None, Some(PlannedAbsence::Restart(progress)))
                 if !self.away.is_empty() || !self.outdated.is_empty() =>
             {
-                Some(Finding::no(READY, "Updating", progress))
+                Some(Finding::no(READY, Reason::Updating, progress))
             }
             (None, _) => None,
         }
@@ -213,9 +212,9 @@ impl Health {
     /// The condition Progressing, if a lost node or a restart is why it is True.
     pub(super) fn progress(&self) -> Option<Finding> {
         match (&self.lost_nodes, &self.planned) {
-            (Some(nodes), _) => Some(Finding::yes(PROGRESSING, "Waiting", nodes)),
+            (Some(nodes), _) => Some(Finding::yes(PROGRESSING, Reason::Waiting, nodes)),
             (None, Some(PlannedAbsence::Restart(progress))) => {
-                Some(Finding::yes(PROGRESSING, RESTARTING, progress))
+                Some(Finding::yes(PROGRESSING, Reason::Restarting, progress))
             }
             (None, _) => None,
         }
@@ -224,10 +223,13 @@ impl Health {
     /// The condition BrokersConnected without advice for a failure, if a broker is away as planned.
     pub(super) fn explain(&self, connected: Finding) -> Finding {
         let (reason, message) = match (&self.planned, connected.reason) {
-            (Some(PlannedAbsence::Restart(progress)), "BrokerAway") => (connected.reason, progress.clone()),
-            (Some(PlannedAbsence::Start), "BrokerAway") => {
-                ("Joining", format!("the cluster waits for {}", self.away_text))
+            (Some(PlannedAbsence::Restart(progress)), Reason::BrokerAway) => {
+                (connected.reason, progress.clone())
             }
+            (Some(PlannedAbsence::Start), Reason::BrokerAway) => (
+                Reason::Joining,
+                format!("the cluster waits for {}", self.away_text),
+            ),
             _ => return connected,
         };
         Finding {
@@ -248,14 +250,16 @@ impl Health {
         let is_up = serving > 0 && (self.has_majority || is_electing);
         let mut message = format!("{serving} of {} brokers serve", self.wanted);
         let reason = match &self.planned {
-            Some(PlannedAbsence::Start) => STARTING,
+            Some(PlannedAbsence::Start) => Reason::Starting,
             Some(PlannedAbsence::Restart(progress)) => {
                 message.clone_from(progress);
-                RESTARTING
+                Reason::Restarting
             }
-            None if !is_up => "Down",
-            None if self.away.is_empty() && !self.is_under_replicated && !self.awaits_volume => "Healthy",
-            None => "Degraded",
+            None if !is_up => Reason::Down,
+            None if self.away.is_empty() && !self.is_under_replicated && !self.awaits_volume => {
+                Reason::Healthy
+            }
+            None => Reason::Degraded,
         };
         if self.planned.is_none() {
             let details = [
@@ -307,9 +311,9 @@ pub(super) fn by_pods(cluster: &FelixCluster, workload: Option<&Workload>, obsta
     }
     let is_up = serving * 2 > wanted;
     let reason = match (is_up, serving < wanted) {
-        (false, _) => "Down",
-        (true, true) => "Degraded",
-        (true, false) => "Healthy",
+        (false, _) => Reason::Down,
+        (true, true) => Reason::Degraded,
+        (true, false) => Reason::Healthy,
     };
     let lost = workload::lost_nodes(&workload.pods).map(|nodes| format!(". {nodes}"));
     let message = format!("{serving} of {wanted} pods are ready{}", lost.unwrap_or_default());
@@ -317,10 +321,10 @@ pub(super) fn by_pods(cluster: &FelixCluster, workload: Option<&Workload>, obsta
 }
 
 fn stopped() -> Finding {
-    Finding::no(AVAILABLE, STOPPED, "the cluster is stopped")
+    Finding::no(AVAILABLE, Reason::Stopped, "the cluster is stopped")
 }
 
-fn available(is_up: bool, reason: &'static str, message: String) -> Finding {
+fn available(is_up: bool, reason: Reason, message: String) -> Finding {
     Finding {
         kind: AVAILABLE,
         status: ConditionStatus::from_bool(is_up),

@@ -1,6 +1,6 @@
 //! Computes the condition KafkaReady, which only clusters with `spec.kafka` have. Pure.
 
-use felix_crds::Finding;
+use felix_crds::{Finding, Reason};
 use kube::ResourceExt;
 
 use super::ClusterState;
@@ -17,12 +17,12 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
     let pods = &state.workload.pods;
     if let Some(pod) = pods.iter().find(|pod| !has_kafka(pod.spec.as_ref())) {
         let message = format!("pod {} listens after its restart", pod.name_any());
-        return Some(Finding::no(KAFKA_READY, "Restarting", message));
+        return Some(Finding::no(KAFKA_READY, Reason::Restarting, message));
     }
     if !pods.iter().any(is_ready) {
         return Some(Finding::unknown(
             KAFKA_READY,
-            "NoBroker",
+            Reason::NoBroker,
             "no broker serves at present",
         ));
     }
@@ -37,7 +37,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
         };
         Finding::yes(
             KAFKA_READY,
-            "Listening",
+            Reason::Listening,
             format!("Kafka's clients connect to {address} {how}"),
         )
     }))
@@ -61,5 +61,5 @@ fn missing_names(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Fin
         missing.join(" and "),
         names.ca()
     );
-    (!missing.is_empty()).then(|| Finding::no(KAFKA_READY, "MissingNames", message))
+    (!missing.is_empty()).then(|| Finding::no(KAFKA_READY, Reason::MissingNames, message))
 }

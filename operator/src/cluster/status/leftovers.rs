@@ -2,7 +2,7 @@
 //!
 //! It is True or absent, because the owner may keep all this for a team's return. So it raises no alert, and Ready ignores it.
 
-use felix_crds::Finding;
+use felix_crds::{Finding, Reason};
 
 use crate::{
     cluster::{AbandonedGroups, how_to_delete_streams, state::ClusterState},
@@ -45,7 +45,7 @@ fn describe(names: &ClusterNames, locked: &[String], groups: &AbandonedGroups) -
             join_first(&commands, ", ")
         ));
     }
-    (!parts.is_empty()).then(|| Finding::yes(LEFTOVERS, "TeamLeft", parts.join(". There are also ")))
+    (!parts.is_empty()).then(|| Finding::yes(LEFTOVERS, Reason::TeamLeft, parts.join(". There are also ")))
 }
 
 /// Joins as many items as fit into a message.

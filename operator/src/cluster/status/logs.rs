@@ -1,7 +1,7 @@
 //! Computes the conditions StorageWritable and LogsIntact of a cluster from its brokers' reports. Pure.
 
 use felix_admin::Storage;
-use felix_crds::{FelixClusterStatus, Finding};
+use felix_crds::{FelixClusterStatus, Finding, Reason};
 
 use crate::{
     brokers::log_conditions::{LOGS_INTACT, STORAGE_WRITABLE, Troubles},
@@ -21,7 +21,7 @@ pub(super) fn findings(observed: &Observed, reports: &Reports) -> Vec<Finding> {
     if reports.storage.is_empty() {
         let unanswered = reports.brokers.is_empty() || reports.failure.is_some();
         if unanswered && observed.cluster.status.as_ref().is_some_and(has_log_conditions) {
-            let unknown = |kind| Finding::unknown(kind, "NoAnswer", "no broker responds at present");
+            let unknown = |kind| Finding::unknown(kind, Reason::NoAnswer, "no broker responds at present");
             return vec![unknown(STORAGE_WRITABLE), unknown(LOGS_INTACT)];
         }
         return Vec::new();

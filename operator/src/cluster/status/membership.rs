@@ -1,7 +1,7 @@
 //! Computes the condition BrokersConnected, which only clusters of several brokers have, and reports lost volumes. Pure.
 
 use felix_admin::{Member, MemberState};
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 
 use super::{ClusterState, READY, health::AVAILABLE, workload};
 use crate::{
@@ -19,10 +19,12 @@ use crate::{
 pub(crate) const BROKERS_CONNECTED: &str = "BrokersConnected";
 
 /// Reasons that only the brokers know of, and that may need a person.
-pub(super) const SEVERE: [&str; 4] = ["ListedAsLost", VOLUME_LOST, "VolumeRefused", "VolumesEmpty"];
-
-/// The reason while a pod runs on another volume than the one with its broker's logs.
-pub(crate) const VOLUME_LOST: &str = "VolumeLost";
+pub(super) const SEVERE: [Reason; 4] = [
+    Reason::ListedAsLost,
+    Reason::VolumeLost,
+    Reason::VolumeRefused,
+    Reason::VolumesEmpty,
+];
 
 /// The remedy for a pod that runs on another directory than before.
 const BRING_BACK: &str = "Bring that volume back: check what is mounted at its path on the node, and then delete the pod, but not its claim";
@@ -47,7 +49,7 @@ pub(super) fn finding(
             (None, Some(failure)) if views.by_pod.is_empty() || !is_bootstrapped => {
                 let message =
                     format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
-                Finding::unknown(BROKERS_CONNECTED, "NoAnswer", message)
+                Finding::unknown(BROKERS_CONNECTED, Reason::NoAnswer, message)
             }
             (None, _) if is_bootstrapped => without_majority(cluster, state),
             (None, _) => bootstrapping(cluster, state),
@@ -68,9 +70,9 @@ pub(super) fn readiness(
              cluster of several brokers cannot shrink to one",
             cluster.final_replicas
         );
-        return Finding::no(READY, "TooFewReplicas", message);
+        return Finding::no(READY, Reason::TooFewReplicas, message);
     }
-    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
+    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == Reason::Starting;
     match connected.filter(|connected| connected.status != ConditionStatus::True) {
         Some(connected) if knows_no_cause || SEVERE.contains(&connected.reason) => {
             Finding::no(READY, connected.reason, &connected.message)
@@ -106,7 +108,7 @@ fn refused_volume(cluster: &ValidatedCluster, state: &ClusterState) -> Option<Fi
              delete the pod. To give its records up and let it join as a new broker, delete claim {claim} and then the pod"
         )
     };
-    Some(Finding::no(BROKERS_CONNECTED, "VolumeRefused", message))
+    Some(Finding::no(BROKERS_CONNECTED, Reason::VolumeRefused, message))
 }
 
 fn bootstrapping(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
@@ -114,7 +116,7 @@ fn bootstrapping(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     if let Some(error) = &state.views.bootstrap_error {
         return Finding::no(
             BROKERS_CONNECTED,
-            "NotFounded",
+            Reason::NotFounded,
             format!("pod {first} has not bootstrapped the cluster: {error}"),
         );
     }
@@ -129,13 +131,13 @@ fn bootstrapping(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
              keep their records"
         )
     };
-    Finding::no(BROKERS_CONNECTED, "Founding", message)
+    Finding::no(BROKERS_CONNECTED, Reason::Founding, message)
 }
 
 fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
     let views = &state.views;
     if views.by_pod.is_empty() {
-        return Finding::unknown(BROKERS_CONNECTED, "Starting", "no broker runs at present");
+        return Finding::unknown(BROKERS_CONNECTED, Reason::Starting, "no broker runs at present");
     }
     if views.all_wait(cluster) {
         let ca = cluster.names.ca();
@@ -154,7 +156,7 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
             "this cluster was bootstrapped before, but none of its volumes belongs to a member. Bring the volumes back; their disks \
              may not be mounted. {if_lost}"
         );
-        return Finding::no(BROKERS_CONNECTED, "VolumesEmpty", message);
+        return Finding::no(BROKERS_CONNECTED, Reason::VolumesEmpty, message);
     }
     let message = format!(
         "no majority of the brokers is connected. The brokers that are ready serve their memory and durable shards, but no other \
@@ -162,7 +164,7 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
          the disks are mounted, and let the pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, see \
          \"Two of three volumes\" on the page \"Recovery\" of the manual"
     );
-    Finding::no(BROKERS_CONNECTED, "NoMajority", message)
+    Finding::no(BROKERS_CONNECTED, Reason::NoMajority, message)
 }
 
 fn with_majority(
@@ -186,7 +188,7 @@ fn with_majority(
              brokers wait, and their memory shards start empty on other brokers. {advice}",
             away.join(", ")
         );
-        return Finding::no(BROKERS_CONNECTED, "BrokerAway", message);
+        return Finding::no(BROKERS_CONNECTED, Reason::BrokerAway, message);
     }
     let lost = view.replaced().filter(|member| member.has_logs());
     let lost: Vec<_> = lost.collect();
@@ -200,11 +202,11 @@ fn with_majority(
                 other.name, other.id
             );
         }
-        return Finding::no(BROKERS_CONNECTED, VOLUME_LOST, message);
+        return Finding::no(BROKERS_CONNECTED, Reason::VolumeLost, message);
     }
     if !new.is_empty() {
         let message = format!("the cluster waits for {} to join. {check}", new.join(", "));
-        return Finding::no(BROKERS_CONNECTED, "Joining", message);
+        return Finding::no(BROKERS_CONNECTED, Reason::Joining, message);
     }
     // A consent that was not needed would still hold when that broker's disk is next missing.
     if let Some(listed) = view
@@ -217,11 +219,11 @@ fn with_majority(
              when its disk is next missing",
             listed.id, listed.name
         );
-        return Finding::no(BROKERS_CONNECTED, "ListedAsLost", message);
+        return Finding::no(BROKERS_CONNECTED, Reason::ListedAsLost, message);
     }
     Finding::yes(
         BROKERS_CONNECTED,
-        "Connected",
+        Reason::Connected,
         format!("all {} brokers are up", view.pods().len()),
     )
 }
@@ -241,10 +243,10 @@ pub(super) fn report_awaited_broker(
                  {BRING_BACK}. If it is lost, give their records up for good: {}",
                 consent.command(id)
             );
-            *finding = Finding::no(READY, VOLUME_LOST, message);
+            *finding = Finding::no(READY, Reason::VolumeLost, message);
         } else if finding.kind == AVAILABLE {
             let message = format!("the Services route no client to pod {pod}, because it has a new volume");
-            *finding = Finding::no(AVAILABLE, "Down", message);
+            *finding = Finding::no(AVAILABLE, Reason::Down, message);
         }
     }
 }

@@ -1,6 +1,6 @@
 //! Computes the condition CertificateAccepted, which only clusters with `tls.secretName` have. Pure.
 
-use felix_crds::Finding;
+use felix_crds::{Finding, Reason};
 use kube::ResourceExt;
 use time::OffsetDateTime;
 
@@ -34,12 +34,12 @@ pub(super) fn finding(observed: &Observed, state: &ClusterState, now: OffsetDate
                 expires.unwrap_or_default()
             );
             return lagging_broker(state)
-                .or_else(|| Some(Finding::yes(CERTIFICATE_ACCEPTED, "Accepted", message)));
+                .or_else(|| Some(Finding::yes(CERTIFICATE_ACCEPTED, Reason::Accepted, message)));
         }
     };
     let (reason, meanwhile) = match expires {
         Some(expires) if own.expiry().is_some_and(|end| end < now) => (
-            "Expired",
+            Reason::Expired,
             format!(
                 "The last good certificate expired at {expires}. Only clients that trust the managed CA can connect, such as those \
                  that use ConfigMap {}",
@@ -60,14 +60,14 @@ pub(super) fn finding(observed: &Observed, state: &ClusterState, now: OffsetDate
 }
 
 /// Why a good certificate has not been copied.
-fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'static str, String) {
+fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (Reason, String) {
     match (own.published_at(&good.ca), grace_period(observed)) {
         (None, _) => (
-            "Pending",
+            Reason::Pending,
             "will be used next, unless spec.paused is true".to_owned(),
         ),
         (Some(_), Err(error)) => (
-            "InvalidDelay",
+            Reason::InvalidDelay,
             format!("waits for a valid {REPLACE_CA_DELAY}: {error}"),
         ),
         (Some(since), Ok(period)) => {
@@ -76,7 +76,7 @@ fn waiting(observed: &Observed, own: &OwnCertificate, good: &Checked) -> (&'stat
             let message = format!(
                 "has a new CA, which is now in ConfigMap {bundle}. Clients have until {until} to load it"
             );
-            ("WaitingForClients", message)
+            (Reason::WaitingForClients, message)
         }
     }
 }
@@ -86,5 +86,5 @@ fn lagging_broker(state: &ClusterState) -> Option<Finding> {
     let mut pods = state.workload.pods.iter();
     let pod = pods.find(|pod| !has_extra_certificate(pod.spec.as_ref()))?;
     let message = format!("pod {} shows the certificate after its restart", pod.name_any());
-    Some(Finding::no(CERTIFICATE_ACCEPTED, "Restarting", message))
+    Some(Finding::no(CERTIFICATE_ACCEPTED, Reason::Restarting, message))
 }

@@ -1,8 +1,8 @@
 //! Computes `status.recovery` and the condition Recovered, and makes the other conditions say that the cluster waits for it. Pure.
 
-use felix_crds::{ConditionStatus, FelixCluster, Finding, RecoveryPhase};
+use felix_crds::{ConditionStatus, FelixCluster, Finding, Reason, RecoveryPhase};
 
-use super::{PROGRESSING, READY, RECOVERING, health::AVAILABLE};
+use super::{PROGRESSING, READY, health::AVAILABLE};
 use crate::{
     cluster::{
         backup::{
@@ -16,8 +16,6 @@ use crate::{
 };
 
 pub(super) const RECOVERED: &str = "Recovered";
-pub(super) const NO_BACKUP: &str = "NoBackup";
-pub(super) const RECOVERY_FAILED: &str = "RecoveryFailed";
 
 /// The phase to store. The next reconcile then opens the Services and resumes the backups.
 pub(super) fn phase(cluster: &ValidatedCluster, state: &ClusterState) -> Option<RecoveryPhase> {
@@ -39,7 +37,7 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
         RecoveryPhase::Complete => complete(cluster, wanted, state),
         RecoveryPhase::Skipped => Finding::unknown(
             RECOVERED,
-            "Skipped",
+            Reason::Skipped,
             "nothing was restored, because the cluster or its volumes existed before spec.recovery. `kubectl felix restore` brings streams into a running cluster",
         ),
     };
@@ -48,18 +46,20 @@ pub(super) fn add(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, state
             "clients, FelixStreams and backups wait for spec.recovery: {}",
             recovered.message
         );
-        let reason = match recovered.reason {
-            NO_BACKUP => NO_BACKUP,
-            "Failed" | "Retrying" => RECOVERY_FAILED,
-            _ => RECOVERING,
+        let reason = if recovered.reason == Reason::NoBackup {
+            Reason::NoBackup
+        } else if matches!(recovered.reason, Reason::Failed | Reason::Retrying) {
+            Reason::RecoveryFailed
+        } else {
+            Reason::Recovering
         };
         for finding in findings.iter_mut() {
             if finding.kind == READY && finding.status == ConditionStatus::True {
                 *finding = Finding::no(READY, reason, &message);
             } else if finding.kind == AVAILABLE {
                 close(finding);
-            } else if finding.kind == PROGRESSING && finding.reason == "Settled" {
-                *finding = Finding::yes(PROGRESSING, RECOVERING, "see condition Recovered");
+            } else if finding.kind == PROGRESSING && finding.reason == Reason::Settled {
+                *finding = Finding::yes(PROGRESSING, Reason::Recovering, "see condition Recovered");
             }
         }
     }
@@ -73,10 +73,10 @@ pub(super) fn was_pending(object: &FelixCluster) -> bool {
 
 /// Makes Available False. Any reason but Healthy stays, because the next reconcile tells a start from a failure by it.
 pub(super) fn close(available: &mut Finding) {
-    if available.reason == "Healthy" {
+    if available.reason == Reason::Healthy {
         *available = Finding::no(
             AVAILABLE,
-            RECOVERING,
+            Reason::Recovering,
             "the brokers run, but their Services route no client to them until the recovery is complete",
         );
     } else if available.status == ConditionStatus::True {
@@ -123,7 +123,7 @@ fn complete(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState)
         }
         Some(_) | None => {}
     }
-    Finding::yes(RECOVERED, "Complete", sentences.join(". "))
+    Finding::yes(RECOVERED, Reason::Complete, sentences.join(". "))
 }
 
 /// A typo in one of the two URLs would otherwise show only after a disaster.
@@ -146,7 +146,7 @@ fn no_backup(cluster: &ValidatedCluster, wanted: &Recovery) -> Finding {
         "If this cluster is new, confirm that with `kubectl felix start-empty --cluster {} --namespace {}`, or with the annotation {START_EMPTY}={}",
         names.cluster(), names.namespace(), cluster.owner.uid
     ));
-    Finding::no(RECOVERED, NO_BACKUP, sentences.join(". "))
+    Finding::no(RECOVERED, Reason::NoBackup, sentences.join(". "))
 }
 
 fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) -> Finding {
@@ -154,7 +154,7 @@ fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) 
     let Some(run) = recovery::run(cluster, state) else {
         return Finding::no(
             RECOVERED,
-            "WaitingForBrokers",
+            Reason::WaitingForBrokers,
             "the restore begins when all brokers serve as the spec says",
         );
     };
@@ -169,13 +169,13 @@ fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) 
                     .as_ref()
                     .map_or(0, |list| list.streams.len())
             );
-            Finding::no(RECOVERED, "Restoring", message)
+            Finding::no(RECOVERED, Reason::Restoring, message)
         }
-        RunState::Blocked(why) => Finding::no(RECOVERED, "Failed", why),
+        RunState::Blocked(why) => Finding::no(RECOVERED, Reason::Failed, why),
         // Nobody may confirm an empty start by what was found in another store.
         RunState::Failed { .. } if recovery::is_outdated(run, cluster, wanted) => Finding::no(
             RECOVERED,
-            "Restoring",
+            Reason::Restoring,
             format!("Job {job} is replaced, because the spec has changed"),
         ),
         RunState::Failed {
@@ -188,7 +188,7 @@ fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) 
             ..
         } => {
             let message = format!("the restore is repeated after {} s. {why}", RETRY_PAUSE.as_secs());
-            Finding::no(RECOVERED, "Retrying", message)
+            Finding::no(RECOVERED, Reason::Retrying, message)
         }
         RunState::Failed {
             why,
@@ -199,7 +199,7 @@ fn pending(cluster: &ValidatedCluster, wanted: &Recovery, state: &ClusterState) 
                 "the restore has failed. It is repeated when you change spec.recovery, whose fields stand for the flags of `felix restore`, or \
                  delete the Job. {why}"
             );
-            Finding::no(RECOVERED, "Failed", message)
+            Finding::no(RECOVERED, Reason::Failed, message)
         }
     }
 }

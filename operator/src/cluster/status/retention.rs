@@ -1,7 +1,7 @@
 //! Computes the condition RetentionFits: whether the logs of all streams together may outgrow a broker's volume. Pure.
 
 use felix_admin::{Stream, StreamClass, VolumeRoom, state_allowance};
-use felix_crds::{FelixCluster, Finding};
+use felix_crds::{FelixCluster, Finding, Reason};
 
 use crate::cluster::{state::ClusterState, validated::ValidatedCluster};
 
@@ -18,7 +18,7 @@ pub(super) fn finding(
 ) -> Option<Finding> {
     let Some(list) = &state.reports.streams else {
         let mut before = object.status.iter().flat_map(|status| &status.conditions);
-        let unknown = Finding::unknown(RETENTION_FITS, "NoAnswer", "no broker responds at present");
+        let unknown = Finding::unknown(RETENTION_FITS, Reason::NoAnswer, "no broker responds at present");
         return before
             .any(|condition| condition.kind == RETENTION_FITS)
             .then_some(unknown);
@@ -78,11 +78,11 @@ fn judge(streams: &[Stream], fullest: &VolumeRoom) -> Option<Finding> {
         let also = named.map(|named| format!(". Also, {named}")).unwrap_or_default();
         let message =
             format!("streams {sizes}: lower their retention.bytes, or raise spec.storage.size{also}");
-        Finding::no(RETENTION_FITS, "VolumeTooSmall", message)
+        Finding::no(RETENTION_FITS, Reason::VolumeTooSmall, message)
     } else if let Some(named) = named {
-        Finding::no(RETENTION_FITS, "Unlimited", named)
+        Finding::no(RETENTION_FITS, Reason::Unlimited, named)
     } else {
-        Finding::yes(RETENTION_FITS, "Fits", format!("streams {sizes}"))
+        Finding::yes(RETENTION_FITS, Reason::Fits, format!("streams {sizes}"))
     })
 }
 
@@ -142,13 +142,13 @@ mod tests {
         // A shard of 320 MiB takes 440 MiB with its allowance, and a volume of 1 GiB has room for two.
         for (class, shards, brokers, reason) in [
             ("memory", 64, 1, None),
-            ("durable", 2, 1, Some("Fits")),
-            ("durable", 3, 1, Some("VolumeTooSmall")),
-            ("durable", 6, 3, Some("Fits")),
-            ("durable", 7, 3, Some("VolumeTooSmall")),
-            ("quorum", 2, 3, Some("Fits")),
-            ("quorum", 3, 3, Some("VolumeTooSmall")),
-            ("quorum", 4, 6, Some("Fits")),
+            ("durable", 2, 1, Some(Reason::Fits)),
+            ("durable", 3, 1, Some(Reason::VolumeTooSmall)),
+            ("durable", 6, 3, Some(Reason::Fits)),
+            ("durable", 7, 3, Some(Reason::VolumeTooSmall)),
+            ("quorum", 2, 3, Some(Reason::Fits)),
+            ("quorum", 3, 3, Some(Reason::VolumeTooSmall)),
+            ("quorum", 4, 6, Some(Reason::Fits)),
         ] {
             let found = fits(&[stream("a", class, shards, Some(320))], brokers, 1024 * MIB);
             assert_eq!(
@@ -161,7 +161,7 @@ mod tests {
 
     #[test]
     fn streams_of_one_shard_are_spread_over_the_brokers() {
-        for (count, reason) in [(30, "Fits"), (60, "VolumeTooSmall")] {
+        for (count, reason) in [(30, Reason::Fits), (60, Reason::VolumeTooSmall)] {
             let streams: Vec<_> = (0..count)
                 .map(|number| stream(&format!("s{number}"), "durable", 1, Some(5 << 10)))
                 .collect();
@@ -186,14 +186,14 @@ mod tests {
         ];
         let found = fits(&streams, 1, 1024 * MIB).unwrap();
         assert!(
-            found.reason == "Unlimited" && found.message.ends_with("for open"),
+            found.reason == Reason::Unlimited && found.message.ends_with("for open"),
             "{found:?}"
         );
 
         streams.push(stream("own", "durable", 2, Some(320)));
         streams.extend((0..11).map(|number| stream(&format!("s{number}"), "quorum", 1, None)));
         let found = fits(&streams, 1, 1024 * MIB).unwrap();
-        assert_eq!(found.reason, "VolumeTooSmall");
+        assert_eq!(found.reason, Reason::VolumeTooSmall);
         assert!(
             found.message.contains("1320 MiB of the 960 MiB") && found.message.ends_with("s8 and 2 more"),
             "{found:?}"

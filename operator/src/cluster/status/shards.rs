@@ -3,7 +3,7 @@
 //! No message contains a count: each change of a message is a write, which triggers another reconcile. The metrics have the
 //! counts.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use kube::ResourceExt;
 
 use super::{ClusterState, PROGRESSING, READY};
@@ -28,25 +28,29 @@ pub(super) fn replicated(state: &ClusterState) -> Option<Finding> {
     Some(if view.shards_without_leader > 0 {
         let message = "some quorum shards have no leader, and serve nobody until two of their three replicas are connected. Their \
             FelixStreams name them, and condition BrokersConnected says which brokers are missing";
-        Finding::no(SHARDS_REPLICATED, "NoLeader", message)
+        Finding::no(SHARDS_REPLICATED, Reason::NoLeader, message)
     } else if view.shards_under_replicated > 0 {
         let message = "some quorum shards serve with two replicas, because the third is down or is catching up. If this lasts, see \
             the conditions BrokersConnected and StorageWritable";
-        Finding::no(SHARDS_REPLICATED, "TooFewCopies", message)
+        Finding::no(SHARDS_REPLICATED, Reason::TooFewCopies, message)
     } else if view.has_majority() {
         Finding::yes(
             SHARDS_REPLICATED,
-            "Replicated",
+            Reason::Replicated,
             "every quorum shard has three replicas",
         )
     } else {
-        Finding::unknown(SHARDS_REPLICATED, "NoMajority", "see condition BrokersConnected")
+        Finding::unknown(
+            SHARDS_REPLICATED,
+            Reason::NoMajority,
+            "see condition BrokersConnected",
+        )
     })
 }
 
 /// A cluster with more brokers than its spec says is not ready yet, so that `kubectl wait` waits for the end of the scaling.
 pub(super) fn readiness(ready: Finding, cluster: &ValidatedCluster, state: &ClusterState) -> Finding {
-    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == "Starting";
+    let knows_no_cause = ready.status == ConditionStatus::True || ready.reason == Reason::Starting;
     match scaling_down(cluster, state) {
         Some((reason, message)) if knows_no_cause => Finding::no(READY, reason, message),
         _ => ready,
@@ -68,7 +72,7 @@ pub(super) fn progress(
     }
     let replacing = replacement::decide(&observed.cluster, cluster, state).map(|decided| decided.finding);
     if let Some(replacing) = replacing.filter(|finding| finding.status == ConditionStatus::True) {
-        return Finding::yes(PROGRESSING, "Replacing", replacing.message);
+        return Finding::yes(PROGRESSING, Reason::Replacing, replacing.message);
     }
     if state
         .views
@@ -77,7 +81,7 @@ pub(super) fn progress(
     {
         return Finding::yes(
             PROGRESSING,
-            "MovingShards",
+            Reason::MovingShards,
             "shards move to other brokers while they serve",
         );
     }
@@ -88,12 +92,12 @@ pub(super) fn progress(
             "an eviction can pause shards"
         };
         let message = format!("{what} until all brokers say that they reach each other and have caught up");
-        return Finding::yes(PROGRESSING, "CatchingUp", message);
+        return Finding::yes(PROGRESSING, Reason::CatchingUp, message);
     }
     pods
 }
 
-fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'static str, String)> {
+fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(Reason, String)> {
     let keeps_all = state
         .workload
         .pods
@@ -109,23 +113,23 @@ fn scaling_down(cluster: &ValidatedCluster, state: &ClusterState) -> Option<(&'s
         .refusal(Change::Drain)
         .or_else(|| state.views.refusal(Change::Remove));
     Some(match (next_to_leave(cluster, view), refusal) {
-        (None, _) => ("ScalingDown", "the last pod is about to stop".to_owned()),
+        (None, _) => (Reason::ScalingDown, "the last pod is about to stop".to_owned()),
         (Some(member), _) if !member.draining && state.locations.forbids_scale_down(cluster) => (
-            "UnevenZones",
+            Reason::UnevenZones,
             format!(
                 "spec.replicas: the pods that would stay are not spread evenly over three zones: choose another number, or set \
                  spec.scheduling.spread.zones to Preferred. {way_back}"
             ),
         ),
         (Some(member), Some(refusal)) => (
-            "TooFewReplicas",
+            Reason::TooFewReplicas,
             format!(
                 "spec.replicas: pod {} cannot leave: {refusal}. {way_back}",
                 member.name
             ),
         ),
         (Some(member), None) => (
-            "ScalingDown",
+            Reason::ScalingDown,
             format!(
                 "pod {} stops once its shards have moved to the others{}. {way_back}",
                 member.name,

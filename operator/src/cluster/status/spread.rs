@@ -1,6 +1,6 @@
 //! Computes the condition Spread: whether the loss of one node or one zone can cost a majority. Pure.
 
-use felix_crds::{Finding, SpreadPolicy};
+use felix_crds::{Finding, Reason, SpreadPolicy};
 
 use super::ClusterState;
 use crate::{
@@ -24,7 +24,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
     let locations = &state.locations;
     if !cluster.pods().all(|pod| locations.nodes.contains_key(&pod)) {
         let message = "not every broker has a node yet; if that lasts, condition Ready says why";
-        return Some(Finding::unknown(SPREAD, "Unscheduled", message));
+        return Some(Finding::unknown(SPREAD, Reason::Unscheduled, message));
     }
     let zones = Vec::from_iter(locations.distinct_zones());
     let policy = zones::policy(cluster);
@@ -34,7 +34,9 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
             return Some(over_zones(cluster, state, &zones.join(", ")));
         }
         None => None,
-        Some(UnknownZone::Unreadable(why)) => return Some(Finding::unknown(SPREAD, "ZonesUnknown", why)),
+        Some(UnknownZone::Unreadable(why)) => {
+            return Some(Finding::unknown(SPREAD, Reason::ZonesUnknown, why));
+        }
         Some(UnknownZone::Forbidden) => Some(
             "zones are unknown, because the operator may not read Nodes: set the chart's rbac.readNodes"
                 .to_owned(),
@@ -60,7 +62,7 @@ fn shared_node(locations: &Locations, why_unknown: Option<&str>) -> Option<Findi
         "pods {pod} and {other} share node {node}, whose loss can stop quorum shards and the catalogue: add nodes, and \
          see spec.scheduling.spread.nodes. {STAYS}{zones}"
     );
-    Some(Finding::no(SPREAD, "SharedNode", message))
+    Some(Finding::no(SPREAD, Reason::SharedNode, message))
 }
 
 /// Each broker has a node of its own, and there are too few zones or they are unknown.
@@ -68,18 +70,18 @@ fn on_own_nodes(policy: Option<SpreadPolicy>, zones: &str, why_unknown: Option<S
     let own_nodes = |more: &str| format!("each broker has a node of its own; {more}");
     match (why_unknown, policy) {
         (Some(why), Some(SpreadPolicy::Required | SpreadPolicy::Preferred)) => {
-            Finding::unknown(SPREAD, "ZonesUnknown", own_nodes(&why))
+            Finding::unknown(SPREAD, Reason::ZonesUnknown, own_nodes(&why))
         }
-        (Some(why), Some(SpreadPolicy::None) | None) => Finding::yes(SPREAD, "Nodes", own_nodes(&why)),
+        (Some(why), Some(SpreadPolicy::None) | None) => Finding::yes(SPREAD, Reason::Nodes, own_nodes(&why)),
         (None, Some(SpreadPolicy::None)) => {
-            Finding::yes(SPREAD, "Nodes", own_nodes(&format!("all are in {zones}")))
+            Finding::yes(SPREAD, Reason::Nodes, own_nodes(&format!("all are in {zones}")))
         }
         (None, Some(SpreadPolicy::Required | SpreadPolicy::Preferred) | None) => {
             let message = format!(
                 "all brokers are in {zones}, so the loss of a zone can stop quorum shards and the catalogue: add nodes in three \
                  zones and set spec.scheduling.spread.zones to Preferred, or set it to None to accept this. {STAYS}"
             );
-            Finding::no(SPREAD, "TooFewZones", message)
+            Finding::no(SPREAD, Reason::TooFewZones, message)
         }
     }
 }
@@ -89,17 +91,17 @@ fn over_zones(cluster: &ValidatedCluster, state: &ClusterState, zones: &str) -> 
     let message = format!(
         "the brokers are in {zones}, and no zone has a majority of a quorum shard or of the catalogue"
     );
-    let spread = Finding::yes(SPREAD, "Zones", message);
+    let spread = Finding::yes(SPREAD, Reason::Zones, message);
     if cluster.replicas <= SMALLEST_CLUSTER {
         return spread;
     }
     let Some((_, view)) = state.views.of_majority() else {
         let message = "no majority of the brokers responds; see condition BrokersConnected";
-        return Finding::unknown(SPREAD, "NoAnswer", message);
+        return Finding::unknown(SPREAD, Reason::NoAnswer, message);
     };
     if let Some(refusal) = &state.outcomes.zone_refusal {
         let message = format!("replicas are placed without regard to zones: {}", refusal.message);
-        return Finding::no(SPREAD, "ZonesNotStored", message);
+        return Finding::no(SPREAD, Reason::ZonesNotStored, message);
     }
     let has_all_zones = state.locations.not_stored(view).is_empty()
         && view.brokers.iter().all(|member| member.zone.is_some());
@@ -108,5 +110,5 @@ fn over_zones(cluster: &ValidatedCluster, state: &ClusterState, zones: &str) -> 
     }
     let message = "a zone may still have a majority of a quorum shard or of the catalogue. The brokers repair that once they have \
                    their zones; if it lasts, check that all run, that their volumes have space, and that spec.paused is false";
-    Finding::no(SPREAD, "Moving", message)
+    Finding::no(SPREAD, Reason::Moving, message)
 }

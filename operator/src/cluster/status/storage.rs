@@ -1,6 +1,6 @@
 //! Computes the condition StorageBound from the cluster's claims. Pure.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::PersistentVolumeClaim;
 use kube::ResourceExt;
@@ -11,28 +11,29 @@ use crate::{
         restarts::restart::unschedulable,
         validated::ValidatedCluster,
         volumes::{
-            expansion::{CANNOT_GROW, Expansion, Size, size},
-            storage::{FOREIGN_CLAIM, STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
+            expansion::{Expansion, Size, size},
+            storage::{STORAGE_BOUND, is_bound, is_lost, is_terminating, other_class},
         },
     },
     k8s::names::REPLACE,
 };
 
-const GROWING: &str = "Growing";
-const RESTART_NEEDED: &str = "RestartNeeded";
-const DIFFERS: &str = "Differs";
-const LEAVING: &str = "Leaving";
-
 /// Whether this condition says that a broker lacks its volume. With the other reasons, the brokers serve on the volumes that they have.
 pub(super) fn stops_a_broker(bound: &Finding) -> bool {
     bound.status != ConditionStatus::True
-        && ![CANNOT_GROW, RESTART_NEEDED, DIFFERS, LEAVING].contains(&bound.reason)
+        && ![
+            Reason::CannotGrow,
+            Reason::RestartNeeded,
+            Reason::Differs,
+            Reason::Leaving,
+        ]
+        .contains(&bound.reason)
 }
 
 /// The condition Progressing, if only the volumes are still expanding.
 pub(super) fn progress(others: Finding, bound: &Finding) -> Finding {
-    if bound.reason == GROWING && ["Settled", "PendingRestart"].contains(&others.reason) {
-        Finding::yes(PROGRESSING, GROWING, &bound.message)
+    if bound.reason == Reason::Growing && [Reason::Settled, Reason::PendingRestart].contains(&others.reason) {
+        Finding::yes(PROGRESSING, Reason::Growing, &bound.message)
     } else {
         others
     }
@@ -42,7 +43,11 @@ pub(super) fn progress(others: Finding, bound: &Finding) -> Finding {
 pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState, now: &str) -> Finding {
     let now = now.parse().unwrap_or_default();
     let claims = &state.workload.claims;
-    if let Some(obstacle) = state.obstacle.as_ref().filter(|o| o.reason == FOREIGN_CLAIM) {
+    if let Some(obstacle) = state
+        .obstacle
+        .as_ref()
+        .filter(|o| o.reason == Reason::ForeignClaim)
+    {
         return Finding::unknown(STORAGE_BOUND, obstacle.reason, &obstacle.message);
     }
     let mut found = Vec::new();
@@ -53,7 +58,7 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState, no
             // False, not Unknown: a quota may refuse the claim, and the size may be lowered only while this is False.
             return Finding::no(
                 STORAGE_BOUND,
-                "NoClaim",
+                Reason::NoClaim,
                 format!("claim {name} does not exist yet"),
             );
         };
@@ -64,17 +69,17 @@ pub(super) fn storage_bound(cluster: &ValidatedCluster, state: &ClusterState, no
         found.extend(too_small(claim, cluster, state, now));
         found.extend(other_class(claim, &cluster.storage).map(|difference| {
             let message = format!("claim {name}: {difference}. {}", advice_on_new_volumes(cluster));
-            Finding::no(STORAGE_BOUND, DIFFERS, message)
+            Finding::no(STORAGE_BOUND, Reason::Differs, message)
         }));
     }
     let worst = found.into_iter().min_by_key(|finding| {
         (
             !stops_a_broker(finding),
             finding.status == ConditionStatus::True,
-            finding.reason != LEAVING,
+            finding.reason != Reason::Leaving,
         )
     });
-    worst.unwrap_or_else(|| Finding::yes(STORAGE_BOUND, "Bound", "every broker has its volume"))
+    worst.unwrap_or_else(|| Finding::yes(STORAGE_BOUND, Reason::Bound, "every broker has its volume"))
 }
 
 /// Reports a bound claim whose volume is gone, or about to go.
@@ -85,7 +90,7 @@ fn deletion(claim: &PersistentVolumeClaim) -> Option<Finding> {
             "claim {name} has lost its volume, and its data with it: delete the claim and the pod of that broker, which \
              then begins with an empty volume"
         );
-        return Some(Finding::no(STORAGE_BOUND, "Lost", message));
+        return Some(Finding::no(STORAGE_BOUND, Reason::Lost, message));
     }
     if !is_terminating(claim) {
         return None;
@@ -97,12 +102,12 @@ fn deletion(claim: &PersistentVolumeClaim) -> Option<Finding> {
         .get(REPLACE)
         .is_some_and(|mark| mark == "true");
     Some(if is_replaced {
-        Finding::yes(STORAGE_BOUND, LEAVING, fact)
+        Finding::yes(STORAGE_BOUND, Reason::Leaving, fact)
     } else {
         let message = format!(
             "{fact}. To keep the data, set persistentVolumeReclaimPolicy: Retain in its PersistentVolume"
         );
-        Finding::no(STORAGE_BOUND, LEAVING, message)
+        Finding::no(STORAGE_BOUND, Reason::Leaving, message)
     })
 }
 
@@ -121,7 +126,7 @@ fn too_small(
             keeps(has),
             advice_on_new_volumes(cluster)
         );
-        Finding::no(STORAGE_BOUND, CANNOT_GROW, message)
+        Finding::no(STORAGE_BOUND, Reason::CannotGrow, message)
     };
     Some(match size(claim, wanted) {
         Size::Enough => return None,
@@ -131,7 +136,7 @@ fn too_small(
                     "claim {name} grows from {has} to {wanted} bytes.{}",
                     event_quote(state)
                 );
-                Finding::yes(STORAGE_BOUND, GROWING, message)
+                Finding::yes(STORAGE_BOUND, Reason::Growing, message)
             }
             Expansion::NeedsRestart => {
                 let message = format!(
@@ -141,7 +146,7 @@ fn too_small(
                     cluster.names.cluster(),
                     cluster.names.namespace()
                 );
-                Finding::no(STORAGE_BOUND, RESTART_NEEDED, message)
+                Finding::no(STORAGE_BOUND, Reason::RestartNeeded, message)
             }
             Expansion::Failed(why) => cannot_expand(has, &why),
         },
@@ -151,7 +156,7 @@ fn too_small(
                 Some(refusal) => cannot_expand(has, &refusal.why),
                 None => Finding::yes(
                     STORAGE_BOUND,
-                    DIFFERS,
+                    Reason::Differs,
                     format!("{}; the operator has not requested the new size yet", keeps(has)),
                 ),
             }
@@ -190,7 +195,7 @@ fn unbound(claim: &str, state: &ClusterState) -> Finding {
     match &facts.unknown_class {
         Some(class) => Finding::no(
             STORAGE_BOUND,
-            "UnknownStorageClass",
+            Reason::UnknownStorageClass,
             format!(
                 "claim {claim} waits for StorageClass {class:?}, which does not exist: correct spec.storage.className or create the \
                  class.{event_quote}"
@@ -198,7 +203,7 @@ fn unbound(claim: &str, state: &ClusterState) -> Finding {
         ),
         None => Finding::no(
             STORAGE_BOUND,
-            "Pending",
+            Reason::Pending,
             format!("claim {claim} has no volume yet.{event_quote}{}", no_node(state)),
         ),
     }

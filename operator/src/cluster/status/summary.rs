@@ -2,10 +2,12 @@
 //!
 //! This never changes the status of Ready. So a cluster that serves stays ready, and `kubectl wait` still waits for a restart.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 
 use super::{PROGRESSING, READY, SHARDS_REPLICATED, health::AVAILABLE, membership::BROKERS_CONNECTED};
-use crate::k8s::events::SEE_CONDITION;
+
+/// Joins a message to the name of the condition with the problem. `kubectl felix status` looks for these words.
+const SEE_CONDITION: &str = ", but see condition ";
 
 /// These conditions come before all others, with each cause before its effects.
 const WORST: [&str; 6] = [
@@ -20,24 +22,27 @@ const WORST: [&str; 6] = [
 const MILDEST: [&str; 4] = ["TeamsIsolated", "RetentionFits", "Spread", "UdpBuffersGranted"];
 
 /// `is_planned`: a start or a restart explains the absence of brokers. `is_restart_held`: all pods are ready, and the restart waits.
-pub(super) fn name_worst_problem(findings: &mut [Finding], is_planned: bool, is_restart_held: bool) {
+/// Returns whether Ready has borrowed its reason.
+pub(super) fn name_worst_problem(findings: &mut [Finding], is_planned: bool, is_restart_held: bool) -> bool {
     let problems = findings.iter().filter(|finding| is_problem(finding, is_planned));
     let Some(worst) = problems.min_by_key(|problem| rank(problem)).cloned() else {
-        return;
+        return false;
     };
+    let mut has_borrowed = false;
     for finding in findings {
-        let names_no_problem = match finding.reason {
-            "Serving" | "Updating" | "ScalingDown" => true,
-            "Starting" => is_restart_held,
-            _ => false,
-        };
+        let names_no_problem = matches!(
+            finding.reason,
+            Reason::Serving | Reason::Updating | Reason::ScalingDown
+        ) || (finding.reason == Reason::Starting && is_restart_held);
         if finding.kind == READY && names_no_problem {
+            has_borrowed = true;
             finding.reason = reason_with_subject(&worst);
             finding.message += &format!("{SEE_CONDITION}{}", worst.kind);
-        } else if finding.kind == PROGRESSING && finding.reason == "Settled" {
+        } else if finding.kind == PROGRESSING && finding.reason == Reason::Settled {
             finding.message = format!("the operator has nothing to do{SEE_CONDITION}{}", worst.kind);
         }
     }
+    has_borrowed
 }
 
 /// A condition that is False reports a problem, unless the user has asked for that state or it passes by itself.
@@ -45,9 +50,12 @@ fn is_problem(finding: &Finding, is_planned: bool) -> bool {
     let is_expected = match (finding.kind, finding.reason) {
         // Ready already accounts for these.
         (READY | PROGRESSING | AVAILABLE | BROKERS_CONNECTED | "Recovered", _) => true,
-        (_, "Unlimited" | "Moving" | "Suspended" | "Recovering" | "Restarting") => true,
-        ("CaReplaced", "Pending" | "WaitingForClients" | "WaitingForBrokers") => true,
-        (SHARDS_REPLICATED, _) | (_, "NoAnswer") => is_planned,
+        (
+            _,
+            Reason::Unlimited | Reason::Moving | Reason::Suspended | Reason::Recovering | Reason::Restarting,
+        ) => true,
+        ("CaReplaced", Reason::Pending | Reason::WaitingForClients | Reason::WaitingForBrokers) => true,
+        (SHARDS_REPLICATED, _) | (_, Reason::NoAnswer) => is_planned,
         _ => false,
     };
     finding.status == ConditionStatus::False && !is_expected
@@ -63,16 +71,16 @@ fn rank(problem: &Finding) -> usize {
 }
 
 /// Without its condition, a reason such as Failed would read as if it were about the whole cluster.
-fn reason_with_subject(problem: &Finding) -> &'static str {
+fn reason_with_subject(problem: &Finding) -> Reason {
     match (problem.kind, problem.reason) {
-        ("BackedUp", "Failed") => "BackupFailed",
-        ("BackedUp", "Stale") => "BackupStale",
-        ("BackedUp", "Warning") => "BackupWarning",
-        ("BackupVerified", "Failed") => "VerificationFailed",
-        ("BackupVerified", "Warning") => "VerificationWarning",
-        ("StorageBound", "Leaving") => "ClaimDeleted",
-        ("StorageBound", "Differs") => "ClassDiffers",
-        ("ExternalReady" | "ExternalKafkaReady", "Pending") => "ExternalPending",
+        ("BackedUp", Reason::Failed) => Reason::BackupFailed,
+        ("BackedUp", Reason::Stale) => Reason::BackupStale,
+        ("BackedUp", Reason::Warning) => Reason::BackupWarning,
+        ("BackupVerified", Reason::Failed) => Reason::VerificationFailed,
+        ("BackupVerified", Reason::Warning) => Reason::VerificationWarning,
+        ("StorageBound", Reason::Leaving) => Reason::ClaimDeleted,
+        ("StorageBound", Reason::Differs) => Reason::ClassDiffers,
+        ("ExternalReady" | "ExternalKafkaReady", Reason::Pending) => Reason::ExternalPending,
         (_, reason) => reason,
     }
 }
@@ -83,33 +91,44 @@ mod tests {
 
     #[test]
     fn ready_names_the_worst_problem_unless_it_has_one_of_its_own() {
-        let serving = Finding::yes(READY, "Serving", "");
+        let serving = Finding::yes(READY, Reason::Serving, "");
         let not_ready = |reason| Finding::no(READY, reason, "");
-        let full = ("StorageWritable", "DiskFull");
-        let lagging = (SHARDS_REPLICATED, "TooFewCopies");
-        let shared = ("Spread", "SharedNode");
+        let full = ("StorageWritable", Reason::DiskFull);
+        let lagging = (SHARDS_REPLICATED, Reason::TooFewCopies);
+        let shared = ("Spread", Reason::SharedNode);
         for (ready, others, expected) in [
             (
                 serving.clone(),
-                [("RetentionFits", "Unlimited"), ("BackedUp", "Suspended")],
-                "Serving",
+                [
+                    ("RetentionFits", Reason::Unlimited),
+                    ("BackedUp", Reason::Suspended),
+                ],
+                Reason::Serving,
             ),
-            (serving.clone(), [shared, ("BackedUp", "Stale")], "BackupStale"),
-            (serving.clone(), [shared, ("ANewCondition", "Broken")], "Broken"),
-            (serving, [lagging, full], "DiskFull"),
             (
-                not_ready("Updating"),
-                [lagging, ("KafkaReady", "Restarting")],
-                "Updating",
+                serving.clone(),
+                [shared, ("BackedUp", Reason::Stale)],
+                Reason::BackupStale,
             ),
-            (not_ready("Updating"), [lagging, full], "DiskFull"),
-            (not_ready("ScalingDown"), [shared, full], "DiskFull"),
-            (not_ready("Starting"), [shared, lagging], "Starting"),
-            (not_ready("CrashLoop"), [shared, full], "CrashLoop"),
+            (
+                serving.clone(),
+                [shared, ("ANewCondition", Reason::Damaged)],
+                Reason::Damaged,
+            ),
+            (serving, [lagging, full], Reason::DiskFull),
+            (
+                not_ready(Reason::Updating),
+                [lagging, ("KafkaReady", Reason::Restarting)],
+                Reason::Updating,
+            ),
+            (not_ready(Reason::Updating), [lagging, full], Reason::DiskFull),
+            (not_ready(Reason::ScalingDown), [shared, full], Reason::DiskFull),
+            (not_ready(Reason::Starting), [shared, lagging], Reason::Starting),
+            (not_ready(Reason::CrashLoop), [shared, full], Reason::CrashLoop),
         ] {
             let mut findings = vec![ready.clone()];
             findings.extend(others.map(|(kind, reason)| Finding::no(kind, reason, "")));
-            name_worst_problem(&mut findings, ready.reason == "Updating", false);
+            name_worst_problem(&mut findings, ready.reason == Reason::Updating, false);
             assert_eq!((findings[0].status, findings[0].reason), (ready.status, expected));
         }
     }

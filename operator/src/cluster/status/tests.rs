@@ -1,7 +1,7 @@
 //! The conditions of a FelixCluster, case by case.
 
 use felix_crds::{
-    BrokerStatus, BufferStatus, Condition, ConditionStatus, FelixClusterStatus, UdpBufferStatus,
+    BrokerStatus, BufferStatus, Condition, ConditionStatus, FelixClusterStatus, Reason, UdpBufferStatus,
 };
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use serde_json::{Value, json};
@@ -80,7 +80,7 @@ fn status_with(more: &Value, state: &ClusterState) -> FelixClusterStatus {
         .extend(more.as_object().unwrap().clone());
     let observed = observed(&spec);
     let validated = validate(&observed, &defaults()).unwrap();
-    status(&observed, &validated, state, NOW)
+    status(&observed, &validated, state, NOW).0
 }
 
 /// A spec that requests UDP buffers of a certain size.
@@ -352,7 +352,7 @@ fn a_change_under_way_is_not_ready_although_the_old_pod_serves() {
 fn an_obstacle_and_an_invalid_spec_are_ready_false() {
     let mut state = serving();
     let obstacle = Obstacle {
-        reason: "NameTaken",
+        reason: Reason::NameTaken,
         message: "Service demo exists".to_owned(),
     };
     state.obstacle = Some(obstacle.clone());
@@ -437,7 +437,7 @@ fn the_state_of_logs_is_reported_once_there_are_any_and_is_unknown_without_a_bro
     observed.cluster.status = Some(status_of(&state));
     let validated = validate(&observed, &defaults()).unwrap();
     state.reports = Reports::default();
-    let silent = status(&observed, &validated, &state, NOW);
+    let silent = status(&observed, &validated, &state, NOW).0;
     assert_eq!(condition(&silent, "LogsIntact").status, Unknown);
 }
 
@@ -445,7 +445,7 @@ fn the_state_of_logs_is_reported_once_there_are_any_and_is_unknown_without_a_bro
 fn an_interrupted_reconcile_claims_neither_to_have_asked_the_brokers_nor_that_none_is_to_run() {
     let observed = observed(&json!({ "replicas": 3, "storage": { "size": "1Gi" } }));
     let obstacle = Obstacle {
-        reason: "ApiRefused",
+        reason: Reason::ApiRefused,
         message: "no".to_owned(),
     };
     let status = super::interrupted(&observed.cluster, Some(&observed.workload), &obstacle, NOW);

@@ -4,16 +4,13 @@
 //! A link also uses UDP for a moment after a restart or a stall. So the condition is Unknown at first, and its transition time
 //! tells a later reconcile how long that has lasted.
 
-use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding};
+use felix_crds::{Condition, ConditionStatus, FelixCluster, Finding, Reason};
 use jiff::{SignedDuration, Timestamp};
 
 use crate::{cluster::admin::reports::Reports, k8s::names::PEER_PORT};
 
 /// Whether the brokers send records to each other over TCP.
 const REPLICATES_OVER_TCP: &str = "ReplicatesOverTcp";
-const CONNECTED: &str = "Connected";
-const CONNECTING: &str = "Connecting";
-const UNREACHABLE: &str = "PortUnreachable";
 
 /// The time that links get to return to TCP.
 const CONNECTING_FOR: SignedDuration = SignedDuration::from_mins(1);
@@ -35,17 +32,17 @@ pub(super) fn finding(
     }
     let Some(links) = links_over_udp(reports) else {
         let message = "the brokers send records to each other over TCP";
-        return Some(Finding::yes(REPLICATES_OVER_TCP, CONNECTED, message));
+        return Some(Finding::yes(REPLICATES_OVER_TCP, Reason::Connected, message));
     };
     Some(if before.is_some_and(|before| has_lasted(before, now)) {
         let message = format!(
             "records travel over UDP, which takes more processor time: {links}. Let the pods reach each other at TCP port \
              {PEER_PORT}; a NetworkPolicy or a firewall may block it. No restart is needed"
         );
-        Finding::no(REPLICATES_OVER_TCP, UNREACHABLE, message)
+        Finding::no(REPLICATES_OVER_TCP, Reason::PortUnreachable, message)
     } else {
         let message = format!("records travel over UDP until TCP port {PEER_PORT} answers: {links}");
-        Finding::unknown(REPLICATES_OVER_TCP, CONNECTING, message)
+        Finding::unknown(REPLICATES_OVER_TCP, Reason::Connecting, message)
     })
 }
 
@@ -66,16 +63,16 @@ fn has_lasted(before: &Condition, now: &str) -> bool {
         .ok()
         .zip(now.parse::<Timestamp>().ok());
     let is_old = times.is_some_and(|(since, now)| now.duration_since(since) >= CONNECTING_FOR);
-    before.reason == UNREACHABLE || (before.status == ConditionStatus::Unknown && is_old)
+    before.has_reason(Reason::PortUnreachable) || (before.status == ConditionStatus::Unknown && is_old)
 }
 
 /// The previous finding, unless a reconcile that did not ask the brokers has replaced it.
 fn unchanged(before: &Condition) -> Option<Finding> {
-    let mut reasons = [CONNECTED, CONNECTING, UNREACHABLE].into_iter();
+    let mut reasons = [Reason::Connected, Reason::Connecting, Reason::PortUnreachable].into_iter();
     Some(Finding {
         kind: REPLICATES_OVER_TCP,
         status: before.status,
-        reason: reasons.find(|reason| *reason == before.reason)?,
+        reason: reasons.find(|reason| before.has_reason(*reason))?,
         message: before.message.clone(),
     })
 }

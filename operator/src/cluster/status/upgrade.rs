@@ -1,6 +1,6 @@
 //! Corrects the conditions of a cluster that is more than one release behind, by its brokers or by their hold. Pure.
 
-use felix_crds::{ConditionStatus, Finding};
+use felix_crds::{ConditionStatus, Finding, Reason};
 use felix_fields::Release;
 
 use super::{ClusterState, PROGRESSING, READY};
@@ -22,7 +22,7 @@ pub(super) fn correct(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, s
         return;
     };
     // The operator cannot know the version of a broker that does not start.
-    if ready.reason == "CrashLoop"
+    if ready.reason == Reason::CrashLoop
         && let Some(held) = cluster.hold_formats_at.as_deref().filter(|held| is_too_old(held))
     {
         ready.message += &format!(
@@ -31,7 +31,7 @@ pub(super) fn correct(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, s
         );
     }
     // A roll that goes on may be the remedy.
-    let is_rolling = ready.reason == "Updating" && refused_pod(state).is_none();
+    let is_rolling = ready.reason == Reason::Updating && refused_pod(state).is_none();
     let Some(mut cause) = old_broker(state)
         .or_else(|| old_hold(state))
         .filter(|_| !is_rolling)
@@ -44,7 +44,7 @@ pub(super) fn correct(findings: &mut Vec<Finding>, cluster: &ValidatedCluster, s
              into spec.image to bring that pod back. The cause: {}",
             cause.message
         );
-    } else if ready.status == ConditionStatus::False && ready.reason != "NoBroker" {
+    } else if ready.status == ConditionStatus::False && ready.reason != Reason::NoBroker {
         cause.message += &format!(". Also, {}", ready.message);
     }
     let progressing = Finding::no(PROGRESSING, cause.reason, "see condition Ready");
@@ -76,7 +76,7 @@ fn old_broker(state: &ClusterState) -> Option<Finding> {
          teams or members until then. Set spec.image to {LAST} and wait for that roll. Or set it to {CURRENT} and delete all \
          broker pods at once, which interrupts the clients"
     );
-    Some(Finding::no(READY, "BrokerTooOld", message))
+    Some(Finding::no(READY, Reason::BrokerTooOld, message))
 }
 
 /// Brokers of the last release work with such a hold, so it is a cause only when it keeps a new broker out.
@@ -84,7 +84,7 @@ fn old_hold(state: &ClusterState) -> Option<Finding> {
     refused_pod(state)?;
     let held = old_hold_in_pods(state)?;
     let message = format!("their formats are held at {held}. {}", advice_on_old_hold(held));
-    Some(Finding::no(READY, "HoldTooOld", message))
+    Some(Finding::no(READY, Reason::HoldTooOld, message))
 }
 
 /// The spec may have another hold by now.

@@ -1,6 +1,6 @@
 //! Explains from the status of their pods why brokers are not ready. Pure.
 
-use felix_crds::Finding;
+use felix_crds::{Finding, Reason};
 use k8s_openapi::api::core::v1::{ContainerStateWaiting, Pod};
 use kube::ResourceExt;
 
@@ -24,13 +24,13 @@ pub(super) fn diagnose(cluster: &ValidatedCluster, state: &ClusterState, why: &s
             "StatefulSet {} has not created all pods yet.{event_quote}",
             cluster.names.broker()
         );
-        return Finding::no(READY, "NoPod", message);
+        return Finding::no(READY, Reason::NoPod, message);
     }
     let trouble = pods
         .iter()
         .filter(|pod| !restart::is_ready(pod))
         .find_map(trouble);
-    let (reason, message) = trouble.unwrap_or_else(|| ("Starting", why.to_owned()));
+    let (reason, message) = trouble.unwrap_or_else(|| (Reason::Starting, why.to_owned()));
     Finding::no(READY, reason, message)
 }
 
@@ -80,14 +80,17 @@ pub(super) fn is_stuck(pod: &Pod) -> bool {
 }
 
 /// The reason and the message that follow from a pod's own status.
-fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
+fn trouble(pod: &Pod) -> Option<(Reason, String)> {
     let name = pod.name_any();
     if restart::is_terminating(pod) {
         let pod = with_node(&name, std::slice::from_ref(pod));
-        return Some(("Stopping", format!("pod {pod} is stopping")));
+        return Some((Reason::Stopping, format!("pod {pod} is stopping")));
     }
     if let Some(message) = restart::unschedulable(pod) {
-        return Some(("Unschedulable", format!("pod {name} finds no node: {message}")));
+        return Some((
+            Reason::Unschedulable,
+            format!("pod {name} finds no node: {message}"),
+        ));
     }
     let status = pod.status.as_ref()?;
     let container = status.container_statuses.iter().flatten().next()?;
@@ -98,31 +101,27 @@ fn trouble(pod: &Pod) -> Option<(&'static str, String)> {
     waiting_trouble(&name, &container.image, waiting)
 }
 
-fn waiting_trouble(
-    pod: &str,
-    image: &str,
-    waiting: &ContainerStateWaiting,
-) -> Option<(&'static str, String)> {
+fn waiting_trouble(pod: &str, image: &str, waiting: &ContainerStateWaiting) -> Option<(Reason, String)> {
     let word = waiting.reason.as_deref()?;
     if TRANSIENT.contains(&word) {
         return None;
     }
-    let reason = match word {
-        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => "ImagePull",
-        "CrashLoopBackOff" => "CrashLoop",
-        _ => "ContainerWaiting",
-    };
     // The kubelet's message contains seconds and random IDs, and would keep changing the status. Its reason is stable, and is
     // enough.
-    let hint = match reason {
-        "ImagePull" => "correct spec.image or spec.imagePullSecrets",
-        "CrashLoop" => "its log says why; a change of spec.config or spec.image restarts it at once",
-        _ => "the events of the pod say why",
-    };
-    let what = if reason == "ImagePull" {
-        format!(" of {image}")
-    } else {
-        String::new()
-    };
-    Some((reason, format!("pod {pod}: {word}{what}; {hint}")))
+    Some(match word {
+        "ErrImagePull" | "ImagePullBackOff" | "InvalidImageName" | "ErrImageNeverPull" => (
+            Reason::ImagePull,
+            format!("pod {pod}: {word} of {image}; correct spec.image or spec.imagePullSecrets"),
+        ),
+        "CrashLoopBackOff" => (
+            Reason::CrashLoop,
+            format!(
+                "pod {pod}: {word}; its log says why; a change of spec.config or spec.image restarts it at once"
+            ),
+        ),
+        _ => (
+            Reason::ContainerWaiting,
+            format!("pod {pod}: {word}; the events of the pod say why"),
+        ),
+    })
 }

@@ -6,7 +6,7 @@
 
 mod progress;
 
-use felix_crds::{ByteQuantity, FelixCluster};
+use felix_crds::{ByteQuantity, FelixCluster, Reason};
 use k8s_openapi::{
     api::{core::v1::PersistentVolumeClaim, storage::v1::StorageClass},
     apimachinery::pkg::apis::meta::v1::ManagedFieldsEntry,
@@ -25,9 +25,6 @@ use crate::{
     },
     runtime::context::Context,
 };
-
-/// The reason of the condition while a volume cannot be expanded. The CRD's rule allows lowering the size while it has this reason.
-pub(crate) const CANNOT_GROW: &str = "CannotGrow";
 
 /// The size of a claim, compared with the spec.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -148,7 +145,7 @@ pub(crate) fn refused_before(cluster: &FelixCluster) -> bool {
     let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
     conditions.any(|condition| {
         condition.kind == STORAGE_BOUND
-            && condition.reason == CANNOT_GROW
+            && condition.has_reason(Reason::CannotGrow)
             && condition.observed_generation == generation
     })
 }

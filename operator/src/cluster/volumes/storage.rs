@@ -6,14 +6,13 @@
 //! unbound claims are deleted, then the StatefulSet is recreated. If all claims are bound it is recreated too, so that later
 //! claims get the new class and size. Each step is decided from the live objects, so it may be interrupted anywhere.
 
-use felix_crds::ByteQuantity;
+use felix_crds::{ByteQuantity, Reason};
 use k8s_openapi::api::{
     apps::v1::StatefulSet,
     core::v1::{PersistentVolumeClaim, VolumeResourceRequirements},
 };
 use kube::ResourceExt;
 
-use super::expansion::CANNOT_GROW;
 use crate::{
     cluster::{
         build::{CLASS_MARK, ClaimTemplate, requested_text},
@@ -26,8 +25,6 @@ use crate::{
 
 /// The condition that says whether every broker has its volume.
 pub(crate) const STORAGE_BOUND: &str = "StorageBound";
-/// The reason of conditions while a claim of another cluster has the name of one of ours.
-pub(crate) const FOREIGN_CLAIM: &str = "ForeignClaim";
 
 /// What must be done before the StatefulSet can be applied.
 #[derive(Clone, Debug, PartialEq)]
@@ -60,7 +57,7 @@ pub(crate) fn plan_for(observed: &Observed, cluster: &ValidatedCluster) -> Resul
         .status
         .iter()
         .flat_map(|status| &status.conditions);
-    let cannot_expand = conditions.any(|c| c.kind == STORAGE_BOUND && c.reason == CANNOT_GROW);
+    let cannot_expand = conditions.any(|c| c.kind == STORAGE_BOUND && c.has_reason(Reason::CannotGrow));
     // A new StatefulSet may restart the brokers. Only a volume of the wrong class is worth that, or a small one that cannot expand.
     let is_due = if live.class == wanted.class {
         live != wanted && needs_claim && (cannot_expand || is_reproducible(observed, cluster))

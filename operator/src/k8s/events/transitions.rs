@@ -1,51 +1,59 @@
 //! Decides which changes of conditions become events, and which of those are warnings. Pure.
 
-use felix_crds::{Condition, ConditionStatus};
+use felix_crds::{Condition, ConditionStatus, Reason};
 use kube::runtime::events::EventType;
 
-use super::SEE_CONDITION;
 use crate::runtime::stalled::STALLED;
 
 /// Reasons that every start goes through. They are a warning only if the condition was True before.
-const TRANSIENT: [&str; 8] = [
-    "Founding",
-    "Joining",
-    "NoClaim",
-    "NoPod",
-    "Pending",
-    "ShardsWaiting",
-    "Starting",
-    "WaitingForBrokers",
+const TRANSIENT: [Reason; 8] = [
+    Reason::Founding,
+    Reason::Joining,
+    Reason::NoClaim,
+    Reason::NoPod,
+    Reason::Pending,
+    Reason::ShardsWaiting,
+    Reason::Starting,
+    Reason::WaitingForBrokers,
 ];
 /// Reasons that result from a user's request.
-const REQUESTED: [&str; 10] = [
-    "AddingShards",
-    "CorrectingStorage",
-    "Recovering",
-    "Restarting",
-    "Restoring",
-    "ScalingDown",
-    "ShuttingDown",
-    "Stopped",
-    "Suspended",
-    "Updating",
+const REQUESTED: [Reason; 10] = [
+    Reason::AddingShards,
+    Reason::CorrectingStorage,
+    Reason::Recovering,
+    Reason::Restarting,
+    Reason::Restoring,
+    Reason::ScalingDown,
+    Reason::ShuttingDown,
+    Reason::Stopped,
+    Reason::Suspended,
+    Reason::Updating,
 ];
 /// Reasons that follow from the absence of a broker.
-const ABSENCE: [&str; 7] = [
-    "BrokerAway",
-    "ClusterNotReady",
-    "NoAnswer",
-    "NoLeader",
-    "NoMajority",
-    "Stopping",
-    "TooFewCopies",
+const ABSENCE: [Reason; 7] = [
+    Reason::BrokerAway,
+    Reason::ClusterNotReady,
+    Reason::NoAnswer,
+    Reason::NoLeader,
+    Reason::NoMajority,
+    Reason::Stopping,
+    Reason::TooFewCopies,
 ];
+
+/// What the conditions alone do not tell.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Situation {
+    /// Whether brokers start or restart on request.
+    pub(crate) is_planned: bool,
+    /// Whether Ready has its reason from another condition.
+    pub(crate) borrows_reason: bool,
+}
 
 /// Type, reason and note of each event.
 pub(super) fn events<'a>(
     before: &[Condition],
     after: &'a [Condition],
-    planned: bool,
+    situation: Situation,
 ) -> Vec<(EventType, String, &'a str)> {
     let are_connected = after
         .iter()
@@ -58,19 +66,19 @@ pub(super) fn events<'a>(
         if new.status == ConditionStatus::Unknown || old.is_some_and(|old| is_same(old, new)) {
             continue;
         }
-        let warns = match (new.kind.as_str(), new.reason.as_str()) {
-            ("Progressing", _) | ("Spread", "Moving") => false,
+        let warns = match (new.kind.as_str(), new.known_reason()) {
+            ("Progressing", _) | ("Spread", Some(Reason::Moving)) => false,
             // The other condition has warned already.
-            ("Ready", _) if new.message.contains(SEE_CONDITION) => false,
+            ("Ready", _) if situation.borrows_reason => false,
             // Streams without a limit are the default, and may well be intended.
-            ("RetentionFits", "Unlimited") => false,
+            ("RetentionFits", Some(Reason::Unlimited)) => false,
             // Each restart of a pod makes this condition Unknown for a moment.
-            ("Spread", _) if planned => false,
+            ("Spread", _) if situation.is_planned => false,
             // With all brokers connected, shards are electing their first leader or catching up. A disk failure has its own
             // condition.
-            ("Available", "Degraded") | ("ShardsReplicated", _) if are_connected => false,
-            ("Available", "Degraded") => true,
-            _ => is_trouble(old, new, planned),
+            ("Available", Some(Reason::Degraded)) | ("ShardsReplicated", _) if are_connected => false,
+            ("Available", Some(Reason::Degraded)) => true,
+            _ => is_trouble(old, new, situation.is_planned),
         };
         let type_ = if warns {
             EventType::Warning
@@ -90,17 +98,17 @@ pub(super) fn events<'a>(
 fn is_same(old: &Condition, new: &Condition) -> bool {
     old.status == new.status
         && old.reason == new.reason
-        && (new.reason != "ApiRefused" || old.message == new.message)
+        && (!new.has_reason(Reason::ApiRefused) || old.message == new.message)
 }
 
 fn is_trouble(old: Option<&Condition>, new: &Condition, planned: bool) -> bool {
-    let reason = new.reason.as_str();
-    if new.status == ConditionStatus::True || REQUESTED.contains(&reason) {
+    let is_among = |reasons: &[Reason]| new.known_reason().is_some_and(|reason| reasons.contains(&reason));
+    if new.status == ConditionStatus::True || is_among(&REQUESTED) {
         false
-    } else if TRANSIENT.contains(&reason) {
+    } else if is_among(&TRANSIENT) {
         !planned && old.is_some_and(|old| old.status == ConditionStatus::True)
     } else {
-        !(planned && ABSENCE.contains(&reason))
+        !(planned && is_among(&ABSENCE))
     }
 }
 
@@ -124,6 +132,21 @@ mod tests {
             }
         };
         text.split_whitespace().map(condition).collect()
+    }
+
+    #[test]
+    fn a_borrowed_reason_does_not_warn_a_second_time() {
+        let after = conditions("Ready=False/DiskFull StorageWritable=False/DiskFull");
+        for (borrows_reason, of_ready) in [(true, EventType::Normal), (false, EventType::Warning)] {
+            let situation = Situation {
+                borrows_reason,
+                ..Situation::default()
+            };
+            let types = events(&[], &after, situation)
+                .into_iter()
+                .map(|(type_, ..)| type_);
+            assert_eq!(Vec::from_iter(types), [of_ready, EventType::Warning]);
+        }
     }
 
     #[test]
@@ -184,7 +207,11 @@ mod tests {
             ),
         ] {
             let after = conditions(after);
-            let published = events(&conditions(before), &after, planned);
+            let situation = Situation {
+                is_planned: planned,
+                ..Situation::default()
+            };
+            let published = events(&conditions(before), &after, situation);
             let published: Vec<_> = published
                 .iter()
                 .map(|(type_, reason, _)| format!("{type_:?} {reason}"))

@@ -1,5 +1,7 @@
 //! Durable streams: the requests to the broker, and the conditions about their logs.
 
+use felix_crds::Reason;
+
 use super::*;
 
 const NAME: &str = "stream-0";
@@ -142,7 +144,7 @@ async fn a_new_incarnation_of_a_memory_stream_is_no_trouble() {
 
 #[tokio::test]
 async fn a_stream_warns_of_its_absent_broker_unless_that_is_restarted() {
-    for (reason, expected) in [("Restarting", "Normal"), ("Down", "Warning")] {
+    for (reason, expected) in [(Reason::Restarting, "Normal"), (Reason::Down, "Warning")] {
         let lab = durable().await;
         let available = felix_crds::Finding::no("Available", reason, "");
         let mut cluster = lab.api.get(CLUSTER).unwrap();

@@ -1,6 +1,6 @@
 //! What a tool that waits for a FelixStream learns in each of its states.
 
-use felix_crds::{Finding, merge};
+use felix_crds::{Finding, Reason, merge};
 
 use super::{
     teams::{ORDERS, reconcile, shared},
@@ -41,12 +41,12 @@ async fn each_state_of_a_stream_says_the_truth() {
     lab.api.put(CLUSTER, cluster);
     let pod = lab.api.remove(POD).unwrap();
     add(&mut states, "its cluster starts", InProgress, &lab).await;
-    report_of_cluster(&lab, &[Finding::yes("Stalled", "ImagePull", "")]);
+    report_of_cluster(&lab, &[Finding::yes("Stalled", Reason::ImagePull, "")]);
     add(&mut states, "its cluster has failed", Failed, &lab).await;
     lab.api.put(POD, pod);
 
     lab.edit(ORDERS, "/spec/ringBytes", json!("1Gi"));
-    report_of_cluster(&lab, &[Finding::yes("Progressing", "Restarting", "")]);
+    report_of_cluster(&lab, &[Finding::yes("Progressing", Reason::Restarting, "")]);
     add(
         &mut states,
         "over budget while its cluster changes",

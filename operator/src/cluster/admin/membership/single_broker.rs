@@ -3,13 +3,9 @@
 //! No peer remembers that broker, so the FelixCluster's status does. The new one gets no stream, key or client until the user gives
 //! the former volume up. What it acknowledged would be hidden when the disk returns.
 
-use felix_crds::{BrokerClaim, FelixCluster};
+use felix_crds::{BrokerClaim, FelixCluster, Reason};
 
-use crate::cluster::{
-    state::ClusterState,
-    status::{READY, VOLUME_LOST},
-    validated::ValidatedCluster,
-};
+use crate::cluster::{state::ClusterState, status::READY, validated::ValidatedCluster};
 
 /// The broker with the durable shards of a cluster that has never been bootstrapped.
 pub(crate) fn recorded_single_broker(object: &FelixCluster) -> Option<&BrokerClaim> {
@@ -35,7 +31,8 @@ pub(crate) fn awaited(
 /// Whether the last reconcile has found that.
 pub(crate) fn was_awaited(object: &FelixCluster) -> bool {
     let mut conditions = object.status.iter().flat_map(|status| &status.conditions);
-    recorded_single_broker(object).is_some() && conditions.any(|c| c.kind == READY && c.reason == VOLUME_LOST)
+    recorded_single_broker(object).is_some()
+        && conditions.any(|c| c.kind == READY && c.has_reason(Reason::VolumeLost))
 }
 
 /// `status.brokerClaims`. A single broker is recorded once it has logs, so one with only memory streams never waits.

@@ -261,7 +261,7 @@ fn a_restart_waits_for_the_stateful_set() {
 
 #[test]
 fn the_claims_of_another_cluster_are_not_expanded() {
-    for (reason, expands) in [(FOREIGN_CLAIM, false), ("CorrectingStorage", true)] {
+    for (reason, expands) in [(Reason::ForeignClaim, false), (Reason::CorrectingStorage, true)] {
         let mut case = healthy(json!({}));
         let message = String::new();
         case.applied.obstacle = Some(Obstacle { reason, message });
@@ -281,7 +281,7 @@ fn the_requeue_time_of_a_single_broker_is_the_shortest_that_a_step_asks_for() {
     let buffers = || json!({ "udpBuffers": { "receiveBytes": 65_536 } });
     let clamp: Edit = |case| case.state.reports.brokers = vec![with_small_buffers()];
     let pending: Edit =
-        |case| case.state.outcomes.external.finding = Some(Finding::no("ExternalReady", "Pending", ""));
+        |case| case.state.outcomes.external.finding = Some(Finding::no("ExternalReady", Reason::Pending, ""));
     let mut stopped = external();
     stopped["replicas"] = json!(0);
     let cases: [(&str, Value, Edit, Option<u64>); 9] = [

@@ -4,7 +4,7 @@
 //! the only stored state is the time since when a Node is missing. So the operator may crash at any point.
 
 use felix_admin::Member;
-use felix_crds::{FelixCluster, Finding, MissingNode, ReplaceLostVolumesSpec};
+use felix_crds::{FelixCluster, Finding, MissingNode, Reason, ReplaceLostVolumesSpec};
 use jiff::{SignedDuration, Timestamp};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 
@@ -25,9 +25,6 @@ use crate::{
 const REPLACEABLE: &str = "VolumesReplaceable";
 /// The remedy where the operator does not act.
 const BY_HAND: &str = "see \"Lost volumes\" on the page \"Recovery\" of the manual";
-/// The reason while the time `after` runs.
-const WAITING: &str = "Waiting";
-const DEGRADED: &str = "ClusterDegraded";
 
 /// How often the status records that a Node is still missing.
 const CHECK_INTERVAL: SignedDuration = SignedDuration::from_mins(1);
@@ -72,7 +69,7 @@ pub(crate) fn decide(
     };
     Some(match case.deletion() {
         Ok((deletion, message)) => Decision {
-            finding: Finding::yes(REPLACEABLE, "Replacing", message),
+            finding: Finding::yes(REPLACEABLE, Reason::Replacing, message),
             deletion: Some(deletion),
         },
         Err(finding) => Decision {
@@ -166,7 +163,9 @@ impl Case<'_> {
             unused.map(|&(ordinal, host)| self.claim(ordinal, host, |pod| self.check_unscheduled(pod)));
         // A member gets a free volume first, because its shards lack a replica.
         match (of_member, unused) {
-            (Some(Err(kept)), Some(Ok(deletion))) if ![WAITING, DEGRADED].contains(&kept.reason) => {
+            (Some(Err(kept)), Some(Ok(deletion)))
+                if ![Reason::Waiting, Reason::ClusterDegraded].contains(&kept.reason) =>
+            {
                 Ok(deletion)
             }
             (Some(outcome), _) | (None, Some(outcome)) => outcome,
@@ -213,7 +212,7 @@ impl Case<'_> {
             return Ok(());
         }
         let message = "No broker needs it. Its claim is deleted when Kubernetes has created the pod again";
-        Err(Finding::yes(REPLACEABLE, WAITING, message))
+        Err(Finding::yes(REPLACEABLE, Reason::Waiting, message))
     }
 
     /// A deletion gains nothing while the pod would stay pending, and the volume may be wiped when its node returns.
@@ -221,7 +220,7 @@ impl Case<'_> {
         let no_vacancy = |why: &str| {
             Finding::no(
                 REPLACEABLE,
-                "NoFreeVolume",
+                Reason::NoFreeVolume,
                 format!("Its claim is kept for now: {why}"),
             )
         };
@@ -235,11 +234,11 @@ impl Case<'_> {
             Vacancy::Forbidden => {
                 let message = "Its claim is kept, because the operator may not get StorageClasses or list PersistentVolumes and \
                                Nodes. The chart's value rbac.readNodes allows that";
-                return Err(Finding::no(REPLACEABLE, "Forbidden", message));
+                return Err(Finding::no(REPLACEABLE, Reason::Forbidden, message));
             }
             Vacancy::Unknown(error) => {
                 let message = format!("The operator cannot look for a free volume: {error}");
-                return Err(Finding::unknown(REPLACEABLE, "NoAnswer", message));
+                return Err(Finding::unknown(REPLACEABLE, Reason::NoAnswer, message));
             }
         }
         let names = &self.cluster.names;
@@ -253,15 +252,23 @@ impl Case<'_> {
 
     fn check_spec(&self) -> Result<(), Finding> {
         if self.cluster.replicas == 0 {
-            return Err(Finding::unknown(REPLACEABLE, "Stopped", "spec.replicas is 0"));
+            return Err(Finding::unknown(
+                REPLACEABLE,
+                Reason::Stopped,
+                "spec.replicas is 0",
+            ));
         }
         if self.cluster.replicas < SMALLEST_CLUSTER {
             let message = "the volume of a single broker is never replaced, because it has the only copy of everything. Set \
                            spec.replicas to 3 or more, or remove spec.storage.replaceLostVolumes";
-            return Err(Finding::no(REPLACEABLE, "SingleBroker", message));
+            return Err(Finding::no(REPLACEABLE, Reason::SingleBroker, message));
         }
         if self.object.spec.paused {
-            return Err(Finding::unknown(REPLACEABLE, "Paused", "spec.paused is true"));
+            return Err(Finding::unknown(
+                REPLACEABLE,
+                Reason::Paused,
+                "spec.paused is true",
+            ));
         }
         Ok(())
     }
@@ -272,12 +279,12 @@ impl Case<'_> {
         if locations().any(|location| *location == Location::Forbidden) {
             let message = "the operator may not read Nodes and PersistentVolumes, so it replaces no volume. Set the chart's \
                            value rbac.readNodes to true";
-            return Err(Finding::no(REPLACEABLE, "Forbidden", message));
+            return Err(Finding::no(REPLACEABLE, Reason::Forbidden, message));
         }
         for location in locations() {
             if let Location::Unknown(error) = location {
                 let message = format!("the operator cannot read a Node or a PersistentVolume: {error}");
-                return Err(Finding::unknown(REPLACEABLE, "NoAnswer", message));
+                return Err(Finding::unknown(REPLACEABLE, Reason::NoAnswer, message));
             }
         }
         Ok(())
@@ -308,7 +315,7 @@ impl Case<'_> {
                     "claim {claim} has no PersistentVolume that is pinned to one value of {HOST_NAME_LABEL}, so the operator \
                      never deletes it. If its volume is lost, {BY_HAND}"
                 );
-                return Finding::no(REPLACEABLE, "NotPinned", message);
+                return Finding::no(REPLACEABLE, Reason::NotPinned, message);
             }
             if let Location::NewerNode(host) = location
                 && !self.state.workload.pod(&pod).is_some_and(restart::is_ready)
@@ -317,10 +324,10 @@ impl Case<'_> {
                     "node {host} is newer than claim {claim}. If its disk is empty, pod {pod} joins as a new broker. If the pod \
                      cannot mount the volume, delete the claim and then the pod"
                 );
-                return Finding::unknown(REPLACEABLE, "NodeRecreated", message);
+                return Finding::unknown(REPLACEABLE, Reason::NodeRecreated, message);
             }
         }
-        Finding::yes(REPLACEABLE, "NodesPresent", "no volume has lost its node")
+        Finding::yes(REPLACEABLE, Reason::NodesPresent, "no volume has lost its node")
     }
 
     fn several_lost(&self, lost: &[(i32, &str)]) -> Finding {
@@ -331,7 +338,7 @@ impl Case<'_> {
              {BY_HAND}",
             Vec::from_iter(lost.iter().map(name)).join(", ")
         );
-        Finding::no(REPLACEABLE, "SeveralVolumesLost", message)
+        Finding::no(REPLACEABLE, Reason::SeveralVolumesLost, message)
     }
 
     /// Obstacles that waiting does not remove. They are reported at once.
@@ -339,7 +346,7 @@ impl Case<'_> {
         if !self.cluster.keeps(pod) {
             let message =
                 "The pod is not replaced, because spec.replicas no longer includes it. Raise that again";
-            return Err(Finding::no(REPLACEABLE, "ScalingDown", message));
+            return Err(Finding::no(REPLACEABLE, Reason::ScalingDown, message));
         }
         let consent = self.state.loss_consent(self.object, self.cluster);
         let mut members = self.state.views.by_pod.values().flat_map(|view| view.in_pod(pod));
@@ -349,7 +356,7 @@ impl Case<'_> {
                  spec.storage.replaceLostVolumes.allowDurableLoss to true, or run: {}",
                 consent.command(&member.id)
             );
-            return Err(Finding::no(REPLACEABLE, "DurableShards", message));
+            return Err(Finding::no(REPLACEABLE, Reason::DurableShards, message));
         }
         Ok(())
     }
@@ -359,7 +366,7 @@ impl Case<'_> {
     fn check_time(&self, pod: &str, host: &str) -> Result<(), Finding> {
         let now = self.state.volumes.read_at;
         let after = &self.policy.after;
-        let waiting = |message: String| Finding::yes(REPLACEABLE, WAITING, message);
+        let waiting = |message: String| Finding::yes(REPLACEABLE, Reason::Waiting, message);
         let pod = self.state.workload.pod(pod).filter(|pod| is_unscheduled(pod));
         let due = pod.and_then(|pod| {
             let created = pod.metadata.creation_timestamp.as_ref()?.0;
@@ -428,7 +435,7 @@ impl Case<'_> {
 
 fn degraded(why: &str) -> Finding {
     let message = format!("Its claim is kept for now: {why}");
-    Finding::no(REPLACEABLE, DEGRADED, message)
+    Finding::no(REPLACEABLE, Reason::ClusterDegraded, message)
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@
 //! operator may crash at any point. No message contains a count of shards, because each change of a message is a write.
 
 use felix_admin::{Member, MemberState};
-use felix_crds::{FelixCluster, Finding};
+use felix_crds::{FelixCluster, Finding, Reason};
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::ResourceExt;
 
@@ -152,7 +152,7 @@ impl<'a> Marks<'a> {
                 }
                 (Some("true"), None) => Finding::no(
                     REPLACING,
-                    "NoBroker",
+                    Reason::NoBroker,
                     format!(
                         "claim {name} is marked, but spec.replicas does not include its pod, and only a running broker can confirm \
                          that it has no logs. Raise spec.replicas, or remove the annotation {REPLACE}"
@@ -160,7 +160,7 @@ impl<'a> Marks<'a> {
                 ),
                 (Some(_), _) => Finding::no(
                     REPLACING,
-                    "InvalidMark",
+                    Reason::InvalidMark,
                     format!(
                         "the annotation {REPLACE} of claim {name} is ignored: set it to \"true\", or remove it"
                     ),
@@ -183,12 +183,12 @@ impl Case<'_> {
     /// Continues the replacement that has come furthest, or begins that of the first pod.
     fn next(&self, marked: &[Marked<'_>]) -> Result<Replacement, Finding> {
         if self.object.spec.paused {
-            return Err(Finding::unknown(REPLACING, "Paused", "spec.paused is true"));
+            return Err(Finding::unknown(REPLACING, Reason::Paused, "spec.paused is true"));
         }
         if storage::foreign(self.cluster, &self.state.workload).is_some() {
             return Err(Finding::no(
                 REPLACING,
-                storage::FOREIGN_CLAIM,
+                Reason::ForeignClaim,
                 "see condition StorageBound",
             ));
         }
@@ -258,7 +258,7 @@ impl Case<'_> {
                     "claim {} is kept, because the brokers refuse its volume, which may have logs; see condition BrokersConnected",
                     claim.name_any()
                 );
-                return Some(Err(Finding::no(REPLACING, "VolumeRefused", message)));
+                return Some(Err(Finding::no(REPLACING, Reason::VolumeRefused, message)));
             }
             (
                 MemberState::Serving | MemberState::Waiting | MemberState::Starting | MemberState::Unknown,
@@ -301,10 +301,14 @@ impl Case<'_> {
     fn draining(&self, member: &Member, change: Option<Change>) -> Replacement {
         let pod = member.name.clone();
         let finding = match change.and_then(|change| self.state.views.refusal(change)) {
-            Some(refusal) => Finding::no(REPLACING, "Refused", format!("pod {pod} cannot leave: {refusal}")),
+            Some(refusal) => Finding::no(
+                REPLACING,
+                Reason::Refused,
+                format!("pod {pod} cannot leave: {refusal}"),
+            ),
             None => Finding::yes(
                 REPLACING,
-                "Draining",
+                Reason::Draining,
                 format!(
                     "pod {pod} gives its shards to the other brokers{}",
                     self.state.reports.note_on_drain()
@@ -331,7 +335,7 @@ impl Case<'_> {
              each broker. Afterwards you can lower it to {SMALLEST_CLUSTER}",
             SMALLEST_CLUSTER + 1
         );
-        Err(Finding::no(REPLACING, "SpareBrokerNeeded", message))
+        Err(Finding::no(REPLACING, Reason::SpareBrokerNeeded, message))
     }
 
     fn check_start(&self, marked: &[Marked<'_>], view: &ClusterView) -> Result<(), Finding> {
@@ -365,7 +369,7 @@ impl Case<'_> {
             return Err(match pod_of(&name).and_then(unschedulable) {
                 Some(why) => Finding::no(
                     REPLACING,
-                    "Unschedulable",
+                    Reason::Unschedulable,
                     format!(
                         "pod {name} finds no node, so no further broker is replaced. Add a node with a free volume, or \
                          uncordon the node that has its volume. Kubernetes says: {why}"
@@ -394,7 +398,7 @@ fn idle(finding: Finding) -> Replacement {
 fn left(pod: &str, deletion: Option<Deletion>) -> Replacement {
     let message = format!("pod {pod} has left the cluster, and is created again with a new claim");
     Replacement {
-        finding: Finding::yes(REPLACING, "Recreating", message),
+        finding: Finding::yes(REPLACING, Reason::Recreating, message),
         phase: Phase::Left {
             pod: pod.to_owned(),
             deletion,
@@ -405,7 +409,7 @@ fn left(pod: &str, deletion: Option<Deletion>) -> Replacement {
 fn waiting(until: &str) -> Finding {
     Finding::yes(
         REPLACING,
-        "Waiting",
+        Reason::Waiting,
         format!("the replacement continues once {until}"),
     )
 }

@@ -1,6 +1,7 @@
 //! Checks the Secret that `tls.secretName` names, with the same code that brokers and clients will use on it. Pure.
 
 use base64::{Engine as _, engine::general_purpose::STANDARD};
+use felix_crds::Reason;
 use kube::ResourceExt;
 use rustls::{
     InconsistentKeys, RootCertStore,
@@ -75,8 +76,12 @@ pub(crate) fn has_host(chain: &str, host: &str) -> bool {
 
 fn check_secret(observed: &Observed, now: OffsetDateTime) -> Result<Checked, Obstacle> {
     let secret = observed.own_certificate.as_ref();
-    let secret =
-        secret.ok_or_else(|| refusal("SecretMissing", "does not exist; create it in this namespace"))?;
+    let secret = secret.ok_or_else(|| {
+        refusal(
+            Reason::SecretMissing,
+            "does not exist; create it in this namespace",
+        )
+    })?;
     let text = |key| secret_text(Some(secret), key).unwrap_or_default();
     let chain = certificates("tls.crt", &text("tls.crt"))?;
     let (leaf, intermediates) = chain
@@ -102,7 +107,7 @@ fn check_secret(observed: &Observed, now: OffsetDateTime) -> Result<Checked, Obs
             "lacks {}; issue a certificate with these subject alternative names",
             missing.join(", ")
         );
-        return Err(refusal("MissingNames", message));
+        return Err(refusal(Reason::MissingNames, message));
     }
     let mut candidates = certificates("ca.crt", &text("ca.crt"))?;
     if candidates.is_empty() {
@@ -140,7 +145,7 @@ fn matching_key(chain: &[CertificateDer<'static>], text: &str) -> Result<String,
     match CertifiedKey::from_der(chain.to_vec(), key, &felix_tls::provider()) {
         Ok(_) => Ok(written),
         Err(rustls::Error::InconsistentKeys(InconsistentKeys::KeyMismatch)) => Err(refusal(
-            "KeyMismatch",
+            Reason::KeyMismatch,
             "has a tls.key that does not belong to the first certificate in tls.crt; write the right key, and the server's \
              certificate before its intermediates",
         )),
@@ -151,14 +156,14 @@ fn matching_key(chain: &[CertificateDer<'static>], text: &str) -> Result<String,
 fn check_validity(fields: &Parsed, end: OffsetDateTime, now: OffsetDateTime) -> Result<(), Obstacle> {
     if now > end {
         let message = format!("expired at {}; renew it", timestamp(end));
-        return Err(refusal("Expired", message));
+        return Err(refusal(Reason::Expired, message));
     }
     if now < fields.not_before {
         let message = format!(
             "is valid only from {}, and will be used from then on",
             timestamp(fields.not_before)
         );
-        return Err(refusal("NotYetValid", message));
+        return Err(refusal(Reason::NotYetValid, message));
     }
     if fields.is_ca {
         return Err(invalid(
@@ -219,7 +224,7 @@ fn trust_anchor(
         "has a chain that clients would refuse{cause}; put the root CA into ca.crt and valid intermediates into tls.crt, and allow \
          the usage serverAuth"
     );
-    Err(refusal("InvalidChain", message))
+    Err(refusal(Reason::InvalidChain, message))
 }
 
 fn pem(label: &str, der: &[u8]) -> String {
@@ -232,10 +237,10 @@ fn pem(label: &str, der: &[u8]) -> String {
 }
 
 fn invalid(message: impl Into<String>) -> Obstacle {
-    refusal("InvalidSecret", message)
+    refusal(Reason::InvalidSecret, message)
 }
 
-fn refusal(reason: &'static str, message: impl Into<String>) -> Obstacle {
+fn refusal(reason: Reason, message: impl Into<String>) -> Obstacle {
     Obstacle {
         reason,
         message: message.into(),

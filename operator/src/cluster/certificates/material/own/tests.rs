@@ -2,6 +2,7 @@
 
 use std::{fs, path::Path};
 
+use felix_crds::Reason;
 use k8s_openapi::api::core::v1::Secret;
 use serde_json::{Value, json};
 
@@ -69,7 +70,9 @@ fn with_secret(tls: &Value, secret: Value) -> Observed {
 fn check_sample(chain: &str, key: &str, ca: &str) -> Result<Checked, &'static str> {
     let now = Parsed::from_pem(&sample("root.crt")).unwrap().not_before + DAY;
     let observed = with_secret(&json!({ "secretName": "mine" }), secret(chain, key, ca));
-    check(&observed, now).unwrap().map_err(|refusal| refusal.reason)
+    check(&observed, now)
+        .unwrap()
+        .map_err(|refusal| refusal.reason.as_str())
 }
 
 #[test]
@@ -275,7 +278,7 @@ fn a_chain_expires_with_its_issuer() {
     assert!(advance(&mut observed, now, true).in_use.is_some());
     assert_eq!(advance(&mut observed, now + DAY * 2, true).in_use, None);
     let refusal = check(&observed, now + DAY * 2).unwrap().unwrap_err();
-    assert_eq!(refusal.reason, "Expired");
+    assert_eq!(refusal.reason, Reason::Expired);
 }
 
 #[test]
@@ -300,5 +303,5 @@ fn the_secret_of_another_cluster_is_refused() {
     secret["metadata"]["labels"] = json!({ "app.kubernetes.io/managed-by": "felix-operator" });
     let observed = with_secret(&json!({ "secretName": "mine" }), secret);
     let refusal = check(&observed, clock::now_utc()).unwrap().unwrap_err();
-    assert_eq!(refusal.reason, "InvalidSecret");
+    assert_eq!(refusal.reason, Reason::InvalidSecret);
 }
