@@ -16,7 +16,7 @@ usage() {
   exit 2
 }
 
-# build_commit COMMIT [FEATURES]: sets `programs` to a folder with felix-bench and felix-broker of that commit. They are built once.
+# build_commit COMMIT [FEATURES]: sets `programs` to a folder with the broker and the benchmarks of that commit. They are built once.
 build_commit() {
   local commit
   commit=$(git -C "$root" rev-parse --verify "$1^{commit}")
@@ -29,8 +29,10 @@ build_into() { # commit features folder
   # The files get the present time, or cargo would take what it has built of another commit for up to date.
   git -C "$root" archive "$1" | tar -xm -C "$3/source"
   (cd "$3/source" && CARGO_TARGET_DIR=$bench_target FELIX_COMMIT=${1:0:12} \
-    cargo build --quiet --locked --release -p felix-bench -p felix-broker --features "$2")
+    cargo build --quiet --locked --release -p felix-bench -p felix-broker --features "felix-bench/experiments $2")
   cp "$bench_target/release/felix-bench" "$bench_target/release/felix-broker" "$3"
+  # A merge base may be older than this program.
+  [ ! -e "$3/source/bench-jobs/src/bin/felix-experiments.rs" ] || cp "$bench_target/release/felix-experiments" "$3"
   rm -r "$3/source"
 }
 
