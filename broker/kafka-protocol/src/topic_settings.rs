@@ -14,7 +14,7 @@ use felix_wire::Compression;
 
 pub use cleanup::{Cleanup, MAX_AGE_SECONDS, MIN_AGE_SECONDS, MIN_RETENTION_BYTES};
 pub use describe::broker_defaults;
-pub use stored::{message_bytes, only_codec, protects_records};
+pub use stored::{message_bytes, only_codec};
 use table::{COMPRESSION, DELETE, MESSAGE_BYTES, POLICY, RETENTION_BYTES, RETENTION_MS, Setting, list_items};
 
 use crate::{ErrorCode, Refusal};

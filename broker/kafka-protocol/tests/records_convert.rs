@@ -19,7 +19,6 @@ pub(crate) const LIMITS: BatchLimits = BatchLimits {
     record_bytes: 1 << 17,
     topic_message_bytes: None,
     is_compacted: false,
-    may_pack: true,
     keeps_payloads: true,
 };
 pub(crate) const HEADER_LEN: usize = 61;

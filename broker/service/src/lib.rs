@@ -98,11 +98,10 @@ pub mod streams {
         service::{
             deletion,
             streams::{NewStream, PutError, PutMode, StreamManager, Unowned, revision},
-            topics,
         },
         shards::{
             catalogue::{CatalogueError, CatalogueService},
-            streams::{KnownShards, LiveGrowths, LiveStreams, Stream},
+            streams::{LiveGrowths, LiveStreams, Stream},
         },
     };
 }

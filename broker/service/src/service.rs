@@ -22,6 +22,5 @@ pub(crate) mod streams;
 pub(crate) mod subscription;
 pub(crate) mod table;
 pub mod timestamp_search;
-pub mod topics;
 pub(crate) mod transactions;
 pub mod volume_size;

@@ -259,13 +259,13 @@ impl IncomingBatch {
         Self::loss_of(u32::MAX, now, value)
     }
 
-    /// The same for `last_offset_delta` + 1 offsets. Releases before 0.4.0 take a shorter loss for an ordinary control batch.
+    /// The same for `last_offset_delta` + 1 offsets.
     pub fn loss_of(last_offset_delta: u32, now: Nanos, value: &[u8]) -> Option<Self> {
         Self::sparse_control(last_offset_delta, now, b"lost", value)
     }
 
     /// A control batch that takes `last_offset_delta` + 1 offsets whose records were compacted away. It is no loss. Only the logs of
-    /// compacted streams may have it, which releases before 0.4.0 do not open.
+    /// compacted streams may have it.
     pub fn skip(last_offset_delta: u32, now: Nanos) -> Option<Self> {
         Self::sparse_control(last_offset_delta, now, SKIP_KEY, b"")
     }

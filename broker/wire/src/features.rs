@@ -13,12 +13,6 @@ pub const FEATURE_LEADERS: u64 = 1 << 3;
 /// The feature bit of a client that takes batches with [`Codec::Kafka`](crate::Codec::Kafka) in deliver frames, as a backup does.
 pub const FEATURE_KAFKA_PAYLOADS: u64 = 1 << 12;
 
-/// One of the [`REQUIRED_FEATURES`].
-pub const FEATURE_PARTITIONER: u64 = 1 << 9;
-
-/// One of the [`REQUIRED_FEATURES`].
-pub const FEATURE_GROWTH: u64 = 1 << 15;
-
 /// Whether a hello or a welcome with these bits has all [`REQUIRED_FEATURES`].
 pub const fn has_required_features(features: u64) -> bool {
     features & REQUIRED_FEATURES == REQUIRED_FEATURES

@@ -83,8 +83,7 @@ pub use deliver_at::{
 };
 pub use error::{ErrorCode, ErrorKind};
 pub use features::{
-    FEATURE_GROWTH, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_PARTITIONER, FEATURE_ROUTES,
-    REQUIRED_FEATURES, has_required_features,
+    FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, REQUIRED_FEATURES, has_required_features,
 };
 pub use filter::{FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};

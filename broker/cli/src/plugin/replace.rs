@@ -23,8 +23,8 @@ const CLAIMS: &str = "persistentvolumeclaims";
 const MARK: &str = "felix.dev/replace";
 /// A replacement takes minutes or hours.
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-/// Reasons of the condition `Replacing` that only a change of the spec ends.
-const FINAL_REASONS: [&str; 2] = ["SpareBrokerNeeded", "BrokerTooOld"];
+/// The reason of the condition `Replacing` that only a change of the spec ends.
+const FINAL_REASON: &str = "SpareBrokerNeeded";
 
 #[derive(Args)]
 pub(super) struct Replace {
@@ -186,7 +186,7 @@ async fn follow(kubectl: &Kubectl, cluster: &Cluster, once: bool, options: Optio
                 if once || progress.is_done() {
                     return Ok(());
                 }
-                if !progress.marked().is_empty() && FINAL_REASONS.contains(&text(&json["reason"])) {
+                if !progress.marked().is_empty() && json["reason"] == FINAL_REASON {
                     return Err(Failure::retry(
                         "the marks stay, and the operator continues when the spec allows it",
                     ));

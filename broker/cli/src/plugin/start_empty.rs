@@ -93,7 +93,7 @@ fn outcome(cluster: &Value) -> Result<Step<Outcome>, Failure> {
         "Complete" | "Skipped" => Err(Failure::permanent(format!(
             "there is nothing to confirm: {message}"
         ))),
-        "Retrying" | "Failed" | "BrokerTooOld" => Err(Failure::permanent(format!(
+        "Retrying" | "Failed" => Err(Failure::permanent(format!(
             "nothing was confirmed, because {url} is not known to be empty: {message}"
         ))),
         "Restoring" => Ok(Step::Waiting(format!("the recovery reads {url}"))),

@@ -26,8 +26,6 @@ const MAX_PACED_DELAY: Duration = Duration::from_secs(60);
 /// What a shard's log allows its groups.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupLogLimits {
-    /// Has no effect.
-    pub allows_deltas: bool,
     /// The bytes that control batches may take.
     pub allowance: u64,
     /// How long the log keeps a batch at most.

@@ -57,9 +57,6 @@ impl GroupAccess<'_> {
         control.groups.pace(limits, used);
     }
 
-    /// Has no effect.
-    pub const fn allow_key_order(&mut self) {}
-
     /// Creates a group that begins at `start`, which is not beyond the tail. Does nothing if the shard has it with this generation or
     /// a higher one. Like a reset, it goes back to the [beginning of transactions](Shard::reader_start).
     pub fn create(

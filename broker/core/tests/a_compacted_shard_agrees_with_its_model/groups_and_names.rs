@@ -68,7 +68,6 @@ impl Mirror {
 
     fn groups<T>(&mut self, operation: impl FnOnce(&mut GroupAccess<'_>, &Consumer) -> T) -> T {
         let limits = GroupLogLimits {
-            allows_deltas: true,
             allowance: 16 << 20,
             retention_age: Duration::from_hours(1),
             first_offset: self.world.first,

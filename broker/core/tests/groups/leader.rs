@@ -129,7 +129,6 @@ impl Leader {
             first: Offset::ZERO,
             wall_offset: Duration::from_secs(1_000_000),
             limits: GroupLogLimits {
-                allows_deltas: true,
                 allowance: 16 << 20,
                 retention_age: Duration::from_hours(7 * 24),
                 first_offset: Offset::ZERO,

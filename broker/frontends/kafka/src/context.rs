@@ -100,7 +100,6 @@ impl KafkaContext {
             record_bytes: self.broker.max_record_bytes(),
             topic_message_bytes: None,
             is_compacted: spec.compaction.is_some(),
-            may_pack: true,
             keeps_payloads: spec.compression != Compression::None,
         }
     }

@@ -21,9 +21,6 @@ pub struct BatchLimits {
     pub topic_message_bytes: Option<usize>,
     /// Compaction would take keys for equal that differ only in their packed part, so such keys are refused.
     pub is_compacted: bool,
-    /// Whether a record may get a packed header. If not, null values of headers become empty, and the other records that need one
-    /// are refused.
-    pub may_pack: bool,
     /// Whether a batch may be stored as its producer has compressed it.
     pub keeps_payloads: bool,
 }

@@ -151,7 +151,6 @@ fn decompress_stored(batch: &Batch) -> Result<PlainBatch, BatchError> {
         record_bytes: MAX_BATCH_BYTES,
         topic_message_bytes: None,
         is_compacted: false,
-        may_pack: true,
         keeps_payloads: false,
     };
     let built = records

@@ -60,8 +60,8 @@ impl TopicSettings {
         }
     }
 
-    /// The settings that say more than the spec does, each in its one spelling. Release 0.5.0 can store only these.
-    pub fn beyond_spec(&self) -> Declared {
+    /// The settings that say more than the spec does, each in its one spelling. Release 0.5.0 has stored only these.
+    pub(super) fn beyond_spec(&self) -> Declared {
         let policy = parsed(&self.declared, POLICY);
         let is_needed = |setting: &Setting, value: &str| match setting.name {
             POLICY => value != COMPACT && value != DELETE,
@@ -126,13 +126,6 @@ const fn history(cleanup: Cleanup) -> Cleanup {
         deletion_seconds: None,
         ..cleanup
     }
-}
-
-/// Whether these settings limit what a later change may remove. A topic that cannot store them has to be refused, because
-/// that change would then cut records which Kafka keeps.
-pub fn protects_records(declared: &Declared) -> bool {
-    parsed(declared, POLICY).is_some_and(|policy| policy != COMPACT && policy != DELETE)
-        || has_min_lag(declared)
 }
 
 fn has_min_lag(declared: &Declared) -> bool {

@@ -427,20 +427,6 @@ fn a_longer_history_in_the_spec_keeps_the_lag() {
 }
 
 #[test]
-fn only_settings_that_limit_a_later_change_have_to_be_stored() {
-    for (settings, expected) in [
-        ("cleanup.policy=compact,delete", true),
-        ("cleanup.policy=", true),
-        ("cleanup.policy=compact min.compaction.lag.ms=5", true),
-        ("cleanup.policy=compact min.compaction.lag.ms=0", false),
-        ("cleanup.policy=delete segment.bytes=52428800", false),
-    ] {
-        let declared = create(settings).unwrap().declared;
-        assert_eq!(protects_records(&declared), expected, "{settings}");
-    }
-}
-
-#[test]
 fn described_values_are_a_repeat_even_if_they_are_defaults() {
     let facts = StreamFacts {
         default_retention_bytes: Some(2_000_000),

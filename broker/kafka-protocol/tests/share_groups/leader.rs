@@ -16,7 +16,6 @@ use felix_wire::{
 use super::World;
 
 const LOG_LIMITS: GroupLogLimits = GroupLogLimits {
-    allows_deltas: true,
     allowance: 16 << 20,
     retention_age: Duration::from_hours(24),
     first_offset: Offset::ZERO,

@@ -220,7 +220,6 @@ impl Group {
         leader.groups(|groups| {
             groups.set_wall_time(leader.wall_time());
             groups.set_log_limits(&GroupLogLimits {
-                allows_deltas: true,
                 allowance: self.allowance,
                 retention_age: Duration::from_secs(10),
                 first_offset: Offset::ZERO,

@@ -36,7 +36,6 @@ const TASKS: &[(&str, Task)] = &[
     // Upgrades
     ("late hold",             |broker| tasks::warn_of_late_hold(&broker.node).boxed()),
     ("direct segments",       |broker| tasks::allow_direct_segments(&broker.node).boxed()),
-    ("group formats",         |broker| tasks::switch_group_formats(&broker.node).boxed()),
     // Connections
     ("UDP buffers",           |broker| tasks::request_udp_buffers(&broker.node).boxed()),
     ("TCP buffers",           |broker| connection_tasks::tcp_buffers(broker).boxed()),

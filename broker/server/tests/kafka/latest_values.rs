@@ -101,8 +101,7 @@ async fn a_key_of_kafka_is_found_after_a_stream_with_felixs_partitioner_has_grow
 async fn the_broker_refuses_conditions_and_a_get_of_one_shard() {
     let (broker, _) = broker_with(json!({"class": "durable", "shards": 2, "partitioner": "kafka"})).await;
     let metadata = within(client_of(&broker).await.metadata(STREAM)).await.unwrap();
-    let (_endpoint, connection, _send, _recv) =
-        wire::greeted_with(&broker, felix_wire::FEATURE_PARTITIONER).await;
+    let (_endpoint, connection, _send, _recv) = wire::greeted(&broker).await;
     let (mut send, mut recv) = wire::publisher(&connection).await;
     let condition = Frame::Condition(Version {
         incarnation: metadata.incarnation,

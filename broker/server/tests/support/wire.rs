@@ -164,22 +164,6 @@ pub(crate) async fn greeted_by(
     (endpoint, connection, send, recv)
 }
 
-/// Like [`greeted`], for a client with these further feature bits.
-pub(crate) async fn greeted_with(
-    broker: &impl Target,
-    features: u64,
-) -> (Endpoint, Connection, SendStream, RecvStream) {
-    let (endpoint, connection) = connect(broker).await;
-    let (mut send, mut recv) = within(connection.open_bi()).await.unwrap();
-    let mut first = hello();
-    if let Frame::Hello(hello) = &mut first {
-        hello.features |= features;
-    }
-    within(send.write_all(&encoded(&first))).await.unwrap();
-    assert!(matches!(read_frame(&mut recv).await, Frame::Welcome(_)));
-    (endpoint, connection, send, recv)
-}
-
 /// The next frame.
 pub(crate) async fn read_frame(recv: &mut RecvStream) -> Frame {
     try_read_frame(recv).await.unwrap()

@@ -112,14 +112,9 @@ pub async fn report_short_memory(node: &Node) {
     memory_report::watch(node.context.catalogue.streams(), &node.context.metrics).await;
 }
 
-/// Lets the logs use direct segments once the upgrade allows that.
+/// Lets the logs use direct segments while the memory allows that.
 pub async fn allow_direct_segments(node: &Node) {
     direct_segments::manage(&node.context).await;
-}
-
-/// Lets the groups use newer formats once the upgrade allows that.
-pub async fn switch_group_formats(node: &Node) {
-    groups::storage::switch_formats(&node.context).await;
 }
 
 /// Checks the rights of open sessions again as rules change and tokens expire.

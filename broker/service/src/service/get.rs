@@ -2,7 +2,7 @@
 
 use std::{sync::Arc, time::Duration};
 
-use felix_core::FoundRecord;
+use felix_core::{FoundRecord, Shard};
 use felix_log::Reader;
 use felix_wire::{ErrorCode, Get, GetResponse, Nanos, Offset, Version};
 use tokio::time;
@@ -128,7 +128,7 @@ async fn removed_until(context: &BrokerContext, shard: &ShardHandle) -> Nanos {
     let Some(log) = shard.disk_log() else {
         return shard
             .oldest_time_in_ring()
-            .unwrap_or_else(|| shard.last_append_time());
+            .unwrap_or_else(|| shard.read_core(Shard::last_append_time));
     };
     let deleted = shard.deleted();
     let first = log.first_offset().max(deleted.below);
@@ -142,7 +142,7 @@ async fn removed_until(context: &BrokerContext, shard: &ShardHandle) -> Nanos {
         .run_blocking(move || reader.first_time_from(first));
     // An empty log has no oldest batch.
     let oldest = oldest.await.ok().flatten();
-    let until = oldest.unwrap_or_else(|| shard.last_append_time());
+    let until = oldest.unwrap_or_else(|| shard.read_core(Shard::last_append_time));
     let retention = log.retention();
     if retention.bytes.is_some() {
         return until;
@@ -169,7 +169,7 @@ fn check_layout(stream: &Stream, shard: &ShardHandle, request: &Get) -> Result<(
         return Err(RequestError::new(ErrorCode::NotLeader, message));
     }
     // The log may know of a growth before this broker's catalogue does.
-    if request.shards < stream.shard_count() || shard.is_fenced(request.shards) {
+    if request.shards < stream.shard_count() || shard.read_core(|core| core.is_fenced(request.shards)) {
         let message = format!("stream {name} has grown; ask for its metadata again");
         let mut refused = RequestError::new(ErrorCode::ShardsGrown, message);
         refused.refusal.detail = stream.shard_count().into();

@@ -89,11 +89,6 @@ impl<'a> GroupMember<'a> {
         self.stream.upgrade()?.unfinished_job_retention()
     }
 
-    /// Always true.
-    pub const fn may_postpone(&self) -> bool {
-        true
-    }
-
     /// The next jobs, gaps and statuses. `sent_bytes` counts all batches so far that have used up credit.
     pub fn poll(&self, sent_bytes: u64) -> Result<MemberOutput, RequestError> {
         Ok(self.membership.poll(sent_bytes)?)
@@ -134,7 +129,7 @@ impl<'a> GroupMember<'a> {
     }
 
     /// See [`felix_core::GroupAccess::set_options`].
-    pub async fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
+    pub fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
         Ok(self
             .membership
             .apply(|groups, own| groups.set_options(own, options))?)

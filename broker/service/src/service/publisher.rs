@@ -13,7 +13,7 @@ use std::sync::{
 };
 
 use felix_catalogue::StreamSpec;
-use felix_core::{Admission, BATCH_OVERHEAD, Publish, PublisherId, RequestTime, Requester};
+use felix_core::{Admission, BATCH_OVERHEAD, Publish, PublisherId, RequestTime, Requester, Shard};
 use felix_wire::{
     AckEntry, BatchHeader, ErrorCode, HEADER_LEN, IncomingBatch, MAX_BATCH_BYTES, Nanos, OpenPublish,
     ProducerEpoch, ProducerId, Refusal,
@@ -144,7 +144,7 @@ impl ShardPublisher {
 
     /// Whether a compressed batch should come with its keys; see [`felix_core::Shard::needs_keys`].
     pub fn needs_keys(&self) -> bool {
-        self.shard.needs_keys()
+        self.shard.read_core(Shard::needs_keys)
     }
 
     /// Whether subscriptions and the log admit a batch now.

@@ -101,7 +101,7 @@ impl ShardReader {
 
     /// Whether the shard has ever had a transaction.
     pub fn has_had_transactions(&self) -> bool {
-        self.shard.last_marker_end() > Offset::ZERO
+        self.shard.read_core(Shard::last_marker_end) > Offset::ZERO
     }
 
     /// How many of these offsets lie in offset jumps.

@@ -54,7 +54,10 @@ pub(crate) async fn local(broker: &BrokerContext, stream: &Stream) -> ShardList 
             records,
             deleted_below: (deleted_below > Offset::ZERO).then_some(deleted_below.0),
             stable_offset: shard.open_transactions().first().map(|open| open.begin.0),
-            last_transaction_offset: shard.last_marker_end().0.checked_sub(1),
+            last_transaction_offset: shard
+                .read_core(felix_core::Shard::last_marker_end)
+                .0
+                .checked_sub(1),
         });
     }
     ShardList { shards }
@@ -133,7 +136,7 @@ async fn count_records(
         .disk_reads
         .run_blocking(move || count_in_log(&mut reader, offsets, bytes));
     // The count would include aborted records.
-    let has_transactions = shard.last_marker_end() > Offset::ZERO;
+    let has_transactions = shard.read_core(felix_core::Shard::last_marker_end) > Offset::ZERO;
     count.await.ok()?.filter(|count| *count == 0 || !has_transactions)
 }
 

@@ -247,28 +247,6 @@ impl<'a> StreamManager<'a> {
         self.put(new).await.map(drop)
     }
 
-    /// Checks that a topic could get this spec within its team's budget, and changes nothing.
-    pub fn check_budget(
-        self,
-        name: &str,
-        spec: &StreamSpec,
-        extras: &TopicExtras,
-    ) -> Result<(), CatalogueError> {
-        if spec.team.is_none() {
-            return Ok(());
-        }
-        let put = PutStream {
-            name,
-            owner: felix_admin::KAFKA_OWNER,
-            expected_version: None,
-            spec: spec.clone(),
-            incarnation: "",
-            now_ms: 0,
-        };
-        Catalogue::clone(&self.context.catalogue.current()).put_topic(put, extras, &[])?;
-        Ok(())
-    }
-
     /// Changes the stream of a topic to what `decide` makes of its newest entry, so that concurrent changes keep each other. With `None`,
     /// the stream stays as it is. The inner error is that of `decide`.
     pub async fn change_topic<E>(

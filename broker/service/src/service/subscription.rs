@@ -6,7 +6,7 @@ mod table;
 
 use std::{pin::Pin, sync::Arc};
 
-use felix_core::{AwaitedTransaction, Delivery, Source};
+use felix_core::{AwaitedTransaction, Delivery, Shard, Source};
 use felix_wire::{AppendBound, Nanos, Offset, Snapshot};
 use tokio::sync::futures::Notified;
 
@@ -90,7 +90,8 @@ impl<'a> ShardSubscription<'a> {
         if let Some(aborts) = &mut self.aborts
             && let Some(offsets) = aborts.observe(deliveries)
         {
-            self.shard.skip_aborted(&aborts.name, offsets)?;
+            self.shard
+                .update_core(|core| core.skip_aborted(&aborts.name, offsets))?;
         }
         Ok(())
     }
@@ -110,7 +111,7 @@ impl<'a> ShardSubscription<'a> {
     pub fn append_bound_below(&self, next: Offset) -> Option<AppendBound> {
         self.shard.disk_log()?;
         // A shard whose term has just ended reports 0, which every batch would exceed.
-        let time = Some(self.shard.last_append_time()).filter(|time| *time > Nanos(0))?;
+        let time = Some(self.shard.read_core(Shard::last_append_time)).filter(|time| *time > Nanos(0))?;
         Some(AppendBound {
             offset: Offset(next.0.checked_sub(1)?),
             time,
@@ -170,7 +171,7 @@ impl<'a> ShardSubscription<'a> {
 
     /// The open transaction for which the shard's readers wait.
     pub fn awaited_transaction(&self) -> Option<AwaitedTransaction> {
-        self.shard.awaited_transaction()
+        self.shard.read_core(Shard::awaited_transaction)
     }
 
     /// Counts batches of the shard towards a blocked write. A batch that several writes hold counts once.

@@ -40,7 +40,8 @@ impl ShardTransactions {
 
     /// The sequence that the shard expects next of a transaction's producer.
     pub fn next_sequence(&self, transaction: &Transaction) -> Option<Sequence> {
-        self.0.next_sequence(transaction.producer, transaction.epoch)
+        self.0
+            .read_core(|core| core.next_sequence(transaction.producer, transaction.epoch))
     }
 
     /// Aborts a transaction if it is still open. Returns whether it was, and its marker was synced in time.

@@ -27,7 +27,7 @@ use felix_core::{Admission, ClientAccess, Publish, PublisherId, RequestTime, Req
 use felix_replication::Placement;
 use felix_wire::{
     AckEntry, Batch, BatchHeader, ErrorCode, Incarnation, IncomingBatch, Nanos, Offset, OpenPublish, Origin,
-    ProducerEpoch, ProducerId, Refusal, Sequence,
+    ProducerId, Refusal,
 };
 use tokio::sync::Notify;
 
@@ -405,30 +405,10 @@ impl ShardHandle {
         access(&mut self.slot.timestamps.lock())
     }
 
-    /// See [`Shard::oldest_id`].
-    pub(crate) fn oldest_id(&self) -> Option<Nanos> {
-        self.read_core(Shard::oldest_id)
-    }
-
-    /// See [`Shard::forgotten_until`].
-    pub(crate) fn forgotten_until(&self) -> Option<Nanos> {
-        self.read_core(Shard::forgotten_until)
-    }
-
     /// See [`Shard::remembers_all_batches`]. True once the term is over, so that no batch is called stored without proof.
     pub(crate) fn remembers_all_batches(&self, producer: ProducerId) -> bool {
         self.lock()
             .map_or(true, |locked| locked.core().remembers_all_batches(producer))
-    }
-
-    /// See [`Shard::is_new_producer`].
-    pub(crate) fn is_new_producer(&self, producer: ProducerId, epoch: ProducerEpoch) -> bool {
-        self.read_core(|core| core.is_new_producer(producer, epoch))
-    }
-
-    /// See [`Shard::next_sequence`].
-    pub(crate) fn next_sequence(&self, producer: ProducerId, epoch: ProducerEpoch) -> Option<Sequence> {
-        self.read_core(|core| core.next_sequence(producer, epoch))
     }
 
     /// See [`ShardSlot::change_spec`].

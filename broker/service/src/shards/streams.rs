@@ -19,7 +19,7 @@ use crate::{
         storage::Storage,
     },
 };
-pub use growth::{KnownShards, LiveGrowths};
+pub use growth::LiveGrowths;
 use stream::Logs;
 pub use stream::{BeyondRetention, ShardLocation, Stream};
 

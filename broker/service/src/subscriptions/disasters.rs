@@ -37,12 +37,6 @@ pub(super) fn restore_gaps(context: &BrokerContext, request: &Subscribe) -> Opti
     })
 }
 
-/// Whether an unnamed subscription of this program may be that of `felix backup` of release 0.4.0. It needs a gap at the jump of a
-/// restore, because a restore by 0.4.0 fills all other offsets without a record with control batches, until the volume is full.
-pub(crate) fn may_be_backup_of_0_4(agent: &str) -> bool {
-    agent.starts_with("felix/0.4.")
-}
-
 /// Where a new named subscription or group begins in place of `latest`, if the stream was restored recently. That is the last
 /// offset of the jump, so it gets a gap and all later records, but none of the backup.
 pub(super) fn latest_after_restore(context: &BrokerContext, request: &Subscribe) -> Option<Start> {

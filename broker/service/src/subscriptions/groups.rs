@@ -53,7 +53,7 @@ pub(crate) async fn join<'a>(
     shard: &'a Arc<ShardHandle>,
     request: &JoinGroup,
 ) -> Result<Membership<'a>, RequestError> {
-    check(context, stream, request)?;
+    check(stream, request)?;
     let clock = &context.session_clock;
     let known = shard.lookup_group(&request.group, clock.now())?.group;
     // A member that this shard knows can go on while shard 0 is unavailable.
@@ -100,7 +100,7 @@ pub(crate) async fn extend_to(
 }
 
 /// Refuses requests and responders on a stream that has a log.
-pub fn check_requests_allowed(_context: &BrokerContext, stream: &Stream) -> Result<(), RequestError> {
+pub fn check_requests_allowed(stream: &Stream) -> Result<(), RequestError> {
     if stream.class() == StreamClass::Memory {
         return Ok(());
     }
@@ -111,10 +111,10 @@ pub fn check_requests_allowed(_context: &BrokerContext, stream: &Stream) -> Resu
     Err(RequestError::new(ErrorCode::RequestsNotAllowed, message))
 }
 
-fn check(context: &BrokerContext, stream: &Stream, request: &JoinGroup) -> Result<(), RequestError> {
+fn check(stream: &Stream, request: &JoinGroup) -> Result<(), RequestError> {
     let is_responder = request.kind == GroupKind::Responders;
     if is_responder {
-        check_requests_allowed(context, stream)?;
+        check_requests_allowed(stream)?;
     }
     let violation = if request.session_timeout_ms == 0 {
         "the session timeout is 0; set it to a few seconds"

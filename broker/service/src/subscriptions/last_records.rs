@@ -56,7 +56,7 @@ impl DeferredSearch {
         let is_needed = request.last_below_cutoff > 0
             && request.incarnation == shard.incarnation
             && uncounted.start < end
-            && shard.last_marker_end() > Offset::ZERO;
+            && shard.read_core(Shard::last_marker_end) > Offset::ZERO;
         is_needed.then_some(Self { request, end })
     }
 

@@ -212,8 +212,7 @@ impl Diagnosis {
                 ("Ready", _, _) if text(&condition["message"]).contains(BORROWED_REASON) => continue,
                 ("Progressing", _, _)
                 | ("Replacing" | "Leftovers", "True", _)
-                | ("CaReplaced", _, "Pending")
-                | ("ReplicatesOverTcp", _, "BrokerTooOld") => false,
+                | ("CaReplaced", _, "Pending") => false,
                 ("BrokersConnected" | "ShardsReplicated", "False", _) | (_, _, "NoAnswer") => !is_planned,
                 (_, "False", _) => !EXPECTED_REASONS.contains(&reason),
                 (_, _, "Degraded") => true,

@@ -46,7 +46,7 @@ impl Reading<'_> {
                 Some(Frame::MemberCredit(credit)) => member.credit(credit)?,
                 Some(Frame::Reply(reply)) => member.reply(reply)?,
                 Some(Frame::FetchIsolated(fetch)) => member.fetch_isolated(fetch)?,
-                Some(Frame::MemberOptions(options)) => member.set_options(options).await?,
+                Some(Frame::MemberOptions(options)) => member.set_options(options)?,
                 Some(Frame::BeginJob(job)) => member.begin_job(job)?,
                 Some(Frame::StuckKey(stuck)) => member.set_stuck_key(stuck)?,
                 Some(Frame::LeaveGroup) => {

@@ -9,7 +9,7 @@ use felix_admin::{CatalogueVersion, Growth, Stream, StreamList, StreamResponse};
 use felix_broker_service::{
     BrokerContext,
     routing::requests::UnhealthyLogs,
-    streams::{NewStream, PutMode, StreamManager, Unowned, revision, topics},
+    streams::{NewStream, PutMode, StreamManager, Unowned, revision},
     wiring::log_health,
 };
 use felix_catalogue::{Catalogue, Omitted, PutOutcome, StreamEntry, StreamSpec};
@@ -62,7 +62,7 @@ pub(super) struct PutBody {
     spec: StreamSpec,
 }
 
-/// The query of a `PUT`. These are no fields of the body, because older brokers would reject them there.
+/// The query of a `PUT`.
 #[derive(Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct PutQuery {
@@ -80,7 +80,7 @@ pub(super) async fn put(
     let name = StreamName::new(&name).map_err(|error| ApiError::invalid("name", error.to_string()))?;
     let Query(query) = query?;
     if query.revision.is_some() && body.catalogue_version.is_none() {
-        let message = "is needed beside revision, because older brokers ignore that; give the version that you have read";
+        let message = "is needed beside revision; give the version that you have read";
         return Err(ApiError::invalid("catalogueVersion", message.to_owned()));
     }
     let new = NewStream {
@@ -191,7 +191,7 @@ fn describe(
             .team
             .is_some()
             .then(|| describe_resources(entry.spec.charge())),
-        topic_settings: topics::updated(entry),
+        topic_settings: felix_broker_kafka::topic_settings_of(entry),
         topic_replicas: entry.topic_replicas,
         storage: entry
             .spec

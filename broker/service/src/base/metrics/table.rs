@@ -167,7 +167,7 @@ metrics! {
     DIRECT_SEGMENTS = "counter" "felix_log_direct_segments_total" ["file"]
         "Direct segments begun, in a new or a recycled file";
     DIRECT_SEGMENTS_WITHHELD = "gauge" "felix_log_direct_segments_withheld" [""]
-        "Whether held formats, another broker or a small memory budget prevent direct segments that a log wants, 1 or 0";
+        "Whether a small memory budget prevents direct segments that a log wants, 1 or 0";
     DIRECT_IO_REFUSED = "gauge" "felix_log_direct_io_refused" [""]
         "Whether the file system has refused O_DIRECT, 1 or 0";
     SPARE_FILES = "gauge" "felix_log_spare_files" [""] "Files of removed segments that wait to be recycled";

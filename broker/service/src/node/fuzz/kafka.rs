@@ -177,7 +177,7 @@ pub(super) fn records(input: &[u8]) {
         record_bytes: 1 << 16,
         topic_message_bytes: None,
         is_compacted: false,
-        may_pack: true,
+
         keeps_payloads: true,
     };
     let convert = |bytes: &[u8]| {

@@ -6,6 +6,7 @@ use std::{
     time::Duration,
 };
 
+use felix_core::Shard;
 use felix_wire::{Nanos, StreamName};
 use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
@@ -44,10 +45,12 @@ impl Reading {
     /// Resets the stream's counters.
     pub(super) fn take(stream: &Stream, now: Nanos) -> Self {
         let shards = stream.shards();
-        let oldest_id = stream
-            .spec()
-            .deduplication_window
-            .and_then(|_| shards.iter().filter_map(|(_, shard)| shard.oldest_id()).max());
+        let oldest_id = stream.spec().deduplication_window.and_then(|_| {
+            shards
+                .iter()
+                .filter_map(|(_, shard)| shard.read_core(Shard::oldest_id))
+                .max()
+        });
         Self {
             name: stream.name().clone(),
             traffic: stream.counters().take(),

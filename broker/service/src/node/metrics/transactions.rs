@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeSet, sync::Arc, time::Duration};
 
 use felix_admin::Transaction;
+use felix_core::Shard;
 use felix_wire::{Nanos, Offset};
 use prometheus_client::registry::Registry;
 
@@ -46,7 +47,7 @@ impl TransactionSeries {
 fn oldest_in(stream: &Stream, now: Nanos) -> Option<Age<1>> {
     let mut oldest = None;
     for (_, shard) in stream.shards() {
-        if shard.last_marker_end() > Offset::ZERO {
+        if shard.read_core(Shard::last_marker_end) > Offset::ZERO {
             let since = shard.open_transactions().first().map_or(now, |open| open.since);
             oldest = oldest.max(Some(Duration::from_nanos(now.0.saturating_sub(since.0))));
         }

@@ -29,7 +29,7 @@ impl ShardPublisher {
         wait_for_cut(stream, open).await?;
         wait_for_ids(context, shard, open).await?;
         if is_requester {
-            check_requests_allowed(context, stream)?;
+            check_requests_allowed(stream)?;
             wait_for_responders(context, stream, shard).await;
         }
         Ok(())

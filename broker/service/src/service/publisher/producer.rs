@@ -1,5 +1,6 @@
 //! What a shard remembers of a publisher's producer, by which it recognizes duplicates.
 
+use felix_core::Shard;
 use felix_wire::{Nanos, Origin, Sequence};
 
 use super::ShardPublisher;
@@ -21,12 +22,14 @@ impl ShardPublisher {
 
     /// See [`felix_core::Shard::next_sequence`].
     pub fn next_sequence(&self) -> Option<Sequence> {
-        self.shard.next_sequence(self.producer, self.epoch)
+        self.shard
+            .read_core(|core| core.next_sequence(self.producer, self.epoch))
     }
 
     /// See [`felix_core::Shard::is_new_producer`].
     pub fn is_new_producer(&self) -> bool {
-        self.shard.is_new_producer(self.producer, self.epoch)
+        self.shard
+            .read_core(|core| core.is_new_producer(self.producer, self.epoch))
     }
 
     /// See [`felix_core::Shard::remembers_all_batches`]. True once the term is over.
@@ -36,7 +39,7 @@ impl ShardPublisher {
 
     /// See [`felix_core::Shard::forgotten_until`].
     pub fn forgotten_until(&self) -> Option<Nanos> {
-        self.shard.forgotten_until()
+        self.shard.read_core(Shard::forgotten_until)
     }
 
     /// Makes the shard expect this sequence of a producer that it does not know.

@@ -23,11 +23,6 @@ impl ShardHandle {
         Ok(None)
     }
 
-    /// See [`felix_core::Shard::is_fenced`].
-    pub(crate) fn is_fenced(&self, shards: u32) -> bool {
-        self.read_core(|core| core.is_fenced(shards))
-    }
-
     /// Repeats [`Self::try_fence`] until the fence is synced, and returns the cut.
     pub(crate) async fn fence(&self, shards: u32, now: Nanos) -> Result<Offset, ControlStateError> {
         self.until_some(|| self.try_fence(shards, now)).await

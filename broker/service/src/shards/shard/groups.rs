@@ -92,7 +92,6 @@ impl ShardHandle {
         let limits = self.disk_log().map(|log| {
             let retention = log.retention();
             GroupLogLimits {
-                allows_deltas: true,
                 allowance: state_allowance(retention.bytes),
                 retention_age: retention.age,
                 first_offset: log.status().offsets.start,

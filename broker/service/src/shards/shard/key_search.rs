@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{Shard, Snapshot};
-use felix_wire::{Batch, Nanos, Offset};
+use felix_wire::{Batch, Offset};
 
 use super::{Ended, ShardHandle};
 use crate::shards::key_searches::{KeySearches, ShardSpans};
@@ -53,11 +53,6 @@ impl ShardHandle {
         from < first && from < self.start_of_control_before(first)
     }
 
-    /// See [`Shard::last_append_time`].
-    pub(crate) fn last_append_time(&self) -> Nanos {
-        self.read_core(Shard::last_append_time)
-    }
-
     /// Waits until `is_reached` holds for the core. It is checked after each sync.
     pub(crate) async fn until_synced(&self, is_reached: impl Fn(&Shard) -> bool) -> Result<(), Ended> {
         loop {
@@ -72,10 +67,5 @@ impl ShardHandle {
     /// What searches have read of the shard in this term.
     pub(crate) fn key_spans(&self, searches: &KeySearches) -> &ShardSpans {
         self.key_spans.get_or_init(|| searches.add_shard())
-    }
-
-    /// See [`Shard::needs_keys`].
-    pub(crate) fn needs_keys(&self) -> bool {
-        self.read_core(Shard::needs_keys)
     }
 }

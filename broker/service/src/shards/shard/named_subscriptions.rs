@@ -1,12 +1,10 @@
 //! The named subscriptions of one shard. Each change is a control batch in the shard's log, and its caller waits until that is synced.
 
-use std::ops::Range;
-
 use felix_core::{Claim, NAMED_SUBSCRIPTION_BYTES, NameRefusal, NameStart, NamedSubscriptions, Shard};
 use felix_wire::{Generation, IncomingBatch, Nanos, Offset, SubscriptionName};
 
 use super::{
-    Ended, ShardHandle,
+    ShardHandle,
     control_state::{ControlStateError, append_control, was_appended},
 };
 
@@ -133,13 +131,6 @@ impl ShardHandle {
             }
             Ok(())
         })
-    }
-
-    /// See [`felix_core::ClientAccess::skip_aborted`].
-    pub(crate) fn skip_aborted(&self, name: &SubscriptionName, offsets: Range<Offset>) -> Result<(), Ended> {
-        self.lock()?
-            .update(|backend| backend.client_access().skip_aborted(name, offsets));
-        Ok(())
     }
 
     /// Makes a change and waits until it is synced, even if an earlier request has appended it.

@@ -2,8 +2,7 @@
 
 use bytes::Bytes;
 use felix_core::{
-    AwaitedTransaction, CACHED_PAGES, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome,
-    Shard, Transaction,
+    CACHED_PAGES, Marker, MarkerStep, OPEN_TRANSACTION_BYTES, OpenTransaction, Outcome, Transaction,
 };
 use felix_log::{BatchKind, ReserveError};
 use felix_wire::{Batch, Nanos, Offset};
@@ -97,16 +96,6 @@ impl ShardHandle {
     /// See [`Shard::stable_offset`]. Fails once the term is over.
     pub(crate) fn stable_offset(&self) -> Result<Offset, Ended> {
         Ok(self.lock()?.core().stable_offset())
-    }
-
-    /// See [`Shard::awaited_transaction`].
-    pub(crate) fn awaited_transaction(&self) -> Option<AwaitedTransaction> {
-        self.read_core(Shard::awaited_transaction)
-    }
-
-    /// See [`Shard::last_marker_end`].
-    pub(crate) fn last_marker_end(&self) -> Offset {
-        self.read_core(Shard::last_marker_end)
     }
 
     /// The page at this offset, if a reader has loaded it lately.

@@ -1,59 +1,10 @@
-//! The growths of one live stream, and which clients they make outdated.
+//! The growths of one live stream.
 
 use felix_catalogue::StreamEntry;
-use felix_wire::{ErrorCode, FEATURE_GROWTH, Growth, Growths, Offset, ShardId, StreamClass};
+use felix_wire::{Growth, Growths, Offset, ShardId, StreamClass};
 use tokio::sync::watch;
 
 use super::Stream;
-use crate::base::request_error::RequestError;
-
-/// What a client knows about a stream's number of shards.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum KnownShards {
-    /// The client is too old to follow a growth.
-    Fixed,
-    /// It has to be told when the stream has more shards than this.
-    Count(u32),
-    /// No growth ends it.
-    Any,
-}
-
-impl KnownShards {
-    /// For a client with these feature bits, whose request has this field `shards`.
-    pub const fn of(features: u64, shards: u32) -> Self {
-        if features & FEATURE_GROWTH == 0 {
-            Self::Fixed
-        } else if shards == 0 {
-            Self::Any
-        } else {
-            Self::Count(shards)
-        }
-    }
-
-    /// Fails if the client would see only a part of the stream.
-    pub(crate) fn check(self, stream: &Stream) -> Result<(), RequestError> {
-        let Some(count) = stream.growths().last_count() else {
-            return Ok(());
-        };
-        let name = stream.name();
-        match self {
-            Self::Fixed => {
-                let message = format!(
-                    "stream {name} has grown to {count} shards, which needs a client of 0.6.0 or later; upgrade this program"
-                );
-                Err(RequestError::new(ErrorCode::UnsupportedVersion, message))
-            }
-            Self::Count(known) if known < count => {
-                let message =
-                    format!("stream {name} has grown from {known} to {count} shards; open it again");
-                let mut refused = RequestError::new(ErrorCode::ShardsGrown, message);
-                refused.refusal.detail = count.into();
-                Err(refused)
-            }
-            Self::Count(_) | Self::Any => Ok(()),
-        }
-    }
-}
 
 impl Stream {
     /// The number of shards of the next incarnation, if this is a memory stream that a growth has ended.

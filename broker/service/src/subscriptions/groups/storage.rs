@@ -10,11 +10,6 @@ pub(crate) fn prepare(context: &BrokerContext, shard: &ShardHandle) -> Result<()
     shard.prepare_groups(context.clock.now(), context.session_clock.now())
 }
 
-/// Never completes.
-pub(crate) async fn switch_formats(_context: &BrokerContext) {
-    std::future::pending().await
-}
-
 /// Lets the groups write the failures that they have deferred, because the broker stops.
 pub(crate) fn flush_failures(context: &BrokerContext) {
     for stream in context.catalogue.streams().durable() {

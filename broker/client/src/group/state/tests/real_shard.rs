@@ -100,9 +100,7 @@ impl RealShard {
         let wall = self.wall();
         self.groups(|groups| {
             groups.set_wall_time(wall);
-            groups.allow_key_order();
             groups.set_log_limits(&GroupLogLimits {
-                allows_deltas: true,
                 allowance: 1 << 30,
                 retention_age: Duration::from_hours(24),
                 first_offset: Offset::ZERO,
