@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use felix_fields::{Field, Release, STREAM_FIELDS};
 use serde::{Deserialize, Serialize};
 
 /// The body of every response with an error status.
@@ -100,30 +99,6 @@ impl Error {
     /// Whether the broker has the route, but not the stream, group or other object that the request names.
     pub fn is_missing(&self) -> bool {
         self.code() == Some("NotFound")
-    }
-
-    /// Whether the broker has rejected the request because it is too old to know this field.
-    pub fn is_unknown_field(&self, field: &str) -> bool {
-        self.says(&format!("unknown field `{field}`"))
-    }
-
-    /// Whether the broker has rejected the request because it is too old to know this value of a field.
-    pub fn is_unknown_value(&self, value: &str) -> bool {
-        self.says(&format!("unknown variant `{value}`"))
-    }
-
-    /// The field of a stream that the broker is too old to know, and the first release that knows it.
-    pub fn unknown_stream_field(&self) -> Option<(&'static Field, Release)> {
-        STREAM_FIELDS.iter().find_map(|field| {
-            let release = field.requirement?.release;
-            let (_, name) = field.path.rsplit_once('.')?;
-            self.is_unknown_field(name).then_some((field, release))
-        })
-    }
-
-    /// Brokers have no code for a name that they do not know. They only pass on the message of their JSON parser.
-    fn says(&self, words: &str) -> bool {
-        matches!(self, Self::Rejected { body, .. } if body.message.contains(words))
     }
 
     /// Whether the same request may succeed later.

@@ -6,9 +6,6 @@ use serde::{Deserialize, Serialize};
 pub const MAX_RUNS_PER_PAGE: usize = 4096;
 /// Maximum number of runs and scheduled ranges in the upload of one shard. Their entries then fit into one batch.
 pub const MAX_RESTORED_RANGES: usize = 300_000;
-/// How a broker refuses the unfinished jobs of an upload while its log may not store them.
-pub const JOBS_NEED_UPGRADE: &str =
-    "scheduled jobs can be restored only once the upgrade to 0.5.0 is finalized";
 
 /// The response of `GET /api/v1/streams/{name}/groups/{group}/unfinished`. The group has finished all other jobs from the requested
 /// offset to `end`.

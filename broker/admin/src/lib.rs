@@ -43,9 +43,7 @@ pub use self::{
         Group, GroupKind, GroupList, GroupNames, GroupShard, GroupUsers, KAFKA_GROUP_PREFIX,
         MAX_REDRIVEN_OFFSETS, NameUsers, RedriveGroup, Redriven, ResetGroup, StuckKey,
     },
-    jobs::{
-        JOBS_NEED_UPGRADE, JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs,
-    },
+    jobs::{JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs},
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, JobsPiece, Piece, Restore, ShardEnd, Upload},
     shard::{

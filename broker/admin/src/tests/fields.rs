@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use felix_fields::{Field, Kind, STREAM_FIELDS};
+use felix_fields::{Kind, STREAM_FIELDS};
 use serde::{
     Deserializer,
     de::{DeserializeOwned, Error as _, Visitor, value},
@@ -119,20 +119,4 @@ fn the_python_package_has_every_field() {
         let path = field.path.trim_start_matches("spec.");
         assert!(source.contains(&format!("(\"{path}\"")), "{path}");
     }
-}
-
-#[test]
-fn the_field_that_an_older_broker_rejects_is_found() {
-    let rejection = |name: &str| Error::Rejected {
-        host: "h".to_owned(),
-        status: 422,
-        body: Box::new(ErrorBody {
-            message: format!("spec: unknown field `{name}`, expected one of `class`, `partitioner`"),
-            ..ErrorBody::default()
-        }),
-    };
-    let (field, release) = rejection("compaction").unknown_stream_field().unwrap();
-    assert_eq!(Some(field), Field::at("spec.compaction"));
-    assert_eq!(release.to_string(), "0.4.0");
-    assert_eq!(rejection("shard").unknown_stream_field(), None);
 }
