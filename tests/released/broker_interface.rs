@@ -657,25 +657,7 @@ mod release {
     const fn calls_level(this: Release) -> u32 {
         Release::level(this)
     }
-    fn calls_with_level(level: u32) -> Release {
-        Release::with_level(level)
-    }
     const CURRENT: Release = Release::CURRENT;
-    fn reads_v0_2(value: &Release) {
-        if let Release::V0_2 { .. } = value {}
-    }
-    fn reads_v0_3(value: &Release) {
-        if let Release::V0_3 { .. } = value {}
-    }
-    fn reads_v0_4(value: &Release) {
-        if let Release::V0_4 { .. } = value {}
-    }
-    fn reads_v0_5(value: &Release) {
-        if let Release::V0_5 { .. } = value {}
-    }
-    fn reads_v0_6(value: &Release) {
-        if let Release::V0_6 { .. } = value {}
-    }
     fn reads_v0_7(value: &Release) {
         if let Release::V0_7 { .. } = value {}
     }

@@ -125,7 +125,7 @@ class Brokers:
         def serves(number: int) -> bool:
             cluster = self.call("GET", "cluster", number=number)
             voters = [broker for broker in cluster["brokers"] if broker["up"] and broker["voter"]]
-            is_whole = len(voters) == len(self.numbers) and cluster["level"] >= 2 and cluster["shardsWithoutLeader"] == 0
+            is_whole = len(voters) == len(self.numbers) and cluster["shardsWithoutLeader"] == 0
             return bool(cluster["state"] == "serving" and is_whole)
 
         wait_for("all brokers to serve", lambda: all(serves(number) for number in self.numbers))

@@ -24,8 +24,7 @@ pub struct SyncCounter {
 pub enum UntrustedDisk {
     /// Its disk has been rolled back to an earlier state.
     #[error(
-        "{} {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one",
-        Self::ROLLED_BACK
+        "the data directory is an older copy: it stands at sync {found}, and a peer has seen it at {known}; put the newest one back, or move this one aside, so that the broker joins as a new one"
     )]
     RolledBack {
         /// The sync counter with which it has started.
@@ -38,11 +37,6 @@ pub enum UntrustedDisk {
         "another broker with the same id is running; if this data directory is a copy, move it aside, so that the broker joins as a new one"
     )]
     Duplicate,
-}
-
-impl UntrustedDisk {
-    /// The beginning of the text of [`Self::RolledBack`]. Brokers of 0.2.0 recognise the error by it, so it must not change.
-    pub const ROLLED_BACK: &str = "the data directory is an older copy: it stands at sync";
 }
 
 /// The newest [`SyncCounter`] of each peer.

@@ -6,6 +6,7 @@ mod budgets;
 mod change;
 mod cluster;
 mod defaults;
+pub(crate) mod format;
 mod group_names;
 mod growth;
 mod limits;
@@ -28,11 +29,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use felix_access::{Invalid, Trust};
 use serde::{Deserialize, Serialize};
 
-use crate::{Release, Requirement, SpecError, StreamClass, StreamSpec};
+use crate::{Release, SpecError, StreamClass, StreamSpec};
 pub use access::PutAuthentication;
 pub use budgets::BudgetRefusal;
 pub use change::Change;
-pub use cluster::{Contact, MAX_BROKERS, Member, REPLICATION_LEVEL, kafka_node_id};
+pub use cluster::{Contact, MAX_BROKERS, Member, kafka_node_id};
 pub use defaults::Omitted;
 pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName, WITHOUT_NAMESPACE};
 pub use growth::{Growth, GrowthRefusal};
@@ -47,45 +48,14 @@ pub use shard::{ShardEntry, ShardRef};
 pub use share_settings::ShareSettings;
 pub use teams::{Team, Teams};
 pub use topics::TopicExtras;
+pub use upgrade::Announcement;
 use upgrade::FinalizedLevel;
-pub use upgrade::{Announcement, UpgradeError};
 pub use zones::{ZONE_GRAMMAR, is_zone};
 
 /// Maximum number of streams. The document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
 /// Maximum length of an owner in bytes. Two Kubernetes names (253 each) and a kind fit.
 const MAX_OWNER_BYTES: usize = 600;
-/// The format of a document without logs. Brokers that do not support durable streams can still read it.
-pub(crate) const FIRST_FORMAT: u32 = 1;
-/// The format of a document with logs.
-const LOGS_FORMAT: u32 = 2;
-/// The format of a document with authentication. Older brokers, which would let every client in, refuse it.
-const AUTHENTICATION_FORMAT: u32 = 3;
-/// The format of a cluster's document.
-pub(crate) const CLUSTER_FORMAT: u32 = 4;
-/// The format of a single broker whose logs may store groups. Older brokers, which would drop their state, refuse it.
-const GROUPS_FORMAT: u32 = 5;
-/// [`GROUPS_FORMAT`] with authentication.
-const GROUPS_AND_AUTHENTICATION_FORMAT: u32 = 6;
-/// The format of a single broker whose document has `finalizedLevel` 4. Some documents with level 5 have it too.
-const LEVEL_4_FORMAT: u32 = 7;
-pub(crate) const LATEST_FORMAT: u32 = level_format(Release::CURRENT, true);
-
-/// The format of a single broker that has finalized the upgrade to 0.4.0 or later. Each level has one format without authentication,
-/// and the next one with it. If a level had no formats of its own, the release before it would report damage.
-const fn level_format(release: Release, has_authentication: bool) -> u32 {
-    let format = LEVEL_4_FORMAT + 2 * (release.level() - Release::V0_4.level());
-    if has_authentication { format + 1 } else { format }
-}
-
-/// Whether a document of this format is damaged if it lacks `authentication`.
-pub(crate) fn needs_authentication(format: u32) -> bool {
-    match format {
-        AUTHENTICATION_FORMAT | GROUPS_AND_AUTHENTICATION_FORMAT => true,
-        LEVEL_4_FORMAT.. => (format - LEVEL_4_FORMAT) % 2 == 1,
-        _ => false,
-    }
-}
 
 /// The metadata of a cluster, as one versioned document.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -104,11 +74,10 @@ pub struct Catalogue {
     /// In a cluster, the ids of the latest changes, by the version that each was applied to.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     changes: BTreeMap<u64, u64>,
-    /// Whether the upgrade to 0.3.0 is finalized. This is a field of its own, because a broker of 0.2.0 in a cluster checks neither
-    /// `format` nor `level`, but refuses an unknown field.
+    /// Set from level 3 on. The last release writes it too, and the oldest one refuses it.
     #[serde(default, skip_serializing_if = "is_default")]
     stores_groups: bool,
-    /// The finalized level, if it is above 3. Release 0.3.0 refuses this field in the same way.
+    /// The finalized level. Documents below level 4 lack it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     finalized_level: Option<FinalizedLevel>,
     #[serde(default, skip_serializing_if = "is_default")]
@@ -141,7 +110,7 @@ pub struct StreamEntry {
     /// Set while a team's stream has a `spec.maxBytes` that its owner has not given.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub default_max_bytes: Option<u64>,
-    /// The settings that Kafka's clients have given the topic. Below level 6, only those for which the spec has no field.
+    /// The settings that Kafka's clients have given the topic. A topic that was stored below level 6 has only those for which the spec has no field.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub topic_settings: BTreeMap<String, String>,
     /// The replication factor that Kafka's clients have asked for, if the stream has more replicas than that.
@@ -232,9 +201,6 @@ pub enum ChangeError {
     /// The catalogue is full.
     #[error("the catalogue has reached its limit of {MAX_STREAMS} streams; delete some first")]
     Full,
-    /// The change stores something that older releases could not read. It succeeds after [`Catalogue::finalize_upgrade`].
-    #[error("{} need all brokers at {} or later, without held formats; finish the upgrade", .0.feature, .0.release)]
-    NotFinalized(Requirement),
     /// A step of a restore is refused, or a restore has the name.
     #[error(transparent)]
     Restore(#[from] RestoreRefusal),
@@ -247,10 +213,15 @@ pub enum ChangeError {
 }
 
 impl Catalogue {
-    /// The first, empty document of a cluster.
+    /// The first, empty document of a cluster, with the formats of the previous release.
     pub fn new(cluster_id: &str) -> Self {
-        Self {
-            format: level_format(Release::PREVIOUS, false),
+        Self::with_formats(cluster_id, Release::PREVIOUS)
+    }
+
+    /// The same, finalized at a release.
+    pub(crate) fn with_formats(cluster_id: &str, release: Release) -> Self {
+        let mut first = Self {
+            format: format::FIRST_FORMAT,
             cluster_id: cluster_id.to_owned(),
             version: 1,
             streams: BTreeMap::new(),
@@ -258,14 +229,16 @@ impl Catalogue {
             authentication: None,
             cluster: None,
             changes: BTreeMap::new(),
-            stores_groups: true,
-            finalized_level: Some(FinalizedLevel(Release::PREVIOUS)),
+            stores_groups: false,
+            finalized_level: None,
             limits: Limits::default(),
             restores: BTreeMap::new(),
             teams: Teams::default(),
             volumes: BTreeMap::new(),
             share_settings: BTreeMap::new(),
-        }
+        };
+        first.set_level(release);
+        first
     }
 
     /// The cluster that this document is about.
@@ -300,25 +273,6 @@ impl Catalogue {
     /// Whether any stream, live or deleted, has logs.
     pub fn has_logs(&self) -> bool {
         !self.deleted.is_empty() || self.durable_streams().next().is_some()
-    }
-
-    /// The oldest format that can hold the document.
-    fn oldest_format(&self) -> u32 {
-        if self.cluster.is_some() {
-            CLUSTER_FORMAT
-        } else if self.is_finalized(Release::V0_4) {
-            level_format(self.finalized_release(), self.authentication.is_some())
-        } else if self.stores_groups && self.authentication.is_some() {
-            GROUPS_AND_AUTHENTICATION_FORMAT
-        } else if self.stores_groups {
-            GROUPS_FORMAT
-        } else if self.authentication.is_some() {
-            AUTHENTICATION_FORMAT
-        } else if self.has_logs() {
-            LOGS_FORMAT
-        } else {
-            FIRST_FORMAT
-        }
     }
 
     /// Creates a stream, or changes one that has the same owner or none.
@@ -359,7 +313,6 @@ impl Catalogue {
             return Err(RestoreRefusal::InProgress.into());
         }
         let is_full = self.streams.len() + self.restores.len() + self.deleted.len() >= MAX_STREAMS;
-        let finalized = self.check_finalized(put.requirements());
         let Some(entry) = self.streams.get_mut(put.name) else {
             if is_full {
                 return Err(ChangeError::Full);
@@ -368,11 +321,7 @@ impl Catalogue {
             if put.spec.class == StreamClass::Quorum {
                 self.place_replicas(&mut entry.shards, self.version + 1, unreachable)?;
             }
-            finalized?;
             self.streams.insert(put.name.to_owned(), entry);
-            if put.spec.class == StreamClass::Durable {
-                self.format = self.format.max(LOGS_FORMAT);
-            }
             self.version += 1;
             self.place_shards_avoiding(unreachable);
             return Ok(PutOutcome::Created);
@@ -390,7 +339,6 @@ impl Catalogue {
             self.grow(entry, put, unreachable)?;
             return Ok(PutOutcome::Changed);
         }
-        finalized?;
         let before = entry.clone();
         entry.owner = Some(put.owner.to_owned());
         entry.set_spec(put.spec);
@@ -432,7 +380,6 @@ impl Catalogue {
         self.version += u64::from(!self.deleted(broker).is_disjoint(incarnations));
         self.deleted_mut(broker)
             .retain(|deleted| !incarnations.contains(deleted));
-        self.format = self.oldest_format();
     }
 
     fn deleted_mut(&mut self, broker: u64) -> &mut BTreeSet<String> {
@@ -675,9 +622,9 @@ mod tests {
             }]
         );
         catalogue.delete_stream("orders", "a", None).unwrap();
-        assert_eq!((catalogue.deleted(0), catalogue.format), (&incarnations, 2));
+        assert_eq!(catalogue.deleted(0), &incarnations);
         catalogue.forget_deleted(0, &incarnations);
-        let as_released = r#"{"format":1,"clusterId":"c","version":5,"streams":{}}"#;
+        let as_released = r#"{"format":13,"clusterId":"c","version":5,"streams":{},"storesGroups":true,"finalizedLevel":7}"#;
         assert_eq!(serde_json::to_string(&catalogue).unwrap(), as_released);
     }
 

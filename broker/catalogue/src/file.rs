@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use crate::{
-    Catalogue, Store, SwapError, SwapFuture,
-    catalogue::{CLUSTER_FORMAT, FIRST_FORMAT, LATEST_FORMAT, needs_authentication},
+    Catalogue, Release, Store, SwapError, SwapFuture,
+    catalogue::format::{CLUSTER_FORMAT, FIRST_FORMAT, LATEST_FORMAT, needs_authentication},
     reserve::{refill_reserve, with_reserve},
 };
 
@@ -108,11 +108,11 @@ impl FileStore {
         rename_and_sync(directory)
     }
 
-    /// Opens the catalogue of `cluster_id` in `directory`, or writes the first, empty one. Blocks.
+    /// Opens the catalogue of `cluster_id` in `directory`, or writes the first, empty one with the `formats` of a release. Blocks.
     ///
     /// # Errors
     /// See [`OpenError`].
-    pub fn open(directory: &Path, cluster_id: &str) -> Result<Self, OpenError> {
+    pub fn open(directory: &Path, cluster_id: &str, formats: Release) -> Result<Self, OpenError> {
         let path = directory.join(FILE);
         let io = |source| OpenError::Io {
             path: path.clone(),
@@ -128,7 +128,7 @@ impl FileStore {
             }
             Some(catalogue) => catalogue,
             None => {
-                let first = Catalogue::new(cluster_id);
+                let first = Catalogue::with_formats(cluster_id, formats);
                 write_temporary(directory, &first).map_err(io)?;
                 rename_and_sync(directory).map_err(io)?;
                 first

@@ -18,13 +18,12 @@ mod zones;
 pub use catalogue::{
     Announcement, BeginRestore, BudgetRefusal, Catalogue, Change, ChangeError, Contact, GroupNames, Growth,
     GrowthRefusal, Limits, MAX_BROKERS, Member, Move, NameRefusal, NameUse, Omitted, PutAuthentication,
-    PutOutcome, PutStream, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, Replicas, Restore,
-    RestoreRefusal, RestoredShard, ShardEntry, ShardRef, ShareSettings, SharedName, StreamEntry, Team, Teams,
-    TopicExtras, UpgradeError, VolumeRoom, WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_zone,
-    kafka_node_id,
+    PutOutcome, PutStream, REPLICATION_FACTOR, ReplicaEntry, Replicas, Restore, RestoreRefusal,
+    RestoredShard, ShardEntry, ShardRef, ShareSettings, SharedName, StreamEntry, Team, Teams, TopicExtras,
+    VolumeRoom, WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_zone, kafka_node_id,
 };
 pub use charge::{CHARGE_PER_ID, Resources};
-pub use felix_fields::{MAX_AGE_SECONDS, Release, Requirement};
+pub use felix_fields::{MAX_AGE_SECONDS, Release};
 pub use file::{FileStore, OpenError};
 pub use reader_room::{
     ConnectionLimits, ConnectionUse, PlannedGrowth, ReaderCost, ReaderLoad, ReopeningShard, ShardDemand,

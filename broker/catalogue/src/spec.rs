@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_access::Rule;
-use felix_fields::{MAX_AGE_SECONDS, Requirement, STREAM_FIELDS, history_warning};
+use felix_fields::{MAX_AGE_SECONDS, STREAM_FIELDS, history_warning};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
@@ -432,13 +432,6 @@ impl StreamSpec {
             .map(|field| field.path)
             .or_else(|| (next.shards < self.shards).then_some("spec.shards"))
     }
-
-    /// What the fields that are set require. A field with its default is not stored, and so requires nothing.
-    pub(crate) fn requirements(&self) -> Vec<Requirement> {
-        let spec = json!(self);
-        let set = STREAM_FIELDS.iter().filter(|field| field.is_set(&spec));
-        set.filter_map(|field| field.requirement).collect()
-    }
 }
 
 #[cfg(test)]
@@ -528,13 +521,12 @@ mod tests {
     }
 
     #[test]
-    fn compression_is_read_as_people_write_it_and_needs_its_release_only_when_it_is_on() {
+    fn compression_is_read_as_people_write_it_and_is_stored_only_when_it_is_on() {
         let read = |word: &str| serde_json::from_str::<StreamSpec>(&format!(r#"{{"compression":{word}}}"#));
         let lz4 = read(r#"" LZ4""#).unwrap();
         assert_eq!(json!(lz4)["compression"], "lz4");
-        assert_eq!(lz4.requirements(), [Requirement::COMPRESSION]);
         for off in [r#""None""#, "null"] {
-            assert_eq!(read(off).unwrap().requirements(), []);
+            assert_eq!(json!(read(off).unwrap()).get("compression"), None);
         }
         let error = read(r#""gzip""#).unwrap_err().to_string();
         assert!(error.contains("use zstd, lz4 or none"), "{error}");

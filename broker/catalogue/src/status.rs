@@ -33,7 +33,7 @@ pub struct ReplicaStatus {
     /// The status of its Raft group, if it is the leader and serves clients.
     #[serde(rename = "lead")]
     pub leader_status: Option<LeaderStatus>,
-    /// The voters that it knows to be committed, if its own log lists it as a member. Brokers of 0.2.0 do not report this.
+    /// The voters that it knows to be committed, if its own log lists it as a member.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub voters: Option<Voters>,
 }

@@ -336,30 +336,3 @@ async fn a_stream_without_a_class_keeps_its_records_through_a_restart() {
     }
     broker.shutdown().await;
 }
-
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn a_change_that_finalizes_the_upgrade_does_not_conflict_with_itself() {
-    for (path, mut body) in [
-        (
-            "streams/orders",
-            json!({"owner": "a", "spec": {"compression": "zstd"}}),
-        ),
-        ("limits", json!({"spec": {"defaultRetentionBytes": 1 << 30}})),
-    ] {
-        let (broker, api) = broker_and_api().await;
-        let path = format!("/api/v1/{path}");
-        let (_, before) = api.call(Method::GET, "/api/v1/broker", None).await;
-        let version = before["catalogueVersion"].as_u64().unwrap();
-        for (expected, is_accepted) in [(version + 1, false), (version, true)] {
-            body["catalogueVersion"] = json!(expected);
-            let (status, response) = api.call(Method::PUT, &path, Some(body.clone())).await;
-            assert_eq!(status < 300, is_accepted, "{response}");
-            let (_, after) = api.call(Method::GET, "/api/v1/broker", None).await;
-            assert_eq!(
-                after["finalizedRelease"] != before["finalizedRelease"],
-                is_accepted
-            );
-        }
-        broker.shutdown().await;
-    }
-}

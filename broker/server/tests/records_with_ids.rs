@@ -154,9 +154,8 @@ async fn a_growth_whose_ids_would_not_fit_is_told_the_number_of_shards_that_does
 }
 
 #[tokio::test]
-async fn a_window_waits_for_the_end_of_an_upgrade_and_has_to_fit_the_memory() {
+async fn a_window_has_to_fit_the_memory() {
     for (flag, window, status, words) in [
-        ("--hold-formats-at=0.3", 100, 409, "remove hold_formats_at"),
         (
             "--memory-budget=64MiB",
             40_961,

@@ -19,7 +19,7 @@ mod routing;
 pub(crate) mod shard_leader;
 pub(crate) mod store;
 pub(crate) mod trust;
-pub(crate) mod upgrade_gate;
+pub(crate) mod upgrade;
 pub(crate) mod upload;
 
 use std::{sync::Arc, time::Duration};
@@ -58,7 +58,7 @@ pub struct Cluster {
     pub(crate) peers: Arc<Peers>,
     pub(crate) port: PeerPort,
     pub(crate) replication: Arc<ReplicationTransport>,
-    /// The feature level that this broker announces to its peers. It is that of an older release while formats are held.
+    /// The feature level that this broker announces to its peers. It is that of the previous release while formats are held.
     level: u32,
     pub(crate) started: SyncCounter,
     join: Vec<String>,

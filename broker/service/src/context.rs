@@ -3,6 +3,7 @@
 use std::{fmt::Display, sync::Arc, time::Duration};
 
 use arc_swap::ArcSwap;
+use felix_catalogue::Release;
 use felix_wire::{Nanos, ShardId};
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use crate::{
         shutdown::Stopping,
         warnings::Warnings,
     },
-    cluster::{Cluster, as_owner, shard_leader::ShardLeader, upgrade_gate::UpgradeGate},
+    cluster::{Cluster, as_owner, shard_leader::ShardLeader},
     net::udp::Buffers,
     shards::{
         catalogue::CatalogueService, disk_reads::DiskReads, key_searches::KeySearches,
@@ -40,7 +41,10 @@ pub struct BrokerContext {
     pub(crate) catalogue: Arc<CatalogueService>,
     pub(crate) cluster: Option<Arc<Cluster>>,
     pub(crate) sessions: Arc<Sessions>,
-    pub(crate) upgrade_gate: UpgradeGate,
+    /// The release whose formats this broker writes.
+    pub(crate) formats: Release,
+    /// Whether this process has found a catalogue that was older than the previous release.
+    pub(crate) has_found_older_catalogue: bool,
     pub(crate) disk_reads: Arc<DiskReads>,
     pub(crate) unpacker: Unpacker,
     pub(crate) key_searches: Arc<KeySearches>,
@@ -86,11 +90,6 @@ impl BrokerContext {
     /// The sessions of all clients.
     pub fn sessions(&self) -> &Arc<Sessions> {
         &self.sessions
-    }
-
-    /// Says which features all brokers have.
-    pub fn upgrade_gate(&self) -> &UpgradeGate {
-        &self.upgrade_gate
     }
 
     /// The broker's counters.

@@ -24,7 +24,6 @@ pub use crate::{
         settings,
         shutdown::{DRAIN_INTERVAL, Phase, Stopping},
     },
-    cluster::upgrade_gate::{Feature, UpgradeGate},
     context::BrokerContext,
     service::local_shard::LocalShard,
     shards::shard::Ended,
@@ -97,7 +96,7 @@ pub mod streams {
     pub use crate::{
         service::{
             deletion,
-            streams::{NewStream, PutError, PutMode, StreamManager, Unowned, revision},
+            streams::{NewStream, PutMode, StreamManager, Unowned, revision},
         },
         shards::{
             catalogue::{CatalogueError, CatalogueService},

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::{Requirement, STREAM_FIELDS};
+use crate::STREAM_FIELDS;
 
 /// The description of one field of a stream.
 #[derive(Debug, PartialEq, Eq)]
@@ -21,8 +21,6 @@ pub struct Field {
     pub scope: Scope,
     /// Whether it may change after the stream was created.
     pub can_change: bool,
-    /// The first release that knows it. `None` if 0.2.0 does, which is the oldest release at which formats can be held.
-    pub requirement: Option<Requirement>,
 }
 
 /// The streams in which a field has an effect.
@@ -72,7 +70,6 @@ impl Field {
             heading: None,
             scope: Scope::All,
             can_change: true,
-            requirement: None,
         }
     }
 
@@ -98,11 +95,6 @@ impl Field {
 
     pub(crate) const fn immutable(mut self) -> Self {
         self.can_change = false;
-        self
-    }
-
-    pub(crate) const fn needs(mut self, requirement: Requirement) -> Self {
-        self.requirement = Some(requirement);
         self
     }
 

@@ -1,6 +1,6 @@
 //! The table of a stream's fields.
 
-use crate::{Field, Kind, Release, Requirement, Scope};
+use crate::{Field, Kind, Scope};
 
 /// Longest retention in seconds: a hundred leap years.
 pub const MAX_AGE_SECONDS: u64 = 36_600 * 24 * 60 * 60;
@@ -11,17 +11,12 @@ pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.shards", Kind::Number).flag("--shards"),
     Field::new("spec.partitioner", Kind::Word { default: "felix" })
         .flag("--partitioner")
-        .immutable()
-        .needs(Requirement::new(
-            "streams with `partitioner: kafka`",
-            Release::V0_4,
-        )),
+        .immutable(),
     Field::new("spec.compaction", Kind::Section)
         .in_resource("spec.compacted")
         .flag("--compacted")
         .only(Scope::WithLog)
-        .immutable()
-        .needs(Requirement::new("compacted streams", Release::V0_4)),
+        .immutable(),
     Field::new("spec.retention.ageSeconds", Kind::Seconds)
         .in_resource("spec.retention.age")
         .flag("--retention-age")
@@ -32,27 +27,19 @@ pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.maxBytes", Kind::Bytes)
         .flag("--max-bytes")
         .heading("MAX BYTES")
-        .only(Scope::WithLog)
-        .needs(Requirement::new("streams with maxBytes", Release::V0_6)),
+        .only(Scope::WithLog),
     Field::new("spec.compaction.deletionRetentionSeconds", Kind::Seconds)
         .in_resource("spec.deletionRetention")
         .flag("--deletion-retention")
         .only(Scope::Compacted),
     Field::new("spec.ringBytes", Kind::Bytes).flag("--ring-bytes"),
-    Field::new("spec.publishBytesPerSecond", Kind::Bytes)
-        .flag("--publish-bytes-per-second")
-        .needs(Requirement::LIMITS),
+    Field::new("spec.publishBytesPerSecond", Kind::Bytes).flag("--publish-bytes-per-second"),
     Field::new("spec.deduplicationWindow", Kind::Number)
         .flag("--deduplication-window")
-        .heading("DEDUPLICATION WINDOW")
-        .needs(Requirement::new(
-            "streams with a deduplicationWindow",
-            Release::V0_4,
-        )),
+        .heading("DEDUPLICATION WINDOW"),
     Field::new("spec.compression", Kind::Word { default: "none" })
         .flag("--compression")
-        .heading("COMPRESSION")
-        .needs(Requirement::COMPRESSION),
+        .heading("COMPRESSION"),
     Field::new("spec.slowSubscriber.allowBlock", Kind::Switch)
         .flag("--allow-block")
         .only(Scope::Memory),
@@ -64,7 +51,5 @@ pub const STREAM_FIELDS: &[Field] = &[
         .only(Scope::Memory),
     Field::new("spec.overload", Kind::Word { default: "pace" }).flag("--overload"),
     Field::new("spec.access", Kind::List),
-    Field::new("spec.team", Kind::Name)
-        .immutable()
-        .needs(Requirement::TEAMS),
+    Field::new("spec.team", Kind::Name).immutable(),
 ];

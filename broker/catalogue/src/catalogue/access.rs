@@ -7,7 +7,6 @@ use felix_access::{
 };
 
 use super::{Catalogue, ChangeError, GroupNames, Teams};
-use crate::Requirement;
 
 /// Maximum memory for the rules of all streams together, which is enough for about 45,000 rules. The document is cloned for each
 /// change.
@@ -57,8 +56,7 @@ impl Catalogue {
         self.team_of(who).is_some() || rules.any(|rule| rule.allows(who, right))
     }
 
-    /// Sets the authentication at `now`, in seconds since 1970. [`Mode::None`] drops all rules, keys and teams, so that older brokers can
-    /// read the document again.
+    /// Sets the authentication at `now`, in seconds since 1970. [`Mode::None`] drops all rules, keys and teams.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -79,10 +77,6 @@ impl Catalogue {
                 .iter()
                 .filter_map(|(name, entry)| put.streams.get(name).or(entry.spec.access.as_ref()));
             check_total_size("streams", lists.flatten())?;
-            let users = (!put.spec.users.is_empty()).then_some(Requirement::USERS);
-            let has_prefix_rules = put.spec.access.iter().any(Rule::has_prefix_or_manage);
-            let prefix_rules = has_prefix_rules.then_some(Requirement::PREFIX_RULES);
-            self.check_finalized(users.into_iter().chain(prefix_rules))?;
             trust
                 .insert(self.authentication.clone().unwrap_or_default())
                 .set_spec(put.spec, now);
@@ -107,7 +101,7 @@ impl Catalogue {
         for (name, before) in readers {
             self.remember_readers(&name, before);
         }
-        self.format = self.oldest_format();
+        self.update_format();
         self.version += u64::from(changed);
         Ok(())
     }
@@ -189,19 +183,19 @@ mod tests {
     }
 
     #[test]
-    fn the_format_is_the_latest_for_as_long_as_tokens_are_checked() {
-        for (class, without_tokens) in [(StreamClass::Memory, 1), (StreamClass::Durable, 2)] {
+    fn the_format_says_whether_tokens_are_checked() {
+        for class in [StreamClass::Memory, StreamClass::Durable] {
             let mut catalogue = Catalogue::new("c");
             set(&mut catalogue, Mode::Token);
             put(&mut catalogue, "orders", class, 1).unwrap();
             assert_eq!(
                 (catalogue.format, catalogue.has_logs()),
-                (3, class == StreamClass::Durable)
+                (14, class == StreamClass::Durable)
             );
             catalogue.forget_deleted(0, &[].into());
-            assert_eq!(catalogue.format, 3);
+            assert_eq!(catalogue.format, 14);
             set(&mut catalogue, Mode::None);
-            assert_eq!(catalogue.format, without_tokens);
+            assert_eq!(catalogue.format, 13);
             let stored = serde_json::to_string(&catalogue).unwrap();
             assert!(
                 !stored.contains("access") && !stored.contains("authentication"),
@@ -211,7 +205,7 @@ mod tests {
     }
 
     #[test]
-    fn a_prefix_and_the_right_manage_wait_for_the_upgrade() {
+    fn a_prefix_and_the_right_manage_are_only_for_rules_of_the_cluster() {
         for rule in [
             r#"{"serviceAccount": "shop/*", "may": ["manage"]}"#,
             r#"{"serviceAccount": "shop/*", "may": ["publish"], "prefix": "shop-"}"#,
@@ -221,11 +215,6 @@ mod tests {
             put.spec.mode = Mode::Token;
             put.spec.access = vec![rule.clone()];
             let mut catalogue = Catalogue::new("c");
-            let refused = catalogue.put_authentication(put.clone(), 0);
-            assert_eq!(refused, Err(ChangeError::NotFinalized(Requirement::PREFIX_RULES)));
-            catalogue
-                .finalize_upgrade(crate::Release::V0_5, |_| None)
-                .unwrap();
             catalogue.put_authentication(put, 0).unwrap();
             let of_a_stream = catalogue.check_access("orders", &[rule]);
             assert_eq!(of_a_stream.unwrap_err().field, "spec.access[0]");

@@ -64,10 +64,6 @@ impl Catalogue {
         let name = put.name;
         check_team_fields(name, &team, &put.spec)?;
         let before = self.streams.get(name).map(|entry| &entry.spec);
-        if before.is_none() {
-            // A request that fails anyway must not finalize an upgrade.
-            self.team(&team)?;
-        }
         let mut next = self.clone();
         let outcome = change(&mut next, put)?;
         let mut entry = next.streams.remove(name).ok_or(ChangeError::NotFound)?;

@@ -5,12 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde::{Deserialize, Serialize};
 
-use super::{CLUSTER_FORMAT, Catalogue, ChangeError, ShardEntry, is_default};
+use super::{Catalogue, ChangeError, ShardEntry, is_default};
 use crate::{SpecError, StreamClass};
 
-/// The feature level from which brokers replicate and move shards. [`crate::Release::level`] gives the level of a broker. A
-/// cluster reaches higher levels only with [`Catalogue::finalize_upgrade`], so that it can be rolled back until then.
-pub const REPLICATION_LEVEL: u32 = crate::Release::V0_2.level();
 /// Maximum number of brokers that are not silent.
 pub const MAX_BROKERS: usize = 9;
 /// Maximum number of listed brokers, including those whose volumes were lost and that nobody has removed.
@@ -30,7 +27,7 @@ pub(super) struct Cluster {
     pub(super) members: BTreeMap<u64, Member>,
     removed: BTreeSet<u64>,
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    level: Option<u32>,
+    pub(super) level: Option<u32>,
 }
 
 /// A broker's identity and addresses. Everything but the id may change with each start.
@@ -85,22 +82,12 @@ impl Catalogue {
         self.cluster.as_ref().map_or(0, |cluster| cluster.bootstrap_id)
     }
 
-    /// The feature level that all brokers have.
+    /// The feature level that the cluster has finalized.
     pub fn level(&self) -> u32 {
         self.cluster
             .as_ref()
             .and_then(|cluster| cluster.level)
             .unwrap_or(1)
-    }
-
-    /// Records that all brokers have this feature level. Older brokers cannot read the document from now on.
-    pub fn raise_level(&mut self, level: u32) {
-        if self.level() < level
-            && let Some(cluster) = &mut self.cluster
-        {
-            cluster.level = Some(level);
-            self.version += 1;
-        }
     }
 
     /// The brokers by their node ids. A broker without peers is not listed, and has the node id 0.
@@ -127,13 +114,13 @@ impl Catalogue {
             bootstrap_id,
             members: [(broker, first_member)].into(),
             removed: BTreeSet::new(),
-            level: self.stores_groups.then(|| self.finalized_release().level()),
+            level: self.finalized_level.map(|level| level.0),
         });
         self.shards_mut().for_each(|(_, shard)| shard.broker = broker);
         if let Some(size) = self.volumes.remove(&0) {
             self.volumes.insert(broker, size);
         }
-        self.format = CLUSTER_FORMAT;
+        self.update_format();
         self.version += 1;
     }
 

@@ -2,7 +2,7 @@
 
 use serde_json::Value;
 
-use super::{Catalogue, ChangeError, REPLICATION_FACTOR, REPLICATION_LEVEL};
+use super::{Catalogue, ChangeError, REPLICATION_FACTOR};
 use crate::{SpecError, StreamClass, StreamSpec};
 
 /// Which fields a request has left out. Its [`StreamSpec`] has the defaults for those.
@@ -40,7 +40,7 @@ impl Catalogue {
             return Ok(StreamClass::Durable);
         }
         let staying = self.members().values().filter(|member| !member.draining);
-        if staying.count() < REPLICATION_FACTOR || self.level() < REPLICATION_LEVEL {
+        if staying.count() < REPLICATION_FACTOR {
             return Err(ChangeError::TooFewBrokers);
         }
         Ok(StreamClass::Quorum)
@@ -127,7 +127,6 @@ mod tests {
     fn cluster_of(brokers: u64) -> Catalogue {
         let mut catalogue = Catalogue::new("c");
         catalogue.bootstrap(1, 1, Contact::default());
-        catalogue.raise_level(REPLICATION_LEVEL);
         let members = &mut catalogue.cluster.as_mut().unwrap().members;
         members.extend((2..=brokers).map(|node_id| (node_id, Member::default())));
         catalogue

@@ -16,7 +16,6 @@ use super::{
     Catalogue, ChangeError, StreamEntry, is_default,
     teams::{KAFKA_GROUP_PREFIX, check_namespace, prefix_of_group},
 };
-use crate::Requirement;
 pub use refusals::{NameRefusal, NameUse};
 
 /// Maximum number of recorded names in a cluster. The document is cloned for each change.
@@ -122,7 +121,6 @@ impl Catalogue {
                 format!("would exceed the {MAX_NAMES} names of a cluster; delete groups that nobody needs");
             return Err(Invalid::new("group", message).into());
         }
-        self.check_finalized([Requirement::GROUP_NAMES])?;
         let users = NameUsers {
             namespaces: [namespace.to_owned()].into(),
             ..NameUsers::default()
@@ -218,7 +216,7 @@ impl Catalogue {
     }
 
     fn records_names(&self) -> bool {
-        !self.teams.teams.is_empty() && self.is_finalized(Requirement::GROUP_NAMES.release)
+        !self.teams.teams.is_empty()
     }
 
     /// The entry of the stream, if the name can have a record there. A team always has the names under its prefix, and the responders

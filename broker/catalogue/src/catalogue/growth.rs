@@ -6,7 +6,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, PutStream, ShardEntry, ShardRef, StreamEntry, is_default};
-use crate::{MAX_SHARDS, Partitioner, Release, Requirement, SpecError, StreamClass, StreamSpec};
+use crate::{MAX_SHARDS, Partitioner, SpecError, StreamClass, StreamSpec};
 
 /// Bytes that an inherited id takes in a log.
 const STORED_ID_BYTES: u64 = 32;
@@ -108,7 +108,7 @@ pub enum GrowthRefusal {
     },
     /// These clients could not go on.
     #[error(
-        "spec.shards cannot rise while clients before 0.6.0 use the stream, or while Kafka's producers send keys to a stream without `partitioner: kafka`; upgrade or stop {0}"
+        "spec.shards cannot rise while Kafka's producers send keys to a stream without `partitioner: kafka`; stop {0}"
     )]
     OlderClients(String),
     /// The broker of this name may have such clients.
@@ -159,20 +159,6 @@ fn cut_count(class: StreamClass, from: u16, to: u16) -> usize {
 
 const fn keeps_ids(spec: &StreamSpec) -> bool {
     spec.class.has_logs() && spec.deduplication_window.is_some()
-}
-
-impl Growth {
-    /// The release that this growth of a stream needs.
-    pub(super) fn requirement(&self, spec: &StreamSpec) -> Requirement {
-        if self.keeps_ids {
-            Requirement::new("more shards for a stream with ids", Release::V0_7)
-        } else if spec.compaction.is_some() && spec.partitioner == Partitioner::Felix {
-            // An older broker would let its deletions expire.
-            Requirement::new("more shards for a compacted stream", Release::V0_7)
-        } else {
-            Requirement::GROWTH
-        }
-    }
 }
 
 impl StreamEntry {
@@ -306,11 +292,6 @@ impl Catalogue {
             cuts: vec![None; cut_count(class, from, to)],
             keeps_ids: keeps_ids(&put.spec),
         };
-        self.check_finalized(
-            put.requirements()
-                .into_iter()
-                .chain([growth.requirement(&put.spec)]),
-        )?;
         entry.growths.push(growth);
         entry.owner = Some(put.owner.to_owned());
         entry.set_spec(put.spec);

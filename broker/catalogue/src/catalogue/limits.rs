@@ -4,7 +4,7 @@ use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, StreamEntry};
 use crate::{
-    MAX_AGE_SECONDS, Requirement,
+    MAX_AGE_SECONDS,
     spec::{MIN_RETENTION_BYTES, SpecError, StreamSpec, check_at_least},
 };
 
@@ -33,9 +33,6 @@ impl Catalogue {
     pub fn put_limits(&mut self, limits: Limits, expected_version: Option<u64>) -> Result<(), ChangeError> {
         self.check_version(expected_version)?;
         limits.check()?;
-        if limits != Limits::default() {
-            self.check_finalized([Requirement::LIMITS])?;
-        }
         self.version += u64::from(limits != self.limits);
         self.limits = limits;
         Ok(())
@@ -98,14 +95,6 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn finalized() -> Catalogue {
-        let mut catalogue = Catalogue::new("c");
-        catalogue
-            .finalize_upgrade(crate::Release::V0_3, |_| None)
-            .unwrap();
-        catalogue
-    }
-
     fn set(catalogue: &mut Catalogue, limits: Value) -> Result<(), ChangeError> {
         catalogue.put_limits(serde_json::from_value(limits).unwrap(), None)
     }
@@ -132,7 +121,7 @@ mod tests {
 
     #[test]
     fn the_default_retention_reaches_only_new_streams_with_logs_and_without_their_own() {
-        let mut catalogue = finalized();
+        let mut catalogue = Catalogue::new("c");
         put(&mut catalogue, "old", durable(None)).unwrap();
         set(&mut catalogue, json!({"defaultRetentionBytes": 2 * MIB})).unwrap();
         put(&mut catalogue, "new", durable(None)).unwrap();
@@ -153,7 +142,7 @@ mod tests {
 
     #[test]
     fn a_stream_that_has_had_its_own_retention_never_falls_back_to_the_default() {
-        let mut catalogue = finalized();
+        let mut catalogue = Catalogue::new("c");
         set(&mut catalogue, json!({"defaultRetentionBytes": MIB})).unwrap();
         put(&mut catalogue, "a", durable(None)).unwrap();
         for bytes in [Some(MIB), None] {
@@ -164,7 +153,7 @@ mod tests {
 
     #[test]
     fn the_default_deletes_no_record_that_is_to_stay_for_ever() {
-        let mut catalogue = finalized();
+        let mut catalogue = Catalogue::new("c");
         set(&mut catalogue, json!({"defaultRetentionBytes": MIB})).unwrap();
         put(&mut catalogue, "old", durable(None)).unwrap();
         for name in ["old", "new"] {
@@ -187,16 +176,6 @@ mod tests {
             };
             field
         };
-        for name in ["a", "b"] {
-            assert_eq!(
-                put(&mut catalogue, name, rate(MIB, 1)),
-                Err(ChangeError::NotFinalized(Requirement::LIMITS))
-            );
-        }
-        assert_eq!(
-            set(&mut catalogue, json!({"connectionsPerIdentity": 1})),
-            Err(ChangeError::NotFinalized(Requirement::LIMITS))
-        );
         let invalid = [
             put(&mut catalogue, "a", rate(MIB, 0)).map(drop),
             put(&mut catalogue, "a", rate(1023, 1)).map(drop),
@@ -217,28 +196,8 @@ mod tests {
     }
 
     #[test]
-    fn a_spec_asks_for_the_latest_release_of_its_fields() {
-        for field in [
-            json!({"compaction": {}}),
-            json!({"partitioner": "kafka"}),
-            json!({"deduplicationWindow": 1}),
-        ] {
-            let mut spec = field.clone();
-            spec["class"] = json!("durable");
-            spec["publishBytesPerSecond"] = json!(MIB);
-            let mut catalogue = Catalogue::new("c");
-            let Err(ChangeError::NotFinalized(needed)) = put(&mut catalogue, "a", spec.clone()) else {
-                panic!("{field} is not refused");
-            };
-            assert_eq!(needed.release, crate::Release::V0_4);
-            catalogue.finalize_upgrade(needed.release, |_| None).unwrap();
-            assert_eq!(put(&mut catalogue, "a", spec), Ok(PutOutcome::Created));
-        }
-    }
-
-    #[test]
     fn limits_reach_the_other_brokers_and_are_left_out_while_unset() {
-        let mut follower = finalized();
+        let mut follower = Catalogue::new("c");
         for limits in [json!({"connectionsPerIdentity": 3}), Value::Null] {
             let mut next = follower.clone();
             let wanted: Option<Limits> = serde_json::from_value(limits.clone()).unwrap();

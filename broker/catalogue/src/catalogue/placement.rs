@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{Catalogue, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, Replicas, ShardEntry};
+use super::{Catalogue, Member, REPLICATION_FACTOR, Replicas, ShardEntry};
 use crate::{SpecError, StreamClass};
 
 /// A count for each broker, of replicas or of leaders.
@@ -160,9 +160,6 @@ impl Catalogue {
             return refuse(format!(
                 "a quorum stream needs {REPLICATION_FACTOR} brokers, and the cluster has {count}; add brokers, or use the class durable"
             ));
-        }
-        if self.level() < REPLICATION_LEVEL {
-            return refuse("not all brokers are known to support quorum streams; upgrade the older ones, and start those that are down".to_owned());
         }
         let replicas = Counts::replicas(self.shards_of(StreamClass::Quorum));
         let is_running =

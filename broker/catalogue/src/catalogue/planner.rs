@@ -4,10 +4,7 @@
 
 use std::{cmp::Reverse, collections::BTreeSet};
 
-use super::{
-    Catalogue, REPLICATION_LEVEL, ReplicaEntry, ShardEntry, ShardRef, StreamEntry, placement::Counts,
-    room::Rooms,
-};
+use super::{Catalogue, ReplicaEntry, ShardEntry, ShardRef, StreamEntry, placement::Counts, room::Rooms};
 use crate::{StreamClass, Zones};
 
 /// Maximum number of concurrent moves for each class. All moves share one rate limit, so this bounds only the memory and the open
@@ -75,9 +72,6 @@ impl Catalogue {
     /// Like [`Self::plan_moves`]. The `full` brokers give back their new replicas of quorum shards, and get others only if a
     /// drain has no other target.
     pub fn plan_moves_avoiding(&mut self, up: &BTreeSet<u64>, full: &BTreeSet<u64>) {
-        if self.level() < REPLICATION_LEVEL {
-            return;
-        }
         let members = self.members();
         let up = &up
             .iter()

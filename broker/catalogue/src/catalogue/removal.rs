@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use super::{
-    Catalogue, ChangeError, Member, REPLICATION_FACTOR, REPLICATION_LEVEL, ReplicaEntry, ShardRef,
-    placement::Counts, replicas::MAJORITY,
+    Catalogue, ChangeError, Member, REPLICATION_FACTOR, ReplicaEntry, ShardRef, placement::Counts,
+    replicas::MAJORITY,
 };
 use crate::{BrokerStatuses, SpecError, StreamClass};
 
@@ -18,13 +18,12 @@ impl Catalogue {
     /// Begins to drain a broker, or cancels that.
     ///
     /// # Errors
-    /// There is no such broker, too few brokers would remain, or some run a version that cannot move shards.
+    /// There is no such broker, or too few brokers would remain.
     pub fn set_draining(&mut self, broker: u64, draining: bool) -> Result<(), ChangeError> {
         let member = self.member(broker)?;
         if member.draining == draining {
             return Ok(());
         }
-        self.check_level()?;
         let staying = self
             .members()
             .iter()
@@ -164,7 +163,6 @@ impl Catalogue {
         let mut durable = Counts::replicas(self.shards_of(StreamClass::Durable));
         let held = self.stored_shards().filter(|(_, shard)| shard.is_held_by(lost));
         for (at, shard) in held.map(|(at, shard)| (at, shard.clone())).collect::<Vec<_>>() {
-            self.check_level()?;
             let replaced = if shard.replicas.is_some() {
                 self.replace_replica_on(&at, lost, &targets, &mut replicas)
             } else {
@@ -277,14 +275,5 @@ impl Catalogue {
         Err(refusal(format!(
             "broker {name} is not known to be down; stop it and wait for 10 s"
         )))
-    }
-
-    fn check_level(&self) -> Result<(), ChangeError> {
-        if self.level() >= REPLICATION_LEVEL {
-            return Ok(());
-        }
-        Err(refusal(
-            "not all brokers are known to be able to move shards; upgrade the older ones, and start those that are down",
-        ))
     }
 }

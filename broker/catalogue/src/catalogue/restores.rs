@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, Growth, PutStream, ShardRef, StreamEntry, is_default, teams::prefix_of};
-use crate::{Release, Requirement, SpecError};
+use crate::SpecError;
 
 /// A stream whose logs are being uploaded, each to the broker in [`super::ShardEntry::broker`].
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -110,7 +110,7 @@ impl Catalogue {
     /// The broker that takes the upload of a shard; `None` if the stream has no such shard.
     ///
     /// # Errors
-    /// The restore has ended, or it cannot be finished, because a broker of release 0.4.0 has removed one of its brokers.
+    /// The restore has ended, or it cannot be finished, because the stored document has lost one of its brokers.
     pub fn upload_target(&self, at: &ShardRef) -> Result<Option<u64>, ChangeError> {
         let shards = &self.restore(&at.stream, &at.incarnation)?.stream.shards;
         for (number, shard) in (0..).zip(shards) {
@@ -151,15 +151,6 @@ impl Catalogue {
         } else if begin.epochs.len() != usize::from(spec.shards) {
             return invalid("ends", "must have one offset for each shard");
         }
-        let growths = begin.growths.iter().map(|growth| growth.requirement(&spec));
-        self.check_finalized(
-            begin
-                .put
-                .requirements()
-                .into_iter()
-                .chain([Requirement::RESTORES])
-                .chain(growths),
-        )?;
         let mut next = self.clone();
         next.cancel_restore(name);
         next.write_stream(begin.put, unreachable)?;
@@ -216,14 +207,13 @@ impl Catalogue {
         Ok(())
     }
 
-    /// Records that the upload of a shard is complete. `restored` is stored only if all brokers can read it.
+    /// Records that the upload of a shard is complete.
     ///
     /// # Errors
     /// [`RestoreRefusal::Ended`].
     pub fn complete_upload(&mut self, at: &ShardRef, restored: RestoredShard) -> Result<(), ChangeError> {
         self.record_upload(at, true)?;
-        if self.is_finalized(Release::V0_5)
-            && let Some(restore) = self.restores.get_mut(&at.stream)
+        if let Some(restore) = self.restores.get_mut(&at.stream)
             && let Some(shard) = restore.stream.shards.get_mut(at.shard as usize)
         {
             shard.restored = Some(restored);

@@ -33,7 +33,7 @@ pub struct ShardEntry {
     /// The move of a durable shard that is in progress.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub moving: Option<Move>,
-    /// Set if the shard was restored from a backup. A cluster whose upgrade to 0.5.0 is not finalized does not record that.
+    /// Set if the shard was restored from a backup. A restore below level 5 has not recorded that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub restored: Option<RestoredShard>,
 }

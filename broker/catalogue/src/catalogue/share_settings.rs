@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::{Catalogue, ChangeError};
-use crate::{Requirement, SpecError};
+use crate::SpecError;
 
 /// The most groups that have settings. The document is rewritten as a whole on each change.
 const MAX_GROUPS: usize = 1000;
@@ -25,7 +25,7 @@ impl Catalogue {
     /// Replaces the settings of a share group. The caller has checked them.
     ///
     /// # Errors
-    /// The upgrade is not finalized, or too many groups have settings. The document is then unchanged.
+    /// Too many groups have settings. The document is then unchanged.
     pub fn put_share_settings(&mut self, group: &str, settings: ShareSettings) -> Result<(), ChangeError> {
         if settings.is_empty() {
             self.version += u64::from(self.share_settings.remove(group).is_some());
@@ -36,7 +36,6 @@ impl Catalogue {
             Some(_) => {}
             None => self.check_room_for_settings(group)?,
         }
-        self.check_finalized([Requirement::SHARE_GROUPS])?;
         self.share_settings.insert(group.to_owned(), settings);
         self.version += 1;
         Ok(())
@@ -74,18 +73,9 @@ mod tests {
         [("share.delivery.count.limit".to_owned(), attempts.to_owned())].into()
     }
 
-    fn finalized() -> Catalogue {
-        let mut catalogue = Catalogue::new("c");
-        let release = Requirement::SHARE_GROUPS.release;
-        catalogue.finalize_upgrade(release, |_| None).unwrap();
-        catalogue
-    }
-
     #[test]
-    fn settings_wait_for_the_upgrade_and_reach_followers() {
-        let refused = Catalogue::new("c").put_share_settings("workers", limit("3"));
-        assert_eq!(refused, Err(ChangeError::NotFinalized(Requirement::SHARE_GROUPS)));
-        let mut follower = finalized();
+    fn settings_reach_followers() {
+        let mut follower = Catalogue::new("c");
         for settings in [limit("3"), limit("4"), ShareSettings::new()] {
             let mut next = follower.clone();
             next.put_share_settings("workers", settings.clone()).unwrap();
@@ -101,7 +91,7 @@ mod tests {
 
     #[test]
     fn the_number_of_groups_is_limited() {
-        let mut catalogue = finalized();
+        let mut catalogue = Catalogue::new("c");
         for number in 0..MAX_GROUPS {
             catalogue
                 .put_share_settings(&number.to_string(), limit("3"))

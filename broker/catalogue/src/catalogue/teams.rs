@@ -6,7 +6,7 @@ use felix_access::{Identity, Invalid, Mode, Right, printable};
 use serde::{Deserialize, Serialize};
 
 use super::{Catalogue, ChangeError, NameRefusal};
-use crate::{MIN_RETENTION_BYTES, Requirement, Resources};
+use crate::{MIN_RETENTION_BYTES, Resources};
 
 /// Maximum number of teams. Each has its own series of metrics.
 const MAX_TEAMS: usize = 1000;
@@ -95,15 +95,12 @@ impl Catalogue {
         self.check_version(expected_version)?;
         teams.check()?;
         if teams.teams.is_empty() {
-            // Older releases can read a document that has never had a team.
             teams.volume_bytes = None;
             self.volumes.clear();
             self.forget_earlier_readers();
         } else if self.mode() == Mode::None {
             let message = "would have no effect, since this broker lets everybody in; set the type of its authentication to token first";
             return Err(Invalid::new("spec.teams", message).into());
-        } else {
-            self.check_finalized([Requirement::TEAMS])?;
         }
         self.version += u64::from(teams != self.teams);
         self.teams = teams;

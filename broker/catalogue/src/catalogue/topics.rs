@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use super::{Catalogue, ChangeError, PutOutcome, PutStream, StreamEntry};
-use crate::{REPLICATION_FACTOR, Release, StreamClass};
+use crate::{REPLICATION_FACTOR, StreamClass};
 
 /// The part of a topic's settings that is not in its spec.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -28,20 +28,14 @@ impl StreamEntry {
         }
     }
 
-    /// Leaves out what the `finalized` release cannot read.
-    fn store_extras(&mut self, extras: &TopicExtras, finalized: Release) {
-        if finalized >= Release::V0_5 {
-            self.topic_settings.clone_from(&extras.settings);
-        }
-        if finalized >= Release::V0_6 {
-            self.topic_replicas = extras.replicas;
-        }
+    fn store_extras(&mut self, extras: &TopicExtras) {
+        self.topic_settings.clone_from(&extras.settings);
+        self.topic_replicas = extras.replicas;
     }
 }
 
 impl Catalogue {
-    /// Like [`Self::put_stream_avoiding`], for a topic. Until the upgrade to 0.5.0 is finalized, the extra settings are left out.
-    /// The caller refuses a topic whose records depend on them.
+    /// Like [`Self::put_stream_avoiding`], for a topic.
     ///
     /// # Errors
     /// See [`ChangeError`]; the document is then unchanged.
@@ -64,11 +58,10 @@ impl Catalogue {
     ) -> Result<PutOutcome, ChangeError> {
         let name = put.name;
         let spec = put.spec.clone();
-        let finalized = self.finalized_release();
         let outcome = self.write_stream(put, unreachable)?;
         let entry = self.streams.get_mut(name).ok_or(ChangeError::NotFound)?;
         let before = entry.clone();
-        entry.store_extras(extras, finalized);
+        entry.store_extras(extras);
         if extras.lifts_default_retention {
             entry.default_retention_bytes = None;
             entry.set_spec(spec);
@@ -80,8 +73,7 @@ impl Catalogue {
         Ok(outcome)
     }
 
-    /// Gives a stream that is being restored the owner and the extra settings that it had as a topic. The settings wait for the
-    /// upgrade, as in [`Self::put_topic`].
+    /// Gives a stream that is being restored the owner and the extra settings that it had as a topic.
     ///
     /// # Errors
     /// The restore has ended.
@@ -93,10 +85,9 @@ impl Catalogue {
         extras: &TopicExtras,
     ) -> Result<(), ChangeError> {
         self.restore(name, incarnation)?;
-        let finalized = self.finalized_release();
         if let Some(restore) = self.restores.get_mut(name) {
             restore.stream.owner = Some(owner.to_owned());
-            restore.stream.store_extras(extras, finalized);
+            restore.stream.store_extras(extras);
         }
         self.version += 1;
         Ok(())
@@ -109,7 +100,7 @@ mod tests {
     use crate::StreamSpec;
 
     #[test]
-    fn extra_settings_wait_for_the_upgrade_and_a_repeat_changes_nothing() {
+    fn extra_settings_are_stored_and_a_repeat_changes_nothing() {
         let put = PutStream {
             name: "windows",
             owner: "kafka",
@@ -127,22 +118,15 @@ mod tests {
             lifts_default_retention: false,
         };
         let mut catalogue = Catalogue::new("c");
-        catalogue.put_topic(put.clone(), &extras, &[]).unwrap();
-        assert!(
-            !serde_json::to_string(&catalogue)
-                .unwrap()
-                .contains("topicSettings")
-        );
-        catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();
+        catalogue
+            .put_topic(put.clone(), &TopicExtras::default(), &[])
+            .unwrap();
         let version = catalogue.version();
         for outcome in [PutOutcome::Changed, PutOutcome::Same] {
             assert_eq!(catalogue.put_topic(put.clone(), &extras, &[]), Ok(outcome));
             assert_eq!(catalogue.version(), version + 1);
         }
         assert_eq!(catalogue.streams()["windows"].topic_settings, extras.settings);
-        assert_eq!(catalogue.streams()["windows"].topic_replicas, None);
-        catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
-        catalogue.put_topic(put, &extras, &[]).unwrap();
         let entry = &catalogue.streams()["windows"];
         assert_eq!((entry.topic_replicas, entry.listed_replicas()), (Some(2), 1));
     }

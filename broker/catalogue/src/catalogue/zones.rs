@@ -1,6 +1,6 @@
 //! The zones of the brokers in the catalogue.
 
-use super::{Catalogue, ChangeError, Replicas, removal::refusal};
+use super::{Catalogue, ChangeError, Replicas};
 use crate::{SpecError, StreamClass, Zones};
 
 /// What a zone's name must be, for messages. Every value of a Kubernetes label but the empty one is such a name.
@@ -19,29 +19,15 @@ impl Catalogue {
         Zones::new(members.filter_map(|(node_id, member)| Some((*node_id, member.zone.as_deref()?))))
     }
 
-    /// Checks the arguments of [`Self::set_zone`], so that no upgrade is finalized for a request that is then refused.
+    /// Sets or removes the zone of a broker. The planner then moves the replicas that this leaves badly spread.
     ///
     /// # Errors
     /// There is no such broker, or the name is invalid.
-    pub fn check_zone(&self, broker: u64, zone: Option<&str>) -> Result<(), ChangeError> {
+    pub fn set_zone(&mut self, broker: u64, zone: Option<&str>) -> Result<(), ChangeError> {
         self.member(broker)?;
         if zone.is_some_and(|name| !is_zone(name)) {
             let message = format!("must be {ZONE_GRAMMAR}");
             return Err(SpecError::new("zone", message).into());
-        }
-        Ok(())
-    }
-
-    /// Sets or removes the zone of a broker. The planner then moves the replicas that this leaves badly spread.
-    ///
-    /// # Errors
-    /// Those of [`Self::check_zone`], or the upgrade is not finalized.
-    pub fn set_zone(&mut self, broker: u64, zone: Option<&str>) -> Result<(), ChangeError> {
-        self.check_zone(broker, zone)?;
-        if zone.is_some() && !self.is_finalized(crate::Release::V0_3) {
-            return Err(refusal(
-                "0.2.0 cannot read zones; upgrade all brokers, and remove hold_formats_at",
-            ));
         }
         if let Some(member) = self
             .member_mut(broker)

@@ -2,7 +2,7 @@
 
 use std::{fs, sync::Arc};
 
-use felix_catalogue::{Catalogue, FileStore, OpenError, PutStream, Store, StreamSpec, SwapError};
+use felix_catalogue::{Catalogue, FileStore, OpenError, PutStream, Release, Store, StreamSpec, SwapError};
 
 fn with_stream(catalogue: &Catalogue, name: &str) -> Catalogue {
     let mut next = catalogue.clone();
@@ -25,7 +25,7 @@ fn current(store: &FileStore) -> Arc<Catalogue> {
 #[tokio::test]
 async fn a_swap_survives_a_new_opening() {
     let directory = tempfile::tempdir().unwrap();
-    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let store = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     let before = current(&store);
     let mut watch = store.watch();
     let next = with_stream(&before, "orders");
@@ -37,14 +37,14 @@ async fn a_swap_survives_a_new_opening() {
     watch.changed().await.unwrap();
     assert_eq!(**watch.borrow(), next);
     drop(store);
-    let again = FileStore::open(directory.path(), "c1").unwrap();
+    let again = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     assert_eq!(*current(&again), next);
 }
 
 #[tokio::test]
 async fn the_second_of_two_writers_is_told_the_version() {
     let directory = tempfile::tempdir().unwrap();
-    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let store = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     let seen = current(&store);
     store
         .compare_and_swap(seen.version(), with_stream(&seen, "first"))
@@ -69,7 +69,7 @@ async fn the_second_of_two_writers_is_told_the_version() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn of_many_writers_each_change_is_kept() {
     let directory = tempfile::tempdir().unwrap();
-    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let store = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     let writers = (0..8).map(|index| {
         let store = store.clone();
         tokio::spawn(async move {
@@ -87,7 +87,7 @@ async fn of_many_writers_each_change_is_kept() {
     for writer in writers.collect::<Vec<_>>() {
         writer.await.unwrap();
     }
-    let again = FileStore::open(directory.path(), "c1").unwrap();
+    let again = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     assert_eq!(current(&again).streams().len(), 8);
     assert_eq!(current(&again).version(), 9);
 }
@@ -95,8 +95,8 @@ async fn of_many_writers_each_change_is_kept() {
 #[test]
 fn another_clusters_catalogue_is_refused() {
     let directory = tempfile::tempdir().unwrap();
-    FileStore::open(directory.path(), "c1").unwrap();
-    let refused = FileStore::open(directory.path(), "c2").unwrap_err();
+    FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
+    let refused = FileStore::open(directory.path(), "c2", Release::CURRENT).unwrap_err();
     assert!(
         matches!(&refused, OpenError::OtherCluster { found, .. } if found == "c1"),
         "{refused}"
@@ -109,7 +109,7 @@ fn damage_and_a_later_format_are_told_apart() {
     let file = directory.path().join("catalogue.json");
     fs::write(&file, b"{\"format\":1,\"clusterId\":").unwrap();
     assert!(matches!(
-        FileStore::open(directory.path(), "c1"),
+        FileStore::open(directory.path(), "c1", Release::CURRENT),
         Err(OpenError::Damaged { .. })
     ));
     for format in [3, 8, 10] {
@@ -117,7 +117,7 @@ fn damage_and_a_later_format_are_told_apart() {
             format!(r#"{{"format":{format},"clusterId":"c1","version":2,"streams":{{}}}}"#);
         fs::write(&file, without_authentication).unwrap();
         assert!(matches!(
-            FileStore::open(directory.path(), "c1"),
+            FileStore::open(directory.path(), "c1", Release::CURRENT),
             Err(OpenError::Damaged { .. })
         ));
     }
@@ -132,7 +132,7 @@ fn damage_and_a_later_format_are_told_apart() {
     ));
     fs::write(&file, b"{\"format\":99,\"anything\":true}").unwrap();
     assert!(matches!(
-        FileStore::open(directory.path(), "c1"),
+        FileStore::open(directory.path(), "c1", Release::CURRENT),
         Err(OpenError::Format { found: 99, .. })
     ));
 }
@@ -140,7 +140,7 @@ fn damage_and_a_later_format_are_told_apart() {
 #[tokio::test]
 async fn a_failed_write_changes_nothing() {
     let directory = tempfile::tempdir().unwrap();
-    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let store = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     let seen = current(&store);
     // A directory in the place of the temporary file makes the write fail, also for root.
     fs::create_dir(directory.path().join("catalogue.json.tmp")).unwrap();
@@ -158,7 +158,7 @@ async fn a_failed_write_changes_nothing() {
 #[tokio::test]
 async fn a_refused_rename_does_not_stop_later_changes() {
     let directory = tempfile::tempdir().unwrap();
-    let store = FileStore::open(directory.path(), "c1").unwrap();
+    let store = FileStore::open(directory.path(), "c1", Release::CURRENT).unwrap();
     let seen = current(&store);
     let path = directory.path().join("catalogue.json");
     let swap = || store.compare_and_swap(seen.version(), with_stream(&seen, "orders"));

@@ -222,19 +222,7 @@ fn moves_are_reverted_if_their_only_target_dies_or_is_drained() {
 }
 
 #[test]
-fn nothing_new_is_written_while_a_broker_is_older() {
-    let mut world = World::of_level_one(3);
-    world.put(Durable, 12).unwrap();
-    world.start(4);
-    assert_refused(world.put(Quorum, 1), "upgrade the older ones");
-    assert_refused(world.0.set_draining(4, true), "upgrade the older ones");
-    assert!(world.run_until_stable().is_empty());
-    let document = serde_json::to_string(&world.0).unwrap();
-    for field in ["level", "copies", "moving", "losses", "dropped", "draining"] {
-        assert!(!document.contains(field), "{field}");
-    }
-    world.0.check_can_join(1).unwrap();
-    assert!(World::new(3).0.check_can_join(1).is_err());
+fn a_quorum_stream_needs_three_brokers() {
     assert_refused(
         World::new(2).put(Quorum, 1),
         "needs 3 brokers, and the cluster has 2",

@@ -2,8 +2,8 @@
 
 use felix_access::Mode;
 use felix_catalogue::{
-    Announcement, BeginRestore, Catalogue, ChangeError, Limits, PutAuthentication, PutOutcome, PutStream,
-    Release, Requirement, Teams, TopicExtras,
+    BeginRestore, Catalogue, ChangeError, Limits, PutAuthentication, PutOutcome, PutStream, Teams,
+    TopicExtras,
 };
 use proptest::prelude::*;
 use serde_json::{Value, from_value, json};
@@ -28,11 +28,6 @@ fn set_mode(catalogue: &mut Catalogue, mode: Mode) {
 fn world(brokers: u64, disk_mib: u64) -> World {
     let mut world = World::new(brokers);
     set_mode(&mut world.0, Mode::Token);
-    let hello = Announcement {
-        boot_id: 1,
-        level: Release::V0_6.level(),
-    };
-    world.0.finalize_upgrade(Release::V0_6, |_| Some(hello)).unwrap();
     world.0.put_teams(teams(disk_mib), None).unwrap();
     world.0.record_volume(1, 1024 * MIB);
     world
@@ -66,7 +61,7 @@ fn is_overcommitted(world: &World) -> bool {
 }
 
 #[test]
-fn teams_need_tokens_and_the_upgrade_and_none_need_nothing() {
+fn teams_need_tokens_and_none_need_nothing() {
     let mut catalogue = Catalogue::new("c");
     let none = Teams {
         volume_bytes: Some(MIB),
@@ -77,10 +72,6 @@ fn teams_need_tokens_and_the_upgrade_and_none_need_nothing() {
     assert_eq!(catalogue, Catalogue::new("c"));
     assert_refused(catalogue.put_teams(teams(1), None), "lets everybody in");
     set_mode(&mut catalogue, Mode::Token);
-    assert_eq!(
-        catalogue.put_teams(teams(1), None),
-        Err(ChangeError::NotFinalized(Requirement::TEAMS))
-    );
     let mut dotted = teams(1);
     dotted.teams.insert("a.b".to_owned(), dotted.teams["a"]);
     assert_refused(catalogue.put_teams(dotted, None), "the name of a namespace");

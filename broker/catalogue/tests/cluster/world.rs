@@ -34,16 +34,10 @@ pub(crate) fn applied_status(replicas: &Replicas) -> ReplicaStatus {
 }
 
 impl World {
-    pub(crate) fn of_level_one(brokers: u64) -> Self {
+    pub(crate) fn new(brokers: u64) -> Self {
         let mut world = Self(Catalogue::new("c"));
         world.0.bootstrap(7, 1, contact(1));
         (1..=brokers).for_each(|broker| world.start(broker));
-        world
-    }
-
-    pub(crate) fn new(brokers: u64) -> Self {
-        let mut world = Self::of_level_one(brokers);
-        world.0.raise_level(felix_catalogue::REPLICATION_LEVEL);
         world
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{
-    Announcement, Catalogue, Release, ShardEntry,
+    Catalogue, ShardEntry,
     StreamClass::{Durable, Quorum},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -22,11 +22,6 @@ impl World {
 
     /// Gives the brokers from 1 on these zones, if they are members.
     fn set_zones(&mut self, zones: &[&str]) {
-        let boot_id = 1;
-        let level = Release::V0_3.level();
-        self.0
-            .finalize_upgrade(Release::V0_3, |_| Some(Announcement { boot_id, level }))
-            .unwrap();
         for (broker, zone) in (1..).zip(zones) {
             if self.0.members().contains_key(&broker) {
                 self.0.set_zone(broker, Some(zone)).unwrap();
@@ -223,10 +218,9 @@ fn a_drain_waits_for_a_restarting_broker_in_the_best_zone_but_not_for_a_silent_o
 }
 
 #[test]
-fn a_zone_is_checked_needs_a_finalized_upgrade_and_survives_a_restart() {
+fn a_zone_is_checked_and_survives_a_restart() {
     let mut world = World::new(3);
     assert!(!serde_json::to_string(&world.0).unwrap().contains("zone"));
-    assert_refused(world.0.set_zone(1, Some("a")), "upgrade all brokers");
     world.set_zones(&["eu-west-1a"]);
     let before = world.0.clone();
     for name in ["", "west 1", &"a".repeat(64)] {

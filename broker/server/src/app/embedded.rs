@@ -15,7 +15,7 @@ use felix_broker_service::{
     streams::{CatalogueError, NewStream, PutMode, StreamManager, Unowned},
     wiring::{StartError, lanes},
 };
-use felix_catalogue::{ChangeError, Omitted, PutAuthentication, Requirement};
+use felix_catalogue::{Omitted, PutAuthentication};
 use felix_wire::{NameError, StreamName};
 use tokio::runtime::Handle;
 
@@ -190,7 +190,7 @@ impl EmbeddedBroker {
             },
         };
         let put = StreamManager::new(&self.server.broker().context).put(new);
-        put.await.map_err(|failed| failed.error)?;
+        put.await?;
         if let Some(warning) = warning {
             tracing::warn!(stream = name.as_str(), "{warning}");
         }
@@ -214,8 +214,7 @@ impl EmbeddedBroker {
             spec,
             ..PutAuthentication::default()
         };
-        let changed = self.server.broker().node.put_authentication(put).await;
-        changed.unwrap_or_else(|_| Err(ChangeError::NotFinalized(Requirement::USERS).into()))?;
+        self.server.broker().node.put_authentication(put).await?;
         Ok(())
     }
 

@@ -34,7 +34,7 @@ const TASKS: &[(&str, Task)] = &[
     ("Kafka coordinator",     |broker| broker.coordinator.coordinate().boxed()),
     ("orphaned transactions", |broker| broker.coordinator.abort_orphans().boxed()),
     // Upgrades
-    ("late hold",             |broker| tasks::warn_of_late_hold(&broker.node).boxed()),
+    ("upgrade",               |broker| tasks::finalize_upgrade(&broker.node).boxed()),
     ("direct segments",       |broker| tasks::allow_direct_segments(&broker.node).boxed()),
     // Connections
     ("UDP buffers",           |broker| tasks::request_udp_buffers(&broker.node).boxed()),

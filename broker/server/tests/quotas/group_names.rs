@@ -330,21 +330,21 @@ async fn the_names_of_subscriptions_that_come_and_go_do_not_pile_up() {
 #[tokio::test]
 async fn the_upgrade_stops_no_consumer_that_has_shared_a_group_on_a_memory_stream() {
     let directory = tempfile::tempdir().unwrap();
-    let start_with_hold = async |hold: Option<&str>| {
-        start(|config| {
-            config.data_dir = Some(directory.path().to_owned());
-            config.settings.hold_formats_at = hold.map(|release| release.parse().unwrap());
-        })
-        .await
-    };
+    let start_again = async || start(|config| config.data_dir = Some(directory.path().to_owned())).await;
     let spec = json!({"class": "memory", "access": [rule("platform/*", BOTH), rule("shop/*", BOTH)]});
-    let broker = start_with_hold(Some("0.6.0")).await;
+    let broker = start_again().await;
     set_document(&broker, document("token")).await;
     set_teams(&broker, &["shop"]).await;
     put_spec(&broker, "ticks", spec.clone()).await;
     broker.shutdown().await;
+    // At level 6, the catalogue had no records of names.
+    let file = directory.path().join("catalogue.json");
+    let mut stored: Value = serde_json::from_slice(&std::fs::read(&file).unwrap()).unwrap();
+    stored["format"] = json!(12);
+    stored["finalizedLevel"] = json!(6);
+    std::fs::write(file, stored.to_string()).unwrap();
 
-    let broker = start_with_hold(None).await;
+    let broker = start_again().await;
     until(async || shared_names(&broker).await == json!([])).await;
     put_spec(&broker, "later", spec).await;
     for (stream, is_shared) in [("ticks", true), ("later", false)] {
@@ -354,7 +354,7 @@ async fn the_upgrade_stops_no_consumer_that_has_shared_a_group_on_a_memory_strea
     assert_eq!(shared_names(&broker).await[0]["stream"], "ticks");
     broker.shutdown().await;
 
-    let broker = start_with_hold(None).await;
+    let broker = start_again().await;
     assert!(may_join(&broker, "platform", "ticks", "audit").await);
     assert!(!may_join(&broker, "shop", "ticks", "audit").await);
 }

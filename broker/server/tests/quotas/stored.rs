@@ -1,34 +1,13 @@
-//! Limits in the catalogue: they wait for the end of an upgrade, and every version opens `tests/released/catalogue-limits`.
+//! Limits in the catalogue: every version opens `tests/released/catalogue-limits`.
 
 use std::{fs, path::Path, process::Command};
 
-use hyper::Method;
 use serde_json::json;
 
 use crate::{
     authentication::setup::{get, put, start},
-    support::{client_of, process},
+    support::client_of,
 };
-
-#[tokio::test]
-async fn held_formats_refuse_limits() {
-    let directory = tempfile::tempdir().unwrap();
-    let any = ([127, 0, 0, 1], 0).into();
-    let broker = process::start_with(directory.path(), [any; 3], &["--hold-formats-at=0.2"]).await;
-    for (path, body) in [
-        ("/api/v1/limits", json!({"spec": {"connectionsPerIdentity": 1}})),
-        (
-            "/api/v1/streams/a",
-            json!({"owner": "test", "spec": {"class": "memory", "publishBytesPerSecond": 1024}}),
-        ),
-    ] {
-        let (status, response) = broker.api().call(Method::PUT, path, Some(body)).await;
-        assert!(
-            status == 409 && response.to_string().contains("remove hold_formats_at"),
-            "{response}"
-        );
-    }
-}
 
 #[tokio::test]
 async fn stored_limits_apply_after_a_start() {

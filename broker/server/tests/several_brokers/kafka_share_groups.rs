@@ -47,7 +47,7 @@ async fn an_acceptance_is_not_confirmed_before_its_sync() {
 }
 
 #[tokio::test]
-#[ignore = "it waits for three brokers and an election; the part `groups` of make test-long runs it"]
+#[ignore = "it waits for three brokers and an election; the long check `groups` of make test-long runs it"]
 async fn only_unconfirmed_records_come_again_after_a_failover() {
     const REJECTED: usize = 20;
     let (mut cluster, first) = cluster_and_leader().await;
@@ -101,7 +101,7 @@ async fn only_unconfirmed_records_come_again_after_a_failover() {
 }
 
 #[tokio::test]
-#[ignore = "it waits for three brokers and a restart; the part `groups` of make test-long runs it"]
+#[ignore = "it waits for three brokers and a restart; the long check `groups` of make test-long runs it"]
 async fn a_new_group_counts_a_gap_for_the_memory_shard_that_it_loses() {
     let mut cluster = three_brokers().await;
     cluster

@@ -278,10 +278,6 @@ impl TestCluster {
     }
 
     pub(crate) async fn put_stream(&self, number: u8, name: &str, spec: Value) {
-        if spec["class"] == "quorum" {
-            self.until_view(number, |view| view["level"].as_u64() >= Some(2))
-                .await;
-        }
         let (status, response) = self
             .change(
                 number,
@@ -293,7 +289,7 @@ impl TestCluster {
         assert!(status < 300, "{response}");
     }
 
-    /// Gives a stream a codec. The first one finalizes the upgrade, for which all brokers have to run.
+    /// Gives a stream a codec.
     pub(crate) async fn set_codec(&self, stream: &str, spec: &Value, codec: &str) {
         let mut spec = spec.clone();
         spec["compression"] = json!(codec);

@@ -18,6 +18,7 @@ use super::{
     peer_transports::until_transports,
     records::{Stored, named, publisher, receive, send, shards_of},
     test_cluster::{TestCluster, until},
+    upgrades::{CURRENT_RELEASE, command, finalized_release, first_line_with, until_finalized},
 };
 use crate::{
     groups::workers::{next_job, number_and_attempt, open},
@@ -30,7 +31,6 @@ pub(super) fn released_program(flags: &[&str]) -> Option<PathBuf> {
     let script = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../dev/check/older-broker");
     // The script says why a test is skipped, and its standard error is not captured.
     let output = Command::new(script)
-        .arg("last")
         .args(flags)
         .stderr(Stdio::inherit())
         .output()
@@ -179,6 +179,7 @@ async fn last_release_rolls_forward_and_back_with_held_formats() {
             until_transports(&busy.cluster, 0, &[], &[1, 2]).await;
         }
     }
+    assert_eq!(finalized_release(&busy.cluster[0]).await, LAST_RELEASE);
     for broker in 0..3 {
         busy.replace(broker, &released).await;
     }
@@ -204,17 +205,87 @@ async fn last_release_and_this_version_open_what_the_other_left_after_a_kill() {
 }
 
 #[tokio::test]
-async fn slow_test_without_held_formats_a_cluster_rolls_forward() {
+async fn last_release_without_a_hold_goes_back_in_the_middle_of_a_roll_but_not_after_it() {
     let Some(released) = released_program(&[]) else {
         return;
     };
     let cluster = TestCluster::new();
     let current = cluster.program.clone();
     let mut busy = Busy::start(cluster, &released).await;
-    for broker in 0..3 {
-        busy.replace(broker, &current).await;
+    busy.check(0).await;
+    assert_ne!(finalized_release(&busy.cluster[0]).await, LAST_RELEASE);
+    for (broker, program) in [(2, &current), (1, &current), (1, &released), (0, &current)] {
+        busy.replace(broker, program).await;
+        for broker in 0..3 {
+            assert_eq!(finalized_release(&busy.cluster[broker]).await, LAST_RELEASE);
+        }
     }
-    busy.finish("forward").await;
+    busy.replace(1, &current).await;
+    until_finalized(&busy.cluster[0], CURRENT_RELEASE).await;
+    let mut cluster = busy.finish("back and forward").await;
+    cluster.stop(0).await;
+    // It finds the level in its Raft snapshot or in a later change.
+    let going_back = command(&released, &cluster.volume(0), &cluster.arguments(0));
+    first_line_with(
+        going_back,
+        &[
+            "cannot read the finalizedLevel 8",
+            "this version does not understand",
+        ],
+    )
+    .await;
+    cluster.start(0).await;
+    cluster.until_healthy().await;
+}
+
+/// A broker that holds its formats announces the level of that release, so these peers also stand for brokers of 0.6.0.
+#[tokio::test]
+async fn last_release_with_an_older_hold_stops_a_roll_and_only_a_stopped_cluster_is_raised() {
+    let Some(released) = released_program(&[]) else {
+        return;
+    };
+    let mut cluster = TestCluster::new();
+    let current = std::mem::replace(&mut cluster.program, released.clone());
+    cluster.flags.insert("hold-formats-at", "0.6.0".to_owned());
+    let mut cluster = cluster.with_three_brokers().await;
+    let load = cluster
+        .load("ledger", json!({"class": "quorum", "shards": 3}))
+        .await;
+    let level_before = finalized_release(&cluster[0]).await;
+    let restart = async |cluster: &mut TestCluster, broker, program: &Path, hold: &str| {
+        cluster.kill(broker).await;
+        cluster.program = program.to_owned();
+        cluster.flags.insert("hold-formats-at", hold.to_owned());
+        cluster.start(broker).await;
+    };
+    let refusal = "or holds its formats below that; first roll all brokers to 0.7.0";
+
+    restart(&mut cluster, 2, &current, LAST_RELEASE).await;
+    cluster.until_problem(2, "starting", refusal).await;
+    load.until_acks().await.unwrap();
+    restart(&mut cluster, 2, &released, "0.6.0").await;
+    cluster.until_healthy().await;
+    assert_eq!(finalized_release(&cluster[2]).await, level_before);
+
+    // Two new brokers have a majority, but must not lock out the one that still runs.
+    for broker in [2, 1] {
+        restart(&mut cluster, broker, &current, LAST_RELEASE).await;
+    }
+    for broker in [1, 2] {
+        cluster
+            .until_view(broker, |view| view["leader"].is_string())
+            .await;
+        cluster.until_problem(broker, "starting", refusal).await;
+    }
+    cluster.kill(0).await;
+    until_finalized(&cluster[1], LAST_RELEASE).await;
+    cluster.start(0).await;
+    cluster.until_healthy().await;
+    load.until_acks().await.unwrap();
+    println!(
+        "an older hold: {} records, none lost",
+        load.finish().await.unwrap()
+    );
 }
 
 #[tokio::test]

@@ -31,11 +31,6 @@ async fn replicas_and_votes_leave_a_zone_which_then_fails_without_a_loss() {
         let (status, error) = cluster.put_zone(id, zone).await;
         assert_eq!((status, &error["field"]), (422, &json!(field)), "{error}");
     }
-    assert_eq!(
-        cluster.get(0, "cluster").await["level"],
-        2,
-        "a refusal has ended the rollback"
-    );
 
     cluster.flags.insert("zone", "c".to_owned());
     cluster.start(3).await;

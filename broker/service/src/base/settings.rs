@@ -86,9 +86,9 @@ settings! {
     /// ID of the cluster. A data directory of another cluster is refused. Unset: the ID of the data directory, or a
     /// random one for a new directory.
     cluster_id: Option<String> = None;
-    /// Version of the release that must stay able to read the data directory and to join the cluster. Set it before an
+    /// Version of the last release, if it must stay able to read the data directory and to join the cluster. Set it before an
     /// upgrade, and remove it when you trust the new version.
-    /// Unset: the broker writes its newest formats.
+    /// Unset: the upgrade is finalized as soon as all brokers have this version.
     hold_formats_at: Option<Release> = None;
     /// Number of the latest restore from a volume snapshot, 1 to 100. A start with a higher number than the data directory has
     /// seen makes all offsets jump, as felix-broker restored does. Unset: the volume was not restored.

@@ -43,10 +43,6 @@ pub(crate) async fn open_bulk(
         .wait_for_link(peer)
         .await
         .context("the peer does not answer")?;
-    ensure!(
-        link.level >= felix_catalogue::REPLICATION_LEVEL,
-        "the peer runs an older version; upgrade it"
-    );
     let connection = connect(cluster, peer, link.connection.remote_address()).await?;
     let (mut send, recv) = connection.open_bi().await?;
     let opening = BulkOpening {

@@ -123,7 +123,7 @@ async fn keep_link(cluster: Arc<Cluster>, address: SocketAddr) -> SocketAddr {
             // `join` may contain the broker's own address. That is reported only if there is no other error and no peer.
             let is_itself = error
                 .downcast_ref::<PeerRejection>()
-                .is_some_and(|rejection| rejection.code() == RejectionCode::Itself);
+                .is_some_and(|rejection| rejection.code == RejectionCode::Itself);
             if !is_itself
                 || (cluster.status.join_error().reason().is_none() && cluster.peers.addresses().is_empty())
             {
@@ -240,7 +240,7 @@ async fn run_link(cluster: &Cluster, other: &PeerHello, connection: Connection, 
     let reason = tokio::select! {
         reason = connection.closed() => reason.into(),
         Err(error) = catalogue_messages => error,
-        Err(error) = replication, if other.level >= felix_catalogue::REPLICATION_LEVEL => error,
+        Err(error) = replication => error,
     };
     connection.close(felix_quic::VarInt::default(), b"");
     tracing::warn!(peer, %reason, "the link to a peer is lost");

@@ -151,7 +151,7 @@ impl MemberStatus {
 
     pub(crate) fn refuse(&self, rejection: &PeerRejection) {
         self.refusal.get_or_init(|| {
-            let code = rejection.code();
+            let code = rejection.code;
             // This blocks on the disk, which does no harm because nothing is served any more.
             let (state, reason) = if code == RejectionCode::Removed && self.disk.note_removed().unwrap_or(false) {
                 let reason = "the broker was removed from the cluster; stop it, or start it again with join, so that it joins as a new one";

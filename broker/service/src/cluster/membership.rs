@@ -9,6 +9,7 @@ use tokio::time;
 use super::{
     Cluster, MemberState,
     isolation::{Isolated, LeaderWatch},
+    upgrade,
 };
 use crate::{
     peers::{join_error::Source, liveness::ROUND, protocol::REQUEST_TIMEOUT, requests::Join},
@@ -37,6 +38,7 @@ pub(crate) async fn keep_registered(cluster: &Cluster, service: &CatalogueServic
             Some((boot_id, _)) if has_served && ![0, cluster.started.boot_id].contains(&boot_id) => {
                 return cluster.status.refuse(&UntrustedDisk::Duplicate.into());
             }
+            Some(_) if upgrade::delays_start(cluster) => {}
             Some(_) => record_running(cluster, service, has_served).await,
             None if cluster.catalogue().has_removed(cluster.node_id) => {
                 return cluster

@@ -2,7 +2,6 @@
 
 use std::time::Duration;
 
-use felix_catalogue::{Catalogue, REPLICATION_LEVEL};
 use tokio::time;
 
 use super::Cluster;
@@ -29,7 +28,7 @@ pub(crate) async fn brokers_to_avoid(cluster: Option<&Cluster>, adds_shards: boo
     let catalogue = cluster.catalogue();
     let members = catalogue.members().keys().copied();
     members
-        .filter(|node_id| lacks_heartbeats(cluster, &catalogue, *node_id))
+        .filter(|node_id| !cluster.replication.is_alive(*node_id))
         .collect()
 }
 
@@ -38,11 +37,6 @@ fn awaits_a_broker(cluster: &Cluster) -> bool {
     let catalogue = cluster.catalogue();
     catalogue.members().iter().any(|(node_id, member)| {
         let is_expected = !member.silent && !member.draining;
-        is_expected && (member.boot_id == 0 || lacks_heartbeats(cluster, &catalogue, *node_id))
+        is_expected && (member.boot_id == 0 || !cluster.replication.is_alive(*node_id))
     })
-}
-
-fn lacks_heartbeats(cluster: &Cluster, catalogue: &Catalogue, node_id: u64) -> bool {
-    // Brokers of a lower feature level send no heartbeats.
-    catalogue.level() >= REPLICATION_LEVEL && !cluster.replication.is_alive(node_id)
 }

@@ -6,7 +6,7 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::{Catalogue, REPLICATION_LEVEL, ShardEntry, StreamClass};
+use felix_catalogue::{Catalogue, ShardEntry, StreamClass};
 use tokio::{
     sync::watch,
     time::{self, Instant},
@@ -57,10 +57,7 @@ async fn plan(cluster: &Cluster, service: &CatalogueService, full: watch::Receiv
         let up: BTreeSet<_> = serving.iter().copied().filter(has_min_uptime).collect();
         let full = full.borrow().clone();
         let inputs = Some((catalogue.version(), serving, up.clone(), full.clone()));
-        let step = |next: &mut Catalogue| {
-            raise_level(cluster, next, &[]);
-            next.plan_moves_avoiding(&up, &full);
-        };
+        let step = |next: &mut Catalogue| next.plan_moves_avoiding(&up, &full);
         if cluster.raft.status.borrow().leader == Some(cluster.node_id)
             && planned_for != inputs
             && service.update(step).await.is_ok()
@@ -171,24 +168,5 @@ async fn remove_folders(cluster: &Cluster, service: &CatalogueService) {
             time::sleep(ROUND).await;
         }
         time::sleep(pause).await;
-    }
-}
-
-/// Raises the catalogue's feature level to the lowest one of all brokers, apart from those that the same change removes. All must be
-/// running. A higher level than that of 0.2.0 would prevent a rollback, so only the first stored group sets it.
-pub(crate) fn raise_level(cluster: &Cluster, next: &mut Catalogue, removed: &[u64]) {
-    let lowest = next
-        .members()
-        .iter()
-        .filter(|(node_id, _)| **node_id != cluster.node_id && !removed.contains(node_id))
-        .try_fold(cluster.level, |lowest, (node_id, member)| {
-            let link = cluster
-                .peers
-                .link(*node_id)
-                .filter(|link| link.boot_id == member.boot_id)?;
-            Some(lowest.min(link.level))
-        });
-    if let Some(level) = lowest {
-        next.raise_level(level.min(REPLICATION_LEVEL));
     }
 }

@@ -3,16 +3,15 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue, REPLICATION_LEVEL};
+use felix_catalogue::{BrokerStatus, BrokerStatuses, Catalogue};
 use futures::future::join_all;
 use tokio::time;
 
 use super::{Cluster, MemberState};
 use crate::{
-    cluster::rebalancer::raise_level,
     peers::{
         protocol::SHORT_TIMEOUT,
-        requests::{CountFullyReplicated, Follow, StatusQuery},
+        requests::{CountFullyReplicated, StatusQuery},
     },
     shards::{
         catalogue::{CatalogueError, CatalogueService},
@@ -83,7 +82,6 @@ pub(crate) async fn recover_shards(
         // Skip the shards that a concurrent call has recovered meanwhile.
         let losses = |catalogue: &Catalogue, at: &_| catalogue.shard(at).map(|shard| shard.losses);
         seeds.retain(|at, _| earlier.contains_key(at) && losses(next, at) == losses(&catalogue, at));
-        raise_level(cluster, next, lost);
         next.recover_shards(lost, &seeds).map(|()| seeds.len())
     });
     let (shards, _) = recovered.await?;
@@ -122,15 +120,12 @@ pub(crate) async fn broker_statuses(
     let asked = cluster.serving().into_iter().map(|node_id| async move {
         let own_status = if node_id == cluster.node_id {
             own_status(cluster, service)
-        } else if cluster.peers.announcement(node_id)?.level >= REPLICATION_LEVEL {
+        } else {
             cluster
                 .peers
                 .request(node_id, &StatusQuery { version })
                 .await?
                 .ok()?
-        } else {
-            cluster.peers.request(node_id, &Follow { version }).await?.ok()?;
-            BrokerStatus::default()
         };
         Some((node_id, own_status))
     });

@@ -10,7 +10,6 @@ use felix_catalogue::{Catalogue, ChangeError, PutAuthentication, ShardRef, hosts
 use super::Node;
 use crate::{
     auth::report,
-    base::request_error::RequestError,
     cluster,
     context::BrokerContext,
     net::udp::Buffer,
@@ -29,23 +28,10 @@ impl Node {
         self.context.catalogue.change(change).await
     }
 
-    /// Changes the authentication. The outer error says why the upgrade cannot be finalized, if the change needs that.
-    pub async fn put_authentication(
-        &self,
-        put: PutAuthentication,
-    ) -> Result<Result<Arc<Catalogue>, CatalogueError>, RequestError> {
+    /// Changes the authentication.
+    pub async fn put_authentication(&self, put: PutAuthentication) -> Result<Arc<Catalogue>, CatalogueError> {
         let context = &self.context;
-        let change = |expected_version: Option<u64>| {
-            let put = PutAuthentication {
-                expected_version,
-                ..put.clone()
-            };
-            context.sessions.put_authentication(&context.catalogue, put)
-        };
-        context
-            .upgrade_gate
-            .change_with_upgrade(put.expected_version, change)
-            .await
+        context.sessions.put_authentication(&context.catalogue, put).await
     }
 
     /// Stops the clock of tokens and keys at a time, in seconds since 1970.
@@ -93,7 +79,7 @@ impl Node {
             },
             storage,
             largest_stream: is_full.then(|| log_health::largest_stream(streams)).flatten(),
-            finalized_release: Some(catalogue.finalized_release().to_string()),
+            finalized_release: catalogue.finalized_release().map(|release| release.to_string()),
             peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
             peers_over_udp: broker
                 .cluster

@@ -22,7 +22,7 @@ use crate::{
         warnings::Warnings,
     },
     cluster,
-    cluster::{Cluster, ClusterParts, disk::Disk, upgrade_gate::UpgradeGate},
+    cluster::{Cluster, ClusterParts, disk::Disk},
     context::{BrokerContext, ForwardLimits, MAX_PUBLISHERS, MAX_SUBSCRIPTIONS},
     net::{
         lanes,
@@ -220,22 +220,18 @@ impl Node {
         let unpacker = Unpacker::new(background.clone(), &budget, memory.clone(), unpacked_bytes);
         let cluster = basis.cluster;
         let newest = basis.store.watch();
+        let has_found_older_catalogue = newest.borrow().finalized_release().is_none();
         let (catalogue, follower) =
             CatalogueService::start(basis.store, streams, clock, basis.applied, basis.member).await?;
         let catalogue = Arc::new(catalogue);
-        let stored = catalogue.current();
 
         let connection_share = ConnectionShare::new(budget.connections, settings.kafka_bind.is_some());
         let access = AccessMetrics::default();
         let context = BrokerContext {
             restored_at: prepared.is_restored.then(|| clock.now()),
             identity: prepared.data_dir.identity().clone(),
-            upgrade_gate: UpgradeGate {
-                catalogue: Arc::clone(&catalogue),
-                cluster: cluster.clone(),
-                formats: settings.formats(),
-                finalized_at_start: (!stored.streams().is_empty()).then(|| stored.finalized_release()),
-            },
+            formats: settings.formats(),
+            has_found_older_catalogue,
             catalogue,
             cluster,
             sessions: Sessions::new(settings, newest, connection_share.clone(), access.clone()),

@@ -7,7 +7,7 @@ use tokio::time;
 
 use super::Node;
 use crate::{
-    cluster::{Cluster, rebalancer, replica_status, report, trust},
+    cluster::{Cluster, replica_status, report, trust},
     peers::protocol::node_id_of,
     shards::catalogue::{CatalogueError, CatalogueService},
 };
@@ -90,7 +90,6 @@ impl ClusterAdmin<'_> {
         };
         let removed = catalogue.change(|next| {
             if let Some(statuses) = &statuses {
-                rebalancer::raise_level(cluster, next, &[key]);
                 next.remove_lost_broker(key, statuses)
             } else {
                 next.remove_broker(key, cluster.voters().contains(&key))

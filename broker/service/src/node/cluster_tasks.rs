@@ -40,7 +40,7 @@ pub(crate) async fn run(
             repair::run(&cluster, service, metrics),
             membership::keep_registered(&cluster, service),
             membership::watch_peers(&cluster, service),
-            own_zone::store(&cluster, &node.context.upgrade_gate),
+            own_zone::store(&cluster, service),
             rebalancer::run(&cluster, service),
         )
     };

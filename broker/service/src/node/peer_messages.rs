@@ -41,8 +41,6 @@ fn rewrite<T: Serialize + DeserializeOwned>(message: &[u8]) -> serde_json::Resul
 
 #[cfg(test)]
 mod tests {
-    use felix_catalogue_raft::UntrustedDisk;
-
     use super::*;
 
     /// Released brokers refuse unknown fields in these, and ignore them elsewhere.
@@ -71,26 +69,6 @@ mod tests {
                 }
             }
             _ => assert_eq!(released, today, "{name}"),
-        }
-    }
-
-    #[test]
-    fn brokers_without_codes_understand_and_are_understood() {
-        let today = [
-            PeerRejection::itself(),
-            PeerRejection::removed(),
-            UntrustedDisk::RolledBack { found: 3, known: 9 }.into(),
-            UntrustedDisk::Duplicate.into(),
-        ];
-        let sent = released("LinkAnswer");
-        let rejections = Vec::from_iter(sent.iter().filter_map(|response| response.get("Err")));
-        assert_eq!(rejections.len(), today.len());
-        for (older, today) in rejections.into_iter().zip(today) {
-            let mut older = older.clone();
-            older.as_object_mut().unwrap().remove("code").unwrap();
-            let older: PeerRejection = serde_json::from_value(older).unwrap();
-            assert_eq!(older.code(), today.code());
-            assert_eq!((older.reason, older.is_final), (today.reason, today.is_final));
         }
     }
 

@@ -82,7 +82,7 @@ pub fn prepare(settings: &Settings) -> Result<(Prepared, StoredCatalogue), Start
     damage::catalogue(data_dir.path(), peer_tls.is_none())?;
     let stored_catalogue = match peer_tls {
         Some(tls) => CatalogueFiles::WithPeers(Box::new(Disk::new(data_dir.path()).open(cluster_id)?), tls),
-        None => CatalogueFiles::Alone(FileStore::open(data_dir.path(), cluster_id)?),
+        None => CatalogueFiles::Alone(FileStore::open(data_dir.path(), cluster_id, settings.formats())?),
     };
     let extra = settings
         .extra_tls_cert

@@ -40,9 +40,8 @@ pub fn settings_page() -> String {
          ## Optional variables\n\n\
          Each setting also has an optional variable, such as `OPTIONAL_FELIX_QUIC_BIND`. A broker ignores an optional variable that it does not\n\
          know, so the variable can be set before an upgrade, and can stay during a rollback. `FELIX_QUIC_BIND` takes precedence over it.\n\n\
-         An ignored variable causes no error, even if its name is misspelled, so check the result with `--print-config`.\n\
-         [Older brokers](upgrade.md#roll-back) ignore all variables of this form. Do not use it for a setting that must survive a rollback, such as `data_dir`.\n\n\
-         Eight settings also have an older optional variable, which those brokers read if they have the setting. The other two variables take\n\
+         An ignored variable causes no error, even if its name is misspelled, so check the result with `--print-config`.\n\n\
+         Eight settings also have an older optional variable. The other two variables take\n\
          precedence over it, and all three take precedence over the file.\n\n\
          | setting | older variable |\n\
          |---|---|\n",

@@ -16,6 +16,7 @@ use crate::{
         fatal::essential_blocking, metrics::WatchedFile, session_clock, shutdown::Phase,
         stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
     },
+    cluster::upgrade,
     compaction,
     net::udp_buffers,
     node::direct_segments,
@@ -82,9 +83,10 @@ pub async fn remove_deleted_logs(node: &Node) {
     }
 }
 
-/// Warns if formats are held at a release that the cluster has left already.
-pub async fn warn_of_late_hold(node: &Node) {
-    node.context.upgrade_gate.warn_of_late_hold().await;
+/// Finalizes the upgrade once all brokers have this release, and none holds its formats.
+pub async fn finalize_upgrade(node: &Node) {
+    let context = &node.context;
+    upgrade::finalize(&context.catalogue, context.cluster.as_deref(), context.formats).await;
 }
 
 /// Writes the snapshots of compacted shards.

@@ -27,19 +27,14 @@ pub(crate) struct Found {
 #[derive(Serialize, Deserialize)]
 pub(crate) struct GroupResponse {
     group: Option<PeerGroup>,
-    /// Release 0.3.0 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     begins_at: Option<u64>,
-    /// Release 0.6.0 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     first_shards: Option<u32>,
-    /// Release 0.6.0 lacks it.
     #[serde(default, skip_serializing_if = "GroupUsers::is_felix")]
     users: GroupUsers,
-    /// Release 0.6.0 lacks it.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     is_full: bool,
-    /// Release 0.6.0 lacks it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     age: Option<Duration>,
     deleted: u64,

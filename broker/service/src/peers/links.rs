@@ -9,7 +9,7 @@ use std::{
     time::Duration,
 };
 
-use felix_catalogue::{Announcement, Catalogue};
+use felix_catalogue::{Catalogue, Release};
 use felix_catalogue_raft::{RollbackDetector, SyncCounter};
 use felix_quic::{Connection, VarInt};
 use futures::future::join_all;
@@ -30,6 +30,8 @@ use crate::base::{fatal, request_error::RequestError};
 /// that send both brokers' heartbeats, so those of a crowd would cause elections. Eight peers together stay below a port's limit of
 /// handshakes, which leaves room for links.
 pub(crate) const MAX_RELAY_HANDSHAKES: usize = 3;
+/// A member that was rejected as too old counts as running for this long. Both sides dial again well within this time.
+const OLDER_MEMBER_LIFETIME: Duration = Duration::from_secs(10);
 
 /// A connection that this broker has dialled. It carries everything that this broker sends to one peer, apart from forwarded clients,
 /// bulk transfers and the records that take TCP.
@@ -60,6 +62,8 @@ struct State {
     detector: RollbackDetector,
     links: HashMap<u64, Link>,
     hellos: HashMap<u64, PeerHello>,
+    /// When each member was last rejected as too old.
+    older_members: HashMap<u64, time::Instant>,
 }
 
 impl Peers {
@@ -98,6 +102,12 @@ impl Peers {
         let node_id = node_id_of(&other.contact.id);
         if let Some(rejection) = check_hello(own, other, catalogue.has_removed(node_id)) {
             return Err(rejection);
+        }
+        if other.level < Release::PREVIOUS.level() {
+            if catalogue.members().contains_key(&node_id) {
+                self.lock().older_members.insert(node_id, time::Instant::now());
+            }
+            return Err(PeerRejection::too_old(&other.contact.name));
         }
         // The link to a killed process stays open for a while, so only a response proves that two processes have the same id.
         let former = self.link(node_id).filter(|link| link.boot_id != other.boot_id);
@@ -177,17 +187,10 @@ impl Peers {
             .collect()
     }
 
-    /// The boot id and the feature level in a peer's latest hello.
-    pub(crate) fn announcement(&self, node_id: u64) -> Option<Announcement> {
-        self.lock().hellos.get(&node_id).map(PeerHello::announcement)
-    }
-
-    /// Whether a peer has said that it understands requests that name their shards.
-    pub(crate) fn checks_shards(&self, node_id: u64) -> bool {
-        self.lock()
-            .hellos
-            .get(&node_id)
-            .is_some_and(|hello| hello.checks_shards)
+    /// Whether a member is running with a release or a hold that is older than the previous release.
+    pub(crate) fn is_older(&self, node_id: u64) -> bool {
+        let rejected_at = self.lock().older_members.get(&node_id).copied();
+        rejected_at.is_some_and(|at| at.elapsed() < OLDER_MEMBER_LIFETIME)
     }
 
     /// Where Kafka's clients reach a peer to which this broker has a link.

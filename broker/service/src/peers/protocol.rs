@@ -10,7 +10,7 @@ use std::{net::SocketAddr, time::Duration};
 use anyhow::{Context, ensure};
 use bytes::{BufMut, Bytes};
 use felix_admin::Upload;
-use felix_catalogue::{Announcement, Contact, ShardRef};
+use felix_catalogue::{Contact, ShardRef};
 use felix_quic::{RecvStream, SendStream};
 use felix_wire::ErrorCode;
 use ring::digest;
@@ -23,8 +23,7 @@ pub const SHORT_TIMEOUT: Duration = Duration::from_secs(1);
 /// Timeout for a response that the caller needs.
 pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 pub(crate) const MAX_REQUEST_BYTES: usize = 4 << 10;
-/// Maximum size of a request on a link. It fits the largest dead letter in Base64. No request that 0.3.0 knows may exceed
-/// [`MAX_REQUEST_BYTES`], and none that 0.6.0 knows 64 KiB, which are the limits of those releases.
+/// Maximum size of a request on a link. It fits the largest dead letter in Base64.
 pub(crate) const MAX_LINK_REQUEST_BYTES: usize = felix_wire::MAX_FRAME_BYTES / 3 * 4;
 /// A catalogue message or a response may hold the whole catalogue. Memory is allocated only as the bytes arrive.
 pub(crate) const MAX_FRAME_BYTES: usize = 256 << 20;
@@ -78,18 +77,19 @@ pub(crate) struct PeerHello {
     #[serde(rename = "founding")]
     pub(crate) bootstrap_id: u64,
     pub(crate) has_catalogue: bool,
-    #[serde(default = "first_level")]
+    /// Its feature level. The later fields have defaults, so that any older broker can be told that it is too old.
+    #[serde(default)]
     pub(crate) level: u32,
     /// Whether its port takes TCP connections too. Otherwise that port may belong to another program.
     #[serde(default)]
     pub(crate) listens_on_tcp: bool,
-    /// Whether it understands `Request::AdminForShards`. Unlike its level, that does not depend on held formats.
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    /// Always true. Without it, the last release would not say which shards a request is for.
+    #[serde(default)]
     pub(crate) checks_shards: bool,
     /// The host and port for Kafka's clients, if the broker listens for them.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kafka_address: Option<String>,
-    /// Its external port for Kafka's clients, if it has one. Brokers before 0.5.0 ignore this.
+    /// Its external port for Kafka's clients, if it has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) kafka_external: Option<KafkaExternal>,
 }
@@ -105,19 +105,6 @@ pub struct KafkaExternal {
     pub bound: SocketAddr,
     /// Random for each start. With it, the broker and a relay recognize each other.
     pub key: [u8; 32],
-}
-
-impl PeerHello {
-    pub(crate) const fn announcement(&self) -> Announcement {
-        Announcement {
-            boot_id: self.boot_id,
-            level: self.level,
-        }
-    }
-}
-
-const fn first_level() -> u32 {
-    1
 }
 
 /// The first frame of a transfer.

@@ -1,13 +1,8 @@
 //! Why a broker rejects a link from another. The code tells the rejected broker what to do, and the text is for people.
-//!
-//! Brokers of 0.2.0 know no code and compare three texts instead. These texts must not change while such a broker can be a peer.
 
+use felix_catalogue::Release;
 use felix_catalogue_raft::UntrustedDisk;
 use serde::{Deserialize, Serialize};
-
-const ITSELF: &str = "this is the broker itself, and join has led to no other";
-const REMOVED: &str =
-    "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
 
 /// Why a broker's hello is rejected.
 #[derive(Debug, Serialize, Deserialize, thiserror::Error)]
@@ -16,8 +11,7 @@ pub(crate) struct PeerRejection {
     pub(crate) reason: String,
     /// The fault lies with its data directory, so it has to stop serving.
     pub(crate) is_final: bool,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    code: Option<RejectionCode>,
+    pub(crate) code: RejectionCode,
 }
 
 /// The reasons that the rejected broker acts on.
@@ -36,11 +30,21 @@ pub(crate) enum RejectionCode {
 
 impl PeerRejection {
     pub(crate) fn itself() -> Self {
-        Self::new(RejectionCode::Itself, ITSELF, false)
+        let reason = "this is the broker itself, and join has led to no other";
+        Self::new(RejectionCode::Itself, reason, false)
     }
 
     pub(crate) fn removed() -> Self {
-        Self::new(RejectionCode::Removed, REMOVED, true)
+        let reason = "the broker was removed from the cluster; move the data directory aside, so that it joins as a new one";
+        Self::new(RejectionCode::Removed, reason, true)
+    }
+
+    /// It is temporary, because the older broker has to go on serving.
+    pub(crate) fn too_old(name: &str) -> Self {
+        let (previous, current) = (Release::PREVIOUS, Release::CURRENT);
+        Self::temporary(&format!(
+            "broker {name} is older than {previous}, or holds its formats below that; first roll all brokers to {previous} and set hold_formats_at (spec.holdFormatsAt in Kubernetes) to {previous}, or stop them all and start them with {current}"
+        ))
     }
 
     /// The rejected broker goes on, and dials again later.
@@ -57,18 +61,8 @@ impl PeerRejection {
         Self {
             reason: reason.to_owned(),
             is_final,
-            code: Some(code),
+            code,
         }
-    }
-
-    /// The code that was sent, or the one that a text of 0.2.0 stands for.
-    pub(crate) fn code(&self) -> RejectionCode {
-        self.code.unwrap_or_else(|| match self.reason.as_str() {
-            ITSELF => RejectionCode::Itself,
-            REMOVED => RejectionCode::Removed,
-            reason if reason.starts_with(UntrustedDisk::ROLLED_BACK) => RejectionCode::Restored,
-            _ => RejectionCode::Other,
-        })
     }
 }
 
@@ -94,9 +88,9 @@ mod tests {
 
     #[test]
     fn a_code_counts_whatever_the_text_says() {
-        let code = |reason, code| read(json!({"reason": reason, "is_final": true, "code": code})).code();
+        let code = |reason, code| read(json!({"reason": reason, "is_final": true, "code": code})).code;
         assert_eq!(code("new words", "Removed"), RejectionCode::Removed);
-        assert_eq!(code(REMOVED, "OfALaterVersion"), RejectionCode::Other);
+        assert_eq!(code("removed", "OfALaterVersion"), RejectionCode::Other);
         assert_eq!(json!(PeerRejection::removed())["code"], "Removed");
     }
 }

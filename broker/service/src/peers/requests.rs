@@ -85,14 +85,14 @@ pub(crate) enum Request {
     /// Asks the leader of a shard what it knows of a consumer group.
     Group(GroupQuery),
     /// Has the leader of shard 0 create a group for share consumers, unless it exists. The response is its generation, once that is
-    /// stored. Brokers before 0.7.0 do not know it.
+    /// stored.
     CreateShareGroup(CreateShareGroup),
     /// Asks the leader of a shard whether a consumer group has acknowledged all records below a cut.
     Cut(CutQuery),
     /// Asks the leader of an added shard's parent for a page of its ids, in Base64. The response is `null` until it has all of them.
     IdPage(IdPageQuery),
     Admin(AdminRequest),
-    /// The same, but the receiver refuses it unless it leads these shards. Brokers before 0.6.0 do not know it.
+    /// The same, but the receiver refuses it unless it leads these shards.
     AdminForShards(ExpectedShards, AdminRequest),
     Kafka(KafkaRequest),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
@@ -144,7 +144,7 @@ pub(crate) enum AdminRequest {
     UnfinishedJobs(ListJobs),
     /// Names some clients that use a stream, and could not follow its growth.
     OlderClients(ListOlderClients),
-    /// Counts the readers of a stream that is to grow, at this version of the catalogue or later. Brokers before 0.7.0 do not know it.
+    /// Counts the readers of a stream that is to grow, at this version of the catalogue or later.
     Readers(CountReaders),
 }
 
@@ -187,10 +187,10 @@ pub enum KafkaRequest {
     Markers(WriteMarkers),
     /// Asks the coordinator about transactions that are open in shards, by producer and number.
     CheckTransactions(CheckTransactions),
-    /// Has the coordinator abort a transaction that a shard cannot take. Brokers before 0.7.0 do not know it.
+    /// Has the coordinator abort a transaction that a shard cannot take.
     FenceProducer(FenceProducer),
     /// Asks where the shared groups with these names are in the receiver's shards. Without names, it asks for all that share consumers
-    /// have used, without positions. Brokers before 0.7.0 know neither this nor the next two.
+    /// have used, without positions.
     ShareGroups(ListShareGroups),
     /// Asks the coordinator whether a broker may give a share consumer isolated records. The response is `null` for an unknown member.
     IsolationLease(LeaseIsolation),
@@ -351,7 +351,7 @@ pub struct Bounds {
     pub shard: usize,
     /// Those after the last offset jump.
     pub offsets: Range<i64>,
-    /// Those before each jump. Release 0.4.0 lacks them.
+    /// Those before each jump.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub earlier: Vec<Range<i64>>,
 }

@@ -10,7 +10,6 @@ use super::reader::{SEARCH_CREDIT, ShardReader, awaits_repair};
 use crate::{
     auth::audit,
     base::request_error::RequestError,
-    cluster::upgrade_gate::Feature,
     context::BrokerContext,
     peers::requests::DeleteBefore,
     shards::{
@@ -113,10 +112,6 @@ pub async fn delete(
     let Some(deleted) = last_record(context, shard, start..below.min(end)).await? else {
         return Ok(());
     };
-    context
-        .upgrade_gate
-        .finalize_upgrade(Feature::DeletedRecords)
-        .await?;
     shard.delete_records(deleted, context.clock.now()).await?;
     let Deleter { who, agent } = deleter;
     audit::log_deletion(who, agent, reader.stream.name(), reader.id, deleted.below);

@@ -3,7 +3,7 @@
 use std::{collections::BTreeSet, time::Duration};
 
 use felix_access::Identity;
-use felix_catalogue::{Catalogue, NameUse, Requirement};
+use felix_catalogue::{Catalogue, NameUse};
 use felix_wire::{ErrorCode, ShardId, StreamClass, StreamName, SubscriptionName};
 use tokio::time::sleep;
 
@@ -16,7 +16,7 @@ use crate::{
     shards::{lookup::find_location, streams::Stream},
 };
 
-/// How often the running consumers are compared with the records. No event says that the last broker is upgraded.
+/// How often the running consumers are compared with the records.
 const INTERVAL: Duration = Duration::from_secs(2);
 /// The time after a broker's start in which the consumers of its memory streams come back. Kubernetes delays the restart of a
 /// container by up to five minutes.
@@ -47,8 +47,7 @@ pub(super) async fn record_user(
     let catalogue = context.catalogue.current();
     // The mode `audit` lets a refused client go on.
     let is_refused = catalogue.name_refusal(&who, name, Some(stream_name)).is_some();
-    // Before the upgrade is finalized, all readers share a name, as in the release that the cluster may go back to.
-    if is_refused || !catalogue.lacks_name_user(&who, stream_name, name) || !is_finalized(context) {
+    if is_refused || !catalogue.lacks_name_user(&who, stream_name, name) {
         return Ok(());
     }
     let is_here = is_in_shard(context, shard, consumer.name).await;
@@ -89,20 +88,19 @@ pub(super) async fn record_user(
     session.check_first_use(stream.name(), name, kind)
 }
 
-/// Whether this broker has just restarted, and a memory stream has thereby lost groups that no record names.
+/// Whether this broker has just restarted after a release without such records, and a memory stream has thereby lost its groups.
 fn has_lost_unrecorded_names(context: &BrokerContext, stream: &Stream) -> bool {
     let uptime = context.clock.uptime();
     let started_at = Duration::from_nanos(context.clock.now().0).saturating_sub(uptime);
     let catalogue = context.catalogue.current();
     let entry = catalogue.streams().get(stream.name().as_str());
-    let at_start = context.upgrade_gate.finalized_at_start;
     stream.class() == StreamClass::Memory
-        && at_start.is_some_and(|release| release < Requirement::GROUP_NAMES.release)
+        && context.has_found_older_catalogue
         && uptime < RETURN_TIME
         && entry.is_some_and(|entry| Duration::from_millis(entry.created_at_ms) < started_at)
 }
 
-/// Finalizes the upgrade of a cluster with teams, and records the consumers that began without a record. Never completes.
+/// Records the consumers of a cluster with teams that began without a record. Never completes.
 pub(crate) async fn record_running_consumers(context: &BrokerContext) {
     if let Some(cluster) = &context.cluster {
         cluster.status.until_serving().await;
@@ -114,10 +112,7 @@ pub(crate) async fn record_running_consumers(context: &BrokerContext) {
             .wait_for(|catalogue| !catalogue.teams().teams.is_empty())
             .await
             .ok();
-        let finalized = context.upgrade_gate.finalize_upgrade(Requirement::GROUP_NAMES);
-        if finalized.await.is_ok()
-            && let Err(error) = record_unrecorded(context, &mut earlier).await
-        {
+        if let Err(error) = record_unrecorded(context, &mut earlier).await {
             context.warnings.warn("group_names", error.message);
         }
         sleep(INTERVAL).await;
@@ -161,8 +156,7 @@ pub async fn record_shared(
         return;
     };
     let catalogue = context.catalogue.current();
-    if is_finalized(context)
-        && catalogue.lacks_name_user(&who, stream, name)
+    if catalogue.lacks_name_user(&who, stream, name)
         && catalogue.name_refusal(&who, name, Some(stream)).is_none()
         && let Err(error) = update(context, |next| next.record_shared_name(&who, stream, name, other)).await
     {
@@ -201,10 +195,6 @@ pub async fn record_deletion(
         next.record_deleted_subscription(stream_name, name, &in_use)
     })
     .await
-}
-
-fn is_finalized(context: &BrokerContext) -> bool {
-    context.upgrade_gate.is_finalized(Requirement::GROUP_NAMES)
 }
 
 async fn update(context: &BrokerContext, update: impl Fn(&mut Catalogue)) -> Result<(), RequestError> {

@@ -39,13 +39,6 @@ pub async fn request_shards<R: Serve<BrokerContext> + Sync>(
         shards.first().map_or(0, |shard| shard.0),
         stream.name()
     );
-    // An older peer would not understand the request, and would seem to be down.
-    if let Some(cluster) = &context.cluster
-        && leader != cluster.node_id
-        && !cluster.peers.checks_shards(leader)
-    {
-        return request_broker(context, context, leader, request, &what).await;
-    }
     let expected = ExpectedShards {
         stream: stream.name().to_string(),
         shards: shards.iter().map(|shard| shard.0).collect(),

@@ -17,7 +17,6 @@ use felix_catalogue::{
 };
 
 use crate::{
-    base::request_error::RequestError,
     cluster::{Cluster, placement::brokers_to_avoid},
     context::BrokerContext,
     shards::catalogue::{CatalogueError, new_incarnation},
@@ -90,23 +89,6 @@ impl PutMode<'_> {
     }
 }
 
-/// Why a stream was not created or changed, or may not have been.
-pub struct PutError {
-    /// Why the catalogue was not changed.
-    pub error: CatalogueError,
-    /// Why the upgrade cannot be finalized, if the stream needs that.
-    pub upgrade: Option<RequestError>,
-}
-
-impl<E: Into<CatalogueError>> From<E> for PutError {
-    fn from(error: E) -> Self {
-        Self {
-            error: error.into(),
-            upgrade: None,
-        }
-    }
-}
-
 impl<'a> NewStream<'a> {
     /// The request with the values that this catalogue gives its omitted fields.
     fn completed(&self, context: &BrokerContext, catalogue: &Catalogue) -> Result<Self, ChangeError> {
@@ -147,21 +129,18 @@ impl<'a> StreamManager<'a> {
         catalogue.default_class(expects_peers(self.context))
     }
 
-    /// Checks a stream, finalizes the upgrade if the stream needs that, and places its shards. It can be published to when this returns.
-    pub async fn put(self, new: NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
+    /// Checks a stream, and places its shards. It can be published to when this returns.
+    pub async fn put(self, new: NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), CatalogueError> {
         for _ in 0..MAX_RECHECKS {
             match self.try_put(&new).await {
-                Err(PutError {
-                    error: CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Overtaken)),
-                    ..
-                }) => {}
+                Err(CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Overtaken))) => {}
                 outcome => return outcome,
             }
         }
         self.try_put(&new).await
     }
 
-    async fn try_put(self, new: &NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), PutError> {
+    async fn try_put(self, new: &NewStream<'_>) -> Result<(PutOutcome, Arc<Catalogue>), CatalogueError> {
         let context = self.context;
         let mode = new.mode;
         let incarnation = new_incarnation();
@@ -183,40 +162,24 @@ impl<'a> StreamManager<'a> {
         let adds_shards = grows || !seen.streams().contains_key(new.name);
         let away = &brokers_to_avoid(context.cluster.as_deref(), adds_shards).await;
         let seen_version = seen.version();
-        let change = |expected_version: Option<u64>| {
-            let requested = &requested;
-            context.catalogue.change(move |next| {
-                let put = PutStream {
-                    expected_version,
-                    spec: new.completed(context, next)?.spec,
-                    ..*requested
-                };
-                // Another request has created the stream meanwhile, so this growth was not checked.
-                if !grows && growth::is_requested(next, &put, mode) {
-                    return Err(ChangeError::VersionConflict {
-                        expected: seen_version,
-                        actual: next.version(),
-                    });
-                }
-                if takes_room && next.has_growth_after(seen_version) {
-                    return Err(GrowthRefusal::Overtaken.into());
-                }
-                apply(next, put, mode, away)
-            })
-        };
-        let expected_version = mode.expected_version();
-        match context
-            .upgrade_gate
-            .change_with_upgrade(expected_version, change)
-            .await
-        {
-            Ok(changed) => Ok(changed?),
-            // The catalogue says which field has to wait for the upgrade.
-            Err(refusal) => change(expected_version).await.map_err(|error| PutError {
-                error,
-                upgrade: Some(refusal),
-            }),
-        }
+        let changed = context.catalogue.change(|next| {
+            let put = PutStream {
+                spec: new.completed(context, next)?.spec,
+                ..requested
+            };
+            // Another request has created the stream meanwhile, so this growth was not checked.
+            if !grows && growth::is_requested(next, &put, mode) {
+                return Err(ChangeError::VersionConflict {
+                    expected: seen_version,
+                    actual: next.version(),
+                });
+            }
+            if takes_room && next.has_growth_after(seen_version) {
+                return Err(GrowthRefusal::Overtaken.into());
+            }
+            apply(next, put, mode, away)
+        });
+        changed.await
     }
 
     /// Raises a stream's number of shards, and keeps its other fields. With `validate_only`, it only makes the checks.
@@ -226,7 +189,7 @@ impl<'a> StreamManager<'a> {
         owner: &str,
         shards: u16,
         validate_only: bool,
-    ) -> Result<(), PutError> {
+    ) -> Result<(), CatalogueError> {
         let context = self.context;
         let catalogue = growth::newest_catalogue(context).await?;
         let entry = catalogue.streams().get(name).ok_or(ChangeError::NotFound)?;

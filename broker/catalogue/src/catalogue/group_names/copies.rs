@@ -4,7 +4,7 @@ use felix_access::Invalid;
 
 use super::{GroupNames, MAX_NAMES, NameUsers, WITHOUT_NAMESPACE};
 use crate::{
-    Catalogue, ChangeError, Requirement,
+    Catalogue, ChangeError,
     catalogue::teams::{KAFKA_GROUP_PREFIX, check_namespace},
 };
 
@@ -43,7 +43,6 @@ impl Catalogue {
     ) -> Result<(), ChangeError> {
         self.restore(stream, incarnation)?;
         records.check()?;
-        self.check_finalized([Requirement::GROUP_NAMES])?;
         let other_restores = self.restores.iter().filter(|(name, _)| *name != stream);
         let others = self
             .streams

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use super::*;
-use crate::{Contact, PutOutcome, Release};
+use crate::{Contact, PutOutcome};
 
 fn put(catalogue: &mut Catalogue, spec: &Value, shards: u16) -> Result<PutOutcome, ChangeError> {
     let spec: StreamSpec = serde_json::from_value(spec.clone()).unwrap();
@@ -22,7 +22,6 @@ fn put(catalogue: &mut Catalogue, spec: &Value, shards: u16) -> Result<PutOutcom
 
 fn with_stream(spec: &Value, shards: u16) -> Catalogue {
     let mut catalogue = Catalogue::new("c");
-    catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
     put(&mut catalogue, spec, shards).unwrap();
     catalogue
 }
@@ -89,14 +88,11 @@ fn memory_streams_and_topics_take_any_higher_count_without_cuts() {
 }
 
 #[test]
-fn streams_with_ids_and_compacted_streams_grow_at_level_7() {
+fn streams_with_ids_and_compacted_streams_grow() {
     let with_ids = json!({"class": "durable", "deduplicationWindow": 1000});
     let compacted = json!({"class": "durable", "compaction": {}});
     for (spec, inherits) in [(with_ids, true), (compacted, false)] {
         let mut catalogue = with_stream(&spec, 1);
-        let refused = put(&mut catalogue, &spec, 2);
-        assert!(matches!(refused, Err(ChangeError::NotFinalized(needed)) if needed.release == Release::V0_7));
-        catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
         put(&mut catalogue, &spec, 2).unwrap();
         let entry = orders(&catalogue);
         assert_eq!([0, 1].map(|shard| entry.inherits_ids(shard)), [false, inherits]);
@@ -108,7 +104,6 @@ fn deletions_expire_neither_at_a_growth_nor_after_it() {
     let keeping = json!({"class": "durable", "compaction": {}});
     let expiring = json!({"class": "durable", "compaction": {"deletionRetentionSeconds": 86_400}});
     let mut catalogue = with_stream(&expiring, 1);
-    catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
     let refused = Err(GrowthRefusal::DeletionsExpire.into());
     assert_eq!(put(&mut catalogue, &expiring, 2), refused);
     put(&mut catalogue, &keeping, 2).unwrap();
@@ -120,17 +115,7 @@ fn the_longest_deletion_retention_counts_as_for_ever() {
     let keeping =
         json!({"class": "durable", "compaction": {"deletionRetentionSeconds": crate::MAX_AGE_SECONDS}});
     let mut catalogue = with_stream(&keeping, 1);
-    catalogue.finalize_upgrade(Release::V0_7, |_| None).unwrap();
     assert_eq!(put(&mut catalogue, &keeping, 2).err(), None);
-}
-
-#[test]
-fn growth_waits_for_its_feature_level() {
-    let mut catalogue = Catalogue::new("c");
-    catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();
-    put(&mut catalogue, &json!({"class": "memory"}), 1).unwrap();
-    let refused = put(&mut catalogue, &json!({"class": "memory"}), 2);
-    assert_eq!(refused, Err(ChangeError::NotFinalized(Requirement::GROWTH)));
 }
 
 #[test]
@@ -143,7 +128,6 @@ fn added_shards_even_out_the_leaders_and_former_shards_stay() {
     for class in ["durable", "quorum"] {
         let spec = json!({"class": class});
         let mut catalogue = Catalogue::new("c");
-        catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
         catalogue.bootstrap(7, 1, contact(1));
         for broker in 1..=5 {
             catalogue.admit(broker, &contact(broker)).unwrap();

@@ -1,5 +1,5 @@
 use super::*;
-use crate::{Announcement, Contact, REPLICATION_LEVEL, StreamClass, StreamSpec};
+use crate::{Contact, StreamClass, StreamSpec};
 
 fn with_brokers(count: u64) -> Catalogue {
     let contact = |broker: u64| Contact {
@@ -14,12 +14,7 @@ fn with_brokers(count: u64) -> Catalogue {
             catalogue.admit(broker, &contact(broker)).unwrap();
             catalogue.record_running(broker, 9, &contact(broker));
         }
-        catalogue.raise_level(REPLICATION_LEVEL);
     }
-    let boot_id = 9;
-    let level = Release::CURRENT.level();
-    let hello = |_| Some(Announcement { boot_id, level });
-    catalogue.finalize_upgrade(Release::V0_4, hello).unwrap();
     catalogue
 }
 
@@ -142,12 +137,6 @@ fn no_upload_goes_to_a_broker_that_is_down() {
     }
 }
 
-#[test]
-fn a_restore_waits_for_its_feature_level() {
-    let refused = begin(&mut Catalogue::new("c"), StreamClass::Durable, "a");
-    assert_eq!(refused, Err(ChangeError::NotFinalized(Requirement::RESTORES)));
-}
-
 /// A cluster of four brokers with a restore in progress, and the broker that gets the log of shard 0.
 fn restoring(class: StreamClass) -> (Catalogue, ShardRef, u64) {
     let mut catalogue = with_brokers(4);
@@ -201,26 +190,20 @@ fn no_shard_is_uploaded_after_an_older_release_has_removed_a_broker_of_the_resto
 }
 
 #[test]
-fn a_restore_is_no_loss_once_all_brokers_can_read_that() {
-    for (release, losses) in [(Release::V0_4, 1), (Release::V0_5, 0)] {
-        let (mut catalogue, at, _) = restoring(StreamClass::Quorum);
-        let boot_id = 9;
-        let level = Release::CURRENT.level();
-        let hello = |_| Some(Announcement { boot_id, level });
-        catalogue.finalize_upgrade(release, hello).unwrap();
-        let restored = RestoredShard {
-            losses: 1,
-            ..RestoredShard::default()
-        };
-        catalogue.complete_upload(&at, restored).unwrap();
-        upload(&mut catalogue, 1, true).unwrap();
-        catalogue.finish_restore("orders", "a").unwrap();
-        assert_eq!(catalogue.shard(&at).unwrap().losses_since_restore(), losses);
-    }
+fn a_restore_is_no_loss() {
+    let (mut catalogue, at, _) = restoring(StreamClass::Quorum);
+    let restored = RestoredShard {
+        losses: 1,
+        ..RestoredShard::default()
+    };
+    catalogue.complete_upload(&at, restored).unwrap();
+    upload(&mut catalogue, 1, true).unwrap();
+    catalogue.finish_restore("orders", "a").unwrap();
+    assert_eq!(catalogue.shard(&at).unwrap().losses_since_restore(), 0);
 }
 
 #[test]
-fn a_grown_stream_waits_for_its_level_and_gets_cuts_within_its_logs() {
+fn a_grown_stream_gets_cuts_within_its_logs() {
     for (cut, expected) in [(Some(5), 5), (Some(50), 9), (None, 9)] {
         let mut catalogue = with_brokers(1);
         let begin = BeginRestore {
@@ -236,9 +219,6 @@ fn a_grown_stream_waits_for_its_level_and_gets_cuts_within_its_logs() {
                 cuts: vec![cut],
             }],
         };
-        catalogue.finalize_upgrade(Release::V0_5, |_| None).unwrap();
-        assert!(catalogue.begin_restore(begin.clone(), &[]).is_err());
-        catalogue.finalize_upgrade(Release::V0_6, |_| None).unwrap();
         catalogue.begin_restore(begin, &[]).unwrap();
         for shard in 0..2 {
             let at = ShardRef::new("orders", &catalogue.restores()["orders"].stream, shard);

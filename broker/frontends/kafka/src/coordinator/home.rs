@@ -70,7 +70,7 @@ pub(crate) async fn create(context: &BrokerContext) -> Result<(), RequestError> 
         .await
         .map(drop)
         .map_err(|failed| {
-            let message = format!("the stream of Kafka's groups cannot be created: {}", failed.error);
+            let message = format!("the stream of Kafka's groups cannot be created: {failed}");
             RequestError::new(ErrorCode::NotLeader, message)
         })
 }
@@ -106,6 +106,6 @@ pub(super) async fn fit_retention(context: &BrokerContext, table_bytes: u64) {
         mode,
     };
     if let Err(failed) = StreamManager::new(context).put(larger).await {
-        tracing::debug!(error = %failed.error, "the retention of Kafka's groups is not raised yet");
+        tracing::debug!(error = %failed, "the retention of Kafka's groups is not raised yet");
     }
 }

@@ -168,7 +168,7 @@ async fn create(
     let (outcome, catalogue) = StreamManager::new(&client.broker)
         .put(new)
         .await
-        .map_err(|failed| refusal(failed.error))?;
+        .map_err(refusal)?;
     if outcome != PutOutcome::Created {
         return Err(already_exists(name));
     }

@@ -80,10 +80,10 @@ async fn grow(
         .await;
     grown.map_err(|failed| {
         // Another request has been faster.
-        if let CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Fewer { .. })) = failed.error {
-            return Refusal::new(ErrorCode::InvalidPartitions, failed.error.to_string());
+        if let CatalogueError::Change(ChangeError::Growth(GrowthRefusal::Fewer { .. })) = failed {
+            return Refusal::new(ErrorCode::InvalidPartitions, failed.to_string());
         }
-        refusal(failed.error)
+        refusal(failed)
     })?;
     if !validate_only {
         client.session.log_managed(&name, "changed");

@@ -46,7 +46,7 @@ pub(super) async fn put(
         streams: body.streams.unwrap_or_default(),
     };
     let mut names = Vec::from_iter(put.streams.keys().cloned());
-    let catalogue = api.node.put_authentication(put).await??;
+    let catalogue = api.node.put_authentication(put).await?;
     // They are no error, because the operator also sends the rules of streams that it has yet to create.
     names.retain(|name| !catalogue.streams().contains_key(name));
     Ok(view(&catalogue, names))

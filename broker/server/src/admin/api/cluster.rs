@@ -9,7 +9,6 @@ use axum::{
 };
 use felix_admin::{ClusterStatus, MayStop, PutZone};
 use felix_broker_service::{
-    Feature,
     routing::{SHORT_TIMEOUT, node_id_of},
     wiring::ClusterAdmin,
 };
@@ -112,12 +111,6 @@ pub(super) async fn put_zone(
     api.cluster()?;
     let key = node_id_of(&id);
     let zone = Some(body.zone.as_str());
-    // The check runs as a change, because a read might not see a broker that has only just joined.
-    api.node
-        .change_catalogue(|next| next.check_zone(key, zone))
-        .await?;
-    let gate = api.broker.upgrade_gate();
-    gate.finalize_upgrade(Feature::Zones).await?;
     api.node.change_catalogue(|next| next.set_zone(key, zone)).await?;
     show(api).await
 }

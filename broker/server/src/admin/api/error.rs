@@ -8,10 +8,7 @@ use axum::{
 };
 use felix_admin::ErrorBody;
 use felix_broker_service::{
-    RequestError,
-    streams::{CatalogueError, PutError},
-    table::ControlStateError,
-    wiring::UploadError,
+    RequestError, streams::CatalogueError, table::ControlStateError, wiring::UploadError,
 };
 use felix_catalogue::{BudgetRefusal, ChangeError, GrowthRefusal, RestoreRefusal, SwapError};
 use felix_wire::{ErrorCode, ErrorKind};
@@ -142,12 +139,6 @@ impl From<QueryRejection> for ApiError {
     }
 }
 
-impl From<PutError> for ApiError {
-    fn from(PutError { error, upgrade }: PutError) -> Self {
-        upgrade.map_or_else(|| error.into(), Self::from)
-    }
-}
-
 impl From<UploadError> for ApiError {
     fn from(error: UploadError) -> Self {
         if error.is_transient {
@@ -220,9 +211,6 @@ impl From<ChangeError> for ApiError {
             }
             ChangeError::TooFewBrokers => conflict("TooFewBrokers", ErrorKind::Retry),
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
-            ChangeError::NotFinalized(_) => {
-                conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
-            }
             ChangeError::Restore(RestoreRefusal::InProgress) => conflict("Restoring", ErrorKind::Retry),
             ChangeError::Restore(_) => conflict("RestoreRefused", ErrorKind::DoNotRetry),
             ChangeError::Invalid(error) => Self::invalid(error.field, error.message),
@@ -235,7 +223,6 @@ impl From<ChangeError> for ApiError {
 impl From<GrowthRefusal> for ApiError {
     fn from(refusal: GrowthRefusal) -> Self {
         let code = match refusal {
-            // Releases without growth answer these requests with the same code.
             GrowthRefusal::Fewer { .. } | GrowthRefusal::NeedsConsent => "Immutable",
             GrowthRefusal::TooManyReaders { .. }
             | GrowthRefusal::StuckKey { is_lasting: true, .. }

@@ -27,14 +27,10 @@ pub(super) async fn show(State(api): State<Api>) -> Json<LimitsResponse> {
 }
 
 pub(super) async fn put(
-    State(Api { node, broker, .. }): State<Api>,
+    State(Api { node, .. }): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<LimitsResponse>, ApiError> {
-    let limits = body.spec;
-    let change = |expected_version: Option<u64>| {
-        node.change_catalogue(move |next| next.put_limits(limits, expected_version))
-    };
-    let gate = broker.upgrade_gate();
-    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
+    let changed = node.change_catalogue(|next| next.put_limits(body.spec, body.catalogue_version));
+    let ((), catalogue) = changed.await?;
     Ok(response(&catalogue))
 }

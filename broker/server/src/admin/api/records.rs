@@ -6,7 +6,7 @@ use axum::{
 };
 use felix_admin::{DeletedRecords, FirstOffset};
 use felix_broker_service::{
-    Feature, RequestError,
+    RequestError,
     routing::{
         find_location, request_leader,
         requests::{DeleteBefore, DeleteRecords},
@@ -48,8 +48,6 @@ pub(super) async fn delete(
         }
         None => 0..count,
     };
-    // An older peer would not understand the request, and would seem to be down.
-    api.broker.upgrade_gate().check(Feature::DeletedRecords)?;
     let mut outcomes = Vec::new();
     for some in Vec::from_iter(numbers).chunks(SHARDS_AT_ONCE) {
         let deletions = some.iter().map(|shard| delete_in(&api, &stream, *shard, before));

@@ -7,7 +7,7 @@ use axum::{
 };
 use felix_admin::{KAFKA_GROUP_PREFIX, MAX_SHARED_NAMES, ReserveName, SharedName, TeamsResponse, VolumeRoom};
 use felix_broker_service::wiring::volume_size;
-use felix_catalogue::{Catalogue, Requirement, Resources, Teams};
+use felix_catalogue::{Catalogue, Resources, Teams};
 use felix_kafka_protocol::groups::{MAX_GROUP_ID_BYTES, check_group_id};
 use felix_wire::SubscriptionName;
 use serde::Deserialize;
@@ -32,23 +32,14 @@ pub(super) async fn put(
     State(Api { node, broker, .. }): State<Api>,
     JsonBody(body): JsonBody<PutBody>,
 ) -> Result<Json<TeamsResponse>, ApiError> {
-    let teams = &body.spec;
     let (node_id, size) = volume_size::measure(&broker);
-    let gate = broker.upgrade_gate();
-    let change = |expected_version: Option<u64>| {
-        node.change_catalogue(move |next| {
-            let version = next.version();
-            next.put_teams(teams.clone(), expected_version)?;
-            // The first stream may come before any other broker has recorded its size.
-            next.record_volume(node_id, size);
-            // The next request may be a rule that admits a team, which the catalogue notices only from this level on.
-            if next.version() > version && !teams.teams.is_empty() {
-                gate.finalize_if_possible(next, Requirement::GROUP_NAMES);
-            }
-            Ok(())
-        })
-    };
-    let ((), catalogue) = gate.change_with_upgrade(body.catalogue_version, change).await??;
+    let changed = node.change_catalogue(|next| {
+        next.put_teams(body.spec.clone(), body.catalogue_version)?;
+        // The first stream may come before any other broker has recorded its size.
+        next.record_volume(node_id, size);
+        Ok(())
+    });
+    let ((), catalogue) = changed.await?;
     Ok(response(&catalogue))
 }
 
@@ -66,14 +57,9 @@ pub(super) async fn reserve_name(
     } else {
         SubscriptionName::new(&name).map_err(|error| ApiError::invalid("group", error.to_string()))?;
     }
-    let change = |_| {
-        api.node
-            .change_catalogue(|next| next.reserve_name(&stream, &name, &body.namespace))
-    };
-    api.broker
-        .upgrade_gate()
-        .change_with_upgrade(None, change)
-        .await??;
+    api.node
+        .change_catalogue(|next| next.reserve_name(&stream, &name, &body.namespace))
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -116,7 +102,7 @@ fn response(catalogue: &Catalogue) -> Json<TeamsResponse> {
     response
         .volumes
         .sort_by(|one, other| one.broker.cmp(&other.broker));
-    if !catalogue.teams().teams.is_empty() && catalogue.is_finalized(Requirement::GROUP_NAMES.release) {
+    if !catalogue.teams().teams.is_empty() {
         let shared = catalogue.shared_names().map(|shared| SharedName {
             stream: shared.stream.to_owned(),
             name: shared.name.to_owned(),

@@ -9,7 +9,7 @@ use felix_wire::{Incarnation, ShardId, Term};
 use crate::peers::leaders::Claims;
 
 pub(super) const HEAD_BYTES: usize = 5;
-/// A Raft snapshot with the largest table of Kafka's groups fits. Releases before 0.6.0 take 32 MiB.
+/// A Raft snapshot with the largest table of Kafka's groups fits.
 const MAX_BODY_BYTES: usize = felix_core::MAX_TABLE_BYTES as usize + (16 << 20);
 
 pub(super) const MESSAGE: u8 = 0;
@@ -22,7 +22,7 @@ pub(crate) enum Frame {
     /// A message from one replica of a shard to another.
     Message(Bytes),
     /// Each write begins with one, so no acknowledgement arrives before the sync counter that covers it. `shortages` has a bit for each
-    /// limit of its memory that the sender has reached. It is left out if it is 0, and releases before 0.5.0 ignore it.
+    /// limit of its memory that the sender has reached. It is left out if it is 0.
     Heartbeat { syncs: u64, shortages: u8 },
     /// The sender leads a shard in this term, or no longer.
     Claim(ShardKey, Option<Term>),

@@ -2,11 +2,11 @@
 
 use std::{collections::BTreeSet, sync::Arc};
 
-use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream, Requirement, StreamEntry};
+use felix_catalogue::{Catalogue, ChangeError, GrowthRefusal, PutStream};
 use futures::future::join_all;
 use tokio::time;
 
-use super::{PutError, PutMode, apply, readiness};
+use super::{PutMode, apply, readiness};
 use crate::{
     base::request_error::RequestError,
     context::BrokerContext,
@@ -30,28 +30,18 @@ pub(super) async fn newest_catalogue(context: &BrokerContext) -> Result<Arc<Cata
     Ok(context.catalogue.current())
 }
 
-/// Makes all checks of a growth, and changes nothing. So a request that is refused does not end the possibility of a rollback.
-/// Returns whether the growth takes room for readers.
+/// Makes all checks of a growth, and changes nothing. Returns whether the growth takes room for readers.
 pub(super) async fn check(
     context: &BrokerContext,
     catalogue: &Catalogue,
     put: &PutStream<'_>,
     mode: PutMode<'_>,
-) -> Result<bool, PutError> {
-    match apply(&mut catalogue.clone(), put.clone(), mode, &[]) {
-        Ok(_) | Err(ChangeError::NotFinalized(_)) => {}
-        Err(refused) => return Err(refused.into()),
-    }
+) -> Result<bool, CatalogueError> {
+    let mut trial = catalogue.clone();
+    apply(&mut trial, put.clone(), mode, &[])?;
     if !is_requested(catalogue, put, mode) {
         return Ok(false);
     }
-    context
-        .upgrade_gate
-        .check(Requirement::GROWTH)
-        .map_err(|refusal| PutError {
-            error: ChangeError::NotFinalized(Requirement::GROWTH).into(),
-            upgrade: Some(refusal),
-        })?;
     let has_consent = matches!(
         mode,
         PutMode::CreateOrChange {
@@ -62,37 +52,15 @@ pub(super) async fn check(
     if !put.spec.class.has_logs() && !has_consent {
         return Err(ChangeError::from(GrowthRefusal::NeedsConsent).into());
     }
-    let grown = try_growth(context, catalogue, put, mode);
+    let grown = trial.streams().get(put.name).ok_or(ChangeError::NotFound)?;
     let checks = async {
-        if grown.as_ref().is_some_and(StreamEntry::is_growing) {
+        if grown.is_growing() {
             readiness::check_leaders(context, put.name).await?;
         }
         check_clients(context, catalogue, put.name).await?;
-        match &grown {
-            Some(grown) => readiness::check_readers(context, catalogue, put.name, grown).await,
-            None => Ok(false),
-        }
+        readiness::check_readers(context, catalogue, put.name, grown).await
     };
     checks.await.map_err(|refusal| ChangeError::from(refusal).into())
-}
-
-/// The stream as it would be after the growth. `None` if that needs an upgrade which cannot be finalized, as the change itself reports.
-fn try_growth(
-    context: &BrokerContext,
-    catalogue: &Catalogue,
-    put: &PutStream<'_>,
-    mode: PutMode<'_>,
-) -> Option<StreamEntry> {
-    let put = PutStream {
-        expected_version: None,
-        ..put.clone()
-    };
-    let mut trial = catalogue.clone();
-    if let Err(ChangeError::NotFinalized(needed)) = apply(&mut trial, put.clone(), mode, &[]) {
-        trial = context.upgrade_gate.trial(catalogue, needed.release);
-        apply(&mut trial, put.clone(), mode, &[]).ok()?;
-    }
-    trial.streams().get(put.name).cloned()
 }
 
 /// Fails unless every running broker says that it has no client which the growth would end.
