@@ -1,4 +1,4 @@
-//! The volumes that brokers of released versions have left open without loss, and take further records.
+//! The volumes that brokers of released versions have left open without loss, take further records, and open again.
 //!
 //! Each sample has `volumes`, with a folder for each broker. `volumes-api.json` has what the admin API of its release has responded for them,
 //! and `volumes.json` lists the acknowledged records:
@@ -13,7 +13,7 @@
 //! From 0.5.0 on, the batches are compressed: those of `orders` with zstd, and those of `payments` with LZ4. From 0.6.0 on, `payments` has
 //! grown, and the catalogue has `maxBytes`. At level 7, `tables` has an ordered group with a stuck key.
 
-use std::{collections::BTreeSet, fs, path::Path};
+use std::{collections::BTreeSet, fs, ops::Range, path::Path, process::Stdio};
 
 use felix_client::{Client, Delivery, Member, Start, Subscription};
 use felix_released::{LAST_RELEASE, VARYING_FIELDS, copies, lost, path};
@@ -21,8 +21,9 @@ use hyper::Method;
 use serde_json::Value;
 
 use super::{
-    records::{from_the_start, named, publisher, receive_all, send},
+    records::{Stored, from_the_start, named, publisher, receive_all, send},
     test_cluster::{TestCluster, copy_volume, until},
+    upgrades::{CURRENT_RELEASE, until_finalized},
 };
 use crate::{
     groups::workers::{next_job, number_and_attempt, open},
@@ -33,10 +34,12 @@ use crate::{
     },
 };
 
+/// Each sample of a cluster has it.
+const QUORUM_STREAM: &str = "orders";
 const JOURNAL_BYTES: usize = 16 << 20;
 const TRAILER_BYTES: usize = 24;
-/// Each election of a quorum shard adds a control batch, and the memory shard leaves a broker that starts late. A group finalizes the
-/// upgrade, which raises the level. A position passes control batches; the records that come next show that it is right.
+/// Each election of a quorum shard adds a control batch, and the memory shard leaves a broker that starts late. A start raises the
+/// level. A position passes control batches; the records that come next show that it is right.
 const ALSO_VARYING: &[&str] = &[
     "bytes",
     "catalogueVersion",
@@ -111,42 +114,119 @@ fn cluster_in(network: u8) -> TestCluster {
     TestCluster::in_network([77, network]).expect("no other test has this network")
 }
 
+/// The first start has only two of the brokers, and ends with a kill as soon as it has raised the catalogue.
 async fn open_cluster(sample: &Path, mut cluster: TestCluster) {
     for broker in 0..3 {
         copy_stored_volume(&sample.join(format!("volumes/{broker}")), &cluster.volume(broker));
+    }
+    for broker in 0..2 {
         cluster.start(broker).await;
     }
+    until_finalized(&cluster[0], LAST_RELEASE).await;
+    restart_all(&mut cluster, 0..2).await;
+    cluster.until_view(0, |view| view["state"] == "serving").await;
+    expect_stored(sample, &cluster[0].client().await, QUORUM_STREAM).await;
+
+    cluster.start(2).await;
     cluster.until_healthy().await;
-    read_and_write(sample, &cluster[0]).await;
+    let written = read_and_write(sample, &cluster[0]).await;
+    let is_held = cluster.flags.contains_key("hold-formats-at");
+    until_finalized(&cluster[0], if is_held { LAST_RELEASE } else { CURRENT_RELEASE }).await;
+
+    restart_all(&mut cluster, 0..3).await;
+    cluster.until_healthy().await;
+    read_again(sample, &cluster[0], written).await;
     for broker in 0..3 {
         cluster.kill(broker).await;
     }
 }
 
+async fn restart_all(cluster: &mut TestCluster, brokers: Range<u8>) {
+    for broker in brokers.clone() {
+        cluster.kill(broker).await;
+    }
+    for broker in brokers {
+        cluster.start(broker).await;
+    }
+}
+
+/// The first start ends with a kill as soon as it has replaced the catalogue, which is before it opens a log.
 async fn open_single_broker(sample: &Path) {
     let folder = tempfile::tempdir().unwrap();
     let volume = folder.path().join("volume");
     copy_stored_volume(&sample.join("volumes/0"), &volume);
-    read_and_write(sample, &process::start(&volume, None).await).await;
+    let catalogue = || fs::read(volume.join("catalogue.json")).unwrap();
+    let stored = catalogue();
+    let first = process::start_with_unread_log(&volume, process::own_addresses(), Stdio::null()).await;
+    within(async {
+        while catalogue() == stored {
+            tokio::task::yield_now().await;
+        }
+    })
+    .await;
+    first.kill().await;
+
+    let broker = process::start(&volume, None).await;
+    let written = read_and_write(sample, &broker).await;
+    until_finalized(&broker, CURRENT_RELEASE).await;
+    broker.kill().await;
+    read_again(sample, &process::start(&volume, None).await, written).await;
 }
 
-async fn read_and_write(sample: &Path, broker: &Process) {
+/// Returns a subscription that has read the sample's records of a stream.
+async fn expect_stored(sample: &Path, client: &Client, stream: &str) -> Subscription {
+    let records = list(&sample.join("volumes.json"));
+    let mut reader = from_the_start(client, stream).await;
+    expect(
+        &mut reader,
+        Vec::from_iter(records.iter().filter(|record| record["stream"] == stream)),
+    )
+    .await;
+    reader
+}
+
+/// Expects the sample's records, and those that were `written` since.
+async fn read_again(sample: &Path, broker: &Process, written: Vec<(String, Stored)>) {
+    let client = broker.client().await;
+    let records = list(&sample.join("volumes.json"));
+    for (stream, written) in written {
+        let stored = records.iter().filter(|record| record["stream"] == stream);
+        let mut places = BTreeSet::from_iter(stored.map(|record| {
+            let number = |field: &str| record[field].as_u64().unwrap();
+            (number("shard"), number("offset"))
+        }));
+        places.extend(
+            written
+                .values()
+                .map(|(shard, offset)| (u64::from(*shard), *offset)),
+        );
+        let mut reader = from_the_start(&client, &stream).await;
+        while !places.is_empty() {
+            let Delivery::Record(record) = next(&mut reader).await else {
+                panic!("a gap in {stream} comes before {places:?}");
+            };
+            assert!(places.remove(&(record.shard.into(), record.offset)), "{stream}");
+        }
+    }
+}
+
+/// Returns the record that it has written to each stream.
+async fn read_and_write(sample: &Path, broker: &Process) -> Vec<(String, Stored)> {
     let client = broker.client().await;
     let records = list(&sample.join("volumes.json"));
     let streams = BTreeSet::from_iter(records.iter().map(|record| record["stream"].as_str().unwrap()));
     let records_of = |stream| Vec::from_iter(records.iter().filter(|record| record["stream"] == stream));
     let mut readers = Vec::new();
     for &stream in &streams {
+        readers.push((stream, expect_stored(sample, &client, stream).await));
         let mut records = records_of(stream);
-        let mut reader = from_the_start(&client, stream).await;
-        expect(&mut reader, records.clone()).await;
-        readers.push((stream, reader));
         records.retain(|record| record["committed"] == false);
         expect(&mut named(&client, stream, "billing").await, records).await;
     }
     for exchange in list(&sample.join("volumes-api.json")) {
         replay(broker, &exchange).await;
     }
+    let mut all_written = Vec::new();
     for (stream, mut reader) in readers {
         let mut jobs = records_of(stream);
         jobs.retain(|record| record["acked"] == false);
@@ -156,7 +236,8 @@ async fn read_and_write(sample: &Path, broker: &Process) {
             Some(do_jobs(&client, stream, jobs).await)
         };
         let written = send(&publisher(&client, stream).await, 0..1, 8).await;
-        receive_all(&mut reader, written).await;
+        receive_all(&mut reader, written.clone()).await;
+        all_written.push((stream.to_owned(), written));
         if let Some(member) = member {
             let job = next_job(&member).await;
             assert_eq!(number_and_attempt(&job), (0, 1));
@@ -168,6 +249,7 @@ async fn read_and_write(sample: &Path, broker: &Process) {
             until_unfinished(broker, stream, waiting.count()).await;
         }
     }
+    all_written
 }
 
 /// Expects exactly these records, in the order of each shard.
