@@ -45,7 +45,7 @@ unit: ## the Rust tests of make test
 e2e: ## the tests on a real Kubernetes (needs root for dev/kube)
 	@dev/e2e
 
-bench: ## compares Felix with NATS and with plain relays, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
+bench: ## compares Felix with NATS, more than an hour on a quiet machine (ARGS=--short takes 15 minutes)
 	@dev/measure/bench $(ARGS)
 
 figures: ## measures, and writes the manual's page of figures in 50 to 85 quiet minutes, after compiling (ARGS=--short takes up to 23; PART=--list names other measurements)

@@ -27,7 +27,7 @@ struct Platform<'a> {
 }
 
 #[test]
-#[ignore = "takes minutes; the part teams of the long checks runs it"]
+#[ignore = "takes minutes; the long check teams of the long checks runs it"]
 fn nobody_crosses_a_border_and_leaving_deletes_nothing() -> Result<()> {
     with_platform(1, async |platform| {
         borders::check(platform).await.context("borders")?;
@@ -36,13 +36,13 @@ fn nobody_crosses_a_border_and_leaving_deletes_nothing() -> Result<()> {
 }
 
 #[test]
-#[ignore = "takes minutes; the part teams of the long checks runs it"]
+#[ignore = "takes minutes; the long check teams of the long checks runs it"]
 fn a_flood_through_a_failover_harms_only_its_team() -> Result<()> {
     with_platform(3, async |platform| flood::check(platform).await)
 }
 
 #[test]
-#[ignore = "takes minutes; the part teams of the long checks runs it"]
+#[ignore = "takes minutes; the long check teams of the long checks runs it"]
 fn a_team_looks_after_itself_and_its_leftovers_are_named() -> Result<()> {
     with_platform(1, async |platform| own_rights::check(platform).await)
 }
