@@ -210,7 +210,7 @@ pub mod wiring {
             readiness::Readiness,
             reference,
             start_error::StartError,
-            tasks,
+            tasks::NODE_TASKS,
         },
         service::{
             leaders::{request_leaders, request_shards},

@@ -41,7 +41,7 @@ pub(crate) mod prepare;
 pub(crate) mod readiness;
 pub mod reference;
 pub(crate) mod start_error;
-pub mod tasks;
+pub(crate) mod tasks;
 
 /// The shards, the catalogue and the peers of one broker.
 pub struct Node {

@@ -1,4 +1,4 @@
-//! The background tasks of a node. The broker's table of tasks starts them, and drops them when it stops.
+//! The table of a node's background tasks. The broker starts them with its own, and drops them when it stops.
 
 use std::{
     fmt::Display,
@@ -7,6 +7,7 @@ use std::{
 };
 
 use felix_core::StallLimit;
+use futures::{FutureExt, future::BoxFuture};
 use tokio::{task::spawn_blocking, time};
 
 use super::Node;
@@ -32,8 +33,37 @@ const DELETION_PAUSE: Duration = Duration::from_secs(30);
 /// The interval at which UDP buffers are requested again while they are too small.
 const BUFFER_INTERVAL: Duration = Duration::from_secs(60);
 
+type Task = fn(&Node) -> BoxFuture<'_, ()>;
+
+/// The tasks with their names. They share one thread, so none may block. A task may return when it has nothing more to do.
+#[rustfmt::skip]
+pub const NODE_TASKS: &[(&str, Task)] = &[
+    // Logs and shards
+    ("log ticks",          |node| tick_logs(node).boxed()),
+    ("deleted logs",       |node| remove_deleted_logs(node).boxed()),
+    ("compaction",         |node| compaction::run(&node.context).boxed()),
+    ("growth",             |node| growth::run(&node.context).boxed()),
+    ("volume size",        |node| volume_size::run(&node.context).boxed()),
+    ("short memory",       |node| report_short_memory(node).boxed()),
+    ("caches",             |node| expire_caches(node).boxed()),
+    // Groups and named subscriptions
+    ("groups",             |node| tick_groups(node).boxed()),
+    ("group names",        |node| group_names::record_running_consumers(&node.context).boxed()),
+    ("control state",      |node| write_control_state(node).boxed()),
+    ("failed batches",     |node| trim_failed_batches(node).boxed()),
+    // Upgrades
+    ("upgrade",            |node| finalize_upgrade(node).boxed()),
+    ("direct segments",    |node| direct_segments::manage(&node.context).boxed()),
+    // Connections
+    ("UDP buffers",        |node| request_udp_buffers(node).boxed()),
+    // Access
+    ("access review",      |node| node.context.sessions.review().boxed()),
+    ("identity providers", |node| follow_providers(node).boxed()),
+    ("certificates",       |node| reload_files(node).boxed()),
+];
+
 /// Ticks the logs, which applies their retention, and warns of a volume that is nearly full.
-pub async fn tick_logs(node: &Node) {
+async fn tick_logs(node: &Node) {
     let streams = node.context.catalogue.streams();
     let mut space_warning = SpaceWarning::default();
     loop {
@@ -46,7 +76,7 @@ pub async fn tick_logs(node: &Node) {
 }
 
 /// Drops the unpacked batches and the filters of keys that no reader has used lately.
-pub async fn expire_caches(node: &Node) {
+async fn expire_caches(node: &Node) {
     loop {
         time::sleep(TICK).await;
         node.context.unpacker.tick();
@@ -55,7 +85,7 @@ pub async fn expire_caches(node: &Node) {
 }
 
 /// Writes the committed offsets and the groups that are due to the logs.
-pub async fn write_control_state(node: &Node) {
+async fn write_control_state(node: &Node) {
     let context = &node.context;
     loop {
         time::sleep(TICK).await;
@@ -64,7 +94,7 @@ pub async fn write_control_state(node: &Node) {
 }
 
 /// Keeps only the failed records of groups' compressed batches. This may wait for the unpacker, which the timers of groups must not.
-pub async fn trim_failed_batches(node: &Node) {
+async fn trim_failed_batches(node: &Node) {
     loop {
         time::sleep(TICK).await;
         if node.context.memory.has_control_state() {
@@ -74,7 +104,7 @@ pub async fn trim_failed_batches(node: &Node) {
 }
 
 /// Removes the logs of deleted streams.
-pub async fn remove_deleted_logs(node: &Node) {
+async fn remove_deleted_logs(node: &Node) {
     loop {
         if let Err(error) = node.context.catalogue.finish_deletions().await {
             tracing::warn!(%error, "the logs of a deleted stream are not removed yet");
@@ -84,53 +114,23 @@ pub async fn remove_deleted_logs(node: &Node) {
 }
 
 /// Finalizes the upgrade once all brokers have this release, and none holds its formats.
-pub async fn finalize_upgrade(node: &Node) {
+async fn finalize_upgrade(node: &Node) {
     let context = &node.context;
     upgrade::finalize(&context.catalogue, context.cluster.as_deref(), context.formats).await;
 }
 
-/// Writes the snapshots of compacted shards.
-pub async fn compact(node: &Node) {
-    compaction::run(&node.context).await;
-}
-
-/// Fences the shards of streams that have grown, and stores their cuts.
-pub async fn finish_growths(node: &Node) {
-    growth::run(&node.context).await;
-}
-
-/// Keeps the size of this broker's volume in the catalogue.
-pub async fn report_volume_size(node: &Node) {
-    volume_size::run(&node.context).await;
-}
-
-/// Keeps the users of the names of groups in the catalogue.
-pub async fn record_group_names(node: &Node) {
-    group_names::record_running_consumers(&node.context).await;
-}
-
 /// Counts and logs the seconds in which memory is short.
-pub async fn report_short_memory(node: &Node) {
+async fn report_short_memory(node: &Node) {
     memory_report::watch(node.context.catalogue.streams(), &node.context.metrics).await;
 }
 
-/// Lets the logs use direct segments while the memory allows that.
-pub async fn allow_direct_segments(node: &Node) {
-    direct_segments::manage(&node.context).await;
-}
-
-/// Checks the rights of open sessions again as rules change and tokens expire.
-pub async fn review_sessions(node: &Node) {
-    node.context.sessions.review().await;
-}
-
 /// Fetches the keys of the identity providers.
-pub async fn follow_providers(node: &Node) {
+async fn follow_providers(node: &Node) {
     providers::follow(&node.context.sessions, &node.context.catalogue).await;
 }
 
 /// Ticks the session clock, and runs the timers of groups.
-pub async fn tick_groups(node: &Node) {
+async fn tick_groups(node: &Node) {
     let clock = &node.context.session_clock;
     let stall_limit = StallLimit {
         timeout: node.context.block_timeout,
@@ -150,7 +150,7 @@ pub async fn tick_groups(node: &Node) {
 }
 
 /// Requests the UDP buffers of both ports again for as long as the kernel grants less than the settings ask for.
-pub async fn request_udp_buffers(node: &Node) {
+async fn request_udp_buffers(node: &Node) {
     let Some(handle) = node.client_sockets.upgrade() else {
         return;
     };
@@ -184,7 +184,7 @@ pub async fn request_udp_buffers(node: &Node) {
 }
 
 /// Reloads certificates and the admin token when their files change.
-pub async fn reload_files(node: &Node) {
+async fn reload_files(node: &Node) {
     let mut certificate_failure = Failure::default();
     let mut token_failure = Failure::default();
     let mut peer_failure = Failure::default();
