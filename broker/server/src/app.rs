@@ -8,6 +8,7 @@ pub(crate) mod embedded;
 mod front_ends;
 mod handshake_queue;
 mod kafka_listener;
+mod reset_table;
 pub(crate) mod server;
 mod tasks;
 mod tcp_listener;

@@ -198,7 +198,7 @@ pub mod wiring {
             memory::{ControlGroups, MemoryPressure},
             tls::TlsError,
         },
-        net::{lanes, reset_table, tcp, transport, udp},
+        net::{lanes, tcp, transport, udp},
         node::{
             ClientPools, FrontEnds, Node,
             admin::describe_limits,

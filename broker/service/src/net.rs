@@ -3,7 +3,6 @@
 mod drops;
 pub mod lanes;
 pub(crate) mod mtu;
-pub mod reset_table;
 #[cfg(target_os = "linux")]
 mod socket_option;
 pub(crate) mod steering;

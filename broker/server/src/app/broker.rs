@@ -10,12 +10,12 @@ use felix_broker_service::{
     memory::{Budget, ConnectionShare},
     settings::Settings,
     sockets::tcp_buffers::TcpBuffers,
-    wiring::{Node, lanes, reset_table::ResetTable},
+    wiring::{Node, lanes},
 };
 use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
-use crate::admin::probes::MetricsSource;
+use crate::{admin::probes::MetricsSource, app::reset_table::ResetTable};
 
 /// The parts of a running broker. No folder but `app` sees this list.
 pub(super) struct Broker {

@@ -12,7 +12,6 @@ use felix_broker_service::{
     sockets::Lane,
     wiring::{
         lanes,
-        reset_table::Entry,
         transport::{PathConfig, ServerConfigs},
     },
 };
@@ -21,7 +20,7 @@ use futures::FutureExt as _;
 use tokio::{task, time, time::Instant};
 use tracing::{Instrument as _, debug_span};
 
-use crate::app::{broker::Broker, handshake_queue::HandshakeQueue};
+use crate::app::{broker::Broker, handshake_queue::HandshakeQueue, reset_table::Entry};
 
 /// Timeout for a handshake.
 const HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(10);

@@ -13,10 +13,7 @@ use felix_broker_service::{
     fatal::essential,
     settings::Settings,
     wiring::{
-        DataDir, Node, QuicKeys, StartError, Startup, lanes, prepare, reset_table,
-        reset_table::{ResetSender, ResetTableFile},
-        tcp, transport, udp,
-        udp::BufferHandle,
+        DataDir, Node, QuicKeys, StartError, Startup, lanes, prepare, tcp, transport, udp, udp::BufferHandle,
     },
 };
 use felix_wire::ErrorCode;
@@ -25,7 +22,14 @@ use tokio_util::sync::CancellationToken;
 
 use crate::{
     admin::{api, probes, serve::HttpPort},
-    app::{broker::Broker, client_port::QuicPort, kafka_listener::KafkaPort, tasks},
+    app::{
+        broker::Broker,
+        client_port::QuicPort,
+        kafka_listener::KafkaPort,
+        reset_table,
+        reset_table::{ResetSender, ResetTableFile},
+        tasks,
+    },
 };
 
 /// A running broker.

@@ -226,7 +226,7 @@ const ACK_THRESHOLD_RANGE: std::ops::RangeInclusive<u32> = 0..=1000;
 /// The allowed values of `restores`. Each offset jump shows the subscribers of a quorum shard 16 gaps.
 pub(crate) const RESTORE_RANGE: std::ops::RangeInclusive<u32> = 1..=100;
 /// The highest allowed value of `max_connections`.
-pub(crate) const MAX_CONNECTIONS: u32 = 1_000_000;
+pub const MAX_CONNECTIONS: u32 = 1_000_000;
 /// The allowed values of `max_connections`.
 const CONNECTION_RANGE: std::ops::RangeInclusive<u32> = 1..=MAX_CONNECTIONS;
 /// The allowed values of `block_timeout_ms`. A subscription may be ended as late as 1.5 times the timeout, which must stay below the

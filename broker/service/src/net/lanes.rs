@@ -26,7 +26,7 @@ const CHARGED: u64 = 2;
 const OTHER_THREADS_EVERY: u32 = 3;
 const TIMERS_EVERY: u32 = 23;
 /// Length of a connection id in bytes.
-pub(crate) const ID_BYTES: usize = 8;
+pub const ID_BYTES: usize = 8;
 /// The random bytes of a connection ID. The remaining bytes are a MAC over them.
 const NONCE_BYTES: usize = 4;
 

@@ -38,8 +38,6 @@ const MAX_INCOMING: usize = 1024;
 const INCOMING_BYTES: u64 = 64 << 10;
 /// Minimum time between two stateless resets. It limits the rate at which the clients of a former process reconnect.
 const MIN_RESET_INTERVAL: Duration = Duration::from_micros(200);
-/// Length of a stateless reset token in bytes (RFC 9000, section 10.3).
-const RESET_TOKEN_BYTES: usize = 16;
 
 /// The configuration of a lane's endpoint: the keys, which all lanes share and which survive restarts, and the largest datagram
 /// that is received.
@@ -59,13 +57,6 @@ pub fn endpoint_config(keys: &QuicKeys, lane: Lane) -> EndpointConfig {
 /// The key for stateless reset tokens, by which a client knows that a reset comes from its broker.
 pub fn reset_key(keys: &QuicKeys) -> hmac::Key {
     hmac::Key::new(hmac::HMAC_SHA256, &keys.reset)
-}
-
-/// The stateless reset token that QUIC gave the client together with this connection ID.
-pub(crate) fn reset_token(key: &hmac::Key, id: &[u8]) -> [u8; RESET_TOKEN_BYTES] {
-    let mut token = [0; RESET_TOKEN_BYTES];
-    token.copy_from_slice(&hmac::sign(key, id).as_ref()[..RESET_TOKEN_BYTES]);
-    token
 }
 
 /// Server configurations for peers on this machine and elsewhere, and for those over TCP.

@@ -8,15 +8,16 @@ use std::{
     path::{Path, PathBuf},
 };
 
+use felix_broker_service::settings::MAX_CONNECTIONS;
+
 use super::{
     Changes,
     slots::{Damaged, Entry, SLOT_BYTES, Seal, Slot},
 };
-use crate::base::{files::PRIVATE, settings::MAX_CONNECTIONS};
 
 /// The file, and the key that authenticates its slots.
 #[derive(Debug)]
-pub struct ResetTableFile {
+pub(crate) struct ResetTableFile {
     path: PathBuf,
     seal: Seal,
     /// Open once the file has been cleared.
@@ -33,7 +34,7 @@ pub(crate) struct Former {
 
 impl ResetTableFile {
     /// `key` has to stay the same across restarts.
-    pub fn new(path: PathBuf, key: &[u8]) -> Self {
+    pub(crate) fn new(path: PathBuf, key: &[u8]) -> Self {
         Self {
             path,
             seal: Seal::new(key),
@@ -94,7 +95,7 @@ impl ResetTableFile {
     /// The file cannot be created or truncated.
     pub(crate) fn clear(&mut self) -> io::Result<()> {
         let mut options = OpenOptions::new();
-        options.write(true).create(true).truncate(true).mode(PRIVATE);
+        options.write(true).create(true).truncate(true).mode(0o600);
         self.file = Some(options.open(&self.path)?);
         Ok(())
     }

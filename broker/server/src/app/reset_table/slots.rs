@@ -3,10 +3,9 @@
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV6};
 
+use felix_broker_service::wiring::lanes::ID_BYTES;
 use felix_quic::ConnectionId;
 use ring::hmac;
-
-use crate::net::lanes::ID_BYTES;
 
 /// Length of a slot in bytes.
 pub(crate) const SLOT_BYTES: usize = 64;
@@ -21,13 +20,13 @@ pub(crate) type Slot = [u8; SLOT_BYTES];
 
 /// What is needed to send a client a stateless reset.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Entry {
+pub(crate) struct Entry {
     /// The connection ID that it sends its packets to.
-    pub id: ConnectionId,
+    pub(crate) id: ConnectionId,
     /// Its address at the end of its handshake.
-    pub remote: SocketAddr,
+    pub(crate) remote: SocketAddr,
     /// The broker's address that it sends to, if the system reports it.
-    pub local: Option<IpAddr>,
+    pub(crate) local: Option<IpAddr>,
 }
 
 /// The MAC of a slot is wrong, or its content is not valid.

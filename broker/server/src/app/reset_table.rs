@@ -12,13 +12,13 @@ use parking_lot::Mutex;
 use tokio::{sync::Notify, task::spawn_blocking};
 use tokio_util::sync::CancellationToken;
 
-pub use file::ResetTableFile;
-pub use sender::ResetSender;
-pub use slots::Entry;
+pub(crate) use file::ResetTableFile;
+pub(crate) use sender::ResetSender;
+pub(crate) use slots::Entry;
 
 /// The clients of this process, each with a slot of the file. There are as many slots as the peak number of connections.
 #[derive(Debug, Default)]
-pub struct ResetTable {
+pub(crate) struct ResetTable {
     state: Mutex<State>,
     changed: Notify,
 }
@@ -35,7 +35,7 @@ struct State {
 
 /// Keeps a client in the table until this is dropped.
 #[derive(Debug)]
-pub struct ResetEntryGuard {
+pub(crate) struct ResetEntryGuard {
     table: Arc<ResetTable>,
     slot: u32,
 }
@@ -43,7 +43,7 @@ pub struct ResetEntryGuard {
 impl ResetTable {
     /// Adds a client whose handshake is complete. No other address is ever listed, so resets cannot be reflected at a forged one.
     /// This does not wait for the file.
-    pub fn remember(self: &Arc<Self>, client: Entry) -> ResetEntryGuard {
+    pub(crate) fn remember(self: &Arc<Self>, client: Entry) -> ResetEntryGuard {
         let mut table = self.state.lock();
         let slot = table.free.pop().unwrap_or_else(|| {
             table.slots += 1;
@@ -76,7 +76,7 @@ impl Drop for ResetEntryGuard {
 /// Sends resets to the clients of the former process, then keeps the file up to date until the broker stops. It leaves the file
 /// empty, because a broker that stops in order closes its connections itself. No error here fails the broker: without the file,
 /// clients notice a restart by their own pings.
-pub async fn keep(
+pub(crate) async fn keep(
     table: Arc<ResetTable>,
     file: ResetTableFile,
     reset_sender: ResetSender,

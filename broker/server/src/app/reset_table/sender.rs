@@ -7,8 +7,9 @@ use ring::hmac;
 use tokio::time::{self, MissedTickBehavior};
 
 use super::Entry;
-use crate::net::transport;
 
+/// Length of a stateless reset token in bytes (RFC 9000, section 10.3).
+const RESET_TOKEN_BYTES: usize = 16;
 /// Resets are sent in groups of this size with a pause in between, because each client reconnects at once. That makes 5,000 a
 /// second, the same rate as for resets in response to a packet.
 const GROUP_SIZE: usize = 50;
@@ -19,7 +20,7 @@ const MAX_PADDING: usize = 50;
 
 /// Sends stateless resets from the broker's port.
 #[derive(Debug)]
-pub struct ResetSender {
+pub(crate) struct ResetSender {
     socket: UdpSocket,
     state: UdpSocketState,
     key: hmac::Key,
@@ -30,7 +31,7 @@ impl ResetSender {
     ///
     /// # Errors
     /// The system refuses to duplicate or configure the socket.
-    pub fn new(socket: &UdpSocket, key: hmac::Key) -> io::Result<Self> {
+    pub(crate) fn new(socket: &UdpSocket, key: hmac::Key) -> io::Result<Self> {
         Ok(Self {
             socket: socket.try_clone()?,
             state: UdpSocketState::new(UdpSockRef::from(socket))?,
@@ -76,8 +77,15 @@ fn reset(key: &hmac::Key, client: &Entry) -> Vec<u8> {
     let padding = rand::random_range(MIN_PADDING..=MAX_PADDING);
     let mut bytes: Vec<u8> = (0..padding).map(|_| rand::random()).collect();
     bytes[0] = SHORT_HEADER | (bytes[0] >> 2);
-    bytes.extend(transport::reset_token(key, &client.id));
+    bytes.extend(reset_token(key, &client.id));
     bytes
+}
+
+/// The stateless reset token that QUIC gave the client together with this connection ID.
+fn reset_token(key: &hmac::Key, id: &[u8]) -> [u8; RESET_TOKEN_BYTES] {
+    let mut token = [0; RESET_TOKEN_BYTES];
+    token.copy_from_slice(&hmac::sign(key, id).as_ref()[..RESET_TOKEN_BYTES]);
+    token
 }
 
 #[cfg(test)]
