@@ -83,10 +83,7 @@ pub mod groups {
 /// What a coordinator keeps in shards: its table, and the markers of transactions.
 pub mod table {
     pub use crate::{
-        service::{
-            table::ShardTable,
-            transactions::{ShardTransactions, parse_producer},
-        },
+        service::{table::ShardTable, transactions::ShardTransactions},
         shards::shard::ControlStateError,
     };
 }

@@ -22,7 +22,6 @@ use crate::{
         metrics::{GroupMetrics, StreamMetrics},
         readiness::Readiness,
     },
-    peers::requests::KafkaRequest,
     shards::rate_limiter::RateLimiter,
 };
 
@@ -76,7 +75,7 @@ pub trait FrontEnds: Send + Sync {
     fn serve_forwarded(&self, connection: &Connection, address: SocketAddr) -> Result<(), RequestError>;
 
     /// Responds to a peer's request about Kafka's groups or transactions.
-    fn respond_for_kafka(&self, request: KafkaRequest) -> BoxFuture<'_, Result<Value, RequestError>>;
+    fn respond_for_kafka(&self, request: Value) -> BoxFuture<'_, Result<Value, RequestError>>;
 
     /// Closes the connections of Felix's clients.
     fn close_connections(&self, code: VarInt, reason: &str);

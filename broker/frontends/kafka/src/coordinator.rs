@@ -10,6 +10,7 @@ mod migration;
 mod orphans;
 mod peers;
 mod report;
+pub(crate) mod requests;
 mod share_groups;
 mod state;
 mod topics;

@@ -30,6 +30,9 @@ mod transactions;
 
 pub use connection::{Accepted, serve};
 pub use context::{KafkaContext, RequestMemory, TopicSwitches};
-pub use coordinator::Coordinator;
+pub use coordinator::{
+    Coordinator,
+    requests::{Bounds, RestoreOffsets},
+};
 pub use external::External;
 pub use topics::settings::topic_settings_of;

@@ -9,9 +9,9 @@ use axum::{
     response::IntoResponse,
     routing::get,
 };
-use felix_broker_kafka::Coordinator;
+use felix_broker_kafka::{Bounds, Coordinator};
 use felix_broker_native::Connections;
-use felix_broker_service::{read::near_jumps, routing::requests::Bounds, wiring::Node};
+use felix_broker_service::{read::near_jumps, wiring::Node};
 use tokio::{sync::Mutex, task::spawn_blocking};
 
 /// Scrapes take turns, which bounds their threads and memory.

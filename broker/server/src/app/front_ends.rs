@@ -2,9 +2,7 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use felix_broker_service::{
-    RequestError, metrics::Limit, routing::requests::KafkaRequest, sockets::Lane, wiring::FrontEnds,
-};
+use felix_broker_service::{RequestError, metrics::Limit, sockets::Lane, wiring::FrontEnds};
 use felix_quic::{Connection, VarInt};
 use felix_wire::ErrorCode;
 use futures::future::BoxFuture;
@@ -42,7 +40,7 @@ impl FrontEnds for Broker {
         Ok(())
     }
 
-    fn respond_for_kafka(&self, request: KafkaRequest) -> BoxFuture<'_, Result<Value, RequestError>> {
+    fn respond_for_kafka(&self, request: Value) -> BoxFuture<'_, Result<Value, RequestError>> {
         Box::pin(self.coordinator.respond(request))
     }
 

@@ -2,14 +2,10 @@
 //!
 //! The names of variants and fields are part of the format: released brokers read them. The names of the types are not.
 
-use std::{
-    collections::{BTreeMap, BTreeSet},
-    ops::Range,
-};
+use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, RedriveGroup, Redriven, Restore, ShardList, Storage, Subscription,
-    UnfinishedJobs,
+    ClientList, FirstOffset, Group, RedriveGroup, Redriven, ShardList, Storage, Subscription, UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use felix_wire::{Nanos, Start};
@@ -36,6 +32,13 @@ pub trait PeerRequest {
 #[derive(Serialize)]
 #[serde(transparent)]
 pub struct Message(pub(crate) Request);
+
+impl Message {
+    /// A request that the receiver passes on to Kafka's front end.
+    pub fn for_kafka(request: &impl Serialize) -> Self {
+        Self(Request::Kafka(json!(request)))
+    }
+}
 
 /// Declares the type of a request, with its response and the variant that carries it.
 macro_rules! request {
@@ -94,7 +97,8 @@ pub(crate) enum Request {
     Admin(AdminRequest),
     /// The same, but the receiver refuses it unless it leads these shards.
     AdminForShards(ExpectedShards, AdminRequest),
-    Kafka(KafkaRequest),
+    /// What only Kafka's front end understands.
+    Kafka(Value),
     /// Asks for the status of a broker's replicas. The response comes when it has applied this version of the catalogue.
     #[serde(rename = "Statement")]
     BrokerStatus(StatusQuery),
@@ -162,79 +166,11 @@ request!(pub DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, 
 request!(pub DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
 request!(pub ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
 
-/// What is asked about the groups of Kafka's clients. Offsets are those that these clients see.
-#[derive(Serialize, Deserialize)]
-pub enum KafkaRequest {
-    /// Asks the leader of their durable stream for the entries of its table that follow a key. Keys and values are in Base64.
-    Entries(ExportEntries),
-    /// Asks where the receiver's shards of one stream, or of all, begin and end.
-    Bounds(ListBounds),
-    /// Asks where a reset goes in the receiver's shards.
-    Offsets(FindOffsets),
-    /// Asks the coordinator for the groups of a stream.
-    Groups(ListKafkaGroups),
-    /// Has the coordinator commit an offset for each shard.
-    Reset(ResetOffsets),
-    /// The same in a stream that is being restored.
-    Restore(RestoreOffsets),
-    /// Has the coordinator delete a group's offsets in a stream.
-    Delete(DeleteOffsets),
-    /// Asks the coordinator for the unfinished transactions.
-    ListTransactions,
-    /// Has the coordinator abort a transaction. The response says whether it was still open.
-    AbortTransaction(AbortTransaction),
-    /// Has the leader of some shards sync a marker of a transaction in each.
-    Markers(WriteMarkers),
-    /// Asks the coordinator about transactions that are open in shards, by producer and number.
-    CheckTransactions(CheckTransactions),
-    /// Has the coordinator abort a transaction that a shard cannot take.
-    FenceProducer(FenceProducer),
-    /// Asks where the shared groups with these names are in the receiver's shards. Without names, it asks for all that share consumers
-    /// have used, without positions.
-    ShareGroups(ListShareGroups),
-    /// Asks the coordinator whether a broker may give a share consumer isolated records. The response is `null` for an unknown member.
-    IsolationLease(LeaseIsolation),
-    /// Has the leader of a shard publish a batch of dead letters, in Base64. The sender has checked the consumer's right. No other
-    /// batch of this producer is on its way.
-    DeadLetters(PublishDeadLetters),
-}
-
-request!(pub ExportEntries { after: String } -> Vec<(String, String)>, KafkaRequest::Entries);
-request!(pub ListBounds(Option<String>) -> Vec<Bounds>, KafkaRequest::Bounds);
-request!(pub FindOffsets { stream: String, to: ResetTo } -> ShardOffsets, KafkaRequest::Offsets);
-request!(pub ListKafkaGroups(String) -> Vec<Group>, KafkaRequest::Groups);
-request!(pub ResetOffsets { stream: String, group: String, offsets: ShardOffsets } -> (), KafkaRequest::Reset);
-request!(pub RestoreOffsets { restore: Restore, group: String, offsets: Vec<i64> } -> (), KafkaRequest::Restore);
-request!(pub DeleteOffsets { stream: String, group: String } -> (), KafkaRequest::Delete);
-request!(pub ListTransactions -> Vec<felix_admin::Transaction>, KafkaRequest::ListTransactions);
-request!(pub AbortTransaction { id: String, client: String, number: u64 } -> bool, KafkaRequest::AbortTransaction);
-request!(pub FenceProducer { producer: String, epoch: u32 } -> (), KafkaRequest::FenceProducer);
-request!(pub ListShareGroups(BTreeSet<String>) -> Vec<SharePosition>, KafkaRequest::ShareGroups);
-request!(pub LeaseIsolation { group: String, member: String, broker: u64 } -> Option<bool>, KafkaRequest::IsolationLease);
-request!(pub PublishDeadLetters { stream: String, incarnation: String, shard: u32, producer: String, batch: String } -> (), KafkaRequest::DeadLetters);
-request!(
-    pub WriteMarkers { producer: String, kafka_id: i64, epoch: u16, number: u64, follows_abort: bool, kind: MarkerKind, shards: Vec<MarkedShard> }
-    -> Vec<MarkerResult>, KafkaRequest::Markers
-);
-request!(
-    pub CheckTransactions(Vec<(String, u64)>) -> Vec<TransactionStatus>,
-    KafkaRequest::CheckTransactions
-);
-
 impl From<AdminRequest> for Request {
     fn from(request: AdminRequest) -> Self {
         Self::Admin(request)
     }
 }
-
-impl From<KafkaRequest> for Request {
-    fn from(request: KafkaRequest) -> Self {
-        Self::Kafka(request)
-    }
-}
-
-/// The numbers of shards, each with an offset as Kafka's clients see it.
-pub type ShardOffsets = Vec<(i32, i64)>;
 
 /// The streams that have an unhealthy log, by name.
 pub type UnhealthyLogs = BTreeMap<String, Storage<Vec<usize>>>;
@@ -260,21 +196,6 @@ impl From<ResetTo> for Start {
     }
 }
 
-/// Where a shared group is in one shard.
-#[derive(Debug, Default, Serialize, Deserialize)]
-pub struct SharePosition {
-    /// The name of the group.
-    pub group: String,
-    /// The name of the stream.
-    pub stream: String,
-    /// The number of the shard.
-    pub shard: u32,
-    /// All records below this offset are acknowledged. It is the one that Kafka's clients see.
-    pub offset: i64,
-    /// See [`felix_admin::GroupShard::lag`].
-    pub lag: u64,
-}
-
 /// Which records of a shard are deleted.
 #[derive(Clone, Copy, Serialize, Deserialize)]
 pub enum DeleteBefore {
@@ -284,50 +205,6 @@ pub enum DeleteBefore {
     Time(u64),
     /// All.
     End,
-}
-
-/// What a marker says about its transaction.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub enum MarkerKind {
-    /// It begins.
-    Begin,
-    /// It is committed.
-    Commit,
-    /// It is aborted.
-    Abort,
-}
-
-/// A shard that needs a marker.
-#[derive(Clone, Serialize, Deserialize)]
-pub struct MarkedShard {
-    /// The name of its stream.
-    pub stream: String,
-    /// The incarnation of its stream.
-    pub incarnation: String,
-    /// Its number.
-    pub shard: u32,
-}
-
-/// What has become of a marker in one shard.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-pub enum MarkerResult {
-    /// It is as durable as an acknowledged record.
-    Synced,
-    /// It has to be sent again.
-    Retry,
-    /// The shard is full, or its log has failed.
-    CannotStore,
-}
-
-/// What the coordinator knows about a transaction that is open in a shard.
-#[derive(Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TransactionStatus {
-    /// The coordinator will end it.
-    Unfinished,
-    /// It has ended, or its beginning was never stored.
-    Over,
-    /// The table has lost it, so its outcome is unknown.
-    Lost,
 }
 
 /// What one shard knows about a name.
@@ -340,20 +217,6 @@ pub(crate) enum Trace {
     Absent,
     /// The shard does not have the name, but has lost data too.
     Unknown,
-}
-
-/// The offsets of one shard that may hold records, as Kafka's clients see them.
-#[derive(Debug, Serialize, Deserialize)]
-pub struct Bounds {
-    /// The name of the stream.
-    pub stream: String,
-    /// The number of the shard.
-    pub shard: usize,
-    /// Those after the last offset jump.
-    pub offsets: Range<i64>,
-    /// Those before each jump.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub earlier: Vec<Range<i64>>,
 }
 
 #[cfg(test)]

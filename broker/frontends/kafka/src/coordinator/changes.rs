@@ -2,10 +2,7 @@
 
 use felix_broker_service::{
     RequestError,
-    routing::{
-        Serve,
-        requests::{DeleteOffsets, FindOffsets, ResetOffsets, ResetTo, RestoreOffsets, ShardOffsets},
-    },
+    routing::{Serve, requests::ResetTo},
     streams::Stream,
 };
 use felix_kafka_protocol::{
@@ -16,6 +13,7 @@ use felix_kafka_protocol::{
 use felix_wire::{Nanos, Start};
 
 use super::{Coordinator, home, report::partitions, state::without_metadata};
+use crate::coordinator::requests::{DeleteOffsets, FindOffsets, ResetOffsets, RestoreOffsets, ShardOffsets};
 
 impl Coordinator {
     /// Moves a group without members to where a new subscription would begin, in all shards or in none.

@@ -7,7 +7,7 @@ use bytes::BytesMut;
 use felix_broker_service::{
     LocalShard, RequestError,
     publish::{ShardPublisher, max_batch_bytes},
-    routing::{ELECTION_TIMEOUT, REQUEST_TIMEOUT, Serve, request_broker, requests::PublishDeadLetters},
+    routing::{ELECTION_TIMEOUT, REQUEST_TIMEOUT, Serve, request_broker},
     streams::Stream,
 };
 use felix_wire::{
@@ -17,6 +17,7 @@ use felix_wire::{
 use tokio::time::{Instant, timeout};
 
 use super::Coordinator;
+use crate::coordinator::requests::PublishDeadLetters;
 
 /// The most bytes that a broker has on their way to others, unless one batch is larger. It bounds the memory of the receivers.
 pub(super) const MAX_IN_FLIGHT: usize = 1 << 20;

@@ -4,18 +4,17 @@ use std::{collections::BTreeMap, sync::Arc, time::Duration};
 
 use backon::{BackoffBuilder, ExponentialBuilder};
 use felix_broker_service::{
-    BrokerContext,
-    routing::{
-        Serve, request_leader,
-        requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers},
-    },
+    BrokerContext, LocalShard, RequestError,
+    routing::{Serve, request_leader},
     streams::Stream,
+    table::{ControlStateError, ShardTransactions},
 };
+use felix_core::{Marker, Transaction};
 use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Cause, Decision, Markers, Outcome, Partition},
 };
-use felix_wire::ShardId;
+use felix_wire::{ProducerEpoch, ShardId};
 use futures::future::join_all;
 use parking_lot::Mutex;
 use tokio::{
@@ -25,6 +24,7 @@ use tokio::{
 };
 
 use super::CoordinatorState;
+use crate::coordinator::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers, parse_producer};
 
 /// So many shards fit into a request, also with the longest names.
 const SHARDS_PER_REQUEST: usize = 128;
@@ -187,4 +187,49 @@ async fn leader_of(context: &BrokerContext, partition: &Partition) -> Option<u64
     let shard = ShardId(partition.index.cast_unsigned());
     let leader = context.find_leader(&stream, shard, Instant::now()).await;
     leader.ok().map(|leader| leader.broker)
+}
+
+impl Serve<BrokerContext> for WriteMarkers {
+    async fn serve(&self, context: &BrokerContext) -> Result<Self::Response, RequestError> {
+        let transaction = Transaction {
+            producer: parse_producer(&self.producer)?,
+            kafka_id: self.kafka_id,
+            epoch: ProducerEpoch(self.epoch.into()),
+            number: self.number,
+            follows_abort: self.follows_abort,
+        };
+        let marker = match self.kind {
+            MarkerKind::Begin => Marker::Begin,
+            MarkerKind::Commit => Marker::End(felix_core::Outcome::Commit),
+            MarkerKind::Abort => Marker::End(felix_core::Outcome::Abort),
+        };
+        let writes = self
+            .shards
+            .iter()
+            .map(|shard| write_here(context, shard, transaction, marker));
+        Ok(join_all(writes).await)
+    }
+}
+
+async fn write_here(
+    context: &BrokerContext,
+    marked: &MarkedShard,
+    transaction: Transaction,
+    marker: Marker,
+) -> MarkerResult {
+    let stream = context.catalogue().streams().get(&marked.stream);
+    let stream = stream.filter(|stream| stream.incarnation().to_string() == marked.incarnation);
+    let Some(shard) = stream.and_then(|stream| LocalShard::find(&stream, ShardId(marked.shard)).ok()) else {
+        return MarkerResult::Retry;
+    };
+    let shard = ShardTransactions::new(shard);
+    match shard
+        .write_marker(transaction, marker, context.clock().now())
+        .await
+    {
+        // A memory stream may have replaced the one that the client has named. No transaction is ever open in it.
+        Some(Ok(()) | Err(ControlStateError::NotDurable)) => MarkerResult::Synced,
+        Some(Err(ControlStateError::Full | ControlStateError::Failed)) => MarkerResult::CannotStore,
+        Some(Err(_)) | None => MarkerResult::Retry,
+    }
 }

@@ -8,7 +8,7 @@ use std::{future::pending, time::Duration};
 use base64::{Engine, prelude::BASE64_STANDARD as BASE64};
 use felix_broker_service::{
     BrokerContext, LocalShard, RequestError,
-    routing::{Serve, find_location, requests::ExportEntries},
+    routing::{Serve, find_location},
     streams::{CatalogueError, Stream, StreamManager, Unowned},
     table::ShardTable,
 };
@@ -21,6 +21,7 @@ use super::{
     Coordinator, home,
     home::{DURABLE, OWNER, QUORUM},
 };
+use crate::coordinator::requests::ExportEntries;
 
 /// A response ends at about this many bytes of entries.
 const PAGE_BYTES: usize = 256 << 10;

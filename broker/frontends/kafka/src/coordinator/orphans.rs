@@ -4,14 +4,7 @@
 use std::{collections::BTreeSet, sync::Arc, time::Duration};
 
 use felix_broker_service::{
-    RequestError,
-    read::ShardReader,
-    routing::{
-        Serve,
-        requests::{CheckTransactions, TransactionStatus},
-    },
-    streams::Stream,
-    table::{ShardTransactions, parse_producer},
+    RequestError, read::ShardReader, routing::Serve, streams::Stream, table::ShardTransactions,
 };
 use felix_core::Transaction;
 use felix_kafka_protocol::transactions::Transactions;
@@ -19,6 +12,7 @@ use futures::future::join_all;
 use tokio::time::sleep;
 
 use super::{Coordinator, home};
+use crate::coordinator::requests::{CheckTransactions, TransactionStatus, parse_producer};
 
 /// The coordinator is asked about the transactions that have stayed open for such an interval.
 const INTERVAL: Duration = Duration::from_secs(5);

@@ -3,18 +3,21 @@
 use felix_broker_service::{
     RequestError,
     read::near_jumps,
-    routing::{
-        Serve, request_broker,
-        requests::{KafkaRequest, ListTransactions, PeerRequest},
-    },
+    routing::{Serve, request_broker, requests::PeerRequest},
 };
+use felix_wire::ErrorCode;
 use serde_json::Value;
 
 use super::{Coordinator, report};
+use crate::coordinator::requests::{KafkaRequest, ListTransactions};
 
 impl Coordinator {
     /// Serves a peer's request.
-    pub async fn respond(&self, request: KafkaRequest) -> Result<Value, RequestError> {
+    pub async fn respond(&self, request: Value) -> Result<Value, RequestError> {
+        let request = serde_json::from_value(request).map_err(|error| {
+            let message = format!("a broker cannot read a request about Kafka's groups ({error}); try again");
+            RequestError::new(ErrorCode::NotLeader, message)
+        })?;
         Ok(match request {
             KafkaRequest::Bounds(request) => {
                 near_jumps::search(&self.context, request.0.as_deref()).await;

@@ -8,17 +8,17 @@ use felix_admin::{Group, GroupKind, GroupShard, KAFKA_GROUP_PREFIX};
 use felix_broker_service::{
     BrokerContext, RequestError,
     read::{ShardReader, near_jumps},
-    routing::{
-        SHORT_TIMEOUT, Serve,
-        requests::{Bounds, ListBounds, ListKafkaGroups},
-    },
+    routing::{SHORT_TIMEOUT, Serve},
     streams::Stream,
 };
 use felix_kafka_protocol::{ErrorCode, groups::stored::Key, transactions::State};
 use felix_wire::Offset;
 
 use super::{Coordinator, CoordinatorState, home};
-use crate::partition::Partition;
+use crate::{
+    coordinator::requests::{Bounds, ListBounds, ListKafkaGroups},
+    partition::Partition,
+};
 
 /// The shards that this broker leads, as partitions.
 pub(super) fn partitions(stream: &Arc<Stream>) -> impl Iterator<Item = Partition> {

@@ -6,15 +6,13 @@ use felix_admin::GroupKind;
 use felix_broker_service::{
     RequestError,
     groups::{list_local_groups, list_share_groups},
-    routing::{
-        SHORT_TIMEOUT, Serve,
-        requests::{LeaseIsolation, ListShareGroups, SharePosition},
-    },
+    routing::{SHORT_TIMEOUT, Serve},
 };
 use felix_wire::Offset;
 use tokio::time::timeout;
 
 use super::{Coordinator, home, report::partitions};
+use crate::coordinator::requests::{LeaseIsolation, ListShareGroups, SharePosition};
 
 impl Coordinator {
     /// Where the shared groups with these names are, in the shards of all brokers that respond in time. Without names, it finds all

@@ -3,19 +3,14 @@
 use std::cmp::Reverse;
 
 use felix_admin::{Transaction, TransactionShard, TransactionState};
-use felix_broker_service::{
-    RequestError,
-    routing::{
-        Serve,
-        requests::{AbortTransaction, ListTransactions},
-    },
-};
+use felix_broker_service::{RequestError, routing::Serve};
 use felix_kafka_protocol::{
     ErrorCode,
     transactions::{Description, State, TransactionalId},
 };
 
 use super::{Coordinator, home};
+use crate::coordinator::requests::{AbortTransaction, ListTransactions};
 
 impl Coordinator {
     /// The unfinished transactions from the oldest on, without their waiting readers.

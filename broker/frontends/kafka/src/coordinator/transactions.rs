@@ -2,14 +2,7 @@
 
 use std::{sync::atomic::Ordering::SeqCst, time::Duration};
 
-use felix_broker_service::{
-    RequestError,
-    routing::{
-        Serve,
-        requests::{FenceProducer, MarkerKind},
-    },
-    table::parse_producer,
-};
+use felix_broker_service::{RequestError, routing::Serve};
 use felix_kafka_protocol::{
     ErrorCode,
     messages::member::Membership,
@@ -23,6 +16,7 @@ use ring::digest;
 use tokio::time::timeout;
 
 use super::{Coordinator, home, state::Offset};
+use crate::coordinator::requests::{FenceProducer, MarkerKind, parse_producer};
 
 /// Timeout for the markers that open a transaction. The client then repeats its request.
 const BEGIN_TIMEOUT: Duration = Duration::from_secs(5);

@@ -4,7 +4,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use felix_broker_service::routing::requests::SharePosition;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal, TopicId,
     messages::{
@@ -27,7 +26,7 @@ use super::{
 };
 use crate::{
     client::Client,
-    coordinator::CoordinatorState,
+    coordinator::{CoordinatorState, requests::SharePosition},
     groups::rights::{are_enforced, may_subscribe},
     topic_ids,
 };

@@ -9,8 +9,8 @@ use axum::{
     http::StatusCode,
 };
 use felix_admin::{KAFKA_OWNER, Restore, Upload};
+use felix_broker_kafka::RestoreOffsets;
 use felix_broker_service::{
-    routing::requests::RestoreOffsets,
     streams::{NewStream, PutMode, StreamManager},
     wiring::UploadError,
 };

@@ -90,50 +90,6 @@ fn requests_of_the_admin_api_have_the_bytes_of_0_4_0() {
 }
 
 #[test]
-fn requests_about_kafka_groups_have_the_bytes_of_0_4_0() {
-    assert_sent_as(
-        ExportEntries { after: "a".into() },
-        r#"{"Kafka":{"Entries":{"after":"a"}}}"#,
-    );
-    assert_sent_as(ListBounds(Some("s".into())), r#"{"Kafka":{"Bounds":"s"}}"#);
-    assert_sent_as(ListKafkaGroups("s".into()), r#"{"Kafka":{"Groups":"s"}}"#);
-    assert_sent_as(
-        FindOffsets {
-            stream: "s".into(),
-            to: ResetTo::Latest,
-        },
-        r#"{"Kafka":{"Offsets":{"stream":"s","to":"Latest"}}}"#,
-    );
-    assert_sent_as(
-        ResetOffsets {
-            stream: "s".into(),
-            group: "g".into(),
-            offsets: vec![(0, 7)],
-        },
-        r#"{"Kafka":{"Reset":{"stream":"s","group":"g","offsets":[[0,7]]}}}"#,
-    );
-    assert_sent_as(
-        DeleteOffsets {
-            stream: "s".into(),
-            group: "g".into(),
-        },
-        r#"{"Kafka":{"Delete":{"stream":"s","group":"g"}}}"#,
-    );
-    let restore = Restore {
-        name: "s".into(),
-        incarnation: "i".into(),
-    };
-    assert_sent_as(
-        RestoreOffsets {
-            restore,
-            group: "g".into(),
-            offsets: vec![7],
-        },
-        r#"{"Kafka":{"Restore":{"restore":{"name":"s","incarnation":"i"},"group":"g","offsets":[7]}}}"#,
-    );
-}
-
-#[test]
 fn a_request_for_certain_shards_has_the_bytes_of_0_6_0() {
     let expected = ExpectedShards {
         stream: "s".into(),
