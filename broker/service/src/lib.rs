@@ -173,13 +173,11 @@ pub mod routing {
     };
 }
 
-/// The counters that front ends update.
+/// The counters that front ends update, and the series that they add to a scrape.
 pub mod metrics {
     pub use crate::base::{
         limits::Limits,
-        metrics::{
-            ClusterMetrics, ConnectionUsage, KafkaMetrics, LaneTotals, Limit, LogMetrics, Metrics, QuicTotals,
-        },
+        metrics::{ClusterMetrics, ConnectionUsage, Exposition, Limit, LogMetrics, Metrics},
     };
 }
 

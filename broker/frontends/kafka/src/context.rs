@@ -6,14 +6,13 @@ use felix_broker_service::{
     BrokerContext,
     access::Passwords,
     memory::{Pool, shares},
-    metrics::KafkaMetrics,
     publish::batch_limit,
 };
 use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka_protocol::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{coordinator::Coordinator, share::Sessions};
+use crate::{coordinator::Coordinator, metrics::KafkaMetrics, share::Sessions};
 
 /// What all connections of Kafka's clients share.
 pub struct KafkaContext {
@@ -88,7 +87,7 @@ impl KafkaContext {
     }
 
     pub(super) fn metrics(&self) -> &KafkaMetrics {
-        &self.broker.metrics().kafka
+        &self.coordinator.metrics
     }
 
     /// What a stream with this spec takes, unless its topic has a lower limit.

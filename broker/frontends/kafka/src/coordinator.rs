@@ -23,7 +23,9 @@ use std::{
 };
 
 use arc_swap::ArcSwapOption;
-use felix_broker_service::{BrokerContext, LocalShard, streams::Stream, table::ShardTable};
+use felix_broker_service::{
+    BrokerContext, LocalShard, metrics::Exposition, streams::Stream, table::ShardTable,
+};
 use felix_kafka_protocol::ErrorCode;
 use felix_wire::ShardId;
 use tokio::{
@@ -32,6 +34,7 @@ use tokio::{
     time::sleep,
 };
 
+use crate::metrics::KafkaMetrics;
 use markers::MarkerSender;
 
 pub(crate) use dead_letters::push_record;
@@ -49,6 +52,8 @@ const CAPACITY_INTERVAL: Duration = Duration::from_secs(1);
 /// This broker's part in the coordination of groups. It works also while Kafka's port is closed, for the admin API.
 pub struct Coordinator {
     context: Arc<BrokerContext>,
+    /// They are here because a broker has them also while Kafka's port is closed.
+    pub(crate) metrics: Arc<KafkaMetrics>,
     loaded: ArcSwapOption<CoordinatorState>,
     markers: Arc<MarkerSender>,
     next_connection: AtomicU64,
@@ -62,10 +67,16 @@ impl Coordinator {
         Self {
             markers: Arc::new(MarkerSender::new(Arc::clone(&context))),
             context,
+            metrics: Arc::default(),
             loaded: ArcSwapOption::empty(),
             next_connection: AtomicU64::new(1),
             dead_letters: Semaphore::new(dead_letters::MAX_IN_FLIGHT),
         }
+    }
+
+    /// Adds the series of Kafka's clients to a scrape.
+    pub fn expose(&self, out: &mut Exposition) {
+        self.metrics.expose(out);
     }
 
     /// Coordinates the groups whenever this broker leads their shard. It sleeps until the first group, and never completes.
@@ -110,8 +121,11 @@ impl Coordinator {
         let next_connection = self.number_connection();
         // A large table would hold up the other tasks of this thread for so long that the shard gets another leader.
         let context = Arc::clone(&self.context);
-        let Ok(Ok(loaded)) =
-            spawn_blocking(move || CoordinatorState::load(&context, &stream, table, next_connection)).await
+        let metrics = Arc::clone(&self.metrics);
+        let Ok(Ok(loaded)) = spawn_blocking(move || {
+            CoordinatorState::load(&context, metrics, &stream, table, next_connection)
+        })
+        .await
         else {
             return;
         };

@@ -16,6 +16,7 @@ mod groups;
 mod input;
 mod list_offsets;
 mod metadata;
+mod metrics;
 mod other_machine;
 mod output;
 mod partition;

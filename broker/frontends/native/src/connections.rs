@@ -19,7 +19,6 @@ use std::{
 use bytes::Bytes;
 use felix_broker_service::{
     memory::{Budget, OWN_BYTES, Overcommit, Permit, Pool, STREAM_BYTES, shares},
-    metrics::{LaneTotals, QuicTotals},
     publish::WakeGroup,
     settings::MIN_MEMORY_BUDGET,
     sockets::Lane,
@@ -30,6 +29,7 @@ use parking_lot::Mutex;
 use crate::slices::SliceTurns;
 use liveness::{Liveness, ProbeAction};
 use paused_requesters::PausedRequesters;
+use usage::{LaneTotals, QuicTotals};
 use windows::{
     BUSY_BYTES, PARKED_WINDOW, Parking, ReceiveWindow, SendWindow, Streams, Windows, beside_unwritten,
 };
@@ -72,9 +72,9 @@ struct Registry {
 
 /// QUIC statistics: of all connections, and of those of each lane.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Totals {
-    pub(crate) quic: QuicTotals,
-    pub(crate) lanes: Vec<LaneTotals>,
+struct Totals {
+    quic: QuicTotals,
+    lanes: Vec<LaneTotals>,
 }
 
 #[derive(Debug)]
@@ -251,7 +251,7 @@ impl Connections {
     }
 
     /// The QUIC statistics of all connections, open and ended.
-    pub(crate) fn totals(&self) -> Totals {
+    fn totals(&self) -> Totals {
         let registry = self.registry.lock();
         let mut totals = registry.former.clone();
         for Entry { lane, connection, .. } in registry.by_id.values() {

@@ -11,7 +11,8 @@ use axum::{
 };
 use felix_broker_kafka::{Bounds, Coordinator};
 use felix_broker_native::Connections;
-use felix_broker_service::{read::near_jumps, wiring::Node};
+use felix_broker_service::{metrics::Exposition, read::near_jumps, wiring::Node};
+use prometheus_client::metrics::counter::Counter;
 use tokio::{sync::Mutex, task::spawn_blocking};
 
 /// Scrapes take turns, which bounds their threads and memory.
@@ -19,20 +20,41 @@ static RENDERING: Mutex<()> = Mutex::const_new(());
 
 const OPENMETRICS: &str = "application/openmetrics-text; version=1.0.0; charset=utf-8";
 
+/// Counts the clients that the server has refused or closed.
+#[derive(Default)]
+pub(crate) struct ClientCounters {
+    pub(crate) refused: Counter,
+    /// They had vanished without closing their connections.
+    pub(crate) lost: Counter,
+    /// They read nothing while others needed their memory.
+    pub(crate) stalled: Counter,
+    /// They may have held the most when the broker was about to run out of memory.
+    pub(crate) evicted: Counter,
+}
+
 /// The parts of the broker whose state the probes and the metrics show.
 pub(crate) struct MetricsSource {
     pub(crate) node: Arc<Node>,
     pub(crate) connections: Arc<Connections>,
     pub(crate) coordinator: Arc<Coordinator>,
+    pub(crate) clients: Arc<ClientCounters>,
 }
 
 impl MetricsSource {
     /// The text of `/metrics`. The lag of Kafka's groups needs the `bounds` of other brokers' shards.
     pub(crate) fn render(&self, bounds: Vec<Bounds>) -> String {
-        let connections = self.connections.usage(self.node.context());
+        let mut out = Exposition::default();
+        self.connections
+            .expose(self.node.context(), self.node.lanes(), &mut out);
+        self.coordinator.expose(&mut out);
+        out.add("felix_connections_refused_total", self.clients.refused.clone());
+        out.add("felix_connections_lost_total", self.clients.lost.clone());
+        out.add("felix_connections_stalled_total", self.clients.stalled.clone());
+        out.add("felix_connections_evicted_total", self.clients.evicted.clone());
+        let connections = self.connections.usage();
         let groups = self.coordinator.groups_for_metrics(bounds);
         let transactions = self.coordinator.local_transactions().unwrap_or_default();
-        self.node.render_metrics(connections, groups, &transactions)
+        self.node.render_metrics(out, connections, groups, &transactions)
     }
 }
 

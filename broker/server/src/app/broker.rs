@@ -15,7 +15,10 @@ use felix_broker_service::{
 use rustix::process::{Resource, getrlimit};
 use tokio_util::sync::CancellationToken;
 
-use crate::{admin::probes::MetricsSource, app::reset_table::ResetTable};
+use crate::{
+    admin::probes::{ClientCounters, MetricsSource},
+    app::reset_table::ResetTable,
+};
 
 /// The parts of a running broker. No folder but `app` sees this list.
 pub(super) struct Broker {
@@ -24,6 +27,7 @@ pub(super) struct Broker {
     pub(super) coordinator: Arc<Coordinator>,
     pub(super) connections: Arc<Connections>,
     pub(super) unauthenticated: UnauthenticatedConnections,
+    pub(super) clients: Arc<ClientCounters>,
     pub(super) reset_table: Arc<ResetTable>,
     /// Cancelled when a lane accepts no more clients, for whatever reason.
     pub(super) lane_lost: CancellationToken,
@@ -44,6 +48,7 @@ impl Broker {
                 node.pools().in_flight.clone(),
             )),
             coordinator: Arc::new(Coordinator::new(Arc::clone(&context))),
+            clients: Arc::default(),
             reset_table: Arc::default(),
             lane_lost: CancellationToken::new(),
             node: Arc::new(node),
@@ -56,6 +61,7 @@ impl Broker {
             node: Arc::clone(&self.node),
             connections: Arc::clone(&self.connections),
             coordinator: Arc::clone(&self.coordinator),
+            clients: Arc::clone(&self.clients),
         }
     }
 }

@@ -120,7 +120,7 @@ impl Listener {
             }
         };
         let Some(admission) = admission else {
-            self.broker.context.metrics().observe_connection_refused();
+            self.broker.clients.refused.inc();
             self.broker.context.limits().record_refusal(Limit::Connections);
             return incoming.refuse();
         };
@@ -141,7 +141,7 @@ impl Listener {
 /// Whether the broker takes new clients. If not, this counts a refusal.
 pub(super) fn takes_clients(broker: &Broker) -> bool {
     if broker.context.stopping().has_reached(Phase::Leaving) || !broker.node.readiness().may_serve() {
-        broker.context.metrics().observe_connection_refused();
+        broker.clients.refused.inc();
         return false;
     }
     if broker.connections.permits.are_half_taken() {

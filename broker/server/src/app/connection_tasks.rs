@@ -15,7 +15,7 @@ use crate::app::broker::Broker;
 /// Shrinks the buffers of TCP sockets while others want to grow.
 pub(super) async fn tcp_buffers(broker: &Broker) {
     let on_stalled = |closed| {
-        broker.context.metrics().observe_stalled_clients(closed);
+        broker.clients.stalled.inc_by(closed);
         tracing::info!(
             closed,
             "connections of clients that read nothing were closed, because others need their buffers"
@@ -38,7 +38,7 @@ pub(super) async fn memory_limit(broker: &Broker) {
         let pressure = MemoryPressure::read(&groups);
         let closed = pressure.relieve(overcommits);
         if closed > 0 {
-            broker.context.metrics().evicted_clients.inc_by(closed);
+            broker.clients.evicted.inc_by(closed);
             broker.context.warn(
                 "memory_limit",
                 "the broker is about to run out of memory, and closes the connections that may hold the most; if this lasts, raise the memory limit, or lower memory_budget",
@@ -89,7 +89,7 @@ pub(super) async fn dead_clients(broker: &Broker) {
             let others_wait = broker.context.limits().has_refused_lately();
             let closed = broker.connections.close_dead(others_wait, code, reason);
             if closed > 0 {
-                broker.context.metrics().observe_lost_clients(closed);
+                broker.clients.lost.inc_by(closed);
                 tracing::info!(
                     closed,
                     "connections of dead clients were closed, because others need their permits"

@@ -226,6 +226,32 @@ mod tests {
     const DEADLINE: Duration = Duration::from_secs(10);
 
     #[tokio::test]
+    async fn a_scrape_has_the_series_of_the_front_ends_and_of_the_server() {
+        let directory = tempfile::tempdir().unwrap();
+        let settings = Settings {
+            data_dir: directory.path().to_owned(),
+            ..EmbeddedConfig::default().settings
+        };
+        let server = Server::start(settings, &[], &Handle::current()).await.unwrap();
+        server.broker.clients.lost.inc_by(7);
+        let text = server.broker.metrics_source().render(Vec::new());
+        for start in [
+            "felix_lane_connections{lane=\"0\"} 0",
+            "felix_lane_received_bytes_total{lane=\"0\"} 0",
+            "felix_lane_sent_bytes_total{lane=\"0\"} 0",
+            "felix_lane_busy_seconds_total{lane=\"0\"} ",
+            "felix_kafka_transactions_total{outcome=\"lost\"} 0",
+            "felix_connections_lost_total 7",
+        ] {
+            assert!(
+                text.lines().any(|line| line.starts_with(start)),
+                "{start} is not in\n{text}"
+            );
+        }
+        server.shutdown().await;
+    }
+
+    #[tokio::test]
     async fn the_end_of_an_endpoint_is_reported() {
         let directory = tempfile::tempdir().unwrap();
         let settings = Settings {

@@ -126,7 +126,7 @@ pub(super) fn admit_socket(
 
 /// Counts a refusal, and logs the remedy for this kind of client. Without `lacking`, it is the connection that got no permit.
 fn refuse(broker: &Broker, kind: SocketKind, lacking: Option<MissingResource>) {
-    broker.context.metrics().observe_connection_refused();
+    broker.clients.refused.inc();
     let limits = broker.context.limits();
     let limit = lacking.map_or(Limit::Connections, |_| Limit::TcpSockets);
     let advice = match (kind, lacking) {

@@ -2,8 +2,8 @@
 #![allow(missing_docs, reason = "the table of metrics describes each series")]
 
 pub(crate) mod cluster;
+pub(crate) mod exposition;
 mod histogram;
-mod kafka;
 pub(crate) mod log;
 pub(crate) mod table;
 mod totals;
@@ -18,12 +18,12 @@ use prometheus_client::{
 };
 
 pub use cluster::ClusterMetrics;
+pub use exposition::Exposition;
 pub(crate) use histogram::LatencyHistogram;
-pub use kafka::KafkaMetrics;
 pub use log::LogMetrics;
 pub(crate) use table::TABLE;
+pub use totals::ConnectionUsage;
 pub(crate) use totals::Dropped;
-pub use totals::{ConnectionUsage, LaneTotals, QuicTotals};
 pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 
 /// All counters and histograms.
@@ -31,7 +31,6 @@ pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 pub struct Metrics {
     pub log: Arc<LogMetrics>,
     pub cluster: Arc<ClusterMetrics>,
-    pub kafka: KafkaMetrics,
     pub(crate) stored: Counter,
     pub(crate) refused: Family<ResultLabel, Counter>,
     pub(crate) publish_records: Counter,
@@ -45,10 +44,6 @@ pub struct Metrics {
     pub(crate) key_search_bytes: Gauge,
     pub(crate) publish_ack: LatencyHistogram,
     pub(crate) delivery: LatencyHistogram,
-    pub(crate) connections_refused: Counter,
-    pub(crate) lost_clients: Counter,
-    pub(crate) stalled_clients: Counter,
-    pub evicted_clients: Counter,
     pub closed_idle_publishers: Counter,
     pub(crate) shed_requests: Counter,
     pub(crate) limited: [Counter; Limit::ALL.len()],
@@ -89,21 +84,6 @@ impl Metrics {
     /// Requests were shed, because their responders are overloaded.
     pub fn observe_shed(&self, requests: u64) {
         self.shed_requests.inc_by(requests);
-    }
-
-    /// A connection was refused.
-    pub fn observe_connection_refused(&self) {
-        self.connections_refused.inc();
-    }
-
-    /// Connections were closed whose clients had vanished without closing them.
-    pub fn observe_lost_clients(&self, number: u64) {
-        self.lost_clients.inc_by(number);
-    }
-
-    /// Connections were closed whose clients read nothing while others needed their memory.
-    pub fn observe_stalled_clients(&self, number: u64) {
-        self.stalled_clients.inc_by(number);
     }
 
     /// A limit was reached.

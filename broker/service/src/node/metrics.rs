@@ -8,17 +8,11 @@ mod streams;
 mod teams;
 mod transactions;
 
-use std::{hash::Hash, sync::atomic::AtomicU64};
-
 use felix_wire::ErrorCode;
 use prometheus_client::{
     encoding::EncodeLabelSet,
-    metrics::{
-        counter::{ConstCounter, Counter},
-        family::Family,
-        gauge::{ConstGauge, Gauge},
-    },
-    registry::{Metric, Registry},
+    metrics::{counter::Counter, family::Family, gauge::ConstGauge},
+    registry::Registry,
 };
 
 pub(crate) use groups::GroupMetrics;
@@ -27,7 +21,8 @@ pub(crate) use streams::StreamMetrics;
 use crate::{
     auth::metrics::AccessMetrics,
     base::metrics::{
-        Dropped, FileLabel, LaneTotals, Limit, MemoryKind, Metrics, QuicTotals, ResultLabel, WatchedFile,
+        Dropped, FileLabel, Limit, MemoryKind, Metrics, ResultLabel, WatchedFile,
+        exposition::{counters, gauges, register},
         table::*,
     },
     cluster::report::ClusterGauges,
@@ -43,9 +38,6 @@ pub(crate) struct Scrape {
     pub(crate) broker_id: String,
     pub(crate) uptime_seconds: u64,
     pub(crate) ready: bool,
-    pub(crate) connections: u64,
-    pub(crate) connection_limit: u64,
-    pub(crate) connections_used_ratio: f64,
     pub(crate) subscriptions: u64,
     pub(crate) publishers: u64,
     pub(crate) streams: u64,
@@ -58,8 +50,6 @@ pub(crate) struct Scrape {
     /// By port, the packets that the kernel has dropped.
     pub(crate) udp_dropped: Vec<(&'static str, u64)>,
     pub(crate) sizes: DatagramSizes,
-    pub(crate) quic: QuicTotals,
-    pub(crate) lanes: Vec<LaneTotals>,
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) certificate_remaining_ratio: f64,
     pub(crate) dropped: Vec<Dropped>,
@@ -86,11 +76,6 @@ pub(crate) struct MemoryShare {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct LaneLabel {
-    lane: usize,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct DropLabels {
     stream: String,
     policy: &'static str,
@@ -104,15 +89,13 @@ struct InfoLabels {
 }
 
 impl Metrics {
-    /// All metrics in the OpenMetrics text format.
-    pub(crate) fn render(&self, scrape: &Scrape) -> String {
-        let mut registry = Registry::default();
+    /// The metrics of `registry` and all of the service, in the OpenMetrics text format.
+    pub(crate) fn render(&self, mut registry: Registry, scrape: &Scrape) -> String {
         self.register_counters(&mut registry);
         register_broker(&mut registry, scrape);
         register_memory(&mut registry, scrape);
         register_network(&mut registry, scrape);
         register_sizes(&mut registry, scrape.sizes);
-        register_lanes(&mut registry, &scrape.lanes);
         register_dropped(&mut registry, &scrape.dropped);
         register_throttled(&mut registry, &scrape.throttled);
         streams::register_streams(&mut registry, &scrape.stream_series);
@@ -157,10 +140,6 @@ impl Metrics {
         register(registry, &PUBLISH_ACK, self.publish_ack.clone());
         register(registry, &DELIVERY, self.delivery.clone());
         register(registry, &SHED_REQUESTS, self.shed_requests.clone());
-        register(registry, &CONNECTIONS_REFUSED, self.connections_refused.clone());
-        register(registry, &LOST_CLIENTS, self.lost_clients.clone());
-        register(registry, &STALLED_CLIENTS, self.stalled_clients.clone());
-        register(registry, &EVICTED_CLIENTS, self.evicted_clients.clone());
         register(
             registry,
             &CLOSED_IDLE_PUBLISHERS,
@@ -179,22 +158,6 @@ impl Metrics {
             );
         }
         register(registry, &RELOAD_FAILURES, self.reload_failures.clone());
-        register(registry, &KAFKA_CONNECTIONS, self.kafka.connections.clone());
-        register(registry, &KAFKA_CLOSED, self.kafka.closed.clone());
-        register(registry, &KAFKA_RELAYED, self.kafka.relayed.clone());
-        register(registry, &KAFKA_RELAYED_BYTES, self.kafka.relayed_bytes.clone());
-        register(registry, &KAFKA_REQUESTS, self.kafka.requests.clone());
-        register(registry, &KAFKA_ERRORS, self.kafka.errors.clone());
-        register(registry, &KAFKA_GAPS, self.kafka.gaps.clone());
-        register(registry, &KAFKA_DECOMPRESSED, self.kafka.decompressed.clone());
-        register(registry, &KAFKA_SHARE_SESSIONS, self.kafka.share_sessions.clone());
-        register(registry, &KAFKA_SHARE_RECORDS, self.kafka.share_records.clone());
-        register(registry, &KAFKA_TRANSACTIONS, self.kafka.transactions.clone());
-        let groups_used = Family::<_, Gauge<f64, AtomicU64>>::default();
-        for (team, ratio) in self.kafka.groups_used.load().iter() {
-            groups_used.get_or_create(&[("team", team.clone())]).set(*ratio);
-        }
-        register(registry, &KAFKA_GROUPS_USED, groups_used);
     }
 }
 
@@ -207,26 +170,6 @@ fn register_broker(registry: &mut Registry, scrape: &Scrape) {
     register(registry, &INFO, gauges([(info, 1)]));
     register(registry, &UPTIME, gauge(scrape.uptime_seconds));
     register(registry, &READY, gauge(u64::from(scrape.ready)));
-    register(registry, &CONNECTIONS, gauge(scrape.connections));
-    let tcp = scrape.quic.tcp_connections;
-    let transports = [("udp", scrape.connections.saturating_sub(tcp)), ("tcp", tcp)];
-    register(
-        registry,
-        &TRANSPORT_CONNECTIONS,
-        gauges(transports.map(|(name, count)| ([("transport", name)], count))),
-    );
-    let carried = [("udp", scrape.quic.udp_bytes), ("tcp", scrape.quic.tcp_bytes)];
-    register(
-        registry,
-        &TRANSPORT_BYTES,
-        counters(carried.map(|(name, bytes)| ([("transport", name)], bytes))),
-    );
-    register(registry, &CONNECTION_LIMIT, gauge(scrape.connection_limit));
-    register(
-        registry,
-        &CONNECTIONS_USED,
-        ConstGauge::new(scrape.connections_used_ratio),
-    );
     register(registry, &SUBSCRIPTIONS, gauge(scrape.subscriptions));
     register(registry, &PUBLISHERS, gauge(scrape.publishers));
     register(registry, &STREAMS, gauge(scrape.streams));
@@ -289,21 +232,6 @@ fn register_network(registry: &mut Registry, scrape: &Scrape) {
         .iter()
         .map(|&(port, packets)| ([("port", port)], packets));
     register(registry, &UDP_DROPPED, counters(dropped));
-    let quic = &scrape.quic;
-    register(registry, &QUIC_SENT, ConstCounter::new(quic.sent_packets));
-    register(registry, &QUIC_LOST, ConstCounter::new(quic.lost_packets));
-    register(
-        registry,
-        &QUIC_CONGESTION,
-        ConstCounter::new(quic.congestion_events),
-    );
-    register(registry, &QUIC_BLACK_HOLES, ConstCounter::new(quic.black_holes));
-    let stats = [("min", quic.smallest_mtu), ("max", quic.largest_mtu)];
-    register(
-        registry,
-        &QUIC_MTU,
-        gauges(stats.map(|(stat, value)| ([("stat", stat)], value))),
-    );
 }
 
 fn register_sizes(registry: &mut Registry, sizes: DatagramSizes) {
@@ -314,26 +242,6 @@ fn register_sizes(registry: &mut Registry, sizes: DatagramSizes) {
         gauges(limits.map(|(peer, size)| ([("peer", peer)], u64::from(size)))),
     );
     register(registry, &LARGE_ARRIVE, gauge(u64::from(sizes.probe_succeeded)));
-}
-
-fn register_lanes(registry: &mut Registry, lanes: &[LaneTotals]) {
-    let connections = Family::<LaneLabel, Gauge>::default();
-    let received = Family::<LaneLabel, Counter>::default();
-    let sent = Family::<LaneLabel, Counter>::default();
-    let busy = Family::<LaneLabel, Counter<f64, AtomicU64>>::default();
-    for (lane, totals) in lanes.iter().enumerate() {
-        let label = LaneLabel { lane };
-        connections
-            .get_or_create(&label)
-            .set(i64::try_from(totals.connections).unwrap_or(i64::MAX));
-        received.get_or_create(&label).inc_by(totals.received_bytes);
-        sent.get_or_create(&label).inc_by(totals.sent_bytes);
-        busy.get_or_create(&label).inc_by(totals.busy.as_secs_f64());
-    }
-    register(registry, &LANE_CONNECTIONS, connections);
-    register(registry, &LANE_RECEIVED, received);
-    register(registry, &LANE_SENT, sent);
-    register(registry, &LANE_BUSY, busy);
 }
 
 fn register_dropped(registry: &mut Registry, dropped: &[Dropped]) {
@@ -354,35 +262,8 @@ fn register_throttled(registry: &mut Registry, throttled: &[(String, u64)]) {
     register(registry, &THROTTLED, counters(series));
 }
 
-/// The registry adds the suffix `_total` of a counter's name itself.
-fn register(registry: &mut Registry, row: &Row, metric: impl Metric) {
-    registry.register(
-        row.name.strip_suffix("_total").unwrap_or(row.name),
-        row.help,
-        metric,
-    );
-}
-
 fn gauge(value: u64) -> ConstGauge<i64> {
     ConstGauge::new(i64::try_from(value).unwrap_or(i64::MAX))
-}
-
-fn counters<L: Clone + Hash + Eq>(values: impl IntoIterator<Item = (L, u64)>) -> Family<L, Counter> {
-    let family = Family::<L, Counter>::default();
-    for (label, value) in values {
-        family.get_or_create(&label).inc_by(value);
-    }
-    family
-}
-
-fn gauges<L: Clone + Hash + Eq>(values: impl IntoIterator<Item = (L, u64)>) -> Family<L, Gauge> {
-    let family = Family::<L, Gauge>::default();
-    for (label, value) in values {
-        family
-            .get_or_create(&label)
-            .set(i64::try_from(value).unwrap_or(i64::MAX));
-    }
-    family
 }
 
 fn register_access(registry: &mut Registry, counted: &AccessMetrics, key_ages: &[(String, u64)]) {
@@ -406,8 +287,6 @@ fn register_lags(registry: &mut Registry, lags: &[Lag]) {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use felix_catalogue::SlowSubscriberPolicy;
 
     use std::collections::BTreeSet;
@@ -447,9 +326,6 @@ mod tests {
             broker_id: "b".into(),
             uptime_seconds: 1,
             ready: true,
-            connections: 2,
-            connection_limit: 10,
-            connections_used_ratio: 0.2,
             socket_memory: vec![MemoryShare {
                 name: "large",
                 budget: 8,
@@ -480,16 +356,6 @@ mod tests {
                 largest: 1452,
                 probe_succeeded: true,
             },
-            quic: QuicTotals::default(),
-            lanes: vec![
-                LaneTotals::default(),
-                LaneTotals {
-                    connections: 12,
-                    received_bytes: 13,
-                    sent_bytes: 14,
-                    busy: Duration::from_millis(1500),
-                },
-            ],
             certificate_expiry_seconds: -10,
             certificate_remaining_ratio: 0.25,
             throttled: vec![("s".into(), 4)],
@@ -505,16 +371,7 @@ mod tests {
     fn the_table_and_the_exposition_agree() {
         let metrics = Metrics::default();
         metrics.observe_refused(ErrorCode::UnknownStream);
-        for family in [
-            &metrics.kafka.closed,
-            &metrics.kafka.requests,
-            &metrics.kafka.decompressed,
-        ] {
-            family.get_or_create(&[("a", "b")]).inc();
-        }
-        metrics.kafka.errors.get_or_create(&[("a", "b"); 2]).inc();
-        metrics.kafka.groups_used.store(vec![(String::new(), 0.5)].into());
-        let text = metrics.render(&scrape());
+        let text = metrics.render(Registry::default(), &scrape());
         let mut exposed = BTreeSet::new();
         for line in text.lines().filter_map(|line| line.strip_prefix("# TYPE ")) {
             let (name, kind) = line.split_once(' ').unwrap();
@@ -523,6 +380,7 @@ mod tests {
         }
         let documented = TABLE
             .iter()
+            .filter(|row| !row.is_from_above)
             .map(|row| (row.name.to_owned(), row.kind.to_owned()))
             .collect();
         assert_eq!(exposed, documented);
@@ -533,7 +391,7 @@ mod tests {
         let metrics = Metrics::default();
         metrics.observe_stored(64, 1000);
         metrics.observe_refused(ErrorCode::RecordTooLarge);
-        let text = metrics.render(&scrape());
+        let text = metrics.render(Registry::default(), &scrape());
         for line in [
             "felix_subscribe_dropped_total{stream=\"s\",policy=\"drop_old\"} 11",
             "felix_publish_requests_total{result=\"stored\"} 1",
@@ -549,10 +407,6 @@ mod tests {
             "felix_tls_certificate_remaining_ratio 0.25",
             "felix_quic_mtu_limit_bytes{peer=\"elsewhere\"} 1452",
             "felix_udp_large_datagrams_arrive 1",
-            "felix_lane_connections{lane=\"1\"} 12",
-            "felix_lane_received_bytes_total{lane=\"1\"} 13",
-            "felix_lane_sent_bytes_total{lane=\"1\"} 14",
-            "felix_lane_busy_seconds_total{lane=\"1\"} 1.5",
             concat!(
                 "felix_broker_info{version=\"",
                 env!("CARGO_PKG_VERSION"),

@@ -24,7 +24,10 @@ use tokio::{
 };
 
 use super::CoordinatorState;
-use crate::coordinator::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers, parse_producer};
+use crate::{
+    coordinator::requests::{MarkedShard, MarkerKind, MarkerResult, WriteMarkers, parse_producer},
+    metrics::KafkaMetrics,
+};
 
 /// So many shards fit into a request, also with the longest names.
 const SHARDS_PER_REQUEST: usize = 128;
@@ -69,7 +72,7 @@ impl MarkerSender {
         while loaded.sync().await.is_err() {
             sleep(LONGEST_PAUSE).await;
         }
-        report(&self.context, &decision);
+        report(&self.context, &loaded.metrics, &decision);
         let kind = match decision.outcome {
             Outcome::Commit => MarkerKind::Commit,
             Outcome::Abort => MarkerKind::Abort,
@@ -157,7 +160,7 @@ impl MarkerSender {
     }
 }
 
-fn report(context: &BrokerContext, decision: &Decision) {
+fn report(context: &BrokerContext, metrics: &KafkaMetrics, decision: &Decision) {
     let label = match (decision.cause, decision.outcome) {
         (Cause::FormerCoordinator, _) => return,
         (Cause::Producer, Outcome::Commit) => "committed",
@@ -173,7 +176,7 @@ fn report(context: &BrokerContext, decision: &Decision) {
             "timed_out"
         }
     };
-    context.metrics().kafka.count_transaction(label);
+    metrics.count_transaction(label);
 }
 
 fn stream_of(context: &BrokerContext, partition: &Partition) -> Option<Arc<Stream>> {

@@ -89,7 +89,7 @@ impl Coordinator {
         }
         let is_aborted = shard.abort(*transaction, self.context.clock().now()).await;
         if is_aborted && status == TransactionStatus::Lost {
-            self.context.metrics().kafka.count_transaction("lost");
+            self.metrics.count_transaction("lost");
             tracing::warn!(
                 stream = %open.stream.name(),
                 shard = open.shard_number,

@@ -39,6 +39,7 @@ use felix_wire::MAX_STREAM_NAME_BYTES;
 use tokio::{sync::oneshot, time::timeout};
 
 use super::{CatalogueTopics, home};
+use crate::metrics::KafkaMetrics;
 use transactions::LoadedTransactions;
 pub(crate) use users::namespace_of;
 
@@ -53,6 +54,7 @@ pub(crate) type Offset = (String, i32, CommittedOffset);
 
 pub(crate) struct CoordinatorState {
     context: Arc<BrokerContext>,
+    pub(super) metrics: Arc<KafkaMetrics>,
     stream: String,
     table: ShardTable,
     /// `None` after [`Self::close`].
@@ -68,6 +70,7 @@ impl CoordinatorState {
     /// Fails until the shard's log is recovered. Connections with a number below `next_connection` may be older than its leader.
     pub(super) fn load(
         context: &Arc<BrokerContext>,
+        metrics: Arc<KafkaMetrics>,
         stream: &Stream,
         table: ShardTable,
         next_connection: u64,
@@ -89,6 +92,7 @@ impl CoordinatorState {
         tracing::info!(groups = groups.count(), "this broker coordinates Kafka's groups");
         Ok(Self {
             context: Arc::clone(context),
+            metrics,
             stream: stream.name().to_string(),
             table,
             groups: Mutex::new(Some(groups)),
@@ -109,7 +113,7 @@ impl CoordinatorState {
             self.table.count_loaded(groups.bytes(), 0);
             self.close_transactions();
             self.change_share_members(std::mem::take);
-            self.context.metrics().kafka.groups_used.store(Arc::default());
+            self.metrics.groups_used.store(Arc::default());
         }
     }
 

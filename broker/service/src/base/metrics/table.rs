@@ -1,4 +1,4 @@
-//! The table of all metrics: the only file that names one.
+//! The table of all metrics. The service writes those that have a constant here, and the crates above it the others.
 
 /// One row of the documentation, and of the registry.
 pub(crate) struct Row {
@@ -7,13 +7,17 @@ pub(crate) struct Row {
     pub(crate) kind: &'static str,
     pub(crate) labels: &'static str,
     pub(crate) help: &'static str,
+    /// Whether it comes from a front end or the server, through [`Exposition`](super::Exposition).
+    pub(crate) is_from_above: bool,
 }
 
-/// Declares a constant for each metric, and the table of all.
+/// Declares the table, and a constant for each row that names one.
 macro_rules! metrics {
-    ($($id:ident = $kind:literal $name:literal [$labels:literal] $help:literal;)+) => {
-        $(pub(crate) const $id: Row = Row { name: $name, kind: $kind, labels: $labels, help: $help };)+
-        pub(crate) const TABLE: &[Row] = &[$($id),+];
+    ($($($id:ident =)? $kind:literal $name:literal [$labels:literal] $help:literal;)+) => {
+        $($(pub(crate) const $id: Row = Row { name: $name, kind: $kind, labels: $labels, help: $help, is_from_above: false };)?)+
+        pub(crate) const TABLE: &[Row] = &[$(
+            Row { name: $name, kind: $kind, labels: $labels, help: $help, is_from_above: stringify!($($id)?).is_empty() }
+        ),+];
     };
 }
 
@@ -61,22 +65,22 @@ metrics! {
         "Time from storing a batch to sending it to a subscription or Kafka consumer that has once reached the end of the shard";
     SHED_REQUESTS = "counter" "felix_requests_shed_total" [""]
         "Requests that failed because their responders could not have answered them in time";
-    CONNECTIONS = "gauge" "felix_connections" [""] "Connections of Felix's clients. Those of Kafka's clients are in felix_kafka_connections";
-    TRANSPORT_CONNECTIONS = "gauge" "felix_transport_connections" ["transport"]
+    "gauge" "felix_connections" [""] "Connections of Felix's clients. Those of Kafka's clients are in felix_kafka_connections";
+    "gauge" "felix_transport_connections" ["transport"]
         "Client connections by transport: udp or tcp. Those that other brokers forward count as udp";
-    TRANSPORT_BYTES = "counter" "felix_transport_bytes_total" ["transport"]
+    "counter" "felix_transport_bytes_total" ["transport"]
         "Bytes sent to and received from Felix's clients by transport: udp or tcp";
-    CONNECTIONS_REFUSED = "counter" "felix_connections_refused_total" [""]
+    "counter" "felix_connections_refused_total" [""]
         "Connections refused because there were too many or the broker was stopping";
-    CONNECTION_LIMIT = "gauge" "felix_connections_limit" [""]
+    "gauge" "felix_connections_limit" [""]
         "Highest number of connections of Felix's clients: max_connections, or less if memory_budget allows fewer";
-    CONNECTIONS_USED = "gauge" "felix_connections_used_ratio" [""]
+    "gauge" "felix_connections_used_ratio" [""]
         "How near the broker is to refusing connections or the shards that they open, from 0 to 1: the fullest of memory, open files and max_connections";
-    STALLED_CLIENTS = "counter" "felix_connections_stalled_total" [""]
+    "counter" "felix_connections_stalled_total" [""]
         "Connections over TCP closed because the client read nothing while others needed the memory of its buffer";
-    EVICTED_CLIENTS = "counter" "felix_connections_evicted_total" [""]
+    "counter" "felix_connections_evicted_total" [""]
         "Connections closed because the broker was about to run out of memory, and they might hold more than their part of it";
-    LOST_CLIENTS = "counter" "felix_connections_lost_total" [""]
+    "counter" "felix_connections_lost_total" [""]
         "Connections closed early because the client had vanished and others were refused";
     CLOSED_IDLE_PUBLISHERS = "counter" "felix_idle_publishers_closed_total" [""]
         "Idle publishers of Felix's clients that were closed in a shard, because others needed their memory";
@@ -191,44 +195,44 @@ metrics! {
         "UDP socket buffer that the kernel granted, the smallest of all sockets";
     UDP_DROPPED = "counter" "felix_udp_receive_dropped_packets_total" ["port"]
         "Packets that the kernel dropped because a receive buffer was full, by port: client or peer";
-    QUIC_SENT = "counter" "felix_quic_sent_packets_total" [""] "QUIC packets sent";
-    QUIC_LOST = "counter" "felix_quic_lost_packets_total" [""] "QUIC packets considered lost";
-    QUIC_CONGESTION = "counter" "felix_quic_congestion_events_total" [""] "Times that QUIC reduced a congestion window";
-    QUIC_BLACK_HOLES = "counter" "felix_quic_black_holes_total" [""]
+    "counter" "felix_quic_sent_packets_total" [""] "QUIC packets sent";
+    "counter" "felix_quic_lost_packets_total" [""] "QUIC packets considered lost";
+    "counter" "felix_quic_congestion_events_total" [""] "Times that QUIC reduced a congestion window";
+    "counter" "felix_quic_black_holes_total" [""]
         "Times that a path turned out to lose large datagrams";
-    QUIC_MTU = "gauge" "felix_quic_mtu_bytes" ["stat"]
+    "gauge" "felix_quic_mtu_bytes" ["stat"]
         "Smallest and largest datagram size in use over UDP, 0 without such connections";
     QUIC_MTU_LIMIT = "gauge" "felix_quic_mtu_limit_bytes" ["peer"]
         "Largest datagram size that is tried, for clients on this machine and on others";
     LARGE_ARRIVE = "gauge" "felix_udp_large_datagrams_arrive" [""]
         "Whether large datagrams arrived in a test when the broker started, 1 or 0; if not, it uses 1,200 bytes";
-    KAFKA_CONNECTIONS = "gauge" "felix_kafka_connections" [""] "Connections of Kafka's clients";
-    KAFKA_CLOSED = "counter" "felix_kafka_closed_connections_total" ["reason"]
+    "gauge" "felix_kafka_connections" [""] "Connections of Kafka's clients";
+    "counter" "felix_kafka_closed_connections_total" ["reason"]
         "Those that the broker has closed because of an error, which it also logs";
-    KAFKA_RELAYED = "gauge" "felix_kafka_relayed_connections" [""]
+    "gauge" "felix_kafka_relayed_connections" [""]
         "Connections of Kafka's external clients that this broker relays to another one, which counts them in felix_kafka_connections";
-    KAFKA_RELAYED_BYTES = "counter" "felix_kafka_relayed_bytes_total" [""] "Bytes of relayed connections, in both directions";
-    KAFKA_REQUESTS = "counter" "felix_kafka_requests_total" ["api"] "Requests of Kafka's clients";
-    KAFKA_ERRORS = "counter" "felix_kafka_errors_total" ["api, error"] "Errors for partitions in the responses";
-    KAFKA_GAPS = "counter" "felix_kafka_gaps_total" ["reason"]
+    "counter" "felix_kafka_relayed_bytes_total" [""] "Bytes of relayed connections, in both directions";
+    "counter" "felix_kafka_requests_total" ["api"] "Requests of Kafka's clients";
+    "counter" "felix_kafka_errors_total" ["api, error"] "Errors for partitions in the responses";
+    "counter" "felix_kafka_gaps_total" ["reason"]
         "Gaps that Kafka's consumers have passed without being told: damaged, former_incarnation, or not_kept for the unfinished records of a share group";
-    KAFKA_DECOMPRESSED = "counter" "felix_kafka_decompressed_batches_total" ["reason"]
+    "counter" "felix_kafka_decompressed_batches_total" ["reason"]
         "Batches that Kafka's producers have compressed and that are stored uncompressed: compression_none if the stream lacks the field compression, compacted, scheduled or irregular";
-    KAFKA_GROUPS_USED = "gauge" "felix_kafka_groups_used_ratio" ["team"]
+    "gauge" "felix_kafka_groups_used_ratio" ["team"]
         "How full the coordinator of Kafka's groups is, or a team's share of it; new members and offsets are refused near 1. The team is empty for all groups together";
-    KAFKA_SHARE_SESSIONS = "gauge" "felix_kafka_share_sessions" [""] "Share sessions, of which a share consumer has one at each leader of its partitions";
-    KAFKA_SHARE_RECORDS = "counter" "felix_kafka_share_records_total" ["outcome"]
+    "gauge" "felix_kafka_share_sessions" [""] "Share sessions, of which a share consumer has one at each leader of its partitions";
+    "counter" "felix_kafka_share_records_total" ["outcome"]
         "Records of share consumers that were accepted, released, lost with a lock or a session, made a dead_letter, or given_up. Those with dead_letter_failed come again";
-    KAFKA_TRANSACTIONS = "counter" "felix_kafka_transactions_total" ["outcome"]
+    "counter" "felix_kafka_transactions_total" ["outcome"]
         "Transactions that have ended: committed, aborted by the producer, timed_out, fenced by a new producer, aborted by an admin, or lost if a shard has aborted one that the coordinator does not know";
     KAFKA_TRANSACTION_AGE = "gauge" "felix_kafka_transaction_age_seconds" ["stream, transactional_id, client"]
         "Age of each stream's oldest unfinished transaction, once that is five minutes old. Only the coordinator reports it";
     STREAM_TRANSACTION_AGE = "gauge" "felix_stream_open_transaction_age_seconds" ["stream"]
         "Age of the oldest open transaction in the shards that this broker leads, or 0; only for streams that have had transactions";
-    LANE_CONNECTIONS = "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
-    LANE_RECEIVED = "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
-    LANE_SENT = "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";
-    LANE_BUSY = "counter" "felix_lane_busy_seconds_total" ["lane"]
+    "gauge" "felix_lane_connections" ["lane"] "Client connections by lane";
+    "counter" "felix_lane_received_bytes_total" ["lane"] "Bytes received from clients by lane";
+    "counter" "felix_lane_sent_bytes_total" ["lane"] "Bytes sent to clients by lane";
+    "counter" "felix_lane_busy_seconds_total" ["lane"]
         "Time that the thread of a lane was busy; 1 s per second is full load";
     INFO = "gauge" "felix_broker_info" ["version, cluster_id, broker_id"] "Identity of the broker; always 1";
     UPTIME = "gauge" "felix_uptime_seconds" [""] "Seconds since the broker started";

@@ -3,14 +3,13 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use felix_admin::{Group, Transaction};
-use tokio::runtime::Handle;
 
 use super::{MemoryShare, Scrape, streams::Reading, teams::TeamSeries, transactions::TransactionSeries};
 use crate::{
     auth::providers,
     base::{
         memory::Budget,
-        metrics::{ConnectionUsage, LaneTotals},
+        metrics::{ConnectionUsage, Exposition},
     },
     cluster::report::ClusterGauges,
     node::Node,
@@ -23,9 +22,11 @@ use crate::{
 };
 
 impl Node {
-    /// The text of `/metrics`. The arguments are the state of the front ends: Kafka's groups by stream, and its transactions with the oldest first.
+    /// The text of `/metrics`. The arguments are the state of the front ends: their own series, their memory, Kafka's groups by stream,
+    /// and its transactions with the oldest first.
     pub fn render_metrics(
         &self,
+        exposition: Exposition,
         totals: ConnectionUsage,
         kafka_groups: BTreeMap<String, Vec<Group>>,
         transactions: &[Transaction],
@@ -43,44 +44,42 @@ impl Node {
             .chain(kafka_groups);
         let now = context.clock.now();
         let readings = streams.iter().map(|stream| Reading::take(stream, now)).collect();
-        context.metrics.render(&Scrape {
-            cluster_id: context.identity.cluster_id.clone(),
-            broker_id: context.identity.broker_id.clone(),
-            uptime_seconds: context.clock.uptime().as_secs(),
-            ready: self.readiness.is_ready(),
-            connections: totals.lanes.iter().map(|lane| lane.connections).sum(),
-            connection_limit: totals.limit as u64,
-            connections_used_ratio: totals.used_ratio,
-            subscriptions: context.subscriptions.count() as u64,
-            publishers: context.publishers.count() as u64,
-            streams: catalogue.streams().len() as u64,
-            catalogue_version: catalogue.version(),
-            ring_bytes: held.saturating_sub(beside_rings),
-            memory: self.memory_shares(held, &totals),
-            socket_memory: self.socket_memory(&totals),
-            stream_memory: memory_report::largest(context.catalogue.streams()),
-            buffers: **context.buffers.load(),
-            udp_dropped: self.udp_dropped(),
-            sizes: self.sizes,
-            quic: totals.quic,
-            lanes: self.lanes.iter().zip(totals.lanes).map(with_busy_time).collect(),
-            certificate_expiry_seconds: self.certificates.seconds_left(),
-            certificate_remaining_ratio: self.certificates.ratio_left(),
-            dropped: context.catalogue.streams().dropped(),
-            throttled: most_throttled(&streams),
-            key_ages: providers::key_ages(&catalogue, context.sessions.policies.now()),
-            cluster: ClusterGauges {
-                forwarded_streams: context.forwarding.streams.count(),
-                ..ClusterGauges::of(context.cluster.as_deref(), &context.catalogue, &catalogue)
+        context.metrics.render(
+            exposition.into_registry(),
+            &Scrape {
+                cluster_id: context.identity.cluster_id.clone(),
+                broker_id: context.identity.broker_id.clone(),
+                uptime_seconds: context.clock.uptime().as_secs(),
+                ready: self.readiness.is_ready(),
+                subscriptions: context.subscriptions.count() as u64,
+                publishers: context.publishers.count() as u64,
+                streams: catalogue.streams().len() as u64,
+                catalogue_version: catalogue.version(),
+                ring_bytes: held.saturating_sub(beside_rings),
+                memory: self.memory_shares(held, &totals),
+                socket_memory: self.socket_memory(&totals),
+                stream_memory: memory_report::largest(context.catalogue.streams()),
+                buffers: **context.buffers.load(),
+                udp_dropped: self.udp_dropped(),
+                sizes: self.sizes,
+                certificate_expiry_seconds: self.certificates.seconds_left(),
+                certificate_remaining_ratio: self.certificates.ratio_left(),
+                dropped: context.catalogue.streams().dropped(),
+                throttled: most_throttled(&streams),
+                key_ages: providers::key_ages(&catalogue, context.sessions.policies.now()),
+                cluster: ClusterGauges {
+                    forwarded_streams: context.forwarding.streams.count(),
+                    ..ClusterGauges::of(context.cluster.as_deref(), &context.catalogue, &catalogue)
+                },
+                access: self.access_metrics.clone(),
+                stream_series: self.stream_metrics.series(readings, context.clock.uptime()),
+                lags: committed_offsets::lags(context.catalogue.streams()),
+                groups: self.group_metrics.series(groups),
+                teams: TeamSeries::of(&catalogue, &streams),
+                transactions: TransactionSeries::of(&streams, transactions, now),
+                storage: StorageReport::of(context.catalogue.streams()),
             },
-            access: self.access_metrics.clone(),
-            stream_series: self.stream_metrics.series(readings, context.clock.uptime()),
-            lags: committed_offsets::lags(context.catalogue.streams()),
-            groups: self.group_metrics.series(groups),
-            teams: TeamSeries::of(&catalogue, &streams),
-            transactions: TransactionSeries::of(&streams, transactions, now),
-            storage: StorageReport::of(context.catalogue.streams()),
-        })
+        )
     }
 
     /// Empty where the system does not count dropped packets.
@@ -124,7 +123,11 @@ impl Node {
             share("in_flight", budget.in_flight, self.pools.in_flight.count() as u64),
             share("send", budget.send, connections.send),
             share("receive", budget.receive, connections.receive),
-            share("connections", budget.connections, connections.memory),
+            share(
+                "connections",
+                budget.connections,
+                context.connection_share.used() as u64,
+            ),
             share("handshakes", budget.handshakes, handshakes),
         ];
         shares.into_iter().chain(peers).collect()
@@ -138,11 +141,4 @@ fn most_throttled(streams: &[Arc<Stream>]) -> Vec<(String, u64)> {
     limited.sort_unstable();
     let most = limited.into_iter().take(MAX_SERIES);
     most.map(|(Reverse(times), name)| (name, times)).collect()
-}
-
-/// Adds the busy time of the lane's runtime, which has a single worker. In an embedded broker this is the first worker of the caller's
-/// runtime.
-fn with_busy_time((runtime, totals): (&Handle, LaneTotals)) -> LaneTotals {
-    let busy = runtime.metrics().worker_total_busy_duration(0);
-    LaneTotals { busy, ..totals }
 }

@@ -55,7 +55,7 @@ impl CoordinatorState {
                 format_args!("the Kafka groups of {whose} use {percent:.0} % of their room; delete groups that nobody needs, or raise memory_budget"),
             );
         }
-        self.context.metrics().kafka.groups_used.store(ratios.into());
+        self.metrics.groups_used.store(ratios.into());
     }
 
     fn used_bytes(&self, groups: &Groups) -> u64 {

@@ -1,6 +1,9 @@
 //! The counters of the port for Kafka's clients.
 
+use std::sync::atomic::AtomicU64;
+
 use arc_swap::ArcSwap;
+use felix_broker_service::metrics::Exposition;
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
 
 type Counters<const LABELS: usize> = Family<[(&'static str, &'static str); LABELS], Counter>;
@@ -16,30 +19,52 @@ const SHARE_OUTCOMES: [&str; 6] = [
 ];
 
 #[derive(Debug)]
-pub struct KafkaMetrics {
-    pub connections: Gauge,
-    pub relayed: Gauge,
-    pub relayed_bytes: Counter,
-    pub closed: Counters<1>,
-    pub requests: Counters<1>,
-    pub errors: Counters<2>,
-    pub gaps: Counters<1>,
-    pub decompressed: Counters<1>,
-    pub(crate) transactions: Counters<1>,
-    pub share_sessions: Gauge,
-    pub(crate) share_records: Counters<1>,
+pub(crate) struct KafkaMetrics {
+    pub(crate) connections: Gauge,
+    pub(crate) relayed: Gauge,
+    pub(crate) relayed_bytes: Counter,
+    pub(crate) closed: Counters<1>,
+    pub(crate) requests: Counters<1>,
+    pub(crate) errors: Counters<2>,
+    pub(crate) gaps: Counters<1>,
+    pub(crate) decompressed: Counters<1>,
+    transactions: Counters<1>,
+    pub(crate) share_sessions: Gauge,
+    share_records: Counters<1>,
     /// How full the groups of each team are, and with an empty name all groups. Only their coordinator has any.
-    pub groups_used: ArcSwap<Vec<(String, f64)>>,
+    pub(crate) groups_used: ArcSwap<Vec<(String, f64)>>,
 }
 
 impl KafkaMetrics {
+    pub(crate) fn expose(&self, out: &mut Exposition) {
+        out.add("felix_kafka_connections", self.connections.clone());
+        out.add("felix_kafka_closed_connections_total", self.closed.clone());
+        out.add("felix_kafka_relayed_connections", self.relayed.clone());
+        out.add("felix_kafka_relayed_bytes_total", self.relayed_bytes.clone());
+        out.add("felix_kafka_requests_total", self.requests.clone());
+        out.add("felix_kafka_errors_total", self.errors.clone());
+        out.add("felix_kafka_gaps_total", self.gaps.clone());
+        out.add(
+            "felix_kafka_decompressed_batches_total",
+            self.decompressed.clone(),
+        );
+        out.add("felix_kafka_share_sessions", self.share_sessions.clone());
+        out.add("felix_kafka_share_records_total", self.share_records.clone());
+        out.add("felix_kafka_transactions_total", self.transactions.clone());
+        let groups_used = Family::<_, Gauge<f64, AtomicU64>>::default();
+        for (team, ratio) in self.groups_used.load().iter() {
+            groups_used.get_or_create(&[("team", team.clone())]).set(*ratio);
+        }
+        out.add("felix_kafka_groups_used_ratio", groups_used);
+    }
+
     /// Counts a transaction that has ended with one of the [`OUTCOMES`].
-    pub fn count_transaction(&self, outcome: &'static str) {
+    pub(crate) fn count_transaction(&self, outcome: &'static str) {
         self.transactions.get_or_create(&[("outcome", outcome)]).inc();
     }
 
     /// Counts records of share groups that have had one of the [`SHARE_OUTCOMES`].
-    pub fn count_share_records(&self, outcome: &'static str, records: u64) {
+    pub(crate) fn count_share_records(&self, outcome: &'static str, records: u64) {
         if records > 0 {
             self.share_records
                 .get_or_create(&[("outcome", outcome)])
