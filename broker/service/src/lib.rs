@@ -116,7 +116,7 @@ pub mod access {
         },
         service::{
             access::{authorize_commit, authorize_consumer, find_allowed, find_stream},
-            group_names,
+            group_names::{Consumer, record_shared},
         },
     };
 }
@@ -205,13 +205,10 @@ pub mod wiring {
             readiness::Readiness,
             reference,
             start_error::StartError,
+            stream_admin::StreamAdmin,
             tasks::NODE_TASKS,
         },
-        service::{
-            leaders::{request_leaders, request_shards},
-            log_health, volume_size,
-        },
+        service::{log_health, volume_size},
         shards::{catalogue::Follower, upload::UploadError},
-        subscriptions::{committed_offsets, group_admin},
     };
 }

@@ -40,6 +40,7 @@ pub(crate) mod prepare;
 pub(crate) mod readiness;
 pub mod reference;
 pub(crate) mod start_error;
+pub(crate) mod stream_admin;
 pub(crate) mod tasks;
 
 /// The shards, the catalogue and the peers of one broker.

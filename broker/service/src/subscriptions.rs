@@ -1,12 +1,12 @@
 //! Subscriptions apart from their connection: cursors, consumer groups, named subscriptions and their committed offsets.
 
 pub(crate) mod commit;
-pub mod committed_offsets;
+pub(crate) mod committed_offsets;
 pub(crate) mod cursor;
 pub(crate) mod disasters;
 mod divergence;
 pub(crate) mod filter;
-pub mod group_admin;
+pub(crate) mod group_admin;
 pub(crate) mod groups;
 pub(crate) mod last_records;
 pub(crate) mod latest_record;

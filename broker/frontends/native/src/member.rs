@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use felix_broker_service::{
     BrokerContext, RequestError,
-    access::{Detail, authorize_consumer, group_names::Consumer},
+    access::{Consumer, Detail, authorize_consumer},
     groups::GroupMember,
 };
 use felix_wire::{Frame, GroupJoined, GroupKind, JoinGroup, Reply};

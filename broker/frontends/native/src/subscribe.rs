@@ -23,7 +23,7 @@ use std::{
 use bytes::Bytes;
 use felix_broker_service::{
     BrokerContext, LocalShard, Phase, RequestError,
-    access::{authorize_consumer, group_names::Consumer},
+    access::{Consumer, authorize_consumer},
     close_code,
     memory::{Batches, Permit, STREAM_BYTES},
     metrics::Limit,

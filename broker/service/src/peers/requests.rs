@@ -157,14 +157,14 @@ request!(pub(crate) ListOlderClients(String) -> BTreeSet<String>, AdminRequest::
 request!(pub(crate) CountReaders { stream: String, growth: PlannedGrowth, version: u64 } -> ReaderLoad, AdminRequest::Readers);
 request!(pub(crate) CheckLogs(Option<String>) -> UnhealthyLogs, AdminRequest::Troubles);
 request!(pub(crate) ListShards(String) -> ShardList, AdminRequest::Shards);
-request!(pub ListNames(String) -> Vec<Subscription>, AdminRequest::Names);
-request!(pub DeleteName { stream: String, name: String, up_to: u64 } -> (bool, u64), AdminRequest::DeleteName);
-request!(pub ListGroups(String) -> Vec<Group>, AdminRequest::Groups);
-request!(pub ResetGroup { stream: String, name: String, to: ResetTo } -> usize, AdminRequest::ResetGroup);
-request!(pub Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
-request!(pub DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
-request!(pub DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
-request!(pub ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
+request!(pub(crate) ListNames(String) -> Vec<Subscription>, AdminRequest::Names);
+request!(pub(crate) DeleteName { stream: String, name: String, up_to: u64 } -> (bool, u64), AdminRequest::DeleteName);
+request!(pub(crate) ListGroups(String) -> Vec<Group>, AdminRequest::Groups);
+request!(pub(crate) ResetGroup { stream: String, name: String, to: ResetTo } -> usize, AdminRequest::ResetGroup);
+request!(pub(crate) Redrive { stream: String, name: String, request: RedriveGroup } -> Redriven, AdminRequest::RedriveGroup);
+request!(pub(crate) DeleteGroup { stream: String, name: String, up_to: u64 } -> (bool, u64, usize), AdminRequest::DeleteGroup);
+request!(pub(crate) DeleteRecords { stream: String, shard: u32, before: DeleteBefore } -> FirstOffset, AdminRequest::DeleteRecords);
+request!(pub(crate) ListJobs { stream: String, name: String, shard: u32, from: u64 } -> UnfinishedJobs, AdminRequest::UnfinishedJobs);
 
 impl From<AdminRequest> for Request {
     fn from(request: AdminRequest) -> Self {

@@ -165,7 +165,7 @@ pub async fn record_shared(
 }
 
 /// Frees the name of a deleted group, unless a named subscription has it too. Returns whether it had a record that is gone now.
-pub async fn forget_if_unused(
+pub(crate) async fn forget_if_unused(
     context: &BrokerContext,
     stream: &Stream,
     name: &str,
@@ -181,7 +181,7 @@ pub async fn forget_if_unused(
 }
 
 /// See [`Catalogue::record_deleted_subscription`].
-pub async fn record_deletion(
+pub(crate) async fn record_deletion(
     context: &BrokerContext,
     stream: &Stream,
     name: &str,

@@ -14,7 +14,7 @@ use crate::{
 };
 
 /// The parts of all brokers that lead shards of a stream. Each of them has to respond.
-pub async fn request_leaders<R: Serve<BrokerContext> + Sync>(
+pub(crate) async fn request_leaders<R: Serve<BrokerContext> + Sync>(
     context: &BrokerContext,
     stream: &Stream,
     request: &R,
@@ -27,7 +27,7 @@ pub async fn request_leaders<R: Serve<BrokerContext> + Sync>(
 }
 
 /// The part of one broker. Fails unless that broker leads all of these shards.
-pub async fn request_shards<R: Serve<BrokerContext> + Sync>(
+pub(crate) async fn request_shards<R: Serve<BrokerContext> + Sync>(
     context: &BrokerContext,
     stream: &Stream,
     leader: u64,

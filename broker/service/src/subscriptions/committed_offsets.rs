@@ -66,7 +66,7 @@ pub(super) fn check_logs_are_open(stream: &Stream) -> Result<(), ControlStateErr
 }
 
 /// Merges the lists of several brokers.
-pub fn merge(mut reports: Vec<Subscription>) -> Vec<Subscription> {
+pub(crate) fn merge(mut reports: Vec<Subscription>) -> Vec<Subscription> {
     reports.sort_by(|one, other| one.name.cmp(&other.name));
     reports.dedup_by(|part, whole| {
         let is_same = part.name == whole.name;

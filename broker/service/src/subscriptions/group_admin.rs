@@ -145,7 +145,7 @@ pub(crate) fn unfinished_jobs(
 }
 
 /// Merges the lists of several shards or brokers.
-pub fn merge(mut parts: Vec<Group>) -> Vec<Group> {
+pub(crate) fn merge(mut parts: Vec<Group>) -> Vec<Group> {
     parts.sort_by(|one, other| one.name.cmp(&other.name));
     parts.dedup_by(|part, whole| {
         let is_same = part.name == whole.name;

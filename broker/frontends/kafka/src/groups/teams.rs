@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_access::printable;
-use felix_broker_service::access::group_names;
+use felix_broker_service::access::record_shared;
 use felix_kafka_protocol::ErrorCode;
 
 use super::rights::{are_enforced, listed_name, subscribed};
@@ -153,7 +153,7 @@ pub(super) async fn report_sharing(client: &Client, loaded: &CoordinatorState, g
         // A tool may prepare a group on a team's own topic. It shares the group only as a member, and reports that itself.
         let team = catalogue.team_of_name(&topic);
         if team.is_none_or(|team| team != own && how == Use::Membership) {
-            group_names::record_shared(&client.broker, &client.session, &topic, &name, &other).await;
+            record_shared(&client.broker, &client.session, &topic, &name, &other).await;
         }
     }
 }

@@ -9,7 +9,7 @@ use std::{
 
 use felix_broker_service::{
     RequestError,
-    access::{Action, Detail, Grant, authorize_consumer, group_names::Consumer},
+    access::{Action, Consumer, Detail, Grant, authorize_consumer},
     groups::{HostedMember, MemberOptions},
     memory::Permit,
     metrics::Limit,

@@ -8,16 +8,7 @@ use axum::{
 use felix_admin::{
     Group, GroupKind, KAFKA_GROUP_PREFIX, MAX_REDRIVEN_OFFSETS, RedriveGroup, Redriven, UnfinishedJobs,
 };
-use felix_broker_service::{
-    RequestError,
-    access::group_names,
-    routing::{
-        request_leader,
-        requests::{DeleteGroup, ListGroups, ListJobs, Redrive, ResetGroup, ResetTo},
-    },
-    streams::Stream,
-    wiring::{group_admin, request_leaders},
-};
+use felix_broker_service::routing::requests::ResetTo;
 use felix_catalogue::GroupNames;
 use felix_wire::{ErrorCode, Incarnation, ShardId, SubscriptionName};
 use jiff::Timestamp;
@@ -53,7 +44,7 @@ pub(super) async fn list(
     Path(stream): Path<String>,
 ) -> Result<Json<GroupList>, ApiError> {
     let stream = api.live_stream(&stream)?;
-    let mut groups = groups_of(&api, &stream).await?;
+    let mut groups = api.node.stream_admin(&stream).groups().await?;
     let catalogue = api.broker.catalogue().current();
     for group in groups.iter_mut().filter(|group| group.kind == GroupKind::Shared) {
         group.share_settings = catalogue.share_settings(&group.name).cloned().unwrap_or_default();
@@ -77,13 +68,13 @@ pub(super) async fn unfinished(
     let Query(UnfinishedQuery { shard, from }) = query?;
     let no_shard = || ApiError::invalid("shard", format!("must be below {}", stream.shard_count()));
     let leader = stream.location(ShardId(shard)).ok_or_else(no_shard)?.broker;
-    let request = ListJobs {
-        stream: stream.name().to_string(),
-        name: parse_name(&name)?.to_string(),
-        shard,
-        from,
-    };
-    Ok(Json(request_leader(&api.broker, leader, &request).await?))
+    let name = parse_name(&name)?;
+    Ok(Json(
+        api.node
+            .stream_admin(&stream)
+            .unfinished_jobs(leader, &name, shard, from)
+            .await?,
+    ))
 }
 
 pub(super) async fn reset(
@@ -98,20 +89,10 @@ pub(super) async fn reset(
         api.coordinator.reset(&stream, group_id, to).await?;
         return Ok(StatusCode::NO_CONTENT);
     }
-    let name = parse_name(&name)?;
-    // All shards are checked first, so that a refused reset usually changes none.
-    let groups = groups_of(&api, &stream).await?;
-    let group = groups.iter().find(|group| group.name == name.as_str());
-    if !group.ok_or_else(ApiError::no_such_group)?.members.is_empty() {
-        return Err(ApiError::group_has_members());
-    }
-    let request = ResetGroup {
-        stream: stream.name().to_string(),
-        name: name.to_string(),
-        to,
-    };
-    let shards = request_leaders(&api.broker, &stream, &request).await?;
-    check_all_shards_reached(&stream, shards.iter().sum())?;
+    api.node
+        .stream_admin(&stream)
+        .reset_group(&parse_name(&name)?, to)
+        .await?;
     Ok(StatusCode::NO_CONTENT)
 }
 
@@ -138,13 +119,11 @@ pub(super) async fn redrive(
             busy: Vec::new(),
         }));
     };
-    let request = Redrive {
-        stream: stream.name().to_string(),
-        name: name.to_string(),
-        request,
-    };
     Ok(Json(
-        request_leader(&api.broker, location.broker, &request).await?,
+        api.node
+            .stream_admin(&stream)
+            .redrive(location.broker, &name, request)
+            .await?,
     ))
 }
 
@@ -158,54 +137,17 @@ pub(super) async fn delete(
         // Kafka's clients may have deleted the group, or it may have expired.
         let refusal = deleted.as_ref().err();
         let is_gone = refusal.is_none_or(|error| error.refusal.code == ErrorCode::UnknownGroup);
-        let was_recorded = is_gone && group_names::forget_if_unused(&api.broker, &stream, &name).await?;
+        let was_recorded = is_gone && api.node.stream_admin(&stream).forget_group(&name).await?;
         if !was_recorded {
             deleted?;
         }
         return Ok(StatusCode::NO_CONTENT);
     }
     let name = parse_name(&name)?;
-    let request = |up_to| DeleteGroup {
-        stream: stream.name().to_string(),
-        name: name.to_string(),
-        up_to,
-    };
-    // The leader of shard 0 is asked first. It returns the highest generation to delete, so that a new group of the same name stays.
-    let mut was_known = false;
-    let mut up_to = u64::MAX;
-    let mut reached = 0;
-    for leader in stream.leaders() {
-        let (knew, bound, shards) = request_leader(&api.broker, leader, &request(up_to)).await?;
-        was_known |= knew;
-        up_to = bound;
-        reached += shards;
-    }
-    check_all_shards_reached(&stream, reached)?;
-    // If shard 0 once lost the group, other shards may have a generation above its bound.
-    let is_left_over =
-        |group: &Group| group.name == name.as_str() && group.shards.iter().all(|part| part.shard != 0);
-    if groups_of(&api, &stream).await?.iter().any(is_left_over) {
-        request_leaders(&api.broker, &stream, &request(u64::MAX)).await?;
-    }
-    let was_recorded = group_names::forget_if_unused(&api.broker, &stream, name.as_str()).await?;
-    if !was_known && !was_recorded {
+    if !api.node.stream_admin(&stream).delete_group(&name).await? {
         return Err(ApiError::no_such_group());
     }
     Ok(StatusCode::NO_CONTENT)
-}
-
-fn check_all_shards_reached(stream: &Stream, reached: usize) -> Result<(), RequestError> {
-    if reached >= stream.shard_count() as usize {
-        return Ok(());
-    }
-    let message = "a shard is getting another leader, so the change is incomplete; repeat it";
-    Err(RequestError::new(ErrorCode::NotLeader, message))
-}
-
-async fn groups_of(api: &Api, stream: &Stream) -> Result<Vec<Group>, ApiError> {
-    let request = ListGroups(stream.name().to_string());
-    let parts = request_leaders(&api.broker, stream, &request).await?;
-    Ok(group_admin::merge(parts.concat()))
 }
 
 fn parse_name(name: &str) -> Result<SubscriptionName, ApiError> {

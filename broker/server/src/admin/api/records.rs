@@ -4,16 +4,9 @@ use axum::{
     Json,
     extract::{Path, State},
 };
-use felix_admin::{DeletedRecords, FirstOffset};
-use felix_broker_service::{
-    RequestError,
-    routing::{
-        find_location, request_leader,
-        requests::{DeleteBefore, DeleteRecords},
-    },
-    streams::{Stream, deletion},
-};
-use felix_wire::{ErrorCode, ErrorKind, Nanos, ShardId};
+use felix_admin::DeletedRecords;
+use felix_broker_service::{RequestError, routing::requests::DeleteBefore, streams::deletion};
+use felix_wire::{ErrorCode, ErrorKind, Nanos};
 use futures::future::join_all;
 use jiff::Timestamp;
 
@@ -50,7 +43,9 @@ pub(super) async fn delete(
     };
     let mut outcomes = Vec::new();
     for some in Vec::from_iter(numbers).chunks(SHARDS_AT_ONCE) {
-        let deletions = some.iter().map(|shard| delete_in(&api, &stream, *shard, before));
+        let deletions = some
+            .iter()
+            .map(|shard| api.node.stream_admin(&stream).delete_records(*shard, before));
         outcomes.extend(some.iter().copied().zip(join_all(deletions).await));
     }
     let mut shards = Vec::new();
@@ -66,21 +61,6 @@ pub(super) async fn delete(
         Some((_, error)) => Err(refusal(error, &failed, !shards.is_empty())),
         None => Ok(Json(DeletedRecords { shards })),
     }
-}
-
-async fn delete_in(
-    api: &Api,
-    stream: &Stream,
-    shard: u32,
-    before: DeleteBefore,
-) -> Result<FirstOffset, RequestError> {
-    let request = DeleteRecords {
-        stream: stream.name().to_string(),
-        shard,
-        before,
-    };
-    let leader = find_location(stream, ShardId(shard))?.broker;
-    request_leader(&api.broker, leader, &request).await
 }
 
 fn parse(body: &felix_admin::DeleteRecords, now: Nanos) -> Result<DeleteBefore, ApiError> {

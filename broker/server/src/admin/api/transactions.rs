@@ -10,10 +10,6 @@ use felix_admin::{
     AbortTransaction, Group, GroupKind, Subscription, Transaction, TransactionList, TransactionShard,
     TransactionState,
 };
-use felix_broker_service::routing::{
-    request_leader,
-    requests::{ListGroups, ListNames},
-};
 use tokio::time::{Instant, timeout_at};
 
 use super::{Api, body::JsonBody, error::ApiError};
@@ -96,12 +92,9 @@ impl Readers {
             return;
         };
         self.groups = api.coordinator.groups(&stream).await.unwrap_or_default();
-        for leader in stream.leaders() {
-            let names = request_leader(&api.broker, leader, &ListNames(name.to_owned())).await;
-            self.subscriptions.extend(names.unwrap_or_default());
-            let groups = request_leader(&api.broker, leader, &ListGroups(name.to_owned())).await;
-            self.groups.extend(groups.unwrap_or_default());
-        }
+        let (subscriptions, groups) = api.node.stream_admin(&stream).reported_readers().await;
+        self.subscriptions.extend(subscriptions);
+        self.groups.extend(groups);
     }
 
     /// A reader without lag has nothing to wait for, or reads uncommitted records.

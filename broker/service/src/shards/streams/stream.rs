@@ -320,7 +320,7 @@ impl Stream {
     }
 
     /// The same brokers, each with the shards that it leads.
-    pub fn shards_by_leader(&self) -> Vec<(u64, Vec<ShardId>)> {
+    pub(crate) fn shards_by_leader(&self) -> Vec<(u64, Vec<ShardId>)> {
         let mut leaders: Vec<(u64, Vec<ShardId>)> = Vec::new();
         for shard in (0..self.shard_count()).map(ShardId) {
             let Some(location) = self.location(shard) else {
