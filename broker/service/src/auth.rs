@@ -7,7 +7,6 @@ mod identities;
 pub(crate) mod link;
 pub(crate) mod metrics;
 mod own_machine;
-pub(crate) mod passwords;
 pub(crate) mod policy;
 pub(crate) mod providers;
 pub(crate) mod report;

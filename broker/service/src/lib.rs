@@ -22,7 +22,7 @@ pub use crate::{
         fatal,
         request_error::{RequestError, close_code, error_code},
         settings,
-        shutdown::{DRAIN_INTERVAL, Phase, Stopping},
+        shutdown::{Phase, Stopping},
     },
     context::BrokerContext,
     service::local_shard::LocalShard,
@@ -107,7 +107,6 @@ pub mod access {
     pub use crate::{
         auth::{
             link::{Link, Socket},
-            passwords::Passwords,
             policy::Action,
             report::{Detail, Progress},
             session::{Grant, Session},

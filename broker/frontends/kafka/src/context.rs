@@ -4,7 +4,6 @@ use std::{fmt::Display, sync::Arc};
 
 use felix_broker_service::{
     BrokerContext,
-    access::Passwords,
     memory::{Pool, shares},
     publish::batch_limit,
 };
@@ -12,7 +11,7 @@ use felix_catalogue::{Compression, StreamSpec};
 use felix_kafka_protocol::{ApiKey, BatchLimits, ErrorCode};
 use tokio_rustls::TlsAcceptor;
 
-use crate::{coordinator::Coordinator, metrics::KafkaMetrics, share::Sessions};
+use crate::{coordinator::Coordinator, metrics::KafkaMetrics, passwords::Passwords, share::Sessions};
 
 /// What all connections of Kafka's clients share.
 pub struct KafkaContext {

@@ -5,7 +5,7 @@ mod poll_frames;
 mod reading;
 mod writing;
 
-use std::sync::Arc;
+use std::{sync::Arc, time::Duration};
 
 use felix_broker_service::{
     BrokerContext, RequestError,
@@ -23,6 +23,9 @@ use crate::{
 };
 use reading::Reading;
 use writing::MemberWriter;
+
+/// While the broker stops, members and requesters check at this interval whether their jobs and requests are done.
+pub(crate) const DRAIN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Serves a member until its QUIC stream ends.
 pub(crate) async fn serve(

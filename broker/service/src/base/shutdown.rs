@@ -1,12 +1,7 @@
 //! The phases of a broker's shutdown, which tasks wait for.
 
-use std::time::Duration;
-
 use tokio::sync::watch;
 use tokio_util::task::TaskTracker;
-
-/// While the broker stops, members and requesters check at this interval whether their jobs and requests are done.
-pub const DRAIN_INTERVAL: Duration = Duration::from_millis(20);
 
 /// The phases of a shutdown, in order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]

@@ -8,7 +8,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_broker_service::{
-    BrokerContext, DRAIN_INTERVAL, Phase, RequestError,
+    BrokerContext, Phase, RequestError,
     groups::GroupMember,
     read::Unpacker,
     sockets::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
@@ -21,6 +21,7 @@ use tokio::{time, time::Instant};
 use super::poll_frames::PollFrames;
 use crate::{
     connections::ConnectionState,
+    member::DRAIN_INTERVAL,
     refusal::encode,
     slices::{SliceWriter, write_failed},
 };

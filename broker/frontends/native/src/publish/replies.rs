@@ -2,7 +2,7 @@
 
 use std::{convert::Infallible, pin::pin, time::Duration};
 
-use felix_broker_service::{DRAIN_INTERVAL, Phase, RequestError, publish::Replies};
+use felix_broker_service::{Phase, RequestError, publish::Replies};
 use felix_core::Answer;
 use felix_quic::SendStream;
 use felix_wire::{Frame, ProducerId};
@@ -13,7 +13,10 @@ use super::{
     Ending, Grant, Publisher,
     acks::{ENTRY_BYTES, PendingAcks},
 };
-use crate::connections::{Role, RoleGuard};
+use crate::{
+    connections::{Role, RoleGuard},
+    member::DRAIN_INTERVAL,
+};
 
 /// A client that sends a request after each reply gets ack and reply in one packet, if the reply comes within this time. That also
 /// saves the client's QUIC acknowledgement of the ack.

@@ -51,7 +51,7 @@ type PausedUntil = Option<Instant>;
 type Turn = OwnedMutexGuard<PausedUntil>;
 
 /// Checks the passwords of users against their hashes.
-pub struct Passwords {
+pub(crate) struct Passwords {
     queues: Mutex<HashMap<Queue, Arc<FairMutex<PausedUntil>>>>,
     hasher: RandomState,
     /// The keyed hashes of the latest refused attempts, oldest first.
@@ -64,7 +64,7 @@ pub struct Passwords {
 
 impl Passwords {
     /// All connections share one, so that its limits hold for the broker.
-    pub fn new() -> Arc<Self> {
+    pub(crate) fn new() -> Arc<Self> {
         Arc::new(Self {
             queues: Mutex::default(),
             hasher: RandomState::new(),
@@ -76,7 +76,7 @@ impl Passwords {
 
     /// The user with this name and password, if `users` has it. An attempt counts even if its future is dropped. The future does not borrow
     /// `users`, so a client that waits keeps no old catalogue in memory.
-    pub fn check(
+    pub(crate) fn check(
         self: &Arc<Self>,
         users: &[User],
         address: IpAddr,
