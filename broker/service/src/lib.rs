@@ -32,12 +32,10 @@ pub use crate::{
 /// Publishing to a shard, through a [`ShardPublisher`](publish::ShardPublisher).
 pub mod publish {
     pub use crate::{
-        service::growth::wait_for_responders,
         service::publisher::{
             Added, Charge, SentBatch, ShardPublisher, Undecided, Unfit, batch_limit, max_batch_bytes,
         },
         shards::{replies::Replies, shard::WakeGroup, streams::BeyondRetention, token_bucket::RateLimited},
-        subscriptions::groups::check_requests_allowed,
     };
 }
 
@@ -56,10 +54,9 @@ pub mod read {
             unpacker::{Unpacker, may_wait},
         },
         subscriptions::{
-            commit::{check_holder, commit_offset},
+            commit::commit_offset,
             cursor::{Cursor, ReadCredit},
             filter::FilterPoll,
-            log_cursor::LogCursor,
             named::Named,
         },
     };
@@ -97,7 +94,7 @@ pub mod streams {
         },
         shards::{
             catalogue::{CatalogueError, CatalogueService},
-            streams::{LiveGrowths, LiveStreams, Stream},
+            streams::{LiveStreams, Stream},
         },
     };
 }
@@ -143,7 +140,7 @@ pub mod sockets {
     pub use crate::{
         base::stall_timeout::{
             BATCH_CHECK, BATCH_GRACE, BATCH_TIMEOUT, BatchTimeout, MIN_BATCH_THROUGHPUT,
-            MIN_BLOCKING_THROUGHPUT, StallOutcome, StallTimeout,
+            MIN_BLOCKING_THROUGHPUT, StallTimeout,
         },
         net::{
             lanes::Lane,
@@ -167,7 +164,7 @@ pub mod routing {
             protocol::{KafkaExternal, REQUEST_TIMEOUT, SHORT_TIMEOUT, node_id_of, read_exactly},
             requests,
         },
-        service::peers::{PEER_TIMEOUT, Serve, request_broker, request_leader},
+        service::peers::{Serve, request_broker, request_leader},
         shards::{lookup::find_location, streams::ShardLocation},
     };
 }
@@ -176,7 +173,7 @@ pub mod routing {
 pub mod metrics {
     pub use crate::base::{
         limits::Limits,
-        metrics::{ClusterMetrics, ConnectionUsage, Exposition, Limit, LogMetrics, Metrics},
+        metrics::{ConnectionUsage, Exposition, Limit, Metrics},
     };
 }
 

@@ -5,7 +5,7 @@ use std::{collections::HashMap, hash::Hash, sync::Arc};
 
 use felix_broker_service::{
     BrokerContext,
-    memory::{IdleHolder, Permit, shares},
+    memory::{IdleHolder, Permit},
 };
 use parking_lot::Mutex;
 
@@ -55,7 +55,7 @@ impl<K: Eq + Hash + Send + 'static, V: Send + Sync + 'static> Cache<K, V> {
         }
         if values.len() >= self.own + loans.len() {
             let share = broker.connection_share();
-            let Some(permit) = share.try_for_kafka(self.entry_bytes, shares::KAFKA_CACHES) else {
+            let Some(permit) = share.try_for_cache(self.entry_bytes) else {
                 return;
             };
             if loans.is_empty() {

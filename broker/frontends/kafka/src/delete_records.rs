@@ -3,10 +3,7 @@
 use std::time::Duration;
 
 use felix_admin::KAFKA_OWNER;
-use felix_broker_service::{
-    access::Action,
-    streams::{deletion, deletion::Deleter},
-};
+use felix_broker_service::{access::Action, streams::deletion};
 use felix_catalogue::StreamEntry;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
@@ -97,11 +94,8 @@ async fn delete(
         below
     };
     let who = client.session.owner();
-    let deleter = Deleter {
-        who: who.as_deref(),
-        agent: &format!("kafka/{}", client.id),
-    };
-    deletion::delete(context, &partition.reader, below, deleter).await?;
+    let agent = format!("kafka/{}", client.id);
+    deletion::delete(context, &partition.reader, below, who.as_deref(), &agent).await?;
     // The first offset is lower if the offsets just before `below` have no record.
     Ok(partition.to_kafka(partition.reader.offsets()?.start.max(below)))
 }

@@ -6,7 +6,7 @@ mod reading;
 
 use std::{future::poll_fn, pin::pin, sync::atomic::AtomicBool, task::Poll, time::Duration};
 
-use felix_broker_service::{access::Action, memory::shares};
+use felix_broker_service::access::Action;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode,
     messages::{
@@ -64,7 +64,7 @@ pub(super) async fn fetch(client: &Client, request: FetchRequest) -> FetchRespon
         MAX_WAIT
     };
     let deadline = Instant::now() + wait.min(longest);
-    let most = MAX_RESPONSE_BYTES.min(shares::ONE_FETCH.of(client.broker.memory().budget())) as usize;
+    let most = MAX_RESPONSE_BYTES.min(client.broker.budget().max_fetch_bytes()) as usize;
     let max_bytes = usize::try_from(request.max_bytes).unwrap_or(0).min(most);
     let min_bytes = usize::try_from(request.min_bytes).unwrap_or(0).min(MAX_MIN_BYTES);
 

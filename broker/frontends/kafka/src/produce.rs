@@ -321,7 +321,7 @@ async fn keep_key_order(publisher: &Publisher) -> Result<u32, Refusal> {
         // The stream had one shard when the batch was checked, but may grow before it is stored.
         return Ok(1);
     }
-    reader.stream().growths().until_writable(reader.id()).await;
+    reader.until_writable().await;
     Ok(0)
 }
 

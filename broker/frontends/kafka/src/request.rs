@@ -5,7 +5,7 @@ use std::{sync::Arc, time::Duration};
 use bytes::Bytes;
 use felix_broker_service::{
     BrokerContext,
-    memory::{Permit, Pool, STREAM_BYTES, shares},
+    memory::{Permit, Pool, STREAM_BYTES},
     metrics::Limit,
 };
 use felix_kafka_protocol::{ApiKey, Decode, Encode, Reader, RequestHeader, encode_response, unserved};
@@ -135,7 +135,7 @@ impl Request {
     fn try_count(&mut self, bytes: usize) -> bool {
         let share = self.context.connection_share();
         let own = self.own.0.try_acquire_many(bytes);
-        let Some(permit) = own.or_else(|| share.try_for_kafka(bytes, shares::KAFKA_REQUESTS)) else {
+        let Some(permit) = own.or_else(|| share.try_for_request(bytes)) else {
             return false;
         };
         self.permits.push(permit);

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use felix_broker_service::{
     BrokerContext, RequestError,
     access::{Action, Session, authorize_commit, find_stream},
-    read::{check_holder, commit_offset},
+    read::commit_offset,
     routing::ELECTION_TIMEOUT,
 };
 use felix_wire::{Commit, Frame};
@@ -31,8 +31,7 @@ pub(crate) async fn commit(
     })
     .await?;
     let stream = find_stream(context, session, &commit.stream, Action::Subscribe)?;
-    authorize_commit(context, session, commit).await?;
-    check_holder(context, &stream, commit).await?;
+    authorize_commit(context, session, &stream, commit).await?;
     let mut elsewhere = BTreeMap::<_, Vec<_>>::new();
     let deadline = Instant::now() + ELECTION_TIMEOUT;
     for &(shard, offset) in &commit.positions {

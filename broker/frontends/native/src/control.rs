@@ -171,7 +171,7 @@ impl Writer {
             shards: stream.shard_count(),
         };
         // The growths change before the spec, so they are read after it.
-        let growths = stream.growths().all();
+        let growths = stream.all_growths();
         if let Some(last) = growths.0.last() {
             metadata.shards = last.to;
             let partitioner = match stream.spec().partitioner {

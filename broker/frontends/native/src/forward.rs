@@ -88,7 +88,7 @@ pub(crate) async fn forward_stream(
     // Replies can come only on this QUIC stream, so a broker that stops waits for its end. All other roles resume elsewhere.
     let is_requester = request.is_requester;
     let _task = is_requester.then(|| context.stopping().publisher_tasks.token());
-    context.metrics().cluster.forwarded_streams.inc();
+    context.metrics().observe_forwarded_stream();
     let pump = Pump {
         context,
         client,
@@ -225,11 +225,7 @@ impl Pump<'_> {
             if let Some(requests) = &mut requests {
                 requests.pass(&piece);
             }
-            self.context
-                .metrics()
-                .cluster
-                .forwarded_bytes
-                .inc_by(piece.len() as u64);
+            self.context.metrics().observe_forwarded_bytes(piece.len() as u64);
             let written = match towards {
                 Towards::Leader => self.write_to_leader(to, piece).await,
                 Towards::Client => self.write_to_client(to, piece).await,
@@ -268,7 +264,10 @@ impl Pump<'_> {
                 read.map(|bytes| {
                     (
                         chunks.concat().into(),
-                        memory.map(|memory| memory.shrunk_to(bytes)),
+                        memory.map(|mut memory| {
+                            memory.shrink_to(bytes);
+                            memory
+                        }),
                     )
                 })
             })

@@ -123,6 +123,11 @@ impl Budget {
         shares::IN_FLIGHT_OF_ONE.of(self.in_flight)
     }
 
+    /// Maximum size of a response to one of Kafka's consumers.
+    pub fn max_fetch_bytes(&self) -> u64 {
+        shares::ONE_FETCH.of(self.rings)
+    }
+
     /// The memory of this number of handshakes.
     pub(crate) fn handshakes_used(handshakes: usize) -> u64 {
         handshakes as u64 * HANDSHAKE_BYTES

@@ -11,16 +11,17 @@ mod traffic;
 
 use std::sync::Arc;
 
-use felix_wire::ErrorCode;
+use felix_log::Read;
+use felix_wire::{ErrorCode, Gap};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge},
 };
 
-pub use cluster::ClusterMetrics;
+pub(crate) use cluster::ClusterMetrics;
 pub use exposition::Exposition;
 pub(crate) use histogram::LatencyHistogram;
-pub use log::LogMetrics;
+pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 pub use totals::ConnectionUsage;
 pub(crate) use totals::Dropped;
@@ -29,8 +30,8 @@ pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 /// All counters and histograms.
 #[derive(Debug, Default)]
 pub struct Metrics {
-    pub log: Arc<LogMetrics>,
-    pub cluster: Arc<ClusterMetrics>,
+    pub(crate) log: Arc<LogMetrics>,
+    pub(crate) cluster: Arc<ClusterMetrics>,
     pub(crate) stored: Counter,
     pub(crate) refused: Family<ResultLabel, Counter>,
     pub(crate) publish_records: Counter,
@@ -79,6 +80,26 @@ impl Metrics {
         if let Some(nanoseconds) = nanoseconds {
             self.delivery.observe(nanoseconds);
         }
+    }
+
+    /// Bytes were read from a log through a cursor that does not count them itself.
+    pub fn observe_log_read(&self, bytes: u64) {
+        self.log.read_bytes.inc_by(bytes);
+    }
+
+    /// A reader with such a cursor has met a gap.
+    pub fn observe_gap(&self, gap: Gap) {
+        self.log.observe_read(&Read::Gap(gap));
+    }
+
+    /// A QUIC stream is forwarded to another broker.
+    pub fn observe_forwarded_stream(&self) {
+        self.cluster.forwarded_streams.inc();
+    }
+
+    /// Bytes of such a stream were copied.
+    pub fn observe_forwarded_bytes(&self, bytes: u64) {
+        self.cluster.forwarded_bytes.inc_by(bytes);
     }
 
     /// Requests were shed, because their responders are overloaded.

@@ -224,12 +224,6 @@ impl Permit {
     }
 
     /// Returns all but `number` of the units.
-    pub fn shrunk_to(mut self, number: usize) -> Self {
-        self.shrink_to(number);
-        self
-    }
-
-    /// Like [`Self::shrunk_to`], in place.
     pub fn shrink_to(&mut self, number: usize) {
         let spare = self.number.saturating_sub(number);
         self.number -= spare;

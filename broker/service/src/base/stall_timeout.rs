@@ -33,15 +33,6 @@ pub struct StallTimeout {
     since: Option<(Instant, u64)>,
 }
 
-/// The outcome of [`StallTimeout::watch`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum StallOutcome {
-    /// Nobody waits for the client now.
-    NotBlocking,
-    /// Others have waited for too long.
-    TooSlow,
-}
-
 impl StallTimeout {
     /// It expires after `limit` with fewer than `min_throughput` bytes a second.
     pub const fn new(limit: Duration, min_throughput: u64) -> Self {
@@ -72,23 +63,24 @@ impl StallTimeout {
         transferred - before < owed
     }
 
-    /// Polls periodically until the client blocks nobody or the timeout expires. `poll` returns the arguments for [`Self::record`].
-    pub async fn watch(&mut self, mut poll: impl FnMut() -> (bool, u64)) -> StallOutcome {
+    /// Polls periodically until the client blocks nobody or the timeout expires, and returns whether it has expired. `poll` returns
+    /// the arguments for [`Self::record`].
+    pub async fn watch(&mut self, mut poll: impl FnMut() -> (bool, u64)) -> bool {
         loop {
             time::sleep(self.limit / POLLS).await;
             let (is_blocking, transferred) = poll();
             if self.record(Instant::now(), is_blocking, transferred) {
-                return StallOutcome::TooSlow;
+                return true;
             }
             if !is_blocking {
-                return StallOutcome::NotBlocking;
+                return false;
             }
         }
     }
 
     /// Like [`Self::watch`], but completes only when the timeout expires.
     pub async fn expired(mut self, mut poll: impl FnMut() -> (bool, u64)) {
-        while self.watch(&mut poll).await == StallOutcome::NotBlocking {}
+        while !self.watch(&mut poll).await {}
     }
 }
 

@@ -18,6 +18,7 @@ use crate::{
         local_shard::LocalShard,
     },
     shards::{size_limit::is_above_charge, streams::Stream},
+    subscriptions::commit::check_holder,
 };
 
 /// Authorizes a request that opens nothing, and finds its stream.
@@ -95,10 +96,11 @@ pub async fn authorize_consumer(
     group_names::record_user(context, grant.session(), stream, shard, &consumer).await
 }
 
-/// Checks that a client may commit for a named subscription.
+/// Checks that a client may commit for a named subscription, and that it still holds the name.
 pub async fn authorize_commit(
     context: &BrokerContext,
     session: &Session,
+    stream: &Stream,
     commit: &Commit,
 ) -> Result<(), RequestError> {
     let name = commit.name.as_str();
@@ -113,5 +115,6 @@ pub async fn authorize_commit(
         })?;
         session.check_first_use(&commit.stream, name, NameUse::Running)?;
     }
-    session.check_group(&commit.stream, name)
+    session.check_group(&commit.stream, name)?;
+    check_holder(context, stream, commit).await
 }

@@ -20,15 +20,6 @@ use crate::{
     subscriptions::log_cursor::LogCursor,
 };
 
-/// Who deletes, for the audit log.
-#[derive(Clone, Copy)]
-pub struct Deleter<'a> {
-    /// The owner of the client's token.
-    pub who: Option<&'a str>,
-    /// The client's program.
-    pub agent: &'a str,
-}
-
 /// Says why the records of this stream cannot be deleted.
 pub fn check(stream: &Stream) -> Result<(), &'static str> {
     if stream.name().is_internal() {
@@ -80,11 +71,7 @@ pub(super) async fn delete_for_admin(
         DeleteBefore::End => shard.tail()?,
     };
     let former = shard.status().offsets.start;
-    let deleter = Deleter {
-        who: None,
-        agent: "admin API",
-    };
-    delete(context, &reader, below, deleter).await?;
+    delete(context, &reader, below, None, "admin API").await?;
     let first = shard.status().offsets.start;
     shard.check_served()?;
     Ok(FirstOffset {
@@ -95,12 +82,13 @@ pub(super) async fn delete_for_admin(
 }
 
 /// Deletes the records below an offset in a stream that [`check`] has accepted. Returns once that is as durable as an acknowledged
-/// record. If there are no such records, it writes nothing.
+/// record. If there are no such records, it writes nothing. The audit log names `who` owns the client's token, and its `agent`.
 pub async fn delete(
     context: &BrokerContext,
     reader: &ShardReader,
     below: Offset,
-    deleter: Deleter<'_>,
+    who: Option<&str>,
+    agent: &str,
 ) -> Result<(), RequestError> {
     let shard = &reader.shard;
     shard.check_log()?;
@@ -113,7 +101,6 @@ pub async fn delete(
         return Ok(());
     };
     shard.delete_records(deleted, context.clock.now()).await?;
-    let Deleter { who, agent } = deleter;
     audit::log_deletion(who, agent, reader.stream.name(), reader.id, deleted.below);
     Ok(())
 }

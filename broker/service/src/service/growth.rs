@@ -33,7 +33,11 @@ pub(crate) async fn run(context: &BrokerContext) {
 }
 
 /// Holds a requester back just after a growth, until the shard has a responder again. Its requests would fail otherwise.
-pub async fn wait_for_responders(context: &BrokerContext, stream: &Stream, LocalShard(shard): &LocalShard) {
+pub(crate) async fn wait_for_responders(
+    context: &BrokerContext,
+    stream: &Stream,
+    LocalShard(shard): &LocalShard,
+) {
     let catalogue = context.catalogue.current();
     let entry = catalogue.streams().get(stream.name().as_str());
     let grown_at = entry

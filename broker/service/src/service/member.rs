@@ -7,10 +7,7 @@ use std::{
 
 use felix_core::MemberOutput;
 use felix_log::Read;
-use felix_wire::{
-    BeginJob, FetchIsolated, Gap, GapReason, Generation, JoinGroup, MemberCredit, MemberOptions, Offset,
-    Reply, Settlement, ShardId, StuckKey,
-};
+use felix_wire::{ErrorCode, Frame, Gap, GapReason, Generation, JoinGroup, Offset, ShardId};
 use futures::{FutureExt, future::BoxFuture};
 use parking_lot::Mutex;
 use tokio::sync::futures::Notified;
@@ -111,47 +108,31 @@ impl<'a> GroupMember<'a> {
         .await
     }
 
-    /// Takes the outcomes of jobs.
-    pub fn settle(&self, settlements: &[Settlement]) -> Result<(), RequestError> {
-        Ok(self
-            .membership
-            .apply(|groups, own| groups.settle(own, settlements))?)
-    }
-
-    /// Lets the group send more jobs.
-    pub fn credit(&self, credit: MemberCredit) -> Result<(), RequestError> {
-        Ok(self.membership.apply(|groups, own| groups.credit(own, credit))?)
+    /// Applies what the member has sent: outcomes of jobs, credit, a reply, and so on. Any other frame breaks the protocol.
+    #[expect(
+        clippy::wildcard_enum_match_arm,
+        reason = "every other frame is equally out of place"
+    )]
+    pub fn apply(&self, frame: Frame) -> Result<(), RequestError> {
+        let member = &self.membership;
+        Ok(match frame {
+            Frame::Settle(settle) => member.apply(|groups, own| groups.settle(own, &settle.settlements)),
+            Frame::MemberCredit(credit) => member.apply(|groups, own| groups.credit(own, credit)),
+            Frame::Reply(reply) => member.apply(|groups, own| groups.reply(own, reply)),
+            Frame::FetchIsolated(fetch) => member.apply(|groups, own| groups.fetch_isolated(own, fetch)),
+            Frame::MemberOptions(options) => member.apply(|groups, own| groups.set_options(own, options)),
+            Frame::BeginJob(job) => member.apply(|groups, own| groups.begin_job(own, job)),
+            Frame::StuckKey(stuck) => member.apply(|groups, own| groups.set_stuck_key(own, stuck)),
+            other => {
+                let message = format!("a {:?} frame has no place on a member's stream", other.kind());
+                return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
+            }
+        }?)
     }
 
     /// Renews the member's session.
     pub fn heartbeat(&self) -> Result<(), RequestError> {
         Ok(self.membership.apply(|groups, own| groups.heartbeat(own))?)
-    }
-
-    /// See [`felix_core::GroupAccess::set_options`].
-    pub fn set_options(&self, options: MemberOptions) -> Result<(), RequestError> {
-        Ok(self
-            .membership
-            .apply(|groups, own| groups.set_options(own, options))?)
-    }
-
-    /// See [`felix_core::GroupAccess::begin_job`].
-    pub fn begin_job(&self, job: BeginJob) -> Result<(), RequestError> {
-        Ok(self.membership.apply(|groups, own| groups.begin_job(own, job))?)
-    }
-
-    /// See [`felix_core::GroupAccess::set_stuck_key`].
-    pub fn set_stuck_key(&self, stuck: StuckKey) -> Result<(), RequestError> {
-        Ok(self
-            .membership
-            .apply(|groups, own| groups.set_stuck_key(own, stuck))?)
-    }
-
-    /// See [`felix_core::GroupAccess::fetch_isolated`].
-    pub fn fetch_isolated(&self, fetch: FetchIsolated) -> Result<(), RequestError> {
-        Ok(self
-            .membership
-            .apply(|groups, own| groups.fetch_isolated(own, fetch))?)
     }
 
     /// Leaves the group, and waits until that is stored. A further poll returns the last status.
@@ -162,11 +143,6 @@ impl<'a> GroupMember<'a> {
             .shard
             .store_groups(self.context.clock.now())
             .await?)
-    }
-
-    /// Passes a reply to its requester.
-    pub fn reply(&self, reply: Reply) -> Result<(), RequestError> {
-        Ok(self.membership.apply(|groups, own| groups.reply(own, reply))?)
     }
 
     /// Whether the requester has no room yet for the reply to the request at `offset`.

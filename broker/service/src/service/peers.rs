@@ -19,7 +19,7 @@ use crate::{
 };
 
 /// Timeout for a peer whose part may be left out. It is short, so that a dead peer does not make the HTTP client time out.
-pub const PEER_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const PEER_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A request that a broker may also send to itself. `By` is the part of the broker that serves it.
 pub trait Serve<By>: PeerRequest {

@@ -74,6 +74,11 @@ impl ShardReader {
         self.shard.check_log()
     }
 
+    /// Waits until a shard that a growth has added takes records.
+    pub async fn until_writable(&self) {
+        self.stream.growths().until_writable(self.id).await;
+    }
+
     /// When the term began on this broker. A memory shard has one term in each incarnation.
     pub fn opened_at(&self) -> Nanos {
         self.shard.opened_at

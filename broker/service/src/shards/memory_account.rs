@@ -125,7 +125,7 @@ impl MemoryAccount {
     }
 
     /// Bytes that may be held.
-    pub fn budget(&self) -> u64 {
+    pub(crate) fn budget(&self) -> u64 {
         self.0.budget
     }
 

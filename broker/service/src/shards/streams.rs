@@ -19,7 +19,6 @@ use crate::{
         storage::Storage,
     },
 };
-pub use growth::LiveGrowths;
 use stream::Logs;
 pub use stream::{BeyondRetention, ShardLocation, Stream};
 

@@ -21,7 +21,7 @@ const SYNC_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Refuses a commit for another incarnation of the stream. If this broker leads shard 0, which decides who holds a name, it also
 /// refuses the commit of a subscriber that no longer holds it.
-pub async fn check_holder(
+pub(crate) async fn check_holder(
     context: &BrokerContext,
     stream: &Stream,
     commit: &Commit,

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
-use felix_core::{Attach, Delivery, Source};
+use felix_core::{Attach, Delivery, Isolation, Source};
+use felix_log::Conversion;
 use felix_wire::{ErrorCode, Offset, SlowPolicy, Snapshot, Subscribe};
 use tokio::sync::futures::Notified;
 
@@ -154,8 +155,16 @@ impl<'a> Cursor<'a> {
         }
     }
 
+    /// Says what the next polls of a log return. The cursor of a memory stream ignores it.
+    pub fn set_reading(&mut self, isolation: Isolation, conversion: Conversion) {
+        if let Some(cursor) = self.in_log() {
+            cursor.set_isolation(isolation);
+            cursor.set_conversion(conversion);
+        }
+    }
+
     /// `None` in a memory stream.
-    pub fn in_log(&mut self) -> Option<&mut LogCursor<'a>> {
+    pub(crate) fn in_log(&mut self) -> Option<&mut LogCursor<'a>> {
         match &mut self.kind {
             Kind::Ring(..) => None,
             Kind::Log(cursor) => Some(cursor),

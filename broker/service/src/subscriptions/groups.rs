@@ -100,7 +100,7 @@ pub(crate) async fn extend_to(
 }
 
 /// Refuses requests and responders on a stream that has a log.
-pub fn check_requests_allowed(stream: &Stream) -> Result<(), RequestError> {
+pub(crate) fn check_requests_allowed(stream: &Stream) -> Result<(), RequestError> {
     if stream.class() == StreamClass::Memory {
         return Ok(());
     }

@@ -25,7 +25,7 @@ use crate::{
 type Planned = (Plan, Arc<Snapshot>);
 
 /// A position in a shard with a log. It reads the ring while that has its next batch.
-pub struct LogCursor<'a> {
+pub(crate) struct LogCursor<'a> {
     context: &'a BrokerContext,
     shard: &'a ShardHandle,
     state: ReadState,
@@ -172,12 +172,12 @@ impl<'a> LogCursor<'a> {
     }
 
     /// Without this call, a cursor reads only committed records.
-    pub const fn set_isolation(&mut self, isolation: Isolation) {
+    pub(crate) const fn set_isolation(&mut self, isolation: Isolation) {
         self.isolation = isolation;
     }
 
     /// See [`Conversion`].
-    pub const fn set_conversion(&mut self, conversion: Conversion) {
+    pub(crate) const fn set_conversion(&mut self, conversion: Conversion) {
         self.state.reader.set_conversion(conversion);
     }
 

@@ -85,7 +85,7 @@ impl Coordinator {
         publisher
             .check(&batch, None)
             .map_err(|_| unfit("the stream is compacted, and a record has no key; use another stream"))?;
-        let sent = publisher.send(batch).await.map_err(|_| {
+        let sent = publisher.send(batch, 0).await.map_err(|_| {
             let message = "the shard has reached its rate limit; raise publishBytesPerSecond";
             RequestError::new(ErrorCode::Overloaded, message)
         })?;

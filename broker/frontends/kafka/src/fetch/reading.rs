@@ -16,7 +16,7 @@ use felix_kafka_protocol::{
         transactional::IsolationLevel,
     },
 };
-use felix_log::{Conversion, Read, Unpacks, is_offset_jump};
+use felix_log::{Conversion, Unpacks, is_offset_jump};
 use felix_wire::{Batch, GapReason, Nanos, Offset, PlainBatch, Start};
 use tokio::sync::futures::Notified;
 
@@ -182,14 +182,12 @@ impl<'a> Reading<'a> {
         while position < offsets.end {
             let left = limit.saturating_sub(self.bytes());
             let takes_any_size = room.is_first && self.records.is_empty();
-            if let Some(cursor) = cursor.in_log() {
-                cursor.set_isolation(self.isolation);
-                cursor.set_conversion(Conversion {
-                    bytes_per_record: OVERHEAD_PER_RECORD,
-                    max_first_batch: (!takes_any_size).then_some(left),
-                    unpacks,
-                });
-            }
+            let conversion = Conversion {
+                bytes_per_record: OVERHEAD_PER_RECORD,
+                max_first_batch: (!takes_any_size).then_some(left),
+                unpacks,
+            };
+            cursor.set_reading(self.isolation, conversion);
             let credit = ReadCredit {
                 ring: left.clamp(POLLED_BYTES.start, POLLED_BYTES.end) as u64,
                 log: left.clamp(least_credit, POLLED_BYTES.end) as u64,
@@ -204,7 +202,7 @@ impl<'a> Reading<'a> {
             position = end;
             let polled: usize = deliveries.iter().map(batch_bytes).sum();
             if source == Source::Log {
-                context.metrics().log.read_bytes.inc_by(polled as u64);
+                context.metrics().observe_log_read(polled as u64);
             }
             self.records.reserve(polled.min(left));
             for delivery in deliveries.drain(..) {
@@ -225,7 +223,7 @@ impl<'a> Reading<'a> {
                     }
                     Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
                         gap = Some(skipped.reason);
-                        context.metrics().log.observe_read(&Read::Gap(skipped));
+                        context.metrics().observe_gap(skipped);
                     }
                     // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
                     Delivery::Gap(skipped)
@@ -233,7 +231,7 @@ impl<'a> Reading<'a> {
                             && partition.reader.stream().is_compacted() => {}
                     Delivery::Gap(skipped) => {
                         if !partition.reader.is_in_memory() {
-                            context.metrics().log.observe_read(&Read::Gap(skipped));
+                            context.metrics().observe_gap(skipped);
                         }
                         return Err(out_of_range());
                     }

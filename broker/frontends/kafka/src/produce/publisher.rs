@@ -183,13 +183,13 @@ impl Publisher {
             .origin(producer.map_or(expected, |producer| widen_sequence(producer.sequence, expected)))
     }
 
-    /// See [`ShardPublisher::send_placed`].
+    /// See [`ShardPublisher::send`].
     pub(super) async fn publish(
         self: &Arc<Self>,
         batch: IncomingBatch,
         shards: u32,
     ) -> Result<Sent, Refusal> {
-        let Ok(batch) = self.inner.send_placed(batch, shards).await else {
+        let Ok(batch) = self.inner.send(batch, shards).await else {
             let message = "the shard has reached its rate limit; slow down, or raise publishBytesPerSecond";
             return Err(Refusal::new(ErrorCode::RequestTimedOut, message));
         };

@@ -2,7 +2,6 @@
 
 use std::{collections::BTreeMap, time::Duration};
 
-use felix_broker_service::memory::shares;
 use felix_core::TakenJobs;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, OVERHEAD_PER_RECORD, Refusal, append_records,
@@ -96,7 +95,7 @@ async fn handle(
 
 fn max_bytes(client: &Client, request: &ShareFetchRequest) -> u64 {
     let broker = &client.broker;
-    let most = MAX_RESPONSE_BYTES.min(shares::ONE_FETCH.of(broker.memory().budget()));
+    let most = MAX_RESPONSE_BYTES.min(broker.budget().max_fetch_bytes());
     let most = most.min(broker.disk_reads().limit_while_short().unwrap_or(most));
     u64::try_from(request.max_bytes).unwrap_or(0).min(most).max(1)
 }

@@ -42,22 +42,12 @@ impl Reading<'_> {
         loop {
             match self.next(reader).await? {
                 None => return Ok(()),
-                Some(Frame::Settle(settle)) => member.settle(&settle.settlements)?,
-                Some(Frame::MemberCredit(credit)) => member.credit(credit)?,
-                Some(Frame::Reply(reply)) => member.reply(reply)?,
-                Some(Frame::FetchIsolated(fetch)) => member.fetch_isolated(fetch)?,
-                Some(Frame::MemberOptions(options)) => member.set_options(options)?,
-                Some(Frame::BeginJob(job)) => member.begin_job(job)?,
-                Some(Frame::StuckKey(stuck)) => member.set_stuck_key(stuck)?,
                 Some(Frame::LeaveGroup) => {
                     member.leave().await?;
                     // The other half ends the QUIC stream after the last status.
                     return pending().await;
                 }
-                Some(other) => {
-                    let message = format!("a {:?} frame has no place on a member's stream", other.kind());
-                    return Err(RequestError::new(ErrorCode::ProtocolViolation, message));
-                }
+                Some(frame) => member.apply(frame)?,
             }
             tokio::task::consume_budget().await;
         }

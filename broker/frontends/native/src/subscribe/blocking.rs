@@ -9,7 +9,7 @@ use std::{
 use felix_broker_service::{
     RequestError,
     read::Attached,
-    sockets::{MIN_BLOCKING_THROUGHPUT, StallOutcome, StallTimeout},
+    sockets::{MIN_BLOCKING_THROUGHPUT, StallTimeout},
 };
 use felix_quic::Connection;
 use felix_wire::ErrorCode;
@@ -47,7 +47,7 @@ impl Subscription<'_> {
                     return;
                 }
                 let poll = || (attached.blocks_publishers(&mut waits), taken.load(Relaxed));
-                if stall_timeout.watch(poll).await == StallOutcome::TooSlow {
+                if stall_timeout.watch(poll).await {
                     return;
                 }
             }

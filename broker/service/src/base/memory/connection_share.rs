@@ -62,8 +62,18 @@ impl ConnectionShare {
         (bytes == 0 || self.lasting() <= self.connections.limit()).then_some(permit)
     }
 
+    /// Takes memory for a pending request of one of Kafka's clients.
+    pub fn try_for_request(&self, bytes: usize) -> Option<Permit> {
+        self.try_for_kafka(bytes, shares::KAFKA_REQUESTS)
+    }
+
+    /// Takes memory for an entry in a cache of one of Kafka's clients.
+    pub fn try_for_cache(&self, bytes: usize) -> Option<Permit> {
+        self.try_for_kafka(bytes, shares::KAFKA_CACHES)
+    }
+
     /// Takes memory that Kafka's clients can do without, up to their `ceiling`. It closes no idle publisher, and stops where readers do.
-    pub fn try_for_kafka(&self, bytes: usize, ceiling: Fraction) -> Option<Permit> {
+    fn try_for_kafka(&self, bytes: usize, ceiling: Fraction) -> Option<Permit> {
         let permit = self
             .kafka
             .try_acquire_within(bytes, ceiling.of_usize(self.bytes))?;
@@ -129,7 +139,7 @@ mod tests {
             let _first = share.try_for_connection(connections).unwrap();
             let _readers = Vec::from_iter(from_fn(|| share.try_for_reader(1)));
             assert!(share.used_ratio() >= 1.0);
-            assert!(share.try_for_kafka(1, shares::KAFKA_REQUESTS).is_none());
+            assert!(share.try_for_request(1).is_none());
             let later = Vec::from_iter(from_fn(|| share.try_for_connection(1)));
             assert!(later.len() >= 20, "{} beside {connections}", later.len());
             assert!(share.open_shards.try_acquire_many(20).is_some());
@@ -139,7 +149,7 @@ mod tests {
     #[test]
     fn publishers_count_in_the_ratio_and_kafkas_requests_do_not() {
         let share = ConnectionShare::new(640, false);
-        let requests = Vec::from_iter(from_fn(|| share.try_for_kafka(1, shares::KAFKA_REQUESTS)));
+        let requests = Vec::from_iter(from_fn(|| share.try_for_request(1)));
         assert!(requests.len() == 120 && share.used_ratio() <= 0.0);
         drop(requests);
         let _publishers = Vec::from_iter(from_fn(|| share.open_shards.try_acquire()));

@@ -82,9 +82,9 @@ pub(crate) const FULL_FOR_READERS: Fraction = Fraction(7, 8);
 /// Connections are refused once they and the readers take this much, so that a publisher can still open its shards.
 pub(crate) const FULL_FOR_CONNECTIONS: Fraction = Fraction(15, 16);
 /// Kafka's pending requests and caches. They work without it, so they must not take the room of connections.
-pub const KAFKA_REQUESTS: Fraction = Fraction(3, 16);
+pub(crate) const KAFKA_REQUESTS: Fraction = Fraction(3, 16);
 /// Kafka's caches stop growing earlier, because requests gain more from the memory.
-pub const KAFKA_CACHES: Fraction = Fraction(1, 8);
+pub(crate) const KAFKA_CACHES: Fraction = Fraction(1, 8);
 /// The share of each of the two reserves in which Kafka's requests take turns beyond their ceiling.
 pub const KAFKA_RESERVE: Fraction = Fraction(1, 64);
 
@@ -150,7 +150,7 @@ pub(crate) const ONE_READ: Fraction = Fraction(1, 32);
 /// Chunks that are read ahead, with all waiting writes. Reading ahead only gains speed, so it stops first.
 pub(crate) const READ_AHEAD: Fraction = Fraction(1, 8);
 /// One response to a Kafka consumer, so that a few stalled ones do not hold up the others.
-pub const ONE_FETCH: Fraction = Fraction(1, 16);
+pub(crate) const ONE_FETCH: Fraction = Fraction(1, 16);
 /// The unsent replies of all requesters. It is large, because beyond it a slow requester makes its responders wait.
 pub(crate) const UNSENT_REPLIES: Fraction = Fraction(1, 2);
 /// From here on, requesters with unsent replies are paused. The rest is for the requests that responders already have.

@@ -5,9 +5,9 @@ use prometheus_client::metrics::counter::Counter;
 use super::LatencyHistogram;
 
 #[derive(Debug, Default)]
-pub struct ClusterMetrics {
-    pub forwarded_streams: Counter,
-    pub forwarded_bytes: Counter,
+pub(crate) struct ClusterMetrics {
+    pub(crate) forwarded_streams: Counter,
+    pub(crate) forwarded_bytes: Counter,
     pub(crate) peers_refused: Counter,
     pub(crate) tcp_fallbacks: Counter,
     pub(crate) abandoned_records: Counter,

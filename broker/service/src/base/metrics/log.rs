@@ -7,11 +7,11 @@ use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 use super::LatencyHistogram;
 
 #[derive(Debug, Default)]
-pub struct LogMetrics {
+pub(crate) struct LogMetrics {
     pub(crate) sync_time: LatencyHistogram,
     pub(crate) journal: GroupCommits,
     pub(crate) segments: GroupCommits,
-    pub read_bytes: Counter,
+    pub(crate) read_bytes: Counter,
     pub(crate) not_kept: Counter,
     pub(crate) damaged: Counter,
     pub(crate) compaction: CompactionMetrics,
@@ -68,7 +68,7 @@ impl LogMetrics {
     }
 
     /// A log was read for a subscription.
-    pub fn observe_read(&self, read: &Read) {
+    pub(crate) fn observe_read(&self, read: &Read) {
         match read {
             Read::Batches(batches) => self
                 .read_bytes

@@ -47,12 +47,9 @@ impl Drop for RefundGuard<'_> {
 impl ShardPublisher {
     /// Charges the rate limit, and offers the batch until the shard has taken it. If the future is dropped, it has not, and the charge is
     /// refunded. Fails if the stream sheds at its rate limit.
-    pub async fn send(&self, batch: IncomingBatch) -> Result<SentBatch, RateLimited> {
-        self.send_placed(batch, 0).await
-    }
-
-    /// Like [`Self::send`], for a batch whose keys were placed among this number of `shards`; see [`Self::offer`].
-    pub async fn send_placed(&self, batch: IncomingBatch, shards: u32) -> Result<SentBatch, RateLimited> {
+    ///
+    /// For `shards`, see [`Self::offer`].
+    pub async fn send(&self, batch: IncomingBatch, shards: u32) -> Result<SentBatch, RateLimited> {
         let mut guard = RefundGuard {
             publisher: self,
             charged: 0,

@@ -7,6 +7,11 @@ use tokio::sync::watch;
 use super::Stream;
 
 impl Stream {
+    /// Its growths with their cuts, the oldest first.
+    pub fn all_growths(&self) -> Growths {
+        self.growths().all()
+    }
+
     /// The number of shards of the next incarnation, if this is a memory stream that a growth has ended.
     pub fn shards_of_successor(&self) -> Option<u32> {
         self.shards_of_successor.get().copied()
@@ -31,7 +36,7 @@ impl Stream {
 
 /// The growths as of the last catalogue that was applied.
 #[derive(Default)]
-pub struct LiveGrowths(watch::Sender<Growths>);
+pub(crate) struct LiveGrowths(watch::Sender<Growths>);
 
 impl LiveGrowths {
     pub(super) fn follow(&self, entry: &StreamEntry) {
@@ -47,7 +52,7 @@ impl LiveGrowths {
     }
 
     /// All growths, the oldest first.
-    pub fn all(&self) -> Growths {
+    pub(crate) fn all(&self) -> Growths {
         self.0.borrow().clone()
     }
 
@@ -67,7 +72,7 @@ impl LiveGrowths {
     }
 
     /// Waits until the shard [takes records](Growths::takes_records).
-    pub async fn until_writable(&self, shard: ShardId) {
+    pub(crate) async fn until_writable(&self, shard: ShardId) {
         let mut growths = self.0.subscribe();
         // This fails only without a sender.
         growths

@@ -239,7 +239,7 @@ impl Stream {
     }
 
     /// Its growths, with their cuts.
-    pub const fn growths(&self) -> &LiveGrowths {
+    pub(crate) const fn growths(&self) -> &LiveGrowths {
         &self.growths
     }
 
