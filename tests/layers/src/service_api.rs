@@ -10,6 +10,8 @@ use crate::{SERVICE, tokens};
 
 const PAGE: &str = "broker/service/API.md";
 const COMMAND: &str = "UPDATE=1 dev/unit -p felix-layers";
+/// The most public items that the service may have. It may be lowered, but never raised.
+const CEILING: usize = 720;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
@@ -190,6 +192,18 @@ fn the_page_lists_the_public_items_of_the_service() {
         !page.contains("`ShardHandle`"),
         "add a method to a type of the folder `service` instead"
     );
+}
+
+#[test]
+fn the_service_gets_no_wider() {
+    let files = sources(&root().join(SERVICE.source));
+    let items = |file| public_items(&fs::read_to_string(file).unwrap()).len();
+    let count: usize = files.iter().map(items).sum();
+    assert!(
+        count <= CEILING,
+        "the service has {count} public items, and may have {CEILING}; let a new one replace an old one"
+    );
+    assert_eq!(count, CEILING, "lower the ceiling, so that the gain stays");
 }
 
 #[test]
