@@ -337,6 +337,13 @@ impl Groups {
         };
     }
 
+    /// See [`GroupAccess::expect_older_leaders`](crate::GroupAccess::expect_older_leaders).
+    pub(crate) fn expect_older_leaders(&mut self) {
+        for group in self.groups.values_mut() {
+            group.handover.follows_older_leader = true;
+        }
+    }
+
     /// A group, after its timers have run up to `now`.
     pub(crate) fn advanced(
         &mut self,

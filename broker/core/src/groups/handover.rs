@@ -19,6 +19,8 @@ pub(super) struct Handover {
     pub(super) told: Option<MemberId>,
     /// Entries of the log are missing, so a later ack may be known without an earlier one.
     pub(super) may_lack_acks: bool,
+    /// See [`GroupAccess::expect_older_leaders`](crate::GroupAccess::expect_older_leaders).
+    pub(super) follows_older_leader: bool,
     /// The log has a hole after the group's entry, as after each restore. That state is only old, unless later acks are added to it.
     pub(super) precedes_hole: bool,
 }

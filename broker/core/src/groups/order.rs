@@ -73,9 +73,9 @@ impl Group {
         self.tell_holder(hold.member);
         self.sent_to = self.sent_to(hold.member);
         let is_first = self.last_holder.replace(hold.member).is_none();
-        // In rounds, acks come in the order of the offsets. So later ones may be from a leader that did not wait for the acks of the
-        // former member, as none did before the upgrade to 0.7.0 was finalized. The log does not say which leader has stored them.
-        let doubts_acks = !self.last_holder_had_key_order || self.handover.may_lack_acks;
+        // An older leader had only rounds, so a member with key order has left its later acks on purpose.
+        let may_be_older = self.handover.follows_older_leader && !self.last_holder_had_key_order;
+        let doubts_acks = may_be_older || self.handover.may_lack_acks;
         if is_first && self.has_log() && doubts_acks {
             self.undo_acks_after_position();
         }

@@ -48,6 +48,12 @@ impl GroupAccess<'_> {
         self.shard.control.groups.set_wall_time(wall, self.now);
     }
 
+    /// Tells the groups that their state may be from a leader below level 7. That passed an ordered group's shard to the next member before
+    /// the former one's acks were stored, so it may have stored later acks without earlier ones.
+    pub fn expect_older_leaders(&mut self) {
+        self.shard.control.groups.expect_older_leaders();
+    }
+
     /// Tells the groups what their log allows, and makes deferred failures due when it is their turn. The caller does this after
     /// [`Self::set_wall_time`], if the shard has a log.
     pub fn set_log_limits(&mut self, limits: &GroupLogLimits) {

@@ -63,6 +63,7 @@ fn group() -> (Leader, [Task; 2]) {
 /// upgrade to 0.7.0 was not finalized.
 fn after_handover_and_crash() -> Leader {
     let (mut leader, _) = group();
+    leader.expects_older_leaders = true;
     leader.crash(leader.shard.end(), false);
     leader
 }

@@ -97,6 +97,8 @@ pub(super) struct Leader {
     /// What is added to `now` to get the wall time.
     pub(super) wall_offset: Duration,
     pub(super) limits: GroupLogLimits,
+    /// Whether the broker has found a catalogue below level 7.
+    pub(super) expects_older_leaders: bool,
     /// The records of all batches that groups have read from the log.
     pub(super) records_read: u64,
     /// The stream's number of shards.
@@ -133,6 +135,7 @@ impl Leader {
                 retention_age: Duration::from_hours(7 * 24),
                 first_offset: Offset::ZERO,
             },
+            expects_older_leaders: false,
             records_read: 0,
             shards: 1,
             answers: Vec::new(),
@@ -172,6 +175,7 @@ impl Leader {
         leader.summary = Some((summary, end));
         // The producer of the sample has had at most this epoch.
         leader.epoch = 1;
+        leader.expects_older_leaders = true;
         leader.crash(end, uses_summary);
         leader
     }
@@ -217,7 +221,11 @@ impl Leader {
 
     pub(super) fn groups<T>(&mut self, operation: impl FnOnce(&mut GroupAccess<'_>) -> T) -> T {
         let mut effects = Vec::new();
-        let outcome = operation(&mut ClientAccess::new(&mut self.shard, &mut effects).groups(self.now));
+        let mut groups = ClientAccess::new(&mut self.shard, &mut effects).groups(self.now);
+        if self.expects_older_leaders {
+            groups.expect_older_leaders();
+        }
+        let outcome = operation(&mut groups);
         self.execute(effects);
         outcome
     }

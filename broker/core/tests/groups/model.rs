@@ -3,7 +3,7 @@
 
 pub(super) mod keys;
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -93,11 +93,6 @@ pub(super) struct Session {
 #[derive(Clone, Debug, Default)]
 pub(super) struct Model {
     pub(super) is_ordered: bool,
-    /// A new leader of an ordered group has dispatched nothing yet. Its first dispatch takes back the acks that follow the group's
-    /// position. Acks come in order here, so there are such acks only if that dispatch is a gap for a control batch.
-    pub(super) may_undo_acks: bool,
-    /// The records whose acks were taken back, and that have not been in a gap since.
-    pub(super) undone_acks: BTreeSet<u64>,
     pub(super) now: Duration,
     pub(super) records: BTreeMap<u64, Record>,
     pub(super) sessions: BTreeMap<MemberId, Session>,
@@ -276,7 +271,6 @@ impl Model {
                 record.state = READY;
             }
         }
-        self.may_undo_acks = false;
         let is_available = self.available().iter().any(|(offset, _)| offset == first);
         assert!(
             is_available,
@@ -330,13 +324,6 @@ impl Model {
 
     /// Checks the records of a new gap. One that may repeat a former leader's can span records in any state.
     pub(super) fn gap(&mut self, offsets: Range<u64>, may_repeat: bool) {
-        if self.may_undo_acks && !self.records.contains_key(&offsets.start) {
-            let later = self.records.range(offsets.start..);
-            let acknowledged = later.filter(|(_, record)| record.state == State::Acknowledged);
-            self.undone_acks.extend(acknowledged.map(|(offset, _)| *offset));
-        }
-        // A repeated gap is no dispatch.
-        self.may_undo_acks &= may_repeat;
         // A range of scheduled records does not know which of its offsets still wait.
         let may_be_range = self.has_scheduled();
         for (offset, record) in self.records.range_mut(offsets) {
@@ -350,7 +337,7 @@ impl Model {
             if may_repeat && !record.is_ready(self.now) {
                 continue;
             }
-            let may_be_done = record.request.is_some() || self.undone_acks.remove(offset);
+            let may_be_done = record.request.is_some();
             assert!(
                 record.is_ready(self.now) || (may_be_done && record.state == State::Acknowledged),
                 "record {offset} is in a gap: {record:?}"
@@ -412,8 +399,6 @@ impl Model {
     /// A new leader goes on from `stored`, with a log that ends at `end`. It knows no holder, and the delays go on.
     pub(super) fn recover(&mut self, stored: &Self, end: u64) {
         self.records.split_off(&end);
-        self.may_undo_acks = self.is_ordered;
-        self.undone_acks.clone_from(&stored.undone_acks);
         for (offset, record) in &mut self.records {
             *record = Record {
                 deliver_at: record.deliver_at,

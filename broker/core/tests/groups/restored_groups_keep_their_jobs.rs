@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_core::{Positions, UnfinishedJobs};
-use felix_wire::{GroupKind, JoinGroup, MemberOptions, Offset, Outcome, Settlement};
+use felix_wire::{GroupKind, JoinGroup, Offset, Outcome, Settlement};
 
 use super::leader::{Leader, Task, WALL_TIME, jobs_in, join_frame, name, settlement};
 
@@ -153,6 +153,15 @@ fn acks_that_a_new_leader_would_undo_are_not_backed_up() {
 }
 
 #[test]
+fn acks_that_an_older_leader_may_have_stored_are_not_backed_up() {
+    let (mut leader, first) = ordered_leader();
+    leader.store_groups();
+    leader.crash(leader.shard.end(), false);
+    leader.groups(|groups| groups.expect_older_leaders());
+    assert_eq!(only_page(&leader).end, Offset(first + 1));
+}
+
+#[test]
 fn the_hole_of_a_restore_undoes_no_acks_unless_a_member_may_add_later_ones() {
     for (resumes, expected) in [(false, 3), (true, 6)] {
         let (mut leader, _) = ordered_leader();
@@ -163,16 +172,15 @@ fn the_hole_of_a_restore_undoes_no_acks_unless_a_member_may_add_later_ones() {
             resumes,
             ..join_frame(1, GroupKind::Ordered)
         };
-        let mut task = leader.open(&join, 0);
-        let options = MemberOptions {
-            key_order: true,
-            ..MemberOptions::default()
-        };
-        leader
-            .groups(|groups| groups.set_options(&task.consumer, options))
-            .unwrap();
-        leader.credit(&task, 100).unwrap();
-        let jobs = jobs_in(&leader.run(&mut task)).len();
+        let mut task = leader.open(&join, 1);
+        let mut jobs = 0;
+        while let [(first, _), ..] = jobs_in(&leader.run(&mut task))[..] {
+            jobs += 1;
+            leader
+                .settle(&task, &[settlement(Outcome::Ack, first, 1)])
+                .unwrap();
+            leader.credit(&task, jobs + 1).unwrap();
+        }
         assert_eq!(jobs, expected);
     }
 }

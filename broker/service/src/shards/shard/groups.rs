@@ -85,8 +85,14 @@ impl ShardHandle {
         }
     }
 
-    /// See [`GroupAccess::set_wall_time`] and [`GroupAccess::set_log_limits`]. `now` is the monotonic time.
-    pub(crate) fn prepare_groups(&self, wall: Nanos, now: Duration) -> Result<(), GroupError> {
+    /// See [`GroupAccess::set_wall_time`], [`GroupAccess::expect_older_leaders`] and [`GroupAccess::set_log_limits`].
+    /// `now` is the monotonic time.
+    pub(crate) fn prepare_groups(
+        &self,
+        wall: Nanos,
+        now: Duration,
+        expects_older_leaders: bool,
+    ) -> Result<(), GroupError> {
         // Groups must not be touched while recovery still replays them.
         self.check_group_log()?;
         let limits = self.disk_log().map(|log| {
@@ -100,6 +106,9 @@ impl ShardHandle {
         self.lock_served()?.update(|backend| {
             let mut groups = backend.client_access().groups(now);
             groups.set_wall_time(wall);
+            if expects_older_leaders {
+                groups.expect_older_leaders();
+            }
             if let Some(limits) = &limits {
                 groups.set_log_limits(limits);
             }

@@ -7,7 +7,11 @@ use crate::{
 
 /// Has to precede the creation, a join or a reset of a group, and each tick.
 pub(crate) fn prepare(context: &BrokerContext, shard: &ShardHandle) -> Result<(), GroupError> {
-    shard.prepare_groups(context.clock.now(), context.session_clock.now())
+    shard.prepare_groups(
+        context.clock.now(),
+        context.session_clock.now(),
+        context.has_found_older_catalogue,
+    )
 }
 
 /// Lets the groups write the failures that they have deferred, because the broker stops.
