@@ -57,7 +57,7 @@ impl FromStr for Release {
         let releases @ [previous, current] = [Self::PREVIOUS, Self::CURRENT];
         releases.into_iter().find(is_named).ok_or_else(|| {
             format!(
-                "{previous} or {current}, because this broker cannot keep older formats (set the hold to {previous} while the brokers still run {previous}, and upgrade afterwards)"
+                "{previous} or {current}, because this broker cannot keep older formats (in a running cluster, set the hold to {previous} while the brokers still run {previous}; in a stopped one, change or remove it now)"
             )
         })
     }

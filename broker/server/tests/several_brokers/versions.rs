@@ -258,10 +258,12 @@ async fn last_release_with_an_older_hold_stops_a_roll_and_only_a_stopped_cluster
         cluster.flags.insert("hold-formats-at", hold.to_owned());
         cluster.start(broker).await;
     };
-    let refusal = "or holds its formats below that; first roll all brokers to 0.7.0";
+    let refusal = "or holds its formats below that; put the former release and hold back";
 
     restart(&mut cluster, 2, &current, LAST_RELEASE).await;
     cluster.until_problem(2, "starting", refusal).await;
+    let problem = cluster.get(2, "cluster").await["problem"].take();
+    assert!(problem.as_str().unwrap().starts_with("broker b"), "{problem}");
     load.until_acks().await.unwrap();
     restart(&mut cluster, 2, &released, "0.6.0").await;
     cluster.until_healthy().await;

@@ -137,10 +137,21 @@ impl MemberStatus {
                 "the broker has not joined a cluster yet; check join, or found a new cluster with POST /api/v1/cluster/found"
             }
             MemberState::Starting => {
+                if let Some(name) = self.older_member() {
+                    return Some(PeerRejection::too_old(&name).reason);
+                }
                 "the broker waits for a majority of its cluster; start the other brokers"
             }
         };
         Some(self.with_join_error(wait))
+    }
+
+    /// The name of a member that runs, and is too old to be this broker's peer.
+    fn older_member(&self) -> Option<String> {
+        let catalogue = Arc::clone(&self.newest.borrow());
+        let mut members = catalogue.members().iter();
+        let (_, member) = members.find(|(node_id, _)| self.peers.is_older(**node_id))?;
+        Some(member.contact.name.clone())
     }
 
     fn with_join_error(&self, wait: &str) -> String {
