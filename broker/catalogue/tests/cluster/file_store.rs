@@ -172,3 +172,14 @@ async fn a_refused_rename_does_not_stop_later_changes() {
         Some(&*swapped)
     );
 }
+
+#[test]
+fn the_stored_sample_of_level_8_is_read() {
+    let sample = concat!(
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../tests/released/catalogue-level-8"
+    );
+    let catalogue = FileStore::read(sample.as_ref()).unwrap().unwrap();
+    assert_eq!(catalogue.finalized_release(), Some(Release::V0_8));
+    assert_eq!(Vec::from_iter(catalogue.streams().keys()), ["prices"]);
+}
