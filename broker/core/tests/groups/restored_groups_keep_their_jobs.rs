@@ -153,12 +153,12 @@ fn acks_that_a_new_leader_would_undo_are_not_backed_up() {
 }
 
 #[test]
-fn acks_that_an_older_leader_may_have_stored_are_not_backed_up() {
-    let (mut leader, first) = ordered_leader();
+fn finished_jobs_are_backed_up_also_by_the_first_broker_after_an_upgrade() {
+    let (mut leader, _) = ordered_leader();
     leader.store_groups();
     leader.crash(leader.shard.end(), false);
     leader.groups(|groups| groups.expect_older_leaders());
-    assert_eq!(only_page(&leader).end, Offset(first + 1));
+    assert_eq!(only_page(&leader).runs.len(), 3);
 }
 
 #[test]

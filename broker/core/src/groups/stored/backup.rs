@@ -74,9 +74,7 @@ impl Groups {
             max_runs
         };
         // The first dispatch will undo the acks after the position, but a restored group would trust them.
-        let handover = group.handover;
-        let doubts_acks =
-            group.last_holder.is_none() && (handover.may_lack_acks || handover.follows_older_leader);
+        let doubts_acks = group.last_holder.is_none() && group.handover.may_lack_acks;
         if group.is_ordered()
             && doubts_acks
             && let Some((first, _)) = group.runs.first_from(Offset::ZERO)
