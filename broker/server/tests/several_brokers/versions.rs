@@ -258,7 +258,7 @@ async fn last_release_with_an_older_hold_stops_a_roll_and_only_a_stopped_cluster
         cluster.flags.insert("hold-formats-at", hold.to_owned());
         cluster.start(broker).await;
     };
-    let refusal = "or holds its formats below that; put the former release and hold back";
+    let refusal = "or holds its formats below that; give the upgraded broker its former release";
 
     restart(&mut cluster, 2, &current, LAST_RELEASE).await;
     cluster.until_problem(2, "starting", refusal).await;

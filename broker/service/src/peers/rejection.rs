@@ -43,7 +43,7 @@ impl PeerRejection {
     pub(crate) fn too_old(name: &str) -> Self {
         let (previous, current) = (Release::PREVIOUS, Release::CURRENT);
         Self::temporary(&format!(
-            "broker {name} is older than {previous}, or holds its formats below that; put the former release and hold back on the upgraded broker, and first roll all brokers to {previous} with hold_formats_at (spec.holdFormatsAt in Kubernetes) at {previous}; or stop all brokers, and start them with {current} and that hold or none"
+            "broker {name} is older than {previous}, or holds its formats below that; give the upgraded broker its former release and hold again, and first roll all brokers to {previous} with hold_formats_at (spec.holdFormatsAt in Kubernetes) at {previous}; or stop all brokers, and start them with {current} and that hold or none"
         ))
     }
 
