@@ -229,7 +229,7 @@ async fn last_release_without_a_hold_goes_back_in_the_middle_of_a_roll_but_not_a
     first_line_with(
         going_back,
         &[
-            "cannot read the finalizedLevel 8",
+            "a later version has written it",
             "this version does not understand",
         ],
     )
