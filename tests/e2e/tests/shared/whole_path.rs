@@ -285,9 +285,11 @@ fn check_page(page: &str, status: &Value, rows: &[Value]) -> Result<()> {
     for row in rows {
         let quantiles = ["p50Nanoseconds", "p99Nanoseconds", "p999Nanoseconds"];
         let figures = quantiles.map(|quantile| time(row[quantile].as_u64().unwrap_or(0)));
-        let has_all =
-            |line: &str| line.starts_with("<tr") && figures.iter().all(|figure| line.contains(figure));
-        ensure!(page.lines().any(has_all), "no row of the page has {figures:?}");
+        let has_all = |html: &str| figures.iter().all(|figure| html.contains(figure));
+        let mut table_rows = page
+            .split("<tr")
+            .filter_map(|rest| Some(rest.split_once("</tr>")?.0));
+        ensure!(table_rows.any(has_all), "no row of the page has {figures:?}");
     }
     for node in status["nodes"]
         .as_array()
