@@ -34,7 +34,7 @@ use crate::plan::{Case, Pattern, Target, Transport};
 use crate::servers;
 use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
-use crate::servers::brokers::{Brokers, Launch};
+use crate::servers::brokers::{BrokerOptions, Brokers};
 use crate::servers::felix::{BrokerProcess, compression_ratio};
 use crate::servers::given::GivenStream;
 use crate::servers::process::Server;
@@ -281,7 +281,7 @@ impl TargetProcess {
         };
         match case.target {
             Target::Felix => {
-                let launch = Launch {
+                let launch = BrokerOptions {
                     program: args.broker.as_deref(),
                     flags: &args.broker_arg,
                     ip,

@@ -49,7 +49,7 @@ pub use cluster::{
 pub use condition::{Condition, ConditionStatus, Finding, MAX_MESSAGE_BYTES, merge};
 pub use duration::{DurationError, DurationText};
 pub use quantity::{ByteQuantity, CpuQuantity, QuantityError};
-pub use reason::{Persistence, Reason};
+pub use reason::{Reason, StallPolicy};
 pub use retention::RetentionSpec;
 pub use schema::{check, check_update, definitions, generated_files};
 pub use shared::{ClusterReference, DeletionPolicy, ResourceAmounts, ResourceSpec};

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// What it takes for a reason to end. That decides whether a resource that is not ready for this reason is stalled.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Persistence {
+pub enum StallPolicy {
     /// Only a change of the resource itself ends it.
     Final,
     /// Neither the operator nor Kubernetes ends it, but what it lacks may be applied a moment later.
@@ -14,12 +14,12 @@ pub enum Persistence {
 }
 
 macro_rules! reasons {
-    ($($persistence:ident: [$($name:ident,)*])*) => {
+    ($($stall_policy:ident: [$($name:ident,)*])*) => {
         /// Why a condition has its status, in one word.
         #[derive(Clone, Copy, Debug, PartialEq, Eq)]
         pub enum Reason {
             $($(
-                #[doc = concat!("It is [`Persistence::", stringify!($persistence), "`].")]
+                #[doc = concat!("It is [`StallPolicy::", stringify!($stall_policy), "`].")]
                 $name,
             )*)*
         }
@@ -41,9 +41,9 @@ macro_rules! reasons {
             }
 
             /// What it takes for it to end.
-            pub const fn persistence(self) -> Persistence {
+            pub const fn stall_policy(self) -> StallPolicy {
                 match self {
-                    $($(Self::$name)|* => Persistence::$persistence,)*
+                    $($(Self::$name)|* => StallPolicy::$stall_policy,)*
                 }
             }
         }

@@ -12,7 +12,7 @@ use tempfile::TempDir;
 use crate::cli::{Class, JobArgs, LatencyArgs};
 use crate::host::disk;
 use crate::plan::stream::stream_spec;
-use crate::servers::brokers::{Brokers, Launch};
+use crate::servers::brokers::{BrokerOptions, Brokers};
 
 /// How results name the brokers that were started for a quorum stream.
 pub(crate) const OWN_CLUSTER: &str = "three brokers";
@@ -88,7 +88,11 @@ impl Broker {
     /// The leader of the stream, in a process of its own, so that it does not share the runtime of its clients.
     async fn processes(args: &LatencyArgs) -> anyhow::Result<Self> {
         let folder = folder_for(args.class, &args.data_dir)?;
-        let brokers = Brokers::start(Launch::new(args.broker.as_deref(), args.class), folder.path()).await?;
+        let brokers = Brokers::start(
+            BrokerOptions::new(args.broker.as_deref(), args.class),
+            folder.path(),
+        )
+        .await?;
         let leader = brokers
             .create_stream(&args.job.stream, &stream_spec(args.class))
             .await?;

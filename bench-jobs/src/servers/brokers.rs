@@ -18,7 +18,7 @@ use crate::plan::{Case, Way};
 
 /// How the brokers are started.
 #[derive(Clone, Copy)]
-pub(crate) struct Launch<'a> {
+pub(crate) struct BrokerOptions<'a> {
     /// Without it, `felix-broker` beside this program.
     pub(crate) program: Option<&'a Path>,
     /// Further flags for each broker.
@@ -29,7 +29,7 @@ pub(crate) struct Launch<'a> {
     pub(crate) is_cluster: bool,
 }
 
-impl<'a> Launch<'a> {
+impl<'a> BrokerOptions<'a> {
     /// As many brokers as the class needs, on loopback and with their default settings.
     pub(crate) fn new(program: Option<&'a Path>, class: Class) -> Self {
         Self {
@@ -50,7 +50,7 @@ pub(crate) struct Brokers {
 
 impl Brokers {
     /// Starts them with their data in `directory`, and waits until they listen and any cluster has formed.
-    pub(crate) async fn start(launch: Launch<'_>, directory: &Path) -> anyhow::Result<Self> {
+    pub(crate) async fn start(launch: BrokerOptions<'_>, directory: &Path) -> anyhow::Result<Self> {
         let program = broker_program(launch.program)?;
         let processes = if launch.is_cluster {
             cluster::form(&program, launch.ip, launch.flags, directory).await?

@@ -27,7 +27,7 @@ use super::{
     validated::ValidatedCluster,
 };
 use crate::{
-    k8s::{events::Situation, names::ClusterNames},
+    k8s::{events::EventContext, names::ClusterNames},
     runtime::{
         clock,
         context::Context,
@@ -216,7 +216,7 @@ async fn write_status(
     if !crate::runtime::status::write(&api, cluster, cluster.status.as_ref(), &status).await? {
         return Ok(());
     }
-    let situation = Situation {
+    let situation = EventContext {
         is_planned: status::is_planned(&status.conditions),
         borrows_reason,
     };

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use serde_json::json;
 use tokio::time::Instant;
 
-pub(crate) use self::transitions::Situation;
+pub(crate) use self::transitions::EventContext;
 use crate::k8s::{api_error::is_not_found, names::FIELD_MANAGER};
 
 /// Maximum length of an event's note in bytes. The API server refuses more than 1 kB.
@@ -99,7 +99,7 @@ impl Events {
         object: &K,
         before: &[Condition],
         after: &[Condition],
-        situation: Situation,
+        situation: EventContext,
     ) where
         K: Resource<DynamicType = ()>,
     {

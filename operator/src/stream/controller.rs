@@ -24,7 +24,7 @@ use crate::{
     brokers::{Broker, CachePolicy, SharedBroker, api::BrokerApiError},
     k8s::{
         api_error::{is_conflict, is_not_found},
-        events::Situation,
+        events::EventContext,
         names::stream_name,
     },
     runtime::{
@@ -335,9 +335,9 @@ impl StreamReconciler {
             outcome,
             Outcome::ClusterNotReady(_) | Outcome::Ready { waiting: Some(_), .. }
         );
-        let situation = Situation {
+        let situation = EventContext {
             is_planned: waits && before != after && is_cluster_starting(&self.context, stream).await,
-            ..Situation::default()
+            ..EventContext::default()
         };
         self.context
             .events

@@ -1,6 +1,6 @@
 //! Decides whether a FelixStream that is not ready waits for a person.
 
-use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixStream, Persistence, Reason};
+use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixStream, Reason, StallPolicy};
 
 use super::lookup;
 use crate::runtime::{
@@ -17,7 +17,7 @@ pub(super) async fn stall(context: &Context, stream: &FelixStream, conditions: &
         Some(Reason::ClusterNotReady | Reason::ShardsWaiting) => false,
         // A permission may take longer to arrive than a stream would wait.
         Some(Reason::ApiRefused) | None => return Stall::No,
-        Some(reason) if reason.persistence() == Persistence::Passing => return Stall::No,
+        Some(reason) if reason.stall_policy() == StallPolicy::Passing => return Stall::No,
         Some(_) => true,
     };
     if stream.team().is_some() && !context.allows_teams(&stream.spec.cluster_ref.name) {

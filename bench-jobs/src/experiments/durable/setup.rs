@@ -8,7 +8,7 @@ use felix_latency::Class;
 use crate::plan::Transport;
 use crate::plan::stream::STREAM;
 use crate::servers::access::Access;
-use crate::servers::brokers::{Brokers, Launch};
+use crate::servers::brokers::{BrokerOptions, Brokers};
 
 /// The servers' programs and data, and how clients reach Felix.
 #[derive(Clone, Copy)]
@@ -21,7 +21,7 @@ pub(super) struct Setup<'a> {
 
 impl Setup<'_> {
     pub(super) async fn start_brokers(self, class: Class) -> anyhow::Result<Brokers> {
-        Brokers::start(Launch::new(self.broker, class), self.data).await
+        Brokers::start(BrokerOptions::new(self.broker, class), self.data).await
     }
 
     /// The client asks for the lane of the stream's first shard, so that runs do not differ by the lane that they get.

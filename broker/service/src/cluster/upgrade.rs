@@ -9,7 +9,7 @@ use super::Cluster;
 use crate::shards::catalogue::CatalogueService;
 
 /// How long after its start a broker waits for a member that it has not reached, before it raises the catalogue without it.
-const DISCOVERY_TIME: Duration = Duration::from_secs(3);
+const RAISE_DELAY: Duration = Duration::from_secs(3);
 /// How often a broker checks whether all have been upgraded.
 const INTERVAL: Duration = Duration::from_millis(500);
 
@@ -17,7 +17,7 @@ const INTERVAL: Duration = Duration::from_millis(500);
 /// that is down delays the start only briefly, because a lost volume would otherwise lock the others.
 pub(super) fn delays_start(cluster: &Cluster) -> bool {
     let catalogue = cluster.catalogue();
-    let is_discovering = cluster.status.started_at.elapsed() < DISCOVERY_TIME;
+    let is_discovering = cluster.status.started_at.elapsed() < RAISE_DELAY;
     let may_be_older =
         |broker: &u64| !cluster.is_reached(*broker) && (is_discovering || cluster.peers.is_older(*broker));
     catalogue.finalized_release().is_none() && catalogue.members().keys().any(may_be_older)

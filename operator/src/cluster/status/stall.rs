@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use felix_crds::{Condition, Persistence, Reason};
+use felix_crds::{Condition, Reason, StallPolicy};
 
 use super::recovery::RECOVERED;
 use crate::runtime::stalled::{Stall, unready};
@@ -22,10 +22,10 @@ pub(crate) fn stall(conditions: &[Condition], borrows_reason: bool) -> Stall {
         && conditions
             .iter()
             .any(|c| c.kind == RECOVERED && c.has_reason(Reason::Failed));
-    match reason.persistence() {
-        Persistence::Final => Stall::Now,
-        Persistence::Passing if !is_recovery_stuck => Stall::No,
-        Persistence::Lasting | Persistence::Passing => Stall::After(GRACE),
+    match reason.stall_policy() {
+        StallPolicy::Final => Stall::Now,
+        StallPolicy::Passing if !is_recovery_stuck => Stall::No,
+        StallPolicy::Lasting | StallPolicy::Passing => Stall::After(GRACE),
     }
 }
 

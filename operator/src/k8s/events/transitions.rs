@@ -42,7 +42,7 @@ const ABSENCE: [Reason; 7] = [
 
 /// What the conditions alone do not tell.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Situation {
+pub(crate) struct EventContext {
     /// Whether brokers start or restart on request.
     pub(crate) is_planned: bool,
     /// Whether Ready has its reason from another condition.
@@ -53,7 +53,7 @@ pub(crate) struct Situation {
 pub(super) fn events<'a>(
     before: &[Condition],
     after: &'a [Condition],
-    situation: Situation,
+    situation: EventContext,
 ) -> Vec<(EventType, String, &'a str)> {
     let are_connected = after
         .iter()
@@ -138,9 +138,9 @@ mod tests {
     fn a_borrowed_reason_does_not_warn_a_second_time() {
         let after = conditions("Ready=False/DiskFull StorageWritable=False/DiskFull");
         for (borrows_reason, of_ready) in [(true, EventType::Normal), (false, EventType::Warning)] {
-            let situation = Situation {
+            let situation = EventContext {
                 borrows_reason,
-                ..Situation::default()
+                ..EventContext::default()
             };
             let types = events(&[], &after, situation)
                 .into_iter()
@@ -207,9 +207,9 @@ mod tests {
             ),
         ] {
             let after = conditions(after);
-            let situation = Situation {
+            let situation = EventContext {
                 is_planned: planned,
-                ..Situation::default()
+                ..EventContext::default()
             };
             let published = events(&conditions(before), &after, situation);
             let published: Vec<_> = published

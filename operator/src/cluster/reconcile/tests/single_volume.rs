@@ -8,7 +8,7 @@ use super::{
 };
 use crate::{k8s::names::LOST_BROKERS, testing::fake_broker::broker_info};
 
-struct Single {
+struct SingleBroker {
     lab: Lab,
     broker: FakeBroker,
     /// The ID in the directory that the pod runs on.
@@ -16,7 +16,7 @@ struct Single {
 }
 
 /// A cluster whose broker has this ID. Only the broker `disk` has logs.
-async fn on(first: &'static str) -> Single {
+async fn on(first: &'static str) -> SingleBroker {
     let id = Arc::new(Mutex::new(first));
     let running = id.clone();
     let broker = FakeBroker::start(move |asked| {
@@ -39,10 +39,10 @@ async fn on(first: &'static str) -> Single {
     let lab = single(&broker).await;
     start(&lab, 0, true);
     lab.settle().await;
-    Single { lab, broker, id }
+    SingleBroker { lab, broker, id }
 }
 
-impl Single {
+impl SingleBroker {
     async fn run_on(&self, id: &'static str) {
         *self.id.lock().unwrap() = id;
         self.lab.settle().await;
