@@ -52,23 +52,24 @@ macro_rules! reasons {
 
 reasons! {
     Final: [
-        BrokerRestarted, ChecksFailed, DeadlineExceeded, Evicted, ImageMissing, Invalid, JobDeleted, NoBackup,
-        NoOperator, NotMeasured, OutOfMemory, Paused, PodLost, ProcessFailed, ResultsMissing, ResultsUnreadable,
-        Stopped, Suspended, Unreadable,
+        BrokerRestarted, ChecksFailed, DeadlineExceeded, DoesNotFit, Evicted, ImageMissing, Invalid, JobDeleted,
+        NoBackup, NoOperator, NotMeasured, OutOfMemory, Paused, PodLost, ProcessFailed, ResultsMissing,
+        ResultsUnreadable, Stopped, Suspended, ThresholdMissed, Unreadable,
     ]
     Lasting: [
-        ApiRefused, BackupFailed, BackupStale, BackupWarning, BrokerTooOld, CaMissing, CannotGrow,
-        CertificateExpired, ClaimDeleted, Clamped, ClassDiffers, ClusterOpen, ConsentRequired, ContainerWaiting,
-        CrashLoop, Damaged, Differs, DiskFull, DurableShards, Expired, Forbidden, ForeignClaim, GrowthRefused,
-        HoldTooOld, ImagePull, InvalidChain, InvalidDelay, InvalidMark, InvalidSecret, KeyMismatch,
-        KeysUnreadable, ListedAsLost, LogUnreadable, Lost, ManagedCertificateExpired, MissingNames, NameTaken,
-        NoClaim, NoCronJob, NoFreeVolume, NoIdentities, NoNamespace, NoPod, NoRoom, NodeRecreated, NotAllowed,
-        NotPinned, NotUpgraded, OverBudget, PasswordInvalid, PasswordMissing, PasswordUnreadable,
-        PortUnreachable, RecordsLost, Refused, RestartNeeded, RingsTooLarge, RuleMissing, RulesRefused,
-        SecretMissing, SeveralVolumesLost, ShardFull, SharedNames, SharedNode, SingleBroker, SpareBrokerNeeded,
-        Stale, TeamLeft, TeamsNotEnabled, TeamsRefused, TooFewBrokers, TooFewReplicas, TooFewZones, TooLate,
-        TooManyTeams, UnevenZones, UnknownStorageClass, Unlimited, VerificationFailed, VerificationWarning,
-        VolumeLost, VolumeRefused, VolumeTooSmall, VolumesEmpty, Warning, WriteFailed, ZonesNotStored,
+        ApiRefused, AwaitingApproval, BackupFailed, BackupStale, BackupWarning, BrokerTooOld, CaMissing,
+        CannotGrow, CertificateExpired, ClaimDeleted, Clamped, ClassDiffers, ClusterOpen, ConsentRequired,
+        ContainerWaiting, CrashLoop, Damaged, Differs, DiskFull, DurableShards, Expired, Forbidden,
+        ForeignClaim, GrowthRefused, HoldTooOld, ImagePull, InvalidChain, InvalidDelay, InvalidMark,
+        InvalidSecret, KeyMismatch, KeysUnreadable, ListedAsLost, LogUnreadable, Lost,
+        ManagedCertificateExpired, MissingNames, NameTaken, NoClaim, NoCronJob, NoFreeVolume, NoIdentities,
+        NoNamespace, NoPod, NoRoom, NodeRecreated, NotAllowed, NotPinned, NotUpgraded, OverBudget,
+        PasswordInvalid, PasswordMissing, PasswordUnreadable, PodRefused, PortUnreachable, RecordsLost, Refused,
+        RestartNeeded, RingsTooLarge, RuleMissing, RulesRefused, SecretMissing, SeveralVolumesLost, ShardFull,
+        SharedNames, SharedNode, SingleBroker, SpareBrokerNeeded, Stale, TeamLeft, TeamsNotEnabled,
+        TeamsRefused, TooFewBrokers, TooFewReplicas, TooFewZones, TooLate, TooManyTeams, UnevenZones,
+        UnknownStorageClass, Unlimited, VerificationFailed, VerificationWarning, VolumeLost, VolumeRefused,
+        VolumeTooSmall, VolumesEmpty, Warning, WriteFailed, ZonesNotStored,
     ]
     // A missing node or volume is among these, because an autoscaler or a provisioner may take any time.
     Passing: [
@@ -79,10 +80,10 @@ reasons! {
         NoAnswer, NoBackupYet, NoBroker, NoDamageFound, NoLeader, NoMajority, NoSharedNames, NodeDefault,
         NodeNotReady, Nodes, NodesPresent, NotApplied, NotChecked, NotFounded, NotVerifiedYet, NotYetValid,
         Pending, PendingRestart, Recent, Recovering, RecoveryFailed, Recreating, Replaced, Replacing,
-        Replicated, Restarting, Restoring, Retrying, ScalingDown, Serving, Settled, ShardsWaiting, ShuttingDown,
-        Skipped, Starting, StillExposed, Stopping, StreamMissing, StreamNotReady, TooFewCopies, Unschedulable,
-        Unscheduled, Updating, Waiting, WaitingForBrokers, WaitingForClients, WaitingForDeletion, WaitingForPod,
-        WaitingForTurn, Writable, Zones, ZonesUnknown,
+        Replicated, Restarting, Restoring, Retrying, ScalingDown, Scheduled, Serving, Settled, ShardsWaiting,
+        ShuttingDown, Skipped, Starting, StillExposed, Stopping, StreamMissing, StreamNotReady, TooFewCopies,
+        Unschedulable, Unscheduled, Updating, Waiting, WaitingForBrokers, WaitingForClients, WaitingForDeletion,
+        WaitingForPod, WaitingForTurn, Writable, Zones, ZonesUnknown,
     ]
 }
 
