@@ -35,6 +35,10 @@ rules:
   - apiGroups: [felix.dev]
     resources: [felixclusters, felixstreams, felixbenchmarks]
     verbs: [get, list, watch, patch]
+  # A benchmark has a stream of its own, and a scheduled one has its runs.
+  - apiGroups: [felix.dev]
+    resources: [felixstreams, felixbenchmarks]
+    verbs: [create, delete]
   - apiGroups: [felix.dev]
     resources: [felixclusters/status, felixstreams/status, felixbenchmarks/status]
     verbs: [get, patch]
@@ -70,10 +74,10 @@ rules:
   - apiGroups: [""]
     resources: [persistentvolumeclaims]
     verbs: [get, list, watch, patch, delete]
-  # A rolling restart deletes pods one at a time.
+  # A rolling restart deletes pods one at a time. The operator creates pods only in dry runs, to see whether a policy refuses them.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [get, list, watch, delete]
+    verbs: [get, list, watch, create, delete]
   # To detect that the namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]
