@@ -13,8 +13,10 @@ use k8s_openapi::{
 };
 use kube::{Api, ResourceExt, api::ListParams};
 
+use super::restarts::restart::is_ready;
 use crate::{
     k8s::names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, selector_text, string_map},
+    metrics::BrokerPod,
     runtime::{context::Context, retained},
 };
 
@@ -131,7 +133,7 @@ pub(crate) async fn read_cluster(
     }))
 }
 
-/// Reads StatefulSet, pods and claims.
+/// Reads StatefulSet, pods and claims. The metrics get the pods from here, so they stay true if a later step fails.
 pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<Workload, kube::Error> {
     let namespace = names.namespace();
     let of_cluster = selector_text(&string_map([(CLUSTER_LABEL, names.cluster())]));
@@ -139,6 +141,10 @@ pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<
     let mut pods = context.api::<Pod>(namespace).list(&brokers).await?.items;
     pods.retain(|pod| is_broker(pod, names));
     pods.sort_by_key(ResourceExt::name_any);
+    context
+        .metrics
+        .brokers
+        .observe(names, pods.iter().map(broker_pod));
     // The StatefulSet's claims have the label and the name; those that a user has created in advance have only the name. A claim
     // with only the label is somebody's clone, which must not be touched.
     let claims: Api<PersistentVolumeClaim> = context.api(namespace);
@@ -164,6 +170,14 @@ pub(crate) async fn workload(context: &Context, names: &ClusterNames) -> Result<
         pods,
         claims: found,
     })
+}
+
+fn broker_pod(pod: &Pod) -> (String, BrokerPod) {
+    let state = BrokerPod {
+        node: pod.spec.as_ref().and_then(|spec| spec.node_name.clone()),
+        is_ready: is_ready(pod),
+    };
+    (pod.name_any(), state)
 }
 
 /// Whether a pod belongs to the StatefulSet, which may be missing at present. Other pods must not be restarted.

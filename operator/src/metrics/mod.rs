@@ -2,6 +2,7 @@
 
 mod backups;
 mod benchmarks;
+mod brokers;
 mod conditions;
 mod readiness;
 
@@ -13,10 +14,16 @@ use prometheus_client::{
     registry::Registry,
 };
 
-use self::{backups::Backups, benchmarks::Results, conditions::Conditions, readiness::ReadyMetrics};
+pub(crate) use self::brokers::BrokerPod;
+use self::{
+    backups::Backups, benchmarks::Results, brokers::Brokers, conditions::Conditions, readiness::ReadyMetrics,
+};
 
 /// Histogram buckets for the duration of a reconcile, in seconds.
 const DURATION_BUCKETS: [f64; 10] = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1.0, 5.0, 30.0];
+
+/// The kinds that have a controller.
+const KINDS: [&str; 3] = ["FelixCluster", "FelixStream", "FelixBenchmark"];
 
 /// Kind of the object.
 #[derive(Clone, Debug, Hash, PartialEq, Eq, EncodeLabelSet)]
@@ -41,6 +48,8 @@ pub(crate) struct Metrics {
     unserved: Gauge,
     /// Which clusters and streams are ready.
     pub(crate) ready: ReadyMetrics,
+    /// Which brokers serve, and on which nodes.
+    pub(crate) brokers: Brokers,
     /// The figures of finished benchmarks.
     pub(crate) results: Results,
 }
@@ -48,15 +57,19 @@ pub(crate) struct Metrics {
 impl Metrics {
     /// Registers all metrics. Those about the operator itself begin with `felix_operator_`.
     pub(crate) fn register(registry: &mut Registry) -> Self {
+        let ready = ReadyMetrics::register(registry);
         let metrics = Self {
             reconciles: Family::default(),
             watch_errors: Family::default(),
             durations: Family::new_with_constructor(|| Histogram::new(DURATION_BUCKETS)),
             leader: Gauge::default(),
             unserved: Gauge::default(),
-            ready: ReadyMetrics::register(registry),
+            brokers: Brokers::new(ready.clusters.clone()),
+            ready,
             results: Results::register(registry),
         };
+        metrics.start_at_zero();
+        registry.register_collector(Box::new(metrics.brokers.clone()));
         registry.register_collector(Box::new(Conditions {
             clusters: metrics.ready.clusters.clone(),
             streams: metrics.ready.streams.clone(),
@@ -90,6 +103,17 @@ impl Metrics {
             metrics.unserved.clone(),
         );
         metrics
+    }
+
+    /// `rate` and `increase` miss what a series has in its first sample.
+    fn start_at_zero(&self) {
+        for kind in KINDS {
+            for result in ["ok", "error"] {
+                drop(self.reconciles.get_or_create(&ResultLabels { kind, result }));
+            }
+            drop(self.watch_errors.get_or_create(&KindLabel { kind }));
+            drop(self.durations.get_or_create(&KindLabel { kind }));
+        }
     }
 
     /// Records a finished reconcile.
@@ -135,6 +159,9 @@ mod tests {
             "felix_operator_reconciles_total{kind=\"FelixCluster\",result=\"ok\"} 1",
             "felix_operator_reconcile_seconds_count{kind=\"FelixCluster\"} 1",
             "felix_operator_watch_errors_total{kind=\"FelixCluster\"} 1",
+            "felix_operator_reconciles_total{kind=\"FelixStream\",result=\"error\"} 0",
+            "felix_operator_reconcile_seconds_count{kind=\"FelixStream\"} 0",
+            "felix_operator_watch_errors_total{kind=\"FelixBenchmark\"} 0",
             "felix_operator_leader 1",
             "felix_operator_unserved_namespaces 0",
         ] {
