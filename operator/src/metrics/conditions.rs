@@ -6,6 +6,7 @@ use felix_crds::{Condition, FelixBenchmark, FelixCluster, FelixStream};
 use kube::{Resource, ResourceExt};
 use prometheus_client::{collector::Collector, encoding::DescriptorEncoder, metrics::MetricType};
 
+use super::is_of_benchmark;
 use crate::k8s::stores::Stores;
 
 /// The labels of one series.
@@ -36,6 +37,9 @@ impl Conditions {
             ))
         });
         let streams = series_of(&self.streams, &stopped, |stream| {
+            if is_of_benchmark(stream) {
+                return None;
+            }
             Some((
                 Some(stream.cluster_namespace().to_owned()),
                 stream.spec.cluster_ref.name.clone(),
@@ -112,7 +116,10 @@ mod tests {
     use prometheus_client::{encoding::text, registry::Registry};
     use serde_json::{Value, json};
 
-    use crate::metrics::{Metrics, readiness::tests::store};
+    use crate::metrics::{
+        Metrics,
+        readiness::tests::{of_benchmark, store},
+    };
 
     fn object(name: &str, cluster: &str, replicas: i32, findings: &[Finding]) -> Value {
         json!({
@@ -138,7 +145,12 @@ mod tests {
             object("off", "", 0, &of_cluster),
         ];
         clusters[0]["status"]["conditions"][1]["reason"] = json!("a\"b");
-        let streams = [object("a", "demo", 0, &unfit), object("b", "off", 0, &unfit)];
+        let of_run = of_benchmark(object("c", "demo", 0, &unfit));
+        let streams = [
+            object("a", "demo", 0, &unfit),
+            object("b", "off", 0, &unfit),
+            of_run,
+        ];
         let run = object("run", "demo", 0, &[Finding::yes("Failed", Reason::PodLost, "")]);
         metrics.ready.clusters.add(store(&clusters));
         metrics.ready.streams.add(store(&streams));

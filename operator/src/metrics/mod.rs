@@ -8,6 +8,8 @@ mod readiness;
 
 use std::time::Duration;
 
+use felix_crds::{FelixBenchmark, FelixStream};
+use kube::{Resource, ResourceExt};
 use prometheus_client::{
     encoding::EncodeLabelSet,
     metrics::{counter::Counter, family::Family, gauge::Gauge, histogram::Histogram},
@@ -140,6 +142,12 @@ impl Metrics {
     pub(crate) fn set_leader(&self, leads: bool) {
         self.leader.set(i64::from(leads));
     }
+}
+
+/// Whether a benchmark has made this stream for one run. Its troubles fail that run, and raise no alert of their own.
+fn is_of_benchmark(stream: &FelixStream) -> bool {
+    let mut owners = stream.owner_references().iter();
+    owners.any(|owner| owner.kind == FelixBenchmark::kind(&()))
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
 };
 
+use super::is_of_benchmark;
 use crate::k8s::stores::{Guarded, Stores};
 
 /// A collector that reads the conditions from the controllers' caches at each scrape.
@@ -134,7 +135,7 @@ fn summary(
         let status = stream.status.as_ref();
         // A namespace that is no team must not raise the cluster's alerts.
         let is_stranger = stream.team().is_some() && status.is_none_or(|status| status.team.is_none());
-        if stopped.contains(&key) || is_stranger {
+        if stopped.contains(&key) || is_stranger || is_of_benchmark(stream) {
             continue;
         }
         let team = stream.team().unwrap_or_default().to_owned();
@@ -333,6 +334,11 @@ pub(super) mod tests {
         )
     }
 
+    pub(in crate::metrics) fn of_benchmark(mut stream: Value) -> Value {
+        stream["metadata"]["ownerReferences"] = json!([{ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixBenchmark", "name": "run", "uid": "1" }]);
+        stream
+    }
+
     pub(in crate::metrics) fn store<K>(objects: &[Value]) -> Store<Guarded<K>>
     where
         K: Resource<DynamicType = ()> + Clone + DeserializeOwned + 'static,
@@ -448,7 +454,11 @@ pub(super) mod tests {
         let mut of_team = in_namespace("shop");
         of_team["status"]["team"] = json!({ "name": "shop", "budget": amounts, "used": amounts });
         of_team["status"]["lostIncarnation"] = json!("1");
-        let text = scrape(&[], &[in_namespace("team-a"), of_team, in_namespace("stranger")]);
+        let of_run = of_benchmark(stream("b", "main", Some("False")));
+        let text = scrape(
+            &[],
+            &[in_namespace("team-a"), of_team, in_namespace("stranger"), of_run],
+        );
         let text = text.replace(r#"namespace="team-a",cluster="main",felix_cluster="main""#, "");
         let expected = [
             r#"felix_cluster_streams{,ready="true"} 0"#,
