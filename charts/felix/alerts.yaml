@@ -2,7 +2,13 @@
 # `runbook_url` points at its section of the manual, under the address in the chart's value monitoring.prometheusRule.runbookUrl.
 # The label felix_cluster names the FelixCluster. For brokers it comes from the pod's name. The label team names the namespace of the
 # team that can act. Where a metric lacks it, it is the prefix of the group or else of the stream, if the brokers report a budget
-# for that name.
+# for that name. The factor after `group_left (team)` adds it. No label is a template, which Prometheus may store unexpanded.
+#
+# increase() misses what a counter has in its first sample. So an alert about single events also takes the whole counter if its broker
+# has started within the window, or if a stream's series is new: then it has fewer samples than the broker's uptime. Neither holds for an
+# old counter that a new Prometheus sees for the first time.
+#
+# A stream felix-bench-UUID belongs to one run of a benchmark, and raises no alert about its readers or its size.
 groups:
   - name: felix
     rules:
@@ -81,39 +87,61 @@ groups:
           description: The condition Ready of each FelixStream says why, and what to do.
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
-        expr: count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+        expr: |-
+          count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+          * on (namespace, felix_cluster) group_left (team) (
+            label_replace(group by (felix_cluster, team) (last_over_time(felix_team_streams{team!=""}[5m])), "namespace", "$1", "team", "(.+)")
+            or ignoring (team) group by (namespace, felix_cluster) (felix_resource_condition)
+          )
         for: 15m
         labels:
           severity: warning
-          team: >-
-            {{ with printf "last_over_time(felix_team_streams{felix_cluster=%q,team=%q}[5m])" $labels.felix_cluster $labels.namespace | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixconditionfalse
           summary: Condition {{ $labels.condition }} of a {{ $labels.kind }} of {{ $labels.felix_cluster }} in {{ $labels.namespace }} is False
           description: The message of the condition says what to do; kubectl describe shows it.
       - alert: FelixRecordsDropped
-        expr: sum by (namespace, stream, policy) (increase(felix_subscribe_dropped_total[10m])) > 0
+        expr: |-
+          sum by (namespace, felix_cluster, stream, policy) (label_replace(
+            increase(felix_subscribe_dropped_total[10m]) > 0
+            or felix_subscribe_dropped_total > 0 and ignoring (stream, policy) felix_uptime_seconds < 600
+            or felix_subscribe_dropped_total > 0 unless felix_subscribe_dropped_total offset 10m
+              and count_over_time(felix_subscribe_dropped_total[10m]) < ignoring (stream, policy) group_left count_over_time(felix_uptime_seconds[10m]),
+            "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"
+          ))
+          * on (namespace, stream) group_left (team) (
+            label_replace(group by (namespace, stream) (last_over_time(felix_subscribe_dropped_total[10m])), "team", "$1", "stream", "([^.]*)[.].*")
+              and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream) (last_over_time(felix_subscribe_dropped_total[10m]))
+          )
+          unless on (namespace, stream) last_over_time(felix_subscribe_dropped_total{stream=~"felix-bench-[0-9a-f-]{36}"}[10m])
         labels:
           severity: warning
-          team: >-
-            {{ $prefix := reReplaceAll "^([^.]*)[.].*|.*" "$1" $labels.stream -}}
-            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixrecordsdropped
           summary: Subscribers of stream {{ $labels.stream }} in {{ $labels.namespace }} lose records under the policy {{ $labels.policy }}
           description: >-
+            This command names their pods, and how many records each has missed, also after they have gone:
+            `kubectl felix clients --lost --stream {{ $labels.stream }} -n {{ $labels.namespace }}{{ with $labels.felix_cluster }} --cluster {{ . }}{{ end }}`.
             They read more slowly than the publishers write, or they have vanished without closing their connections. Let them read
             faster, raise slowSubscriber.windowBytes of the FelixStream, or choose the policy block.
       # Each broker reports its own shards. The series _others sums groups, so it says nothing about one of them.
       - alert: FelixGroupWithoutMembers
-        expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_lag_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and max by (namespace, felix_cluster, stream, group) (label_replace(felix_group_members, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+        expr: |-
+          (
+            sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_lag_records{stream!~"_others|felix-bench-[0-9a-f-]{36}"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+            and max by (namespace, felix_cluster, stream, group) (label_replace(felix_group_members, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) == 0
+          )
+          * on (namespace, stream, group) group_left (team) (
+            label_replace(
+              label_replace(group by (namespace, stream, group) (felix_group_members), "team", "$1", "stream", "([^.]*)[.].*"),
+              "team", "$1", "group", "(?:kafka:)?([^.]*)[.].*"
+            ) and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream, group) (felix_group_members)
+          )
         for: 15m
         labels:
           severity: warning
-          team: >-
-            {{ $name := $labels.stream }}{{ if match "[.]" $labels.group }}{{ $name = $labels.group }}{{ end -}}
-            {{ $prefix := reReplaceAll "^(?:kafka:)?([^.]*)[.].*|.*" "$1" $name -}}
-            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixgroupwithoutmembers
           summary: Group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }} lags by {{ $value }} records and has no member
@@ -123,14 +151,22 @@ groups:
             deletes it with `kubectl felix groups delete {{ $labels.stream }} {{ $labels.group }}`.
       # Added shards wait for a stuck key of their parent, which another broker may report.
       - alert: FelixGroupHeldUpByKey
-        expr: sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_held_up_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 or (sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_waiting_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0 and sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_stuck_key_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0)
+        expr: |-
+          (
+            sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_held_up_shards{stream!~"_others|felix-bench-[0-9a-f-]{36}"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+            or sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_waiting_shards{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+              and sum by (namespace, felix_cluster, stream, group) (label_replace(felix_group_stuck_key_records{stream!="_others"}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0
+          )
+          * on (namespace, stream, group) group_left (team) (
+            label_replace(
+              label_replace(group by (namespace, stream, group) (felix_group_stuck_key_records), "team", "$1", "stream", "([^.]*)[.].*"),
+              "team", "$1", "group", "(?:kafka:)?([^.]*)[.].*"
+            ) and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream, group) (felix_group_stuck_key_records)
+          )
         for: 5m
         labels:
           severity: warning
-          team: >-
-            {{ $name := $labels.stream }}{{ if match "[.]" $labels.group }}{{ $name = $labels.group }}{{ end -}}
-            {{ $prefix := reReplaceAll "^(?:kafka:)?([^.]*)[.].*|.*" "$1" $name -}}
-            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixgroupheldupbykey
           summary: A stuck key holds up the other keys of group {{ $labels.group }} of stream {{ $labels.stream }} in {{ $labels.namespace }}
@@ -165,7 +201,7 @@ groups:
           description: Lower the retention of that stream, or raise storage.size of the FelixCluster. If the share is small, look for other streams and files.
       # The streams of a team that has left have no budget. They are locked, so no publisher of the team waits for them.
       - alert: FelixShardNearlyFull
-        expr: max by (namespace, felix_cluster, team, stream) (label_replace(felix_log_max_bytes_used_ratio{team=""} or (felix_log_max_bytes_used_ratio and on (namespace, pod, team) felix_team_budget_shards), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0.8
+        expr: max by (namespace, felix_cluster, team, stream) (label_replace(felix_log_max_bytes_used_ratio{team="",stream!~"felix-bench-[0-9a-f-]{36}"} or (felix_log_max_bytes_used_ratio and on (namespace, pod, team) felix_team_budget_shards), "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 0.8
         for: 5m
         labels:
           severity: warning
@@ -208,7 +244,11 @@ groups:
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} cannot compact a shard
           description: No key is lost, but the shard's log does not shrink. The broker's log names the shard and the reason.
       - alert: FelixKafkaConsumersSkip
-        expr: sum by (namespace, pod, reason) (increase(felix_kafka_gaps_total[10m])) > 0
+        expr: |-
+          sum by (namespace, pod, reason) (
+            increase(felix_kafka_gaps_total[10m]) > 0
+            or felix_kafka_gaps_total > 0 and ignoring (reason) felix_uptime_seconds < 600
+          )
         labels:
           severity: warning
         annotations:
@@ -225,7 +265,11 @@ groups:
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has little room left for Kafka's groups
           description: New groups, members and offsets will be refused. If the alert has the label team, only that team is affected.
       - alert: FelixShareRecordsGivenUp
-        expr: sum by (namespace, pod) (increase(felix_kafka_share_records_total{outcome="given_up"}[10m])) > 0
+        expr: |-
+          sum by (namespace, pod) (
+            increase(felix_kafka_share_records_total{outcome="given_up"}[10m]) > 0
+            or felix_kafka_share_records_total{outcome="given_up"} > 0 and ignoring (outcome) felix_uptime_seconds < 600
+          )
         labels:
           severity: warning
         annotations:
@@ -242,13 +286,16 @@ groups:
           summary: A share group at {{ $labels.pod }} in {{ $labels.namespace }} cannot store its dead letters
           description: Its failed records stay in the group, and hold it up once they are many. The broker's log names the group and the reason.
       - alert: FelixTransactionOld
-        expr: max by (namespace, felix_cluster, stream) (label_replace(felix_stream_open_transaction_age_seconds, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 600
+        expr: |-
+          (max by (namespace, felix_cluster, stream) (label_replace(felix_stream_open_transaction_age_seconds, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")) > 600)
+          * on (namespace, stream) group_left (team) (
+            label_replace(group by (namespace, stream) (felix_stream_open_transaction_age_seconds), "team", "$1", "stream", "([^.]*)[.].*")
+              and on (namespace, team) last_over_time(felix_team_budget_shards[5m])
+            or ignoring (team) group by (namespace, stream) (felix_stream_open_transaction_age_seconds)
+          )
         for: 1m
         labels:
           severity: warning
-          team: >-
-            {{ $prefix := reReplaceAll "^([^.]*)[.].*|.*" "$1" $labels.stream -}}
-            {{ with printf "last_over_time(felix_team_budget_shards{namespace=%q,team=%q}[5m])" $labels.namespace $prefix | query }}{{ first . | label "team" }}{{ end }}
         annotations:
           runbook_url: docs/src/alerts.md#felixtransactionold
           summary: A transaction has held up the readers of stream {{ $labels.stream }} in {{ $labels.namespace }} for {{ $value | humanizeDuration }}
@@ -317,7 +364,11 @@ groups:
           summary: '{{ $labels.pod }} in {{ $labels.namespace }} lacks memory for {{ $labels.kind }}{{ with $labels.stream }}, and stream {{ . }} holds the most{{ end }}'
           description: The broker refuses or delays work. Its log says how to free that memory. Follow that advice, or raise the FelixCluster's memory limit.
       - alert: FelixConnectionsEvicted
-        expr: sum by (namespace, pod) (increase(felix_connections_evicted_total[10m])) > 0
+        expr: |-
+          sum by (namespace, pod) (
+            increase(felix_connections_evicted_total[10m]) > 0
+            or felix_connections_evicted_total > 0 and felix_uptime_seconds < 600
+          )
         labels:
           severity: warning
         annotations:
@@ -383,6 +434,43 @@ groups:
           runbook_url: docs/src/alerts.md#felixcachanging
           summary: FelixCluster {{ $labels.felix_cluster }} in {{ $labels.namespace }} has a new CA, and still trusts the old one
           description: Renew all copies of the CA certificate that you made yourself. The condition CaReplaced says how long you have for that, or which broker holds the change up.
+      # A schedule exports its last run. No later run follows a benchmark without one, so its alert ends after an hour.
+      - alert: FelixBenchmarkFailed
+        expr: |-
+          max by (namespace, felix_cluster, benchmark, reason) (
+            felix_benchmark_passed{schedule="true"} == 0
+            or felix_benchmark_passed == 0 and on (namespace, benchmark) time() - felix_benchmark_completion_timestamp_seconds < 3600
+          )
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixbenchmarkfailed
+          summary: FelixBenchmark {{ $labels.benchmark }} in {{ $labels.namespace }} has failed with the reason {{ $labels.reason }}
+          description: >-
+            {{ $of := printf "{namespace=%q,benchmark=%q}" $labels.namespace $labels.benchmark -}}
+            {{ range printf "topk(10, max by (row, figure) (felix_benchmark_threshold_missed%s) == 1)" $of | query | sortByLabel "row" -}}
+            Row "{{ .Labels.row }}" has missed its limit for {{ .Labels.figure }}. {{ end -}}
+            `kubectl describe felixbenchmark {{ $labels.benchmark }} -n {{ $labels.namespace }}` has the details.
+      # The three parts are a run that is late, a schedule that can create none, and a run that waits for a person. Two hours leave
+      # time for a long run, and for others that have their turn. Only a schedule lacks the condition Complete.
+      - alert: FelixBenchmarkOverdue
+        expr: |-
+          group by (namespace, felix_cluster, benchmark) (
+            time() - felix_benchmark_next_run_timestamp_seconds > 7200
+            or label_replace(felix_resource_condition{kind="FelixBenchmark",condition="Ready",status="False"}, "benchmark", "$1", "name", "(.+)")
+              unless on (namespace, name) felix_resource_condition{kind="FelixBenchmark",condition="Complete"}
+            or label_replace(felix_resource_condition{kind="FelixBenchmark",condition="Stalled",status="True",name=~".+-[0-9]{8,}"}, "benchmark", "$1", "name", "(.+)-[0-9]+")
+              and on (namespace, name) felix_resource_condition{kind="FelixBenchmark",condition="Failed",status="False"}
+          )
+        for: 15m
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixbenchmarkoverdue
+          summary: The scheduled runs of FelixBenchmark {{ $labels.benchmark }} in {{ $labels.namespace }} do not start
+          description: >-
+            Nothing is measured, so a regression would go unnoticed. `kubectl get felixbenchmarks -n {{ $labels.namespace }}` shows
+            the schedule and its runs, and kubectl describe says what each waits for.
       # The chart asks for the operator of its own release here. Who loads this file beside several operators adds labels of
       # the one that is meant: another one that works would keep the alert silent.
       - alert: FelixOperatorGone

@@ -20,7 +20,7 @@ fn dashboards() -> Vec<(String, Value)> {
         )
     };
     let found: Vec<_> = paths.map(read).collect();
-    assert!(found.len() >= 5, "five dashboards are expected");
+    assert!(found.len() >= 7, "seven dashboards are expected");
     found
 }
 
@@ -28,7 +28,7 @@ fn dashboards() -> Vec<(String, Value)> {
 fn known_metrics() -> BTreeSet<String> {
     let read = |page: &str| fs::read_to_string(root().join("docs/src").join(page)).unwrap();
     let pages = read("metrics.md") + &read("metrics-operator.md");
-    let mut known = BTreeSet::new();
+    let mut known = BTreeSet::from(["ALERTS".to_owned()]);
     for row in pages.lines().filter_map(|line| line.strip_prefix("| `felix_")) {
         let mut cells = row.split('|').map(str::trim);
         let name = format!("felix_{}", cells.next().unwrap().trim_end_matches('`'));
@@ -42,10 +42,10 @@ fn known_metrics() -> BTreeSet<String> {
     known
 }
 
-/// The words in a query that have the prefix of Felix's metrics, except for the label `felix_cluster`.
+/// The words in a query that name metrics: Prometheus' own `ALERTS`, and those with Felix's prefix but the label `felix_cluster`.
 fn metrics_in(query: &str) -> impl Iterator<Item = &str> {
     let words = query.split(|c: char| !(c.is_ascii_alphanumeric() || c == '_'));
-    words.filter(|word| word.starts_with("felix_") && *word != "felix_cluster")
+    words.filter(|word| *word == "ALERTS" || word.starts_with("felix_") && *word != "felix_cluster")
 }
 
 fn panels(dashboard: &Value) -> impl Iterator<Item = &Value> {
@@ -62,10 +62,9 @@ fn text<'a>(value: &'a Value, key: &str) -> &'a str {
 
 fn alert_queries() -> Vec<String> {
     let alerts = fs::read_to_string(root().join("charts/felix/alerts.yaml")).unwrap();
-    let queries = alerts
-        .lines()
-        .filter_map(|line| line.trim().strip_prefix("expr: "));
-    queries.map(str::to_owned).collect()
+    let alerts: Value = serde_yaml::from_str(&alerts).unwrap();
+    let rules = alerts["groups"][0]["rules"].as_array().unwrap();
+    rules.iter().map(|rule| text(rule, "expr").to_owned()).collect()
 }
 
 #[test]
@@ -76,6 +75,8 @@ fn no_query_reads_the_label_cluster_which_prometheus_may_set_itself() {
         queries.extend(targets.map(|target| text(target, "expr").to_owned()));
     }
     for query in queries {
+        // A table shows a command with this flag.
+        let query = query.replace("--cluster", "");
         let mut words = query.split(|c: char| !(c.is_ascii_alphanumeric() || "_$".contains(c)));
         assert!(words.all(|word| word != "cluster"), "{query}");
     }
@@ -110,7 +111,7 @@ fn every_query_asks_for_metrics_that_exist() {
 #[test]
 fn the_present_state_of_the_brokers_is_read_from_recent_samples() {
     let mut dashboards = dashboards();
-    dashboards.retain(|(name, _)| name != "benchmark.json");
+    dashboards.retain(|(name, _)| !name.starts_with("benchmark"));
     let panels = dashboards.iter().flat_map(|(_, dashboard)| panels(dashboard));
     let targets = panels.flat_map(|panel| panel["targets"].as_array().unwrap());
     let queries: Vec<_> = targets.filter(|target| target["instant"] == true).collect();
@@ -122,6 +123,20 @@ fn the_present_state_of_the_brokers_is_read_from_recent_samples() {
             query.matches(" and count_over_time(").count(),
             "{query}"
         );
+    }
+}
+
+#[test]
+fn every_annotation_asks_for_metrics_that_exist() {
+    let known = known_metrics();
+    let dashboards = dashboards();
+    let lists = dashboards
+        .iter()
+        .filter_map(|(_, dashboard)| dashboard["annotations"]["list"].as_array());
+    let queries = Vec::from_iter(lists.flatten().map(|annotation| text(annotation, "expr")));
+    assert!(queries.len() >= 4, "{queries:?}");
+    for query in queries {
+        assert!(metrics_in(query).all(|metric| known.contains(metric)), "{query}");
     }
 }
 

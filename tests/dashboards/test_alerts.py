@@ -1,22 +1,14 @@
-"""Lets a real Prometheus evaluate the chart's alerts on fixed samples. dev/check/alerts names the program in PROMETHEUS."""
+"""Lets a real Prometheus evaluate the chart's alerts on fixed samples."""
 
-import json
-import os
-import sys
 import time
 from collections.abc import Iterator
-from http.server import BaseHTTPRequestHandler, HTTPServer
-from pathlib import Path
-from threading import Thread
-from urllib.request import ProxyHandler, build_opener
 
 import pytest
 
-from brokers import DEADLINE_SECONDS, free_ports, wait_for
-from processes import started
+from brokers import wait_for
+from evaluation import ask, rules, scraping
 
-ALERTS = Path(__file__).parents[2] / "charts/felix/alerts.yaml"
-SAMPLES = b"""\
+SAMPLES = """\
 felix_stream_open_transaction_age_seconds{pod="demo-broker-0",stream="orders"} 720
 felix_stream_open_transaction_age_seconds{pod="demo-broker-1",stream="orders"} 0
 felix_stream_open_transaction_age_seconds{pod="demo-broker-1",stream="clicks"} 30
@@ -25,9 +17,9 @@ felix_group_lag_records{pod="demo-broker-0",stream="orders",group="billing"} 3
 felix_group_lag_records{pod="demo-broker-1",stream="orders",group="billing"} 1
 felix_group_lag_records{pod="demo-broker-2",stream="orders",group="kafka:uncommitted"} 0
 felix_subscription_lag_records{pod="demo-broker-0",stream="orders",name="archive"} 3
-felix_stream_open_transaction_age_seconds{pod="other-broker-0",stream="orders"} 900
-felix_group_held_up_shards{pod="demo-broker-0",stream="hooks",group="full"} 1
-felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="full"} 10000
+felix_stream_open_transaction_age_seconds{pod="other-broker-0",stream="shop.orders"} 900
+felix_group_held_up_shards{pod="demo-broker-0",stream="hooks",group="shop.full"} 1
+felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="shop.full"} 10000
 felix_group_held_up_shards{pod="demo-broker-0",stream="hooks",group="working"} 0
 felix_group_waiting_shards{pod="demo-broker-0",stream="hooks",group="working"} 0
 felix_group_stuck_key_records{pod="demo-broker-0",stream="hooks",group="working"} 7
@@ -49,7 +41,44 @@ felix_resource_condition{felix_cluster="demo",kind="FelixCluster",condition="Spr
 felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="shop.carts",team="shop"} 0.9
 felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="gone.carts",team="gone"} 1
 felix_log_max_bytes_used_ratio{pod="demo-broker-0",stream="orders.eu",team=""} 1
+felix_uptime_seconds{pod="demo-broker-0"} 5
+felix_uptime_seconds{pod="demo-broker-1"} 5000
+felix_subscribe_dropped_total{pod="demo-broker-0",stream="shop.ticks",policy="drop_new"} 9
+felix_subscribe_dropped_total{pod="demo-broker-0",stream="gone.ticks",policy="drop_old"} 9
+felix_subscribe_dropped_total{pod="demo-broker-0",stream="felix-bench-1",policy="drop_old"} 9
+felix_subscribe_dropped_total{pod="demo-broker-0",stream="calm",policy="drop_old"} 0
+felix_benchmark_passed{felix_cluster="demo",benchmark="nightly",schedule="true",reason="ThresholdMissed"} 0
+felix_benchmark_threshold_missed{benchmark="nightly",row="64 B, fan-out 1, batch 1",figure="p50"} 1
+felix_benchmark_threshold_missed{benchmark="nightly",row="0 B, fan-out 1, batch 1",figure="p50"} 0
+felix_benchmark_completion_timestamp_seconds{benchmark="nightly"} 1
+felix_benchmark_passed{felix_cluster="demo",benchmark="recovered",schedule="true",reason="ChecksPassed"} 1
+felix_benchmark_passed{felix_cluster="demo",benchmark="old",schedule="false",reason="PodLost"} 0
+felix_benchmark_completion_timestamp_seconds{benchmark="old"} 1
+felix_benchmark_passed{felix_cluster="demo",benchmark="once",schedule="false",reason="DoesNotFit"} 0
+felix_benchmark_next_run_timestamp_seconds{felix_cluster="demo",benchmark="stuck"} 1
 """
+# A benchmark that has just ended, a schedule that is just due, and the stream of a run, which raises no alert.
+OF_RUN = 'pod="demo-broker-0",stream="felix-bench-0b5f6c1e-8a41-4f0e-9d37-52c1a7e6b904"'
+SAMPLES += f"""\
+felix_benchmark_completion_timestamp_seconds{{benchmark="once"}} {time.time()}
+felix_benchmark_next_run_timestamp_seconds{{felix_cluster="demo",benchmark="nightly"}} {time.time()}
+felix_subscribe_dropped_total{{{OF_RUN},policy="drop_new"}} 9
+felix_group_lag_records{{{OF_RUN},group="workers"}} 9
+felix_group_members{{{OF_RUN},group="workers"}} 0
+felix_log_max_bytes_used_ratio{{{OF_RUN}}} 1
+"""
+# The conditions of a schedule, of a run that has failed, of one that cannot start, and of one that runs.
+BENCHMARKS = {
+    "invalid": {"Ready": False},
+    "recovered-29985120": {"Ready": False, "Complete": False, "Failed": True, "Stalled": True},
+    "weekly-29985120": {"Ready": False, "Complete": False, "Failed": False, "Stalled": True},
+    "nightly-29985120": {"Ready": False, "Complete": False, "Failed": False},
+}
+SAMPLES += "".join(
+    f'felix_resource_condition{{kind="FelixBenchmark",name="{name}",condition="{kind}",status="{holds}"}} 1\n'
+    for name, conditions in BENCHMARKS.items()
+    for kind, holds in conditions.items()
+)
 # Groups without members: stream, group, and the team that can act.
 IDLE_GROUPS = [
     ("shop.carts", "workers", "shop"),
@@ -62,64 +91,28 @@ SAMPLES += "".join(
     f'{metric}{{pod="demo-broker-0",stream="{stream}",group="{group}"}} {value}\n'
     for stream, group, _ in IDLE_GROUPS
     for metric, value in [("felix_group_lag_records", 1), ("felix_group_members", 0)]
-).encode()
+)
 
 
-def share_records() -> bytes:
+def share_records() -> str:
     """Three counters that rise, and one that has stopped."""
     now = time.monotonic()
     samples = [(0, "given_up", now), (1, "given_up", 7.0), (1, "dead_letter", now), (2, "dead_letter_failed", now)]
     return "".join(
         f'felix_kafka_share_records_total{{pod="demo-broker-{number}",outcome="{outcome}"}} {value}\n'
         for number, outcome, value in samples
-    ).encode()
-
-
-class Exporter(BaseHTTPRequestHandler):
-    def do_GET(self) -> None:
-        self.send_response(200)
-        self.send_header("Content-Type", "text/plain; version=0.0.4")
-        self.end_headers()
-        self.wfile.write(SAMPLES + share_records())
+    )
 
 
 @pytest.fixture(scope="module")
-def exporter() -> Iterator[str]:
-    with HTTPServer(("127.0.0.1", 0), Exporter) as server:
-        Thread(target=server.serve_forever).start()
-        yield f"127.0.0.1:{server.server_port}"
-        server.shutdown()
-
-
-@pytest.fixture(scope="module")
-def prometheus(tmp_path_factory: pytest.TempPathFactory, exporter: str) -> Iterator[str]:
-    tmp_path = tmp_path_factory.mktemp("prometheus")
-    config = {
-        "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
-        "rule_files": [str(ALERTS)],
-        "scrape_configs": [
-            {
-                "job_name": "felix",
-                "honor_labels": True,
-                "static_configs": [{"targets": [exporter], "labels": {"namespace": "felix"}}],
-            }
-        ],
-    }
-    (tmp_path / "config").write_text(json.dumps(config))
-    address = f"127.0.0.1:{free_ports('127.0.0.1', 1)[0]}"
-    flags = [f"--config.file={tmp_path}/config", f"--storage.tsdb.path={tmp_path}/data", f"--web.listen-address={address}"]
-    with started([os.environ["PROMETHEUS"], *flags], sys.stderr, sys.stderr):
+def prometheus(tmp_path_factory: pytest.TempPathFactory) -> Iterator[str]:
+    with scraping(tmp_path_factory.mktemp("prometheus"), lambda: SAMPLES + share_records()) as address:
         yield address
 
 
 def active(prometheus: str, name: str) -> list[dict[str, dict[str, str]]]:
     """The pending and firing alerts of this name."""
-    try:
-        with build_opener(ProxyHandler({})).open(f"http://{prometheus}/api/v1/alerts", timeout=DEADLINE_SECONDS) as response:
-            alerts = json.load(response)["data"]["alerts"]
-    except OSError:
-        return []
-    return [alert for alert in alerts if alert["labels"]["alertname"] == name]
+    return [alert for alert in ask(prometheus, "alerts")["alerts"] if alert["labels"]["alertname"] == name]
 
 
 def descriptions(prometheus: str, name: str) -> list[str]:
@@ -141,8 +134,8 @@ def test_an_old_transaction_is_named_with_the_readers_of_its_cluster(prometheus:
 
 def test_a_stuck_key_is_reported_only_if_other_keys_wait_for_it(prometheus: str) -> None:
     assert wait_for("the alerts", lambda: descriptions(prometheus, "FelixGroupHeldUpByKey")) == [
-        "Group full waits in 1 of its shards. `kubectl felix groups hooks` names the key.",
         "Group grown waits in 3 of its shards. `kubectl felix groups hooks` names the key.",
+        "Group shop.full waits in 1 of its shards. `kubectl felix groups hooks` names the key.",
     ]
 
 
@@ -168,3 +161,34 @@ def test_a_team_that_has_left_leaves_only_an_alert_that_explains_itself(promethe
 def test_share_groups_alert_only_while_records_are_given_up_or_find_no_dead_letters(prometheus: str) -> None:
     assert labels(prometheus, "FelixShareRecordsGivenUp", "pod") == [("demo-broker-0",)]
     assert labels(prometheus, "FelixShareDeadLettersFail", "pod") == [("demo-broker-2",)]
+
+
+def test_no_label_is_a_template_and_each_rule_can_be_evaluated(prometheus: str) -> None:
+    wait_for("an evaluation", lambda: active(prometheus, "FelixBenchmarkOverdue"))
+    for rule in rules(prometheus):
+        assert not any("{{" in value for value in rule["labels"].values()), rule["name"]
+        assert rule["health"] != "err", rule
+
+
+def test_an_alert_about_a_stream_names_its_team_if_that_has_a_budget(prometheus: str) -> None:
+    assert labels(prometheus, "FelixTransactionOld", "stream", "team") == [("orders", ""), ("shop.orders", "shop")]
+    assert labels(prometheus, "FelixGroupHeldUpByKey", "group", "team") == [("grown", ""), ("shop.full", "shop")]
+    dropping = [("felix-bench-1", ""), ("gone.ticks", ""), ("shop.ticks", "shop")]
+    assert labels(prometheus, "FelixRecordsDropped", "stream", "team") == dropping
+
+
+def test_dropped_records_come_with_the_command_that_names_the_pod(prometheus: str) -> None:
+    texts = wait_for("the alerts", lambda: descriptions(prometheus, "FelixRecordsDropped"))
+    assert "`kubectl felix clients --lost --stream shop.ticks -n felix --cluster demo`" in texts[-1]
+
+
+def test_a_failed_benchmark_names_its_rows_until_a_run_passes_or_it_is_old(prometheus: str) -> None:
+    assert wait_for("the alerts", lambda: descriptions(prometheus, "FelixBenchmarkFailed")) == [
+        'Row "64 B, fan-out 1, batch 1" has missed its limit for p50. '
+        "`kubectl describe felixbenchmark nightly -n felix` has the details.",
+        "`kubectl describe felixbenchmark once -n felix` has the details.",
+    ]
+
+
+def test_a_schedule_whose_runs_do_not_start_is_reported(prometheus: str) -> None:
+    assert labels(prometheus, "FelixBenchmarkOverdue", "benchmark") == [("invalid",), ("stuck",), ("weekly",)]

@@ -44,7 +44,6 @@ def test_each_rule_is_evaluated() -> None:
 
 def test_an_alert_fires_with_the_name_of_its_team() -> None:
     name = f"{TEAM}.ticks"
-    dropped = f'sum(felix_subscribe_dropped_total{{stream="{name}"}})'
 
     def firing() -> list[Object]:
         alerts = [alert for alert in ask("alerts")["alerts"] if alert["state"] == "firing"]
@@ -52,9 +51,12 @@ def test_an_alert_fires_with_the_name_of_its_team() -> None:
 
     with applied(common.stream(TEAM, "ticks", {"class": "memory", "ringBytes": "8Mi"}), common.client(TEAM, "slow")):
         await_condition(TEAM, "Ready", "felixstream/ticks", "pod/slow")
-        # Nobody reads this subscriber's output.
-        with started(common.in_pod(TEAM, "slow", "tail", name), subprocess.PIPE, subprocess.DEVNULL):
-            until("Prometheus knows the subscriber", lambda: values(dropped) == [0])
+        run(*common.in_pod(TEAM, "slow", "publish", name), text="first\n")
+        tail = common.in_pod(TEAM, "slow", "tail", name, "--from=earliest")
+        with started(tail, subprocess.PIPE, subprocess.DEVNULL) as subscriber:
+            # The first record shows that it has subscribed. Nobody reads the others, and the burst waits for no scrape.
+            assert subscriber.stdout
+            assert "first" in subscriber.stdout.readline()
             assert not firing()
             run(*common.in_pod(TEAM, "slow", "publish", name), text=("x" * 50_000 + "\n") * 600)
             (alert,) = until("FelixRecordsDropped fires", firing)

@@ -12,7 +12,7 @@ use anyhow::{Context, Result, ensure};
 use felix_client::{
     Client, Delivery, Gap, Publisher, Receipt, Record, SlowPolicy, Start, Subscription, Transport,
 };
-use felix_e2e::{QUICK, Samples, Space, cluster, scenario, stream};
+use felix_e2e::{Prometheus, QUICK, Samples, Space, await_alert, cluster, scenario, stream};
 use serde_json::json;
 
 const CLUSTER: &str = "felix";
@@ -33,7 +33,10 @@ const MAX_BYTES: u64 = 256 << 20;
 #[test]
 fn drop_new_counts_while_nobody_reads_and_tells_every_loss() -> Result<()> {
     scenario("drop-new", async |space| {
-        drops(space, SlowPolicy::DropNew, "drop_new").await
+        drops(space, SlowPolicy::DropNew, "drop_new").await?;
+        // Its first sample already has all drops.
+        let prometheus = Prometheus::install(space).await?;
+        await_alert(&prometheus, "FelixRecordsDropped", true).await
     })
 }
 
@@ -79,11 +82,13 @@ fn block_paces_the_publisher_and_loses_nothing() -> Result<()> {
 
 async fn drops(space: &Space, policy: SlowPolicy, label: &str) -> Result<()> {
     let client = prepare(space).await?;
-    let mut subscription = subscribe(&client, policy).await?;
     let before = space
-        .await_metric(CLUSTER, "the counter's series", |s| dropped(s, label))
+        .await_metric(CLUSTER, "the counter's series, before any subscription", |s| {
+            dropped(s, label)
+        })
         .await?;
     ensure!(before == 0.0, "{before} drops before anything was published");
+    let mut subscription = subscribe(&client, policy).await?;
 
     let publisher = client.publisher(STREAM).open().await?;
     let mut published = 0;
