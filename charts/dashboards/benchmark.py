@@ -1,12 +1,12 @@
-"""The results of FelixBenchmarks: the latency matrix, each run beside the one before, and the sweeps."""
+"""The outcomes of FelixBenchmarks, their latency matrices, and each run beside the one before."""
 
 from grafana_foundation_sdk.builders.common import TableSortByFieldState
 from grafana_foundation_sdk.builders.dashboard import Row
 from grafana_foundation_sdk.models import units
 
 from layout import Layout, variable, with_all
-from panels import Column, Panel, bars, colours, curves, figures, graph, listing, tile
-from promql import selector
+from panels import Column, Panel, bars, colours, figures, listing, tile
+from promql import selector, with_text
 
 LATENCY = "felix_benchmark_delivery_latency_seconds"
 DELIVERED = "felix_benchmark_delivered_records_per_second"
@@ -14,17 +14,16 @@ DELIVERED_BYTES = "felix_benchmark_delivered_bytes_per_second"
 PUBLISHED = "felix_benchmark_published_records_per_second"
 DROPPED = "felix_benchmark_dropped_records"
 QUANTILES = {"p50": 'quantile="0.5"', "p99": 'quantile="0.99"', "p999": 'quantile="0.999"'}
+TIMED = 'batch="1"'
 # The labels of a run and of a row, with the titles of their columns.
 RUN = {"namespace": "Namespace", "benchmark": "Benchmark"}
 ROW = {"payload": "Payload bytes", "fanout": "Fan-out", "batch": "Batch", "repeat": "Repeat"}
 
 
 def build() -> Layout:
-    sweeps = chosen("felix_benchmark_sweep_delivered_records_per_second")
     variables = [
         variable("namespace", "Namespace of the FelixBenchmark", "felix_benchmark_info", "namespace"),
         variable("benchmark", "FelixBenchmark", selector("felix_benchmark_info"), "benchmark"),
-        variable("sweep", "Sweeps to draw", sweeps, "sweep"),
     ]
     description = "Results of FelixBenchmarks, exported by the operator for as long as the benchmark object exists."
     layout = Layout("felix-benchmark", "Benchmarks", description, [with_all(choice) for choice in variables])
@@ -34,9 +33,6 @@ def build() -> Layout:
     layout.line(12, latency_bars("p50"), latency_bars("p99"))
     layout.line(10, matrix())
     layout.line(10, beside_the_run_before())
-    layout.heading(Row("Sweep $sweep").repeat("sweep"))
-    layout.line(9, *sweep())
-    layout.section("Over time", *over_time())
     return layout
 
 
@@ -49,6 +45,11 @@ def measured(rate: str) -> str:
     return f"{chosen(rate)} > 0"
 
 
+def latency(quantile: str) -> str:
+    """Leaves out the rows with larger batches. They publish as fast as they can, so their records mostly wait in buffers."""
+    return chosen(LATENCY, QUANTILES[quantile], TIMED)
+
+
 def dropped() -> str:
     return f"{chosen(DROPPED)} > 0 or {chosen(DROPPED)} and {measured(DELIVERED)}"
 
@@ -58,28 +59,18 @@ def of_rows(series: str) -> str:
     return f"max by ({', '.join([*RUN, *ROW])}) ({series})"
 
 
-def with_class(query: str) -> str:
-    """Adds the labels class and transport."""
+def with_info(query: str, *labels: str) -> str:
+    """Adds labels that say what a run has measured."""
     info = f"topk by (namespace, benchmark) (1, {chosen('felix_benchmark_info')})"
-    return f"{query} * on (namespace, benchmark) group_left (class, transport) {info}"
+    return f"{query} * on (namespace, benchmark) group_left ({', '.join(labels)}) {info}"
 
 
-def with_text(query: str, label: str, text: str, *sources: str) -> str:
-    """Adds a label whose text has the values of other labels as $1, $2 and so on."""
-    names = ", ".join(f'"{source}"' for source in sources)
-    pattern = ",".join("(.*)" for _ in sources)
-    return f'label_replace(label_join({query}, "{label}", ",", {names}), "{label}", "{text}", "{label}", "{pattern}")'
+def with_class(query: str) -> str:
+    return with_info(query, "class", "transport")
 
 
 def with_run(query: str) -> str:
     return with_text(with_class(query), "run", "$1/$2 ($3, $4)", "namespace", "benchmark", "class", "transport")
-
-
-def with_bytes(query: str) -> str:
-    """Adds the size that was sent: the benchmark needs 32 bytes to verify a record."""
-    return (
-        f'label_replace(label_replace({query}, "bytes", "$1", "payload", "(.*)"), "bytes", "32", "payload", "[12]?[0-9]|3[01]")'
-    )
 
 
 def with_suffix(query: str) -> str:
@@ -88,8 +79,8 @@ def with_suffix(query: str) -> str:
 
 
 def condition(*matchers: str) -> str:
-    """Conditions of the chosen benchmarks. A run that has failed may have no other metric."""
-    return selector("felix_resource_condition", 'kind="FelixBenchmark"', 'name=~"$benchmark"', *matchers)
+    """Conditions of the chosen benchmarks, and of the runs of chosen schedules. These runs have no other metric."""
+    return selector("felix_resource_condition", 'kind="FelixBenchmark"', 'name=~"($benchmark)(-[0-9]{8,})?"', *matchers)
 
 
 def outcomes() -> list[Panel]:
@@ -108,7 +99,8 @@ def outcomes() -> list[Panel]:
 def runs() -> Panel:
     return listing(
         "Runs that have ended",
-        "The outcome of each benchmark, and its reason. kubectl describe felixbenchmark shows the whole message.",
+        "The outcome of each benchmark, and its reason. kubectl describe felixbenchmark shows the whole message. The figures "
+        "of sweeps are on the dashboard Benchmark sweeps, and those of earlier runs on Benchmark history.",
         {"condition": "Outcome", "reason": "Reason", "namespace": "Namespace", "name": "Benchmark", "felix_cluster": "Cluster"},
         condition('condition=~"Complete|Failed"', 'status="True"'),
     ).sort_by([TableSortByFieldState().display_name("Outcome").desc(True)])
@@ -125,7 +117,7 @@ def tiles() -> list[Panel]:
         tile(
             "Best p50",
             "Lowest median delivery latency of all rows.",
-            {"p50": f"min({chosen(LATENCY, QUANTILES['p50'])})"},
+            {"p50": f"min({latency('p50')})"},
             units.Seconds,
         ),
         tile(
@@ -138,12 +130,12 @@ def tiles() -> list[Panel]:
 
 
 def latency_bars(quantile: str) -> Panel:
-    order = ["batch", "bytes", "fanout"]
-    rows = with_bytes(with_run(of_rows(chosen(LATENCY, QUANTILES[quantile]))))
-    named = with_text(with_suffix(rows), "row", "$2 B, fan-out $3, batch $1$4", *order, "suffix")
+    order = ["payload", "fanout"]
+    rows = with_run(of_rows(latency(quantile)))
+    named = with_text(with_suffix(rows), "row", "$1 B, fan-out $2$3", *order, "suffix")
     return bars(
         f"Delivery latency {quantile}",
-        "Time from the publish call to the subscriber, on a logarithmic scale. In batches, most of it is waiting in buffers.",
+        "Time from the publish call to the subscriber, on a logarithmic scale. Only rows with a batch of 1 measure it.",
         f"max by (run, row, {', '.join(order)}) ({named})",
         units.Seconds,
         order,
@@ -152,7 +144,7 @@ def latency_bars(quantile: str) -> Panel:
 
 def matrix() -> Panel:
     columns = [
-        *(Column(name, units.Seconds, chosen(LATENCY, quantile)) for name, quantile in QUANTILES.items()),
+        *(Column(name, units.Seconds, latency(name)) for name in QUANTILES),
         Column("Published", units.RecordsPerSecond, measured(PUBLISHED)),
         Column("Delivered", units.RecordsPerSecond, measured(DELIVERED)),
         Column("Delivered bytes", units.BytesPerSecondSI, measured(DELIVERED_BYTES)),
@@ -189,55 +181,8 @@ def beside_the_run_before() -> Panel:
         "above 0 is slower, and one of the rate above 0 is faster. Single runs vary: use several trials.",
         {**RUN, "previous": "Run before", "class": "Class", "transport": "Transport", **ROW},
         [
-            *compared("p50", units.Seconds, LATENCY, QUANTILES["p50"]),
-            *compared("p99", units.Seconds, LATENCY, QUANTILES["p99"]),
+            *compared("p50", units.Seconds, LATENCY, QUANTILES["p50"], TIMED),
+            *compared("p99", units.Seconds, LATENCY, QUANTILES["p99"], TIMED),
             *compared("Delivered", units.RecordsPerSecond, DELIVERED),
         ],
     ).filterable(False)
-
-
-def sweep() -> list[Panel]:
-    def curve(title: str, unit: str, metric: str, *matchers: str) -> Panel:
-        series = chosen(f"felix_benchmark_sweep_{metric}", 'sweep=~"$sweep"', *matchers)
-        points = f"max by (namespace, benchmark, x) ({series})"
-        description = (
-            "x is what the sweep varies: bytes in payload, offered records per second in rate, clients in requests, publishers "
-            "in fan-in, topics in topics, workers in work, and percent of the highest rate in open-messaging and backlog. "
-            "A sweep at full speed measures no latency."
-        )
-        return curves(title, description, f"max by (run, x) ({with_run(points)})", unit).no_value("not measured")
-
-    return [
-        curve("Records delivered", units.RecordsPerSecond, "delivered_records_per_second"),
-        curve("Bytes delivered", units.BytesPerSecondSI, "delivered_bytes_per_second"),
-        *(curve(f"Latency {name}", units.Seconds, "delivery_latency_seconds", QUANTILES[name]) for name in ("p50", "p99")),
-    ]
-
-
-def over_time() -> list[Panel]:
-    def each_row(series: str) -> dict[str, str]:
-        return {
-            "{{benchmark}}: {{bytes}} B, fan-out {{fanout}}, batch {{batch}}{{suffix}}": with_suffix(with_bytes(of_rows(series)))
-        }
-
-    return [
-        *(
-            graph(
-                f"Delivery latency {name}", f"Delivery latency {name} of each row.", each_row(chosen(LATENCY, of)), units.Seconds
-            )
-            for name, of in QUANTILES.items()
-        ),
-        graph("Published", "Records published per second in each row.", each_row(measured(PUBLISHED)), units.RecordsPerSecond),
-        graph(
-            "Delivered",
-            "Records delivered per second in each row; one record counts once for each subscriber.",
-            each_row(measured(DELIVERED)),
-            units.RecordsPerSecond,
-        ),
-        graph(
-            "Delivered bytes",
-            "Payload bytes delivered per second in each row.",
-            each_row(measured(DELIVERED_BYTES)),
-            units.BytesPerSecondSI,
-        ),
-    ]

@@ -3,7 +3,7 @@
 from grafana_foundation_sdk.models import units
 
 import conditions
-from layout import Layout, cluster_variables
+from layout import Layout, broker_starts, cluster_variables
 from panels import BYTES_HELP, Column, Panel, Series, figures, graph, with_widths
 from promql import increase, of_brokers, rate, recent
 
@@ -15,6 +15,7 @@ QUANTILES = {"p50": 0.5, "p99": 0.99, "p999": 0.999}
 def build() -> Layout:
     description = "Each broker's replication, traffic, Kafka clients, memory, network, disk, compaction, backups and access."
     layout = Layout("felix-broker-details", "Brokers", description, cluster_variables())
+    layout.dashboard.annotation(broker_starts())
     layout.line(5, versions())
     layout.section("Several brokers", *membership())
     layout.section("Quorum streams", *replication())
@@ -153,7 +154,7 @@ def publish() -> list[Panel]:
         graph(
             "Publish requests",
             "Batches that publishers sent, by their response.",
-            {"{{result}} " + POD: rate_of("felix_publish_requests_total", "result")},
+            {"{{result}} " + POD: rate_of("felix_publish_requests_total", "result") + " > 0"},
             units.RequestsPerSecond,
         ),
         graph(
@@ -205,7 +206,8 @@ def deliver() -> list[Panel]:
 
 def kafka() -> list[Panel]:
     def total(counter: str, labels: str) -> str:
-        return f"sum by ({labels}) ({rate(of_brokers(counter))})"
+        """Leaves out the many counters that stay at 0."""
+        return f"sum by ({labels}) ({rate(of_brokers(counter))}) > 0"
 
     return [
         graph(
@@ -229,7 +231,7 @@ def kafka() -> list[Panel]:
                 "gap: {{reason}}": total("felix_kafka_gaps_total", "reason"),
             },
             units.CountsPerSecond,
-        ),
+        ).no_value("no error"),
         graph(
             "Kafka transactions",
             "Transactions that end, by their outcome. Those that time out have held up their readers until then.",

@@ -3,7 +3,14 @@
 from collections.abc import Sequence
 from itertools import count
 
-from grafana_foundation_sdk.builders.dashboard import Dashboard, DashboardLink, DatasourceVariable, QueryVariable, Row
+from grafana_foundation_sdk.builders.dashboard import (
+    AnnotationQuery,
+    Dashboard,
+    DashboardLink,
+    DatasourceVariable,
+    QueryVariable,
+    Row,
+)
 from grafana_foundation_sdk.models.dashboard import (
     DashboardCursorSync,
     DashboardLinkType,
@@ -13,7 +20,7 @@ from grafana_foundation_sdk.models.dashboard import (
 )
 
 from panels import DATA_SOURCE, Panel
-from promql import selector
+from promql import of_brokers, selector
 
 # The width of Grafana's grid.
 COLUMNS = 24
@@ -46,6 +53,19 @@ def cluster_variables() -> list[QueryVariable]:
     namespace = variable("namespace", "Namespace of the FelixCluster", "felix_broker_info", "namespace")
     cluster = variable("cluster", "FelixCluster, read from the names of its pods", selector("felix_broker_info"), "pod")
     return [with_all(namespace), with_all(cluster).regex("/^(.+)-broker-[0-9]+$/")]
+
+
+def annotation(name: str, colour: str, seconds: str, title: str) -> AnnotationQuery:
+    """Marks each time that a query returns, in seconds since 1970, in all graphs."""
+    marks = AnnotationQuery().name(name).datasource(DATA_SOURCE).enable(True).icon_color(colour)
+    # Grafana joins the marks of a series that are at most a step apart.
+    return marks.expr(f"({seconds}) * 1000").use_value_for_time(True).step("15s").title_format(title)
+
+
+def broker_starts() -> AnnotationQuery:
+    uptime = of_brokers("felix_uptime_seconds")
+    started = f"max by (namespace, pod) (timestamp({uptime}) - {uptime})"
+    return annotation("Broker restarts", "orange", started, "{{namespace}}/{{pod}} has started")
 
 
 class Layout:

@@ -1,12 +1,13 @@
-"""The overview: whether the clusters are up, whether data is at risk, who is behind and what is busy. It fits one screen."""
+"""The overview: whether the clusters are up, whether data is at risk, who is behind and what is busy."""
 
 from grafana_foundation_sdk.builders import common, stat, table, timeseries
 from grafana_foundation_sdk.models import units
 from grafana_foundation_sdk.models.dashboard import DynamicConfigValue
 
 import conditions
+import incidents
 import stream
-from layout import Layout, cluster_variables
+from layout import Layout, broker_starts, cluster_variables
 from panels import BYTES_HELP, Column, colours, figures, graph, list_legend, tile, with_widths
 from promql import by_stream, in_last_hour, of_brokers, of_clusters, rate, recent, with_cluster
 
@@ -17,11 +18,16 @@ TOP = 10
 def build() -> Layout:
     # Releases have had this uid since they had only one dashboard for brokers.
     layout = Layout("felix-broker", "Overview", "Health and traffic of FelixClusters.", cluster_variables())
+    layout.dashboard.annotation(broker_starts())
     layout.line(3, *availability(), data_at_risk(), conditions.count_of_failing())
     layout.line(3, conditions.count_of_backups(), *backlogs(), stream.dropped_records(of_brokers))
     layout.line(3, *warnings(), *counts())
-    layout.line(6, *(panel.legend(list_legend()) for panel in [*traffic(), records_dropped()]))
-    layout.line(6, conditions.failing(), busiest_streams(), largest_lags().legend(list_legend()), widths=[8, 9, 7])
+    records, in_bytes, latency = (panel.legend(list_legend()) for panel in traffic())
+    layout.line(6, incidents.firing_alerts(), incidents.missing_brokers(), conditions.failing(), widths=[10, 6, 8])
+    layout.line(6, incidents.streams_that_drop(), records, latency, widths=[13, 5, 6])
+    # The first screen ends here.
+    lags, drops = (panel.legend(list_legend()) for panel in (largest_lags(), records_dropped()))
+    layout.line(7, busiest_streams(), in_bytes, lags, drops, widths=[9, 5, 5, 5])
     return layout
 
 
@@ -118,7 +124,7 @@ def warnings() -> list[stat.Panel]:
             "UDP drops, 1 h",
             "Packets that the kernel dropped in the last hour because a broker's receive buffer was full. QUIC sends them again. "
             "A burst drops a few, so the tile turns yellow only at 1,000. See the brokers' details.",
-            {"packets": in_last_hour(of_brokers("felix_udp_receive_dropped_packets_total"))},
+            {"packets": in_last_hour(of_brokers("felix_udp_receive_dropped_packets_total"), "port")},
         ).thresholds(colours("green", yellow=1000)),
         tile(
             "Certificate expires in",
@@ -174,8 +180,6 @@ def traffic() -> list[timeseries.Panel]:
 def busiest_streams() -> table.Panel:
     published, delivered = (by_stream(rate(of_brokers(f"felix_stream_{way}_bytes_total"))) for way in ("published", "delivered"))
     busiest = f"topk({TOP}, {published} + {delivered})"
-    line = "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}&var-stream=${__data.fields.Stream}"
-    link = {"title": "Open this stream", "url": f"/d/{stream.UID}?${{datasource:queryparam}}&{line}&${{__url_time_range}}"}
     panel = (
         figures(
             "Busiest streams",
@@ -188,9 +192,8 @@ def busiest_streams() -> table.Panel:
         )
         .filterable(False)
         .sort_by([common.TableSortByFieldState().display_name("Published").desc(True)])
-        .override_by_name("Stream", [DynamicConfigValue("links", [link])])
     )
-    return with_widths(panel, Cluster=80, Namespace=105, Published=110, Delivered=110)
+    return with_widths(stream.linked(panel), Cluster=80, Namespace=105, Published=110, Delivered=110)
 
 
 def largest(query: str, label: str) -> str:
@@ -212,6 +215,6 @@ def records_dropped() -> timeseries.Panel:
     return graph(
         "Records dropped",
         f"Records that slow subscriptions were not given, for the {TOP} streams and policies that drop most.",
-        {"{{policy}} " + stream.NAME: largest(rate(of_brokers("felix_subscribe_dropped_total")), "policy")},
+        {"{{policy}} " + stream.NAME: largest(rate(of_brokers("felix_subscribe_dropped_total")) + " > 0", "policy")},
         units.RecordsPerSecond,
-    ).no_value("no subscriber of a memory stream")
+    ).no_value("no drop is reported")

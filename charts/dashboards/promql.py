@@ -28,6 +28,13 @@ def with_cluster(query: str) -> str:
     return f'label_replace({query}, "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+")'
 
 
+def with_text(query: str, label: str, text: str, *sources: str) -> str:
+    """Adds a label whose text has the values of other labels as $1, $2 and so on."""
+    names = ", ".join(f'"{source}"' for source in sources)
+    pattern = ",".join("(.*)" for _ in sources)
+    return f'label_replace(label_join({query}, "{label}", ",", {names}), "{label}", "{text}", "{label}", "{pattern}")'
+
+
 def rate(series: str) -> str:
     """The increase of a counter per second."""
     return f"rate({series}[$__rate_interval])"
@@ -38,10 +45,23 @@ def increase(series: str) -> str:
     return f"increase({series}[$__rate_interval])"
 
 
-def in_last_hour(series: str) -> str:
-    """The increase of all these counters. It is 0 if brokers have none of them, and has no value while no broker is scraped."""
+def events_in_last_hour(series: str, *labels: str) -> str:
+    """The increase of each counter of brokers, with what a new one had in its first sample. `labels` are the counter's own.
+
+    The head of the chart's alerts.yaml explains how a new counter is told from one that Prometheus has only begun to scrape.
+    """
+    uptime, ignoring = of_brokers("felix_uptime_seconds"), f"ignoring ({', '.join(labels)})"
+    of_new_broker = f"{recent(series)} and {ignoring} {recent(uptime)} < 3600"
+    has_fewer_samples = f"count_over_time({series}[1h]) < {ignoring} group_left () count_over_time({uptime}[1h])"
+    of_new_series = f"{recent(series)} and ({has_fewer_samples}) unless count_over_time({series}[5m] offset 1h)"
+    # The increase is the larger figure if it includes the time before a restart.
+    return f"increase({series}[1h]) > {recent(series)} or {of_new_broker} or {of_new_series} or increase({series}[1h])"
+
+
+def in_last_hour(series: str, *labels: str) -> str:
+    """The events of all these counters. It is 0 if brokers have none of them, and has no value while no broker is scraped."""
     scraped = recent(of_brokers("felix_ready"))
-    return f"sum(increase({series}[1h]) or 0 * {scraped}) and on () {scraped}"
+    return f"sum({events_in_last_hour(series, *labels)} or 0 * {scraped}) and on () {scraped}"
 
 
 def by_stream(query: str, *labels: str, aggregation: str = "sum") -> str:

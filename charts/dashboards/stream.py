@@ -2,10 +2,11 @@
 
 from collections.abc import Callable
 
-from grafana_foundation_sdk.builders import stat
+from grafana_foundation_sdk.builders import stat, table
 from grafana_foundation_sdk.models import units
+from grafana_foundation_sdk.models.dashboard import DynamicConfigValue
 
-from layout import Layout, cluster_variables, variable
+from layout import Layout, broker_starts, cluster_variables, variable
 from panels import BYTES_HELP, Panel, colours, graph, tile
 from promql import by_stream, in_last_hour, of_brokers, rate, recent
 
@@ -21,6 +22,7 @@ def build() -> Layout:
     named = of_brokers("felix_stream_stored_bytes", 'stream!~"_others|__kafka_groups"')
     variables = [*cluster_variables(), variable("stream", "Stream, or several to compare them", named, "stream")]
     layout = Layout(UID, "Stream", "Traffic, storage, subscriptions and consumer groups of a stream.", variables)
+    layout.dashboard.annotation(broker_starts())
     layout.line(3, *rate_tiles())
     layout.line(3, *tiles())
     layout.section("Traffic and storage", *traffic())
@@ -28,6 +30,13 @@ def build() -> Layout:
     layout.section("Consumer groups", *groups())
     layout.section("Delayed jobs, ids, transactions and memory", *state())
     return layout
+
+
+def linked(panel: table.Panel) -> table.Panel:
+    """Lets the column Stream lead to this dashboard. The table also needs the columns Namespace and Cluster."""
+    line = "var-namespace=${__data.fields.Namespace}&var-cluster=${__data.fields.Cluster}&var-stream=${__data.fields.Stream}"
+    link = {"title": "Open this stream", "url": f"/d/{UID}?${{datasource:queryparam}}&{line}&${{__url_time_range}}"}
+    return panel.override_by_name("Stream", [DynamicConfigValue("links", [link])])
 
 
 def of_stream(metric: str) -> str:
@@ -60,7 +69,7 @@ def dropped_records(select: Callable[[str], str]) -> stat.Panel:
     return tile(
         "Records dropped, 1 h",
         "Records that subscriptions were not given in the last hour. Each is also reported to its subscriber as a gap.",
-        {"dropped": in_last_hour(select("felix_subscribe_dropped_total"))},
+        {"dropped": in_last_hour(select("felix_subscribe_dropped_total"), "stream", "policy")},
     ).thresholds(colours("green", red=1))
 
 
@@ -153,7 +162,7 @@ def subscriptions() -> list[Panel]:
             "Records that slow subscriptions were not given, by policy. Gaps still open count too.",
             {"{{policy}} " + NAME: by_stream(rate(of_stream("felix_subscribe_dropped_total")), "policy")},
             units.RecordsPerSecond,
-        ).no_value("no subscriber of a memory stream"),
+        ).no_value("not a memory stream"),
     ]
 
 

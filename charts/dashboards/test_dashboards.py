@@ -56,8 +56,9 @@ def test_panels_fill_the_grid_and_do_not_overlap(name: str) -> None:
     assert sum(place.w * place.h for _, place in placed) == COLUMNS * max(place.y + place.h for _, place in placed)
 
 
-def test_the_overview_fits_one_screen() -> None:
-    assert max(place.y + place.h for _, place in places("broker.json")) <= SCREEN_LINES
+def test_only_details_of_the_traffic_are_below_the_first_screen_of_the_overview() -> None:
+    below = [title for title, place in places("broker.json") if place.y + place.h > SCREEN_LINES]
+    assert below == ["Busiest streams", "Bytes", "Largest lags", "Records dropped"]
 
 
 def panels(name: str, kind: str) -> list[dict[str, Any]]:
@@ -97,6 +98,18 @@ def test_a_row_that_a_benchmark_has_not_reached_is_not_shown_as_a_rate_of_0() ->
             assert not re.search(unfiltered, target["expr"]), panel["title"]
 
 
+@each_dashboard
+def test_sweeps_have_a_dashboard_of_their_own(name: str) -> None:
+    """Beside a matrix, one of the two would leave its panels empty."""
+    queries = [target["expr"] for panel in json.loads(TEXTS[name])["panels"] for target in panel.get("targets", [])]
+    assert {"felix_benchmark_sweep_" in query for query in queries} == {name == "benchmark-sweeps.json"}
+
+
+@pytest.mark.parametrize("name", ["broker.json", "broker-details.json", "stream.json"])
+def test_the_graphs_of_brokers_mark_their_restarts(name: str) -> None:
+    assert [marks["name"] for marks in json.loads(TEXTS[name])["annotations"]["list"] if marks["enable"]] == ["Broker restarts"]
+
+
 @pytest.mark.parametrize("feature", ["backup", "compaction", "group_postponed", "kafka", "resource_condition"])
 def test_each_feature_has_a_panel(feature: str) -> None:
     assert any(f"felix_{feature}" in text for text in TEXTS.values())
@@ -108,6 +121,8 @@ def fitting_units(query: str) -> set[str]:
     is_rate = "rate(" in query or metric.endswith("_per_second")
     if query.startswith("count("):
         return {units.Short}
+    if "$figure" in query:  # Overrides give the other figures their units.
+        return {units.RecordsPerSecond}
     if " / " in query:  # A part of a whole, or an amount for each event.
         return {units.PercentUnit, units.Short, units.BytesIEC, units.Seconds}
     if metric.endswith("_ratio"):
@@ -153,6 +168,7 @@ def test_variables_are_defined_before_their_use_and_each_is_used(name: str) -> N
         assert variables_in(variable) <= defined, variable["name"]
         defined.add(variable["name"])
     assert variables_in(dashboard["panels"]) == defined
+    assert variables_in(dashboard["annotations"]) <= defined
     assert {panel["repeat"] for panel in dashboard["panels"] if "repeat" in panel} <= defined
     # Several values are joined into a regular expression.
     assert not re.search(r'\w=\\"\(?\$', TEXTS[name])
@@ -168,12 +184,13 @@ def test_each_dashboard_links_to_all_others_with_its_variables_and_time(name: st
         assert set(link.tags) <= set(read(other).tags or []), other
 
 
-def test_the_link_of_a_stream_sets_variables_that_exist_from_columns_that_exist() -> None:
-    [url] = re.findall(r'"url": "(/d/[^"]+)"', TEXTS["broker.json"])
+@pytest.mark.parametrize("title", ["Busiest streams", "Who loses records?"])
+def test_the_link_of_a_stream_sets_variables_that_exist_from_columns_that_exist(title: str) -> None:
+    [table] = (panel for panel in panels("broker.json", "table") if panel["title"] == title)
+    [url] = re.findall(r'"url": "(/d/[^"]+)"', json.dumps(table))
     target = read("stream.json")
     assert url.startswith(f"/d/{target.uid}?")
     assert set(re.findall(r"var-(\w+)=", url)) | {"datasource"} == {choice.name for choice in target.templating.list_val or []}
-    [table] = (panel for panel in json.loads(TEXTS["broker.json"])["panels"] if panel["title"] == "Busiest streams")
     titles = json.dumps(table["transformations"])
     for column in re.findall(r"__data\.fields\.(\w+)", url):
         assert f'"{column}"' in titles

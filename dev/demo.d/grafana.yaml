@@ -77,6 +77,8 @@ spec:
           projected:
             sources:
               - configMap: {name: felix-dashboard-benchmark}
+              - configMap: {name: felix-dashboard-benchmark-history}
+              - configMap: {name: felix-dashboard-benchmark-sweeps}
               - configMap: {name: felix-dashboard-broker}
               - configMap: {name: felix-dashboard-broker-details}
               - configMap: {name: felix-dashboard-stream}
