@@ -66,21 +66,21 @@ async function draw(page, view, range, picture) {
   const errors = [];
   page.on("pageerror", (error) => errors.push(error.message));
   const dashboard = JSON.parse(fs.readFileSync(path.join(DASHBOARDS, view.file), "utf8"));
-  const panels = await page.evaluate((what) => window.draw(what), { dashboard, chosen: view.chosen ?? {}, range });
+  const drawn = await page.evaluate((what) => window.draw(what), { dashboard, chosen: view.chosen ?? {}, range });
   const { height } = await page.locator("#dashboard").boundingBox();
   await page.setViewportSize({ width: VIEWPORT.width, height });
   await page.waitForFunction(() => !document.querySelector("#dashboard svg:empty"));
   await page.screenshot({ path: picture });
-  return [...errors, ...faults(panels, view)];
+  return [...errors, ...faults(drawn, view)];
 }
 
 async function main(prometheus, folder, sceneName, end = Math.floor(Date.now() / 1000)) {
   const { seconds, views } = scenes[sceneName];
-  const range = { start: end - seconds, end: Number(end), step: STEP_SECONDS };
   const { script, style } = await bundle();
   const browser = await chromium.launch({ executablePath: process.env.CHROMIUM, args: BROWSER_FLAGS });
   let failed = 0;
   for (const [name, view] of Object.entries(views)) {
+    const range = { start: end - (view.seconds ?? seconds), end: Number(end), step: STEP_SECONDS };
     const page = await browser.newPage({ viewport: VIEWPORT, locale: "en-US" });
     page.setDefaultTimeout(TIMEOUT_MS);
     await page.route("**", (route) => answer(route, prometheus));

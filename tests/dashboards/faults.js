@@ -1,7 +1,7 @@
 // Decides what is wrong with a dashboard that was drawn.
 
-/** Describes each fault in the reports of a dashboard's panels. `view` is one of scenes.js. */
-function faults(panels, view) {
+/** Describes each fault in the reports of a dashboard's panels and in its marks. `view` is one of scenes.js. */
+function faults({ panels, marks }, view) {
   const found = [];
   const shown = new Map();
   for (const { title, hasData, cutTitles, figures } of panels) {
@@ -25,6 +25,24 @@ function faults(panels, view) {
     const value = shown.get(name) ?? null;
     if (value === null || value < lowest || value > highest) {
       found.push(`"${name}" shows ${value ?? "no data"}, and should show ${lowest} to ${highest}`);
+    }
+  }
+  for (const [title, patterns] of Object.entries(view.lines ?? {})) {
+    const lines = panels.find((panel) => panel.title === title)?.lines ?? [];
+    for (const pattern of patterns.filter((pattern) => !lines.some((line) => pattern.test(line)))) {
+      found.push(`the panel "${title}" lacks ${pattern}, and has ${JSON.stringify(lines)}`);
+    }
+  }
+  for (const [title, expected] of Object.entries(view.lineCounts ?? {})) {
+    const lines = panels.find((panel) => panel.title === title)?.lines ?? [];
+    if (lines.length !== expected) {
+      found.push(`the panel "${title}" should have ${expected} lines, and has ${JSON.stringify(lines)}`);
+    }
+  }
+  for (const [name, [lowest, highest]] of Object.entries(view.marks ?? {})) {
+    const count = marks.filter((mark) => mark.name === name).length;
+    if (count < lowest || count > highest) {
+      found.push(`the annotation "${name}" has ${count} marks, and should have ${lowest} to ${highest}`);
     }
   }
   return found;

@@ -8,7 +8,8 @@ import { flushSync } from "react-dom";
 import { createRoot } from "react-dom/client";
 import { load, theme } from "./data.js";
 import { Panel } from "./panel.jsx";
-import { resolveVariables, substitute } from "./prometheus.js";
+import { annotations, resolveVariables, substitute } from "./prometheus.js";
+import { withRepeats } from "./repeat.js";
 
 // Grafana's grid, in pixels.
 const COLUMNS = 24;
@@ -16,7 +17,7 @@ const LINE_HEIGHT = 38;
 const GAP = 8;
 const MARGIN = 16;
 
-function Dashboard({ panels, contents, variables, range }) {
+function Dashboard({ panels, contents, variables, range, marks }) {
   const columnWidth = (window.innerWidth - 2 * MARGIN + GAP) / COLUMNS;
   const lines = Math.max(...panels.map(({ gridPos }) => gridPos.y + gridPos.h));
   const place = (panel) => {
@@ -28,7 +29,7 @@ function Dashboard({ panels, contents, variables, range }) {
         {panel.type === "row" ? (
           <h5>{substitute(panel.title, variables)}</h5>
         ) : (
-          <Panel panel={panel} content={contents.get(panel)} range={range} {...size} />
+          <Panel panel={panel} content={contents.get(panel)} range={range} marks={marks} {...size} />
         )}
       </div>
     );
@@ -59,12 +60,18 @@ function cutTitles(panel) {
   return [...titles].filter((title) => title.scrollWidth > title.clientWidth).map((title) => title.textContent);
 }
 
-function report(panel, { hasData, figures }) {
+/** The values of each line of a table, with spaces between them. */
+function linesOf({ length, fields }) {
+  return Array.from({ length }, (_, line) => fields.map(({ values }) => values[line]).join(" "));
+}
+
+function report(panel, { hasData, figures, frames }) {
   const green = theme.visualization.getColorByName("green").toLowerCase();
   return {
     title: panel.title,
     hasData,
     cutTitles: cutTitles(panel),
+    lines: panel.type === "timeseries" ? frames.map(({ fields }) => fields[1].config.displayNameFromDS) : frames.flatMap(linesOf),
     figures: figures.map(({ display, colIndex }) => ({
       legend: display.title ?? panel.targets[0].legendFormat,
       // Grafana's figure for a tile without data has no column, and the value 0.
@@ -74,11 +81,13 @@ function report(panel, { hasData, figures }) {
   };
 }
 
-/** Draws the dashboard, and returns a report for each panel. `range` has the seconds `start`, `end` and `step`. */
+/** Draws the dashboard, and returns its marks and a report for each panel. `range` has the seconds `start`, `end` and `step`. */
 window.draw = async ({ dashboard, chosen, range }) => {
-  const variables = await resolveVariables(dashboard, chosen, range);
+  const { variables, options } = await resolveVariables(dashboard, chosen, range);
+  const panels = withRepeats(dashboard.panels, options);
+  const marks = await annotations(dashboard, variables, range);
   const contents = new Map();
-  for (const panel of dashboard.panels.filter(({ type }) => type !== "row")) {
+  for (const panel of panels.filter(({ type }) => type !== "row")) {
     try {
       contents.set(panel, await load(panel, variables, range));
     } catch (error) {
@@ -88,7 +97,9 @@ window.draw = async ({ dashboard, chosen, range }) => {
   // Grafana measures its texts, so the font has to be there first.
   await Promise.all(["400", "500"].map((weight) => document.fonts.load(`${weight} 14px Inter`)));
   const root = createRoot(document.getElementById("root"));
-  flushSync(() => root.render(<Dashboard panels={dashboard.panels} contents={contents} variables={variables} range={range} />));
+  flushSync(() =>
+    root.render(<Dashboard panels={panels} contents={contents} variables={variables} range={range} marks={marks} />),
+  );
   await untilGraphsAreDrawn(contents);
-  return [...contents].map(([panel, content]) => report(panel, content));
+  return { panels: [...contents].map(([panel, content]) => report(panel, content)), marks };
 };

@@ -2,6 +2,7 @@
 
 import { dateTime, getDisplayValueAlignmentFactors } from "@grafana/data";
 import { BigValue, PanelChrome, Table, TimeSeries, VizRepeater } from "@grafana/ui";
+import { useLayoutEffect } from "react";
 import { theme } from "./data.js";
 
 function Tile({ panel: { options }, content: { frames, figures }, width, height }) {
@@ -34,7 +35,25 @@ function Tile({ panel: { options }, content: { frames, figures }, width, height 
   );
 }
 
-function Graph({ panel: { options }, content: { frames }, range, width, height }) {
+/** Only Grafana's server has the plugin that draws annotations. This draws the same dashed lines. */
+function Marks({ config, marks }) {
+  useLayoutEffect(() => {
+    config.addHook("draw", (plot) => {
+      const { ctx, bbox } = plot;
+      ctx.save();
+      ctx.setLineDash([5, 5]);
+      for (const { time, colour } of marks) {
+        const x = plot.valToPos(time, "x", true);
+        ctx.strokeStyle = theme.visualization.getColorByName(colour);
+        ctx.stroke(new Path2D(`M ${x} ${bbox.top} v ${bbox.height}`));
+      }
+      ctx.restore();
+    });
+  }, [config, marks]);
+  return null;
+}
+
+function Graph({ panel: { options }, content: { frames }, range, marks, width, height }) {
   const from = dateTime(range.start * 1000);
   const to = dateTime(range.end * 1000);
   return (
@@ -47,7 +66,9 @@ function Graph({ panel: { options }, content: { frames }, range, width, height }
       options={options}
       width={width}
       height={height}
-    />
+    >
+      {(config) => <Marks config={config} marks={marks} />}
+    </TimeSeries>
   );
 }
 
@@ -76,12 +97,12 @@ function Body(properties) {
   );
 }
 
-export function Panel({ panel, content, range, width, height }) {
+export function Panel({ panel, content, range, marks, width, height }) {
   const padding = panel.type === "timeseries" ? "md" : "none";
   return (
     <PanelChrome title={panel.title} description={panel.description} padding={padding} width={width} height={height}>
       {(innerWidth, innerHeight) => (
-        <Body panel={panel} content={content} range={range} width={innerWidth} height={innerHeight} />
+        <Body panel={panel} content={content} range={range} marks={marks} width={innerWidth} height={innerHeight} />
       )}
     </PanelChrome>
   );
