@@ -451,16 +451,13 @@ groups:
             {{ range printf "topk(10, max by (row, figure) (felix_benchmark_threshold_missed%s) == 1)" $of | query | sortByLabel "row" -}}
             Row "{{ .Labels.row }}" has missed its limit for {{ .Labels.figure }}. {{ end -}}
             `kubectl describe felixbenchmark {{ $labels.benchmark }} -n {{ $labels.namespace }}` has the details.
-      # The three parts are a run that is late, a schedule that can create none, and a run that waits for a person. Two hours leave
-      # time for a long run, and for others that have their turn. Only a schedule lacks the condition Complete.
+      # Two hours leave time for a long run, and for others that have their turn. Only a schedule lacks the condition Complete.
       - alert: FelixBenchmarkOverdue
         expr: |-
           group by (namespace, felix_cluster, benchmark) (
             time() - felix_benchmark_next_run_timestamp_seconds > 7200
             or label_replace(felix_resource_condition{kind="FelixBenchmark",condition="Ready",status="False"}, "benchmark", "$1", "name", "(.+)")
               unless on (namespace, name) felix_resource_condition{kind="FelixBenchmark",condition="Complete"}
-            or label_replace(felix_resource_condition{kind="FelixBenchmark",condition="Stalled",status="True",name=~".+-[0-9]{8,}"}, "benchmark", "$1", "name", "(.+)-[0-9]+")
-              and on (namespace, name) felix_resource_condition{kind="FelixBenchmark",condition="Failed",status="False"}
           )
         for: 15m
         labels:

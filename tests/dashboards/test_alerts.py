@@ -67,11 +67,10 @@ felix_group_lag_records{{{OF_RUN},group="workers"}} 9
 felix_group_members{{{OF_RUN},group="workers"}} 0
 felix_log_max_bytes_used_ratio{{{OF_RUN}}} 1
 """
-# The conditions of a schedule, of a run that has failed, of one that cannot start, and of one that runs.
+# The conditions of a schedule, of a run that has failed, and of one that runs.
 BENCHMARKS = {
     "invalid": {"Ready": False},
     "recovered-29985120": {"Ready": False, "Complete": False, "Failed": True, "Stalled": True},
-    "weekly-29985120": {"Ready": False, "Complete": False, "Failed": False, "Stalled": True},
     "nightly-29985120": {"Ready": False, "Complete": False, "Failed": False},
 }
 SAMPLES += "".join(
@@ -191,4 +190,4 @@ def test_a_failed_benchmark_names_its_rows_until_a_run_passes_or_it_is_old(prome
 
 
 def test_a_schedule_whose_runs_do_not_start_is_reported(prometheus: str) -> None:
-    assert labels(prometheus, "FelixBenchmarkOverdue", "benchmark") == [("invalid",), ("stuck",), ("weekly",)]
+    assert labels(prometheus, "FelixBenchmarkOverdue", "benchmark") == [("invalid",), ("stuck",)]
