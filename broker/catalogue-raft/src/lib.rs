@@ -13,7 +13,7 @@ mod voters;
 
 use std::collections::BTreeMap;
 
-use felix_catalogue::Zones;
+use felix_catalogue::FailureDomains;
 
 pub use codec::FileError;
 pub use log::Log;
@@ -36,8 +36,8 @@ pub trait Document: Clone {
     fn members(&self) -> BTreeMap<u64, Availability>;
 
     /// The zones of the members, over which the leader spreads the votes.
-    fn zones(&self) -> Zones {
-        Zones::default()
+    fn failure_domains(&self) -> FailureDomains {
+        FailureDomains::default()
     }
 }
 

@@ -251,9 +251,13 @@ impl<D: Document> RaftNode<D> {
         if must_step_down && let Some(successor) = log.voters().iter().copied().filter(can_lead).min() {
             self.node.transfer_leader(successor);
             self.advance();
-        } else if let Some(step) =
-            MembershipChange::next(raft.id, &log.members, &wanted, &document.zones(), is_caught_up)
-        {
+        } else if let Some(step) = MembershipChange::next(
+            raft.id,
+            &log.members,
+            &wanted,
+            &document.failure_domains(),
+            is_caught_up,
+        ) {
             self.node.propose_conf_change(step.encode(), step.change()).ok();
             self.advance();
         }

@@ -3,7 +3,7 @@
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use felix_catalogue::Zones;
+use felix_catalogue::FailureDomains;
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 use crate::{
@@ -26,7 +26,7 @@ impl MembershipChange {
         leader: u64,
         now: &ConfState,
         wanted: &BTreeMap<u64, Availability>,
-        zones: &Zones,
+        zones: &FailureDomains,
         is_caught_up: impl Fn(u64) -> bool,
     ) -> Option<Self> {
         let others = || now.voters.iter().copied().filter(|id| *id != leader);
@@ -120,7 +120,7 @@ impl MembershipChange {
 
 /// Five voters survive the loss of two brokers. But three are chosen if only they survive the loss of any zone, for example with
 /// one broker in each of two zones and all others in a third.
-fn number_of_voters(wanted: &BTreeMap<u64, Availability>, zones: &Zones) -> usize {
+fn number_of_voters(wanted: &BTreeMap<u64, Availability>, zones: &FailureDomains) -> usize {
     let staying = wanted
         .iter()
         .filter(|(_, availability)| **availability != Availability::Leaving);
@@ -163,7 +163,7 @@ mod tests {
         settle_in_zones(
             ConfState::from((1..=voters, [])),
             &wanted,
-            &Zones::default(),
+            &FailureDomains::default(),
             down,
         )
         .voters
@@ -172,7 +172,7 @@ mod tests {
     fn settle_in_zones(
         mut now: ConfState,
         wanted: &BTreeMap<u64, Availability>,
-        zones: &Zones,
+        zones: &FailureDomains,
         down: &[u64],
     ) -> ConfState {
         for _ in 0..40 {
@@ -221,13 +221,15 @@ mod tests {
             // Each layout has two bits for the zone of each member. The step is a prime, so that all bits vary.
             for layout in (0..1_usize << (2 * members)).step_by(if members <= 5 { 1 } else { 211 }) {
                 let zone_of = |id: u64| (layout >> (2 * (id - 1))) & 3;
-                let zones = Zones::new((1..=members).map(|id| (id, ["a", "b", "c", "d"][zone_of(id)])));
+                let zones =
+                    FailureDomains::new((1..=members).map(|id| (id, ["a", "b", "c", "d"][zone_of(id)])));
                 let with = |marked: &[u64], mark| {
                     let availability = |id| if marked.contains(&id) { mark } else { Available };
                     BTreeMap::from_iter((1..=members).map(|id| (id, availability(id))))
                 };
                 let all = with(&[], Available);
-                let before = settle_in_zones(ConfState::from(([1], [])), &all, &Zones::default(), &[]);
+                let before =
+                    settle_in_zones(ConfState::from(([1], [])), &all, &FailureDomains::default(), &[]);
                 // A voter that lags must not make the changes go on for ever.
                 let lagging = settle_in_zones(before, &all, &zones, &[2]);
                 let mut now = settle_in_zones(lagging, &all, &zones, &[]);

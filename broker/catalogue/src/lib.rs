@@ -6,6 +6,7 @@
 
 mod catalogue;
 mod charge;
+mod failure_domains;
 mod file;
 mod reader_room;
 mod reserve;
@@ -13,7 +14,6 @@ mod spec;
 mod status;
 mod store;
 mod stuck_keys;
-mod zones;
 
 pub use catalogue::{
     Announcement, BeginRestore, BudgetRefusal, Catalogue, Change, ChangeError, Contact, GroupNames, Growth,
@@ -23,6 +23,7 @@ pub use catalogue::{
     VolumeRoom, WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_zone, kafka_node_id,
 };
 pub use charge::{CHARGE_PER_ID, Resources};
+pub use failure_domains::FailureDomains;
 pub use felix_fields::{MAX_AGE_SECONDS, Release};
 pub use file::{FileStore, OpenError};
 pub use reader_room::{
@@ -37,4 +38,3 @@ pub use spec::{
 pub use status::{BrokerStatus, BrokerStatuses, LeaderStatus, ReplicaStatus, Voters};
 pub use store::{CatchUpFuture, Store, SwapError, SwapFuture};
 pub use stuck_keys::StuckJob;
-pub use zones::Zones;

@@ -129,11 +129,11 @@ impl Catalogue {
         unreachable: &[u64],
     ) -> Result<(), SpecError> {
         let mut queue = self.brokers_for_replicas(unreachable)?;
-        let zones = self.zones();
+        let domains = self.failure_domains();
         let mut of_stream = Counts::leaders(&*shards);
         let mut of_class = Counts::leaders(self.shards_of(StreamClass::Quorum));
         for shard in shards.iter_mut().filter(|shard| shard.replicas.is_none()) {
-            let group = zones.choose_group(REPLICATION_FACTOR, &queue);
+            let group = domains.choose_group(REPLICATION_FACTOR, &queue);
             queue.sort_by_key(|node_id| group.contains(node_id));
             let mut chosen: [u64; REPLICATION_FACTOR] =
                 std::array::from_fn(|index| group.get(index).copied().unwrap_or_default());

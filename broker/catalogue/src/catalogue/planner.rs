@@ -5,7 +5,7 @@
 use std::{cmp::Reverse, collections::BTreeSet};
 
 use super::{Catalogue, ReplicaEntry, ShardEntry, ShardRef, StreamEntry, placement::Counts, room::Rooms};
-use crate::{StreamClass, Zones};
+use crate::{FailureDomains, StreamClass};
 
 /// Maximum number of concurrent moves for each class. All moves share one rate limit, so this bounds only the memory and the open
 /// files.
@@ -28,7 +28,7 @@ struct Brokers<'a> {
     /// The brokers that are neither silent nor draining. Unlike `targets`, this includes those that are just restarting.
     accepting: Vec<u64>,
     draining: Vec<u64>,
-    zones: Zones,
+    domains: FailureDomains,
     /// The brokers that have had no space for a replica of a quorum shard.
     full: &'a BTreeSet<u64>,
     /// See [`Catalogue::stand_ins`].
@@ -41,9 +41,9 @@ struct Brokers<'a> {
 impl Brokers<'_> {
     /// Whether `to` is in one of the best zones for the replica that leaves `from`. If the better broker is full or
     /// is restarting, the move waits for it, because zones count before balance and before a quick drain.
-    fn is_best_zone(&self, shard: &ShardEntry, from: u64, to: u64) -> bool {
+    fn is_best_domain(&self, shard: &ShardEntry, from: u64, to: u64) -> bool {
         let candidates = [to].into_iter().chain(self.accepting.iter().copied());
-        self.zones.choose(&shard.brokers_beside(from), candidates) == Some(to)
+        self.domains.choose(&shard.brokers_beside(from), candidates) == Some(to)
     }
 
     /// Whether a drain or the balance may take a replica of this stream from a broker.
@@ -90,7 +90,7 @@ impl Catalogue {
             targets,
             accepting,
             draining,
-            zones: self.zones(),
+            domains: self.failure_domains(),
             full,
             stand_ins: self.stand_ins(&[]),
         };
@@ -151,7 +151,7 @@ impl Catalogue {
                 let mut targets = with_space.clone();
                 let latest = self.shard(&at);
                 targets.retain(|to| {
-                    latest.is_some_and(|shard| brokers.is_best_zone(shard, replica.broker, *to))
+                    latest.is_some_and(|shard| brokers.is_best_domain(shard, replica.broker, *to))
                 });
                 match self.choose_target(&at, replica.broker, &targets, &mut counts) {
                     Some(to) => self.begin_move(&at, replica.broker, to),
@@ -174,7 +174,7 @@ impl Catalogue {
         let mut free = targets.to_vec();
         free.retain(|node_id| self.is_free_of(*node_id, entry, at.shard));
         free.sort_by_key(|node_id| counts.of(*node_id));
-        let chosen = self.zones().choose(&shard.brokers_beside(from), free);
+        let chosen = self.failure_domains().choose(&shard.brokers_beside(from), free);
         chosen.inspect(|node_id| counts.add(*node_id, 1))
     }
 
@@ -220,7 +220,7 @@ impl Catalogue {
                 let mut sources = shard.replicas.as_ref()?.brokers();
                 let can_move =
                     || !shard.is_moving() && shard.holders().all(|node_id| brokers.up.contains(&node_id));
-                if !brokers.zones.has_majority_in_one(&sources) || !can_move() {
+                if !brokers.domains.has_majority_in_one(&sources) || !can_move() {
                     return None;
                 }
                 let is_free = |to: &u64| !brokers.is_full(class, *to) && self.is_free_of(*to, entry, number);
@@ -229,7 +229,7 @@ impl Catalogue {
                 sources.into_iter().find_map(|from| {
                     // The source is the first candidate, so only a better zone wins.
                     let candidates = [from].into_iter().chain(targets.iter().copied().filter(is_free));
-                    let to = brokers.zones.choose(&shard.brokers_beside(from), candidates)?;
+                    let to = brokers.domains.choose(&shard.brokers_beside(from), candidates)?;
                     (to != from).then(|| (ShardRef::new(name, entry, number), from, to))
                 })
             })
@@ -254,7 +254,7 @@ impl Catalogue {
             .flat_map(|from| targets.iter().map(move |to| (*from, *to)));
         pairs.find(|&(from, to)| {
             let may_move =
-                |shard: &ShardEntry| shard.is_held_by(from) && brokers.is_best_zone(shard, from, to);
+                |shard: &ShardEntry| shard.is_held_by(from) && brokers.is_best_domain(shard, from, to);
             let fitting = self.streams.iter().filter(|(name, entry)| {
                 entry.spec.class == class && brokers.may_take(name, from) && fits(rooms, entry, to)
             });
@@ -280,7 +280,7 @@ impl Catalogue {
             !shard.is_moving()
                 && shard.is_held_by(from)
                 && shard.holders().all(is_there)
-                && brokers.is_best_zone(shard, from, to)
+                && brokers.is_best_domain(shard, from, to)
         };
         let streams = self.streams.iter().filter(|(name, entry)| {
             entry.spec.class == class && brokers.may_take(name, from) && fits(rooms, entry, to)

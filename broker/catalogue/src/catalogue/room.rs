@@ -148,11 +148,11 @@ impl Catalogue {
                 && !unreachable.contains(broker)
                 && !stand_ins.contains(broker)
         });
-        let zones = self.zones();
+        let domains = self.failure_domains();
         let mut leaders = Counts::leaders(&*placed);
         for shard in new {
             brokers.sort_by_key(|broker| Reverse(rooms.get(broker).map(VolumeRoom::free_bytes)));
-            let group = zones.choose_group(REPLICATION_FACTOR, &brokers);
+            let group = domains.choose_group(REPLICATION_FACTOR, &brokers);
             if shard.replicas.is_none() {
                 shard.broker = brokers.first().copied().unwrap_or(shard.broker);
             } else if let Ok(mut chosen) = <[u64; REPLICATION_FACTOR]>::try_from(group) {

@@ -1,7 +1,7 @@
 //! The zones of the brokers in the catalogue.
 
 use super::{Catalogue, ChangeError, Replicas};
-use crate::{SpecError, StreamClass, Zones};
+use crate::{FailureDomains, SpecError, StreamClass};
 
 /// What a zone's name must be, for messages. Every value of a Kubernetes label but the empty one is such a name.
 pub const ZONE_GRAMMAR: &str = "1 to 63 letters, digits, dashes, dots and underscores, such as eu-west-1a";
@@ -14,9 +14,9 @@ pub fn is_zone(name: &str) -> bool {
 
 impl Catalogue {
     /// The zones of all brokers.
-    pub fn zones(&self) -> Zones {
+    pub fn failure_domains(&self) -> FailureDomains {
         let members = self.members().iter();
-        Zones::new(members.filter_map(|(node_id, member)| Some((*node_id, member.zone.as_deref()?))))
+        FailureDomains::new(members.filter_map(|(node_id, member)| Some((*node_id, member.zone.as_deref()?))))
     }
 
     /// Sets or removes the zone of a broker. The planner then moves the replicas that this leaves badly spread.
@@ -42,7 +42,7 @@ impl Catalogue {
     /// The number of quorum shards with a majority of their replicas in one zone. A shard that moves out of it counts until the
     /// move is finished.
     pub fn shards_with_zone_majority(&self) -> usize {
-        let zones = self.zones();
+        let zones = self.failure_domains();
         let has_one = |replicas: &&Replicas| {
             let voters = replicas.all().filter(|replica| replicas.has_voted(*replica));
             let voters: Vec<_> = voters.map(|replica| replica.broker).collect();

@@ -49,8 +49,8 @@ impl Document for CatalogueState {
             .collect()
     }
 
-    fn zones(&self) -> felix_catalogue::Zones {
-        self.0.zones()
+    fn failure_domains(&self) -> felix_catalogue::FailureDomains {
+        self.0.failure_domains()
     }
 }
 

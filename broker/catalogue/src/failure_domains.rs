@@ -1,17 +1,17 @@
 //! Chooses brokers so that one zone holds as few members of a Raft group as possible. New shards, moves, repairs and the
-//! catalogue's voters all use [`Zones::choose`], and differ only in the order of their candidates.
+//! catalogue's voters all use [`FailureDomains::choose`], and differ only in the order of their candidates.
 
 use std::collections::BTreeMap;
 
 /// Which brokers fail together. A broker without a zone counts as the only one in a zone of its own, so a cluster without zones
 /// always gets its first candidate.
 #[derive(Clone, Debug, Default)]
-pub struct Zones {
+pub struct FailureDomains {
     /// By node id, a number that the brokers of one zone share.
     numbers: BTreeMap<u64, usize>,
 }
 
-impl Zones {
+impl FailureDomains {
     /// Takes node ids with the names of their zones, in which letter case does not matter.
     pub fn new<'a>(zones: impl IntoIterator<Item = (u64, &'a str)>) -> Self {
         let zones: Vec<_> = zones.into_iter().collect();
