@@ -1,5 +1,7 @@
 //! A cluster of several brokers, as one of them sees it.
 
+use std::collections::BTreeMap;
+
 use serde::{Deserialize, Serialize};
 
 /// The response of `GET /api/v1/cluster`, and of the requests that change members.
@@ -36,6 +38,9 @@ pub struct ClusterStatus {
     /// Number of quorum shards with a majority of their replicas in one zone. Brokers that know no zones leave it out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shards_with_zone_majority: Option<usize>,
+    /// Number of quorum shards with a majority of their replicas on one node. Brokers leave it out while they cannot store nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub shards_with_node_majority: Option<usize>,
     /// All members, including those that are down, ordered by name.
     #[serde(default)]
     pub brokers: Vec<Member>,
@@ -77,6 +82,9 @@ pub struct Member {
     /// The zone that it runs in, if the catalogue has one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone: Option<String>,
+    /// The machine that it runs on, if the catalogue has one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub node: Option<String>,
     /// Whether it votes in the catalogue's Raft group. Otherwise it is a learner.
     pub voter: bool,
     /// Whether it is reachable and may serve its shards.
@@ -113,6 +121,14 @@ impl Member {
 pub struct PutZone {
     /// The name of the zone.
     pub zone: String,
+}
+
+/// The body of `PATCH /api/v1/cluster/nodes`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct PatchNodes {
+    /// By the id of a broker, the name of its node. `None` removes the node, and other brokers keep theirs.
+    pub nodes: BTreeMap<String, Option<String>>,
 }
 
 /// The response of `GET /api/v1/cluster/may-stop` and `GET /api/v1/cluster/brokers/{id}/may-stop`.

@@ -37,7 +37,7 @@ pub use self::{
     },
     broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},
     client::{Client, Config},
-    cluster::{ClusterStatus, MayStop, Member, MemberState, PutZone},
+    cluster::{ClusterStatus, MayStop, Member, MemberState, PatchNodes, PutZone},
     error::{Error, ErrorBody, Setting},
     group::{
         Group, GroupKind, GroupList, GroupNames, GroupShard, GroupUsers, KAFKA_GROUP_PREFIX,

@@ -11,9 +11,9 @@ use tokio::sync::mpsc;
 use crate::{
     AbortTransaction, AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList,
     ClusterStatus, DeleteRecords, DeletedRecords, Error, GroupList, GroupNames, Growth, LimitsResponse,
-    MayStop, PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven, ReserveName,
-    ResetGroup, Restore, ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse, Transaction,
-    TransactionList, UnfinishedJobs, Upload,
+    MayStop, PatchNodes, PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven,
+    ReserveName, ResetGroup, Restore, ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse,
+    Transaction, TransactionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -388,6 +388,13 @@ impl Client {
             zone: zone.to_owned(),
         };
         self.call_with(Method::PUT, &(paths::member(id) + "/zone"), &request)
+            .await
+            .map(|IgnoredAny| ())
+    }
+
+    /// Sets the nodes of members in one change, so that no move is planned for a part of them.
+    pub async fn set_nodes(&self, request: &PatchNodes) -> Result<(), Error> {
+        self.call_with(Method::PATCH, &format!("{}/nodes", paths::CLUSTER), request)
             .await
             .map(|IgnoredAny| ())
     }

@@ -35,7 +35,7 @@ pub trait Document: Clone {
     /// The node ids of the desired members, none of which is 0. The leader changes the group's membership to match.
     fn members(&self) -> BTreeMap<u64, Availability>;
 
-    /// The zones of the members, over which the leader spreads the votes.
+    /// The zones and nodes of the members, over which the leader spreads the votes.
     fn failure_domains(&self) -> FailureDomains {
         FailureDomains::default()
     }

@@ -1,9 +1,9 @@
 //! Decides which members are voters: one in a group of one or two, three in a group of three or four, and five in a larger one.
-//! The others are learners. The voters are spread over zones. The membership changes by one member at a time.
+//! The others are learners. The voters are spread over zones and nodes. The membership changes by one member at a time.
 
 use std::{cmp::Reverse, collections::BTreeMap};
 
-use felix_catalogue::FailureDomains;
+use felix_catalogue::{Domain, FailureDomains};
 use raft::eraftpb::{ConfChange, ConfChangeType, ConfState};
 
 use crate::{
@@ -26,7 +26,7 @@ impl MembershipChange {
         leader: u64,
         now: &ConfState,
         wanted: &BTreeMap<u64, Availability>,
-        zones: &FailureDomains,
+        domains: &FailureDomains,
         is_caught_up: impl Fn(u64) -> bool,
     ) -> Option<Self> {
         let others = || now.voters.iter().copied().filter(|id| *id != leader);
@@ -45,24 +45,28 @@ impl MembershipChange {
             return Some(Self::MakeLearner(*new));
         }
         let voters = now.voters.len();
-        let size = number_of_voters(wanted, zones);
+        let size = number_of_voters(wanted, domains);
         let is_unfit = |id: &u64| wanted.get(id) != Some(&Availability::Available);
         let mut spare: Vec<_> = learners()
             .filter(|id| !is_unfit(id) && is_caught_up(*id))
             .collect();
         spare.sort_unstable();
         let fit: Vec<_> = now.voters.iter().copied().filter(|id| !is_unfit(id)).collect();
-        let best = zones.choose(&fit, spare.iter().copied());
+        let best = domains.choose(&fit, spare.iter().copied());
         let leaves_a_majority = |id: &u64| {
             1 + others()
                 .filter(|other| other != id && is_caught_up(*other))
                 .count()
                 > (voters - 1) / 2
         };
-        let in_zone_of = |id: u64| zones.count_in_zone_of(id, &fit);
-        let weakest = others()
-            .filter(leaves_a_majority)
-            .min_by_key(|id| (!is_unfit(id), Reverse(in_zone_of(*id)), is_caught_up(*id), *id));
+        let weakest = others().filter(leaves_a_majority).min_by_key(|id| {
+            (
+                !is_unfit(id),
+                Reverse(domains.crowding(*id, &fit)),
+                is_caught_up(*id),
+                *id,
+            )
+        });
         if voters > size {
             return weakest.map(Self::MakeLearner);
         }
@@ -73,15 +77,16 @@ impl MembershipChange {
                 .or_else(|| weakest.filter(is_unfit).map(Self::MakeLearner));
         }
         let grows = voters < size && spare.len() >= 2;
-        // The next change demotes a voter of the fullest zone. That must be certain to leave a majority, or another voter would be
+        if grows || others().any(|id| is_unfit(&id)) {
+            return best.map(Self::Promote);
+        }
+        // The next change demotes the most crowded voter. That must be certain to leave a majority, or another voter would be
         // demoted, and promoted again for ever.
-        let spreads = |new: u64| {
-            voters == size
-                && others().all(&is_caught_up)
-                && others().any(|id| in_zone_of(id) > in_zone_of(new))
-        };
-        best.filter(|new| grows || others().any(|id| is_unfit(&id)) || spreads(*new))
-            .map(Self::Promote)
+        if voters < size || !others().all(&is_caught_up) {
+            return None;
+        }
+        spare.retain(|new| others().any(|id| domains.is_better(&fit, id, *new)));
+        domains.choose(&fit, spare).map(Self::Promote)
     }
 
     pub(crate) fn change(self) -> ConfChange {
@@ -118,15 +123,18 @@ impl MembershipChange {
     }
 }
 
-/// Five voters survive the loss of two brokers. But three are chosen if only they survive the loss of any zone, for example with
-/// one broker in each of two zones and all others in a third.
-fn number_of_voters(wanted: &BTreeMap<u64, Availability>, zones: &FailureDomains) -> usize {
+/// Five voters survive the loss of two brokers. But three are chosen if only they survive the loss of any zone or node, for example
+/// with one broker in each of two zones and all others in a third.
+fn number_of_voters(wanted: &BTreeMap<u64, Availability>, domains: &FailureDomains) -> usize {
     let staying = wanted
         .iter()
         .filter(|(_, availability)| **availability != Availability::Leaving);
     let staying: Vec<_> = staying.map(|(id, _)| *id).collect();
-    let survives = |size| !zones.has_majority_in_one(&zones.choose_group(size, &staying));
-    if staying.len() >= 5 && (survives(5) || !survives(3)) {
+    let survives = |size| {
+        let voters = domains.choose_group(size, &staying);
+        [Domain::Zone, Domain::Node].map(|domain| !domains.has_majority_in_one(domain, &voters))
+    };
+    if staying.len() >= 5 && survives(5) >= survives(3) {
         5
     } else if wanted.len() >= 3 {
         3
@@ -221,8 +229,10 @@ mod tests {
             // Each layout has two bits for the zone of each member. The step is a prime, so that all bits vary.
             for layout in (0..1_usize << (2 * members)).step_by(if members <= 5 { 1 } else { 211 }) {
                 let zone_of = |id: u64| (layout >> (2 * (id - 1))) & 3;
-                let zones =
-                    FailureDomains::new((1..=members).map(|id| (id, ["a", "b", "c", "d"][zone_of(id)])));
+                let zones = FailureDomains::new(
+                    (1..=members).map(|id| (id, ["a", "b", "c", "d"][zone_of(id)])),
+                    [],
+                );
                 let with = |marked: &[u64], mark| {
                     let availability = |id| if marked.contains(&id) { mark } else { Available };
                     BTreeMap::from_iter((1..=members).map(|id| (id, availability(id))))
@@ -236,7 +246,7 @@ mod tests {
                 assert_spread(&now.voters, members, zone_of);
 
                 let down = Vec::from_iter((1..=members).filter(|id| zone_of(*id) == zone_of(members)));
-                if !down.contains(&1) && !zones.has_majority_in_one(&now.voters) {
+                if !down.contains(&1) && !zones.has_majority_in_one(Domain::Zone, &now.voters) {
                     now = settle_in_zones(now, &with(&down, Silent), &zones, &down);
                     now = settle_in_zones(now, &all, &zones, &[]);
                     assert_spread(&now.voters, members, zone_of);
@@ -244,6 +254,37 @@ mod tests {
                 if members > 3 {
                     now = settle_in_zones(now, &with(&[members], Leaving), &zones, &[]);
                     assert_spread(&now.voters, members - 1, zone_of);
+                }
+            }
+        }
+    }
+
+    #[test]
+    fn no_node_keeps_a_majority_of_the_votes_if_there_are_three_nodes() {
+        // The zones of the four nodes.
+        for zones in [
+            None,
+            Some(["a", "a", "a", "a"]),
+            Some(["a", "a", "b", "b"]),
+            Some(["a", "b", "b", "b"]),
+        ] {
+            for members in 3..=7_u64 {
+                for layout in (0..1_usize << (2 * members)).step_by(if members <= 4 { 1 } else { 13 }) {
+                    let node_of = |id: u64| (layout >> (2 * (id - 1))) & 3;
+                    let domains = FailureDomains::new(
+                        (1..=members).filter_map(|id| Some((id, zones?[node_of(id)]))),
+                        (1..=members).map(|id| (id, ["0", "1", "2", "3"][node_of(id)])),
+                    );
+                    let all = BTreeMap::from_iter((1..=members).map(|id| (id, Availability::Available)));
+                    let before =
+                        settle_in_zones(ConfState::from(([1], [])), &all, &FailureDomains::default(), &[]);
+                    let voters = settle_in_zones(before, &all, &domains, &[]).voters;
+                    let nodes = std::collections::BTreeSet::from_iter((1..=members).map(node_of));
+                    assert_eq!(
+                        domains.has_majority_in_one(Domain::Node, &voters),
+                        nodes.len() < 3,
+                        "{voters:?} in {domains:?}"
+                    );
                 }
             }
         }

@@ -10,6 +10,7 @@ pub(crate) mod format;
 mod group_names;
 mod growth;
 mod limits;
+mod locations;
 mod moves;
 mod placement;
 mod planner;
@@ -22,7 +23,6 @@ mod share_settings;
 mod teams;
 mod topics;
 mod upgrade;
-mod zones;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -38,6 +38,7 @@ pub use defaults::Omitted;
 pub use group_names::{GroupNames, NameRefusal, NameUse, SharedName, WITHOUT_NAMESPACE};
 pub use growth::{Growth, GrowthRefusal};
 pub use limits::Limits;
+pub use locations::{NODE_GRAMMAR, ZONE_GRAMMAR, is_node, is_zone};
 pub use moves::Move;
 pub use planner::hosts_coordinator;
 pub(crate) use replicas::MAJORITY;
@@ -50,7 +51,6 @@ pub use teams::{Team, Teams};
 pub use topics::TopicExtras;
 pub use upgrade::Announcement;
 use upgrade::FinalizedLevel;
-pub use zones::{ZONE_GRAMMAR, is_zone};
 
 /// Maximum number of streams. The document is rewritten as a whole on each change.
 const MAX_STREAMS: usize = 10_000;
@@ -195,6 +195,15 @@ pub enum ChangeError {
         "a stream without a class is replicated, so it waits until {REPLICATION_FACTOR} brokers have joined; start them, or name the class durable (for a topic, the replication factor 1)"
     )]
     TooFewBrokers,
+    /// The previous release could not read this field.
+    #[error(
+        "{field} needs a finished upgrade; run {} on all brokers, and remove hold_formats_at (spec.holdFormatsAt in Kubernetes)",
+        Release::CURRENT
+    )]
+    NotFinalized {
+        /// Path of the field.
+        field: &'static str,
+    },
     /// There is no such stream.
     #[error("there is no such stream")]
     NotFound,

@@ -17,13 +17,14 @@ mod stuck_keys;
 
 pub use catalogue::{
     Announcement, BeginRestore, BudgetRefusal, Catalogue, Change, ChangeError, Contact, GroupNames, Growth,
-    GrowthRefusal, Limits, MAX_BROKERS, Member, Move, NameRefusal, NameUse, Omitted, PutAuthentication,
-    PutOutcome, PutStream, REPLICATION_FACTOR, ReplicaEntry, Replicas, Restore, RestoreRefusal,
-    RestoredShard, ShardEntry, ShardRef, ShareSettings, SharedName, StreamEntry, Team, Teams, TopicExtras,
-    VolumeRoom, WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_zone, kafka_node_id,
+    GrowthRefusal, Limits, MAX_BROKERS, Member, Move, NODE_GRAMMAR, NameRefusal, NameUse, Omitted,
+    PutAuthentication, PutOutcome, PutStream, REPLICATION_FACTOR, ReplicaEntry, Replicas, Restore,
+    RestoreRefusal, RestoredShard, ShardEntry, ShardRef, ShareSettings, SharedName, StreamEntry, Team, Teams,
+    TopicExtras, VolumeRoom, WITHOUT_NAMESPACE, ZONE_GRAMMAR, hosts_coordinator, is_node, is_zone,
+    kafka_node_id,
 };
 pub use charge::{CHARGE_PER_ID, Resources};
-pub use failure_domains::FailureDomains;
+pub use failure_domains::{Crowding, Domain, FailureDomains};
 pub use felix_fields::{MAX_AGE_SECONDS, Release};
 pub use file::{FileStore, OpenError};
 pub use reader_room::{

@@ -8,7 +8,7 @@ mod isolation;
 mod member_status;
 pub(crate) mod membership;
 pub(crate) mod moves;
-pub(crate) mod own_zone;
+pub(crate) mod own_location;
 pub(crate) mod placement;
 mod raft_driver;
 pub(crate) mod rebalancer;
@@ -64,6 +64,8 @@ pub struct Cluster {
     join: Vec<String>,
     /// The setting `zone`.
     zone: Option<String>,
+    /// The setting `node`.
+    node: Option<String>,
     pub(crate) raft: Arc<RaftDriver>,
     pub(crate) status: MemberStatus,
 }
@@ -134,6 +136,7 @@ impl Cluster {
             started,
             join: settings.peers_to_join().map(str::to_owned).collect(),
             zone: settings.zone.clone(),
+            node: settings.node.clone(),
         })
     }
 

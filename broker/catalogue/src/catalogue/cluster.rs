@@ -69,6 +69,9 @@ pub struct Member {
     /// The zone that it runs in, if that is known.
     #[serde(default, skip_serializing_if = "is_default")]
     pub zone: Option<String>,
+    /// The name of the machine that it runs on, if that is known. It needs level 8.
+    #[serde(default, skip_serializing_if = "is_default")]
+    pub node: Option<String>,
 }
 
 /// The id by which Kafka's clients know the broker with this node id. No two members have the same.

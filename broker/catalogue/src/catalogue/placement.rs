@@ -121,7 +121,7 @@ impl Catalogue {
     }
 
     /// Assigns the replicas of a quorum stream's new shards round-robin, beginning with the brokers that have the fewest. A broker
-    /// whose zone has a replica of the shard already keeps its turn for the next shard.
+    /// whose zone or node has a replica of the shard already keeps its turn for the next shard.
     pub(super) fn place_replicas(
         &self,
         shards: &mut [ShardEntry],
@@ -147,7 +147,8 @@ impl Catalogue {
         Ok(())
     }
 
-    /// The brokers for a new quorum stream, at least three. An unreachable broker is included only if there are too few others.
+    /// The brokers for a new quorum stream, at least three. One that is unreachable or awaits its node is included only if
+    /// there are too few others.
     fn brokers_for_replicas(&self, unreachable: &[u64]) -> Result<Vec<u64>, SpecError> {
         let refuse = |message: String| Err(SpecError::new("spec.class", message));
         let mut staying: Vec<_> = self
@@ -164,17 +165,20 @@ impl Catalogue {
         let replicas = Counts::replicas(self.shards_of(StreamClass::Quorum));
         let is_running =
             |node_id: &u64, member: &Member| member.accepts_shards() && !unreachable.contains(node_id);
+        let is_ready =
+            |node_id: &u64, member: &Member| is_running(node_id, member) && !self.awaits_node(*node_id);
         staying.sort_by_key(|(node_id, member)| {
             (
                 !is_running(node_id, member),
                 member.silent,
+                self.awaits_node(**node_id),
                 replicas.of(**node_id),
             )
         });
-        let running = staying.partition_point(|(node_id, member)| is_running(node_id, member));
+        let ready = staying.partition_point(|(node_id, member)| is_ready(node_id, member));
         Ok(staying
             .iter()
-            .take(running.max(REPLICATION_FACTOR))
+            .take(ready.max(REPLICATION_FACTOR))
             .map(|(node_id, _)| **node_id)
             .collect())
     }

@@ -1,5 +1,5 @@
 //! The rebalancing planner, which decides which shards move next. It empties draining brokers, spreads the replicas of each
-//! shard over zones, and balances replicas, durable shards and preferred leaders. Each step spreads a shard better, or makes the
+//! shard over zones and nodes, and balances replicas, durable shards and preferred leaders. Each step spreads a shard better, or makes the
 //! counts more even and spreads no shard worse, so the moves come to an end. Memory shards never move.
 
 use std::{cmp::Reverse, collections::BTreeSet};
@@ -39,8 +39,8 @@ struct Brokers<'a> {
 }
 
 impl Brokers<'_> {
-    /// Whether `to` is in one of the best zones for the replica that leaves `from`. If the better broker is full or
-    /// is restarting, the move waits for it, because zones count before balance and before a quick drain.
+    /// Whether `to` is in one of the best failure domains for the replica that leaves `from`. If the better broker is full or
+    /// is restarting, the move waits for it, because the spread counts before balance and before a quick drain.
     fn is_best_domain(&self, shard: &ShardEntry, from: u64, to: u64) -> bool {
         let candidates = [to].into_iter().chain(self.accepting.iter().copied());
         self.domains.choose(&shard.brokers_beside(from), candidates) == Some(to)
@@ -161,7 +161,7 @@ impl Catalogue {
         }
     }
 
-    /// Chooses the broker that takes a shard's replica from `from`: the emptiest in the best zone. Adds that replica to `counts`.
+    /// Chooses the broker that takes a shard's replica from `from`: the emptiest in the best domain. Adds that replica to `counts`.
     pub(super) fn choose_target(
         &self,
         at: &ShardRef,
@@ -178,7 +178,7 @@ impl Catalogue {
         chosen.inspect(|node_id| counts.add(*node_id, 1))
     }
 
-    /// The next move: the shard, the source broker and the target broker. Drains come first, then zones, then balance.
+    /// The next move: the shard, the source broker and the target broker. Drains come first, then the spread, then balance.
     fn next_move(&self, class: StreamClass, brokers: &Brokers<'_>) -> Option<(ShardRef, u64, u64)> {
         let counts = Counts::replicas(self.shards_of(class));
         let mut targets = brokers.targets.clone();
@@ -206,7 +206,7 @@ impl Catalogue {
         )
     }
 
-    /// A move that takes a replica out of a zone with the majority of its shard. `targets` begins with the emptiest broker.
+    /// A move that takes a replica away from a zone or a node with another replica of its shard. `targets` begins with the emptiest broker.
     fn move_to_spread(
         &self,
         class: StreamClass,
@@ -217,17 +217,25 @@ impl Catalogue {
         let mut streams = self.streams.iter().filter(|(_, entry)| entry.spec.class == class);
         streams.find_map(|(name, entry)| {
             (0..).zip(&entry.shards).find_map(|(number, shard)| {
-                let mut sources = shard.replicas.as_ref()?.brokers();
+                let group = shard.replicas.as_ref()?.brokers();
                 let can_move =
                     || !shard.is_moving() && shard.holders().all(|node_id| brokers.up.contains(&node_id));
-                if !brokers.domains.has_majority_in_one(&sources) || !can_move() {
+                if !brokers.domains.is_crowded(&group) || !can_move() {
                     return None;
                 }
                 let is_free = |to: &u64| !brokers.is_full(class, *to) && self.is_free_of(*to, entry, number);
                 let coordinates = |node_id: u64| hosts_coordinator(name) && node_id == shard.broker;
-                sources.sort_by_key(|node_id| (coordinates(*node_id), Reverse(counts.of(*node_id))));
+                let mut sources = group;
+                sources.sort_by_key(|node_id| {
+                    let crowding = brokers.domains.crowding(*node_id, &group);
+                    (
+                        Reverse(crowding),
+                        coordinates(*node_id),
+                        Reverse(counts.of(*node_id)),
+                    )
+                });
                 sources.into_iter().find_map(|from| {
-                    // The source is the first candidate, so only a better zone wins.
+                    // The source is the first candidate, so only a better domain wins.
                     let candidates = [from].into_iter().chain(targets.iter().copied().filter(is_free));
                     let to = brokers.domains.choose(&shard.brokers_beside(from), candidates)?;
                     (to != from).then(|| (ShardRef::new(name, entry, number), from, to))
@@ -236,7 +244,7 @@ impl Catalogue {
         })
     }
 
-    /// The fullest broker and the emptiest one between which the zones allow a move. After a move between any others, the replica
+    /// The fullest broker and the emptiest one between which the failure domains allow a move. After a move between any others, the replica
     /// might have to move a second time. `targets` begins with the emptiest broker.
     fn pair_to_balance(
         &self,

@@ -5,6 +5,7 @@
 mod coordinator;
 mod file_store;
 mod losses;
+mod nodes;
 mod planning;
 mod stand_ins;
 mod stopping;

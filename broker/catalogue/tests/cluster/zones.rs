@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use felix_catalogue::{
-    Catalogue, ShardEntry,
+    Catalogue, Domain, ShardEntry,
     StreamClass::{Durable, Quorum},
 };
 use proptest::{collection::vec, prelude::*, sample::select};
@@ -33,7 +33,7 @@ impl World {
         self.0.members()[&broker].zone.as_deref().unwrap()
     }
 
-    fn staying(&self) -> Vec<u64> {
+    pub(crate) fn staying(&self) -> Vec<u64> {
         let staying = self.0.members().iter().filter(|(_, member)| !member.draining);
         staying.map(|(node_id, _)| *node_id).collect()
     }
@@ -82,7 +82,7 @@ impl World {
     }
 }
 
-fn wanted(shard: &ShardEntry) -> [u64; 3] {
+pub(crate) fn wanted(shard: &ShardEntry) -> [u64; 3] {
     shard
         .replicas
         .as_ref()
@@ -96,7 +96,7 @@ fn layout(brokers: std::ops::RangeInclusive<usize>) -> impl Strategy<Value = Vec
     (1..=4_usize).prop_flat_map(move |zones| vec(select(&["a", "b", "c", "d"][..zones]), brokers.clone()))
 }
 
-fn streams() -> impl Strategy<Value = Vec<u16>> {
+pub(crate) fn streams() -> impl Strategy<Value = Vec<u16>> {
     vec(1..16_u16, 1..5)
 }
 
@@ -138,7 +138,7 @@ proptest! {
         let shards = world.shards().len();
         let has_three_zones = BTreeSet::from_iter(&zones).len() >= 3;
         assert!(moves <= 3 * shards, "{moves} moves of {shards} shards");
-        assert_eq!(world.0.shards_with_zone_majority(), if has_three_zones { 0 } else { shards });
+        assert_eq!(world.0.shards_with_majority_in_one(Domain::Zone), if has_three_zones { 0 } else { shards });
     }
 
     #[test]
@@ -171,15 +171,18 @@ proptest! {
 fn a_shard_counts_until_its_move_is_finished() {
     let (mut world, _) = World::with_one_shard();
     world.start(4);
-    assert_eq!(world.0.shards_with_zone_majority(), 0);
+    assert_eq!(world.0.shards_with_majority_in_one(Domain::Zone), 0);
     world.set_zones(&["a", "A", "b", "c"]);
     world.plan();
     assert_eq!(
-        (world.0.moving_shards(), world.0.shards_with_zone_majority()),
+        (
+            world.0.moving_shards(),
+            world.0.shards_with_majority_in_one(Domain::Zone)
+        ),
         (1, 1)
     );
     world.finish();
-    assert_eq!(world.0.shards_with_zone_majority(), 0);
+    assert_eq!(world.0.shards_with_majority_in_one(Domain::Zone), 0);
 }
 
 #[test]
@@ -242,7 +245,7 @@ fn the_stored_sample_with_zones_is_read_and_repaired() {
     let mut world = World(serde_json::from_str::<Catalogue>(stored).unwrap());
     let zones = Vec::from_iter(world.0.members().values().map(|member| member.zone.as_deref()));
     assert_eq!(zones, [Some("a"), Some("a"), None, Some("b")]);
-    assert_eq!(world.0.shards_with_zone_majority(), 1);
+    assert_eq!(world.0.shards_with_majority_in_one(Domain::Zone), 1);
     assert_eq!(world.run_until_stable().iter().sum::<usize>(), 1);
-    assert_eq!(world.0.shards_with_zone_majority(), 0);
+    assert_eq!(world.0.shards_with_majority_in_one(Domain::Zone), 0);
 }

@@ -100,6 +100,7 @@ fn problem(cluster: &Value) -> Option<String> {
         ("shardsShortOfCopies", "with too few replicas"),
         ("shardsMoving", "moving"),
         ("shardsWithZoneMajority", "with a majority in one zone"),
+        ("shardsWithNodeMajority", "with a majority on one node"),
     ];
     let counts: Vec<_> = counts
         .iter()
@@ -109,16 +110,19 @@ fn problem(cluster: &Value) -> Option<String> {
     (!counts.is_empty()).then(|| format!("shards: {}", counts.join(", ")))
 }
 
-/// The column ZONE comes last, and only if a broker has one, so that scripts find the other columns in their places.
+/// The columns ZONE and NODE come last, and only if a broker has one, so that scripts find the other columns in their places.
 fn render(brokers: &[Value]) -> String {
-    if brokers.iter().all(|broker| broker["zone"].is_null()) {
-        return table::render(&HEADINGS, brokers.iter().map(row));
+    let mut headings = HEADINGS.to_vec();
+    let mut rows: Vec<_> = brokers.iter().map(row).collect();
+    for (heading, field) in [("ZONE", "zone"), ("NODE", "node")] {
+        if brokers.iter().any(|broker| !broker[field].is_null()) {
+            headings.push(heading);
+            for (row, broker) in rows.iter_mut().zip(brokers) {
+                row.push(cell(&broker[field]));
+            }
+        }
     }
-    let with_zone = |broker: &Value| [row(broker), vec![cell(&broker["zone"])]].concat();
-    table::render(
-        &[&HEADINGS[..], &["ZONE"]].concat(),
-        brokers.iter().map(with_zone),
-    )
+    table::render(&headings, rows.into_iter())
 }
 
 fn row(broker: &Value) -> Vec<String> {
@@ -171,7 +175,7 @@ mod tests {
     }
 
     #[test]
-    fn zones_are_shown_if_there_are_any() {
+    fn zones_and_nodes_are_shown_if_there_are_any() {
         let last_column = |brokers: &[Value]| {
             let last = |line: &str| line.split_whitespace().last().unwrap().to_owned();
             Vec::from_iter(render(brokers).lines().map(last))
@@ -179,10 +183,12 @@ mod tests {
         let brokers = [json!({"id": "a"}), json!({"id": "b", "zone": "west"})];
         assert_eq!(last_column(&brokers[..1]), ["ID", "a"]);
         assert_eq!(last_column(&brokers), ["ZONE", "-", "west"]);
-        let cluster = json!({"leader": "a", "shardsWithZoneMajority": 2});
+        let on_node = json!({"id": "c", "zone": "west", "node": "n1"});
+        assert_eq!(last_column(&[on_node]), ["NODE", "n1"]);
+        let cluster = json!({"leader": "a", "shardsWithZoneMajority": 2, "shardsWithNodeMajority": 1});
         assert_eq!(
             problem(&cluster).unwrap(),
-            "shards: 2 with a majority in one zone"
+            "shards: 2 with a majority in one zone, 1 with a majority on one node"
         );
     }
 }

@@ -26,7 +26,7 @@ use axum::{
     middleware,
     middleware::Next,
     response::{IntoResponse, Response},
-    routing::{delete, get, post, put},
+    routing::{delete, get, patch, post, put},
 };
 use felix_broker_kafka::Coordinator;
 use felix_broker_service::{BrokerContext, streams::Stream, wiring::Node};
@@ -108,6 +108,7 @@ pub(crate) fn router(node: Arc<Node>, coordinator: Arc<Coordinator>) -> Router {
         .route("/api/v1/transactions", get(transactions::list))
         .route("/api/v1/transactions/abort", post(transactions::abort))
         .merge(restore_routes())
+        .route("/api/v1/cluster/nodes", patch(cluster::patch_nodes))
         .route("/api/v1/cluster/brokers/{id}", delete(cluster::remove_broker))
         .route(
             "/api/v1/cluster/brokers/{id}/drain",

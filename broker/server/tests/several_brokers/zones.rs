@@ -1,4 +1,4 @@
-//! Brokers get zones by the admin API and by their setting. Replicas and votes move, and then a whole zone may fail.
+//! Brokers get zones and nodes by the admin API and by their settings. Replicas and votes move, and then a whole zone may fail.
 
 use hyper::Method;
 use serde_json::{Value, json};
@@ -70,4 +70,35 @@ async fn replicas_and_votes_leave_a_zone_which_then_fails_without_a_loss() {
     let (status, view) = cluster.change(0, Method::DELETE, &path, None).await;
     assert_eq!(status, 200, "{view}");
     assert_eq!(of_each(&view, "zone"), json!(["b", null, "a", "c"]));
+}
+
+#[tokio::test]
+async fn replicas_and_votes_leave_a_shared_node() {
+    let mut cluster = TestCluster::new().with_three_brokers().await;
+    cluster
+        .put_stream(0, STREAM, json!({"class": "quorum", "shards": 2}))
+        .await;
+    cluster.flags.insert("node", "n3".to_owned());
+    cluster.start(3).await;
+    cluster
+        .until_view(0, |view| view["shardsWithNodeMajority"] == 0)
+        .await;
+    let [first, second, third] = [cluster.id(0).await, cluster.id(1).await, cluster.id(2).await];
+    let patch = async |nodes: Value| {
+        let body = Some(json!({"nodes": nodes}));
+        cluster.change(0, Method::PATCH, "cluster/nodes", body).await
+    };
+    let (status, error) = patch(json!({&first: "node 1"})).await;
+    assert_eq!((status, &error["field"]), (422, &json!("node")), "{error}");
+    let (status, view) = patch(json!({&first: "n1", &second: "n2", &third: "n2"})).await;
+    assert_eq!(status, 200, "{view}");
+    cluster
+        .until_view(0, |view| {
+            of_each(view, "node") == json!(["n1", "n2", "n2", "n3"])
+                && [json!([true, true, false, true]), json!([true, false, true, true])]
+                    .contains(&of_each(view, "voter"))
+                && view["shardsWithNodeMajority"] == 0
+                && view["shardsMoving"] == 0
+        })
+        .await;
 }

@@ -158,6 +158,9 @@ settings! {
     /// Zone or rack of a broker with peers, such as eu-west-1a. Replicas and votes are spread over zones.
     /// Unset: the zone in the catalogue stays, if there is one.
     zone: Option<String> = None;
+    /// Name of the machine of a broker with peers, such as node-1. Replicas and votes are spread over nodes, after zones.
+    /// Set it for all brokers or for none. Unset: the node in the catalogue stays, if there is one.
+    node: Option<String> = None;
     /// Bytes per second that this broker sends to replicas that catch up and to shards that move, beyond what is newly
     /// published.
     catch_up_bytes_per_second: Bytes = Some("64MiB");

@@ -24,6 +24,9 @@ const ROUND: Duration = Duration::from_millis(250);
 const IDLE_ROUND: Duration = Duration::from_secs(1);
 /// A broker takes part in moves when it has served for this long, so that brokers which start together get their shards in one plan.
 const MIN_UPTIME: Duration = Duration::from_secs(5);
+/// The same for a broker whose node is not known yet, since a move could take a replica to the node of another one. It is ample
+/// for the operator, and keeps a cluster without one from waiting for ever.
+const MIN_UPTIME_WITHOUT_NODE: Duration = Duration::from_secs(60);
 /// While replicas move, their targets are asked at this interval whether they have enough free space.
 const FREE_SPACE_INTERVAL: Duration = Duration::from_secs(2);
 /// The time between two tries to remove a folder.
@@ -48,11 +51,15 @@ async fn plan(cluster: &Cluster, service: &CatalogueService, full: watch::Receiv
         let serving = cluster.serving();
         serving_since.retain(|node_id, _| serving.contains(node_id));
         let has_min_uptime = |node_id: &u64| {
-            serving_since
+            let uptime = serving_since
                 .entry(*node_id)
                 .or_insert_with(Instant::now)
-                .elapsed()
-                >= MIN_UPTIME
+                .elapsed();
+            if catalogue.awaits_node(*node_id) {
+                uptime >= MIN_UPTIME_WITHOUT_NODE
+            } else {
+                uptime >= MIN_UPTIME
+            }
         };
         let up: BTreeSet<_> = serving.iter().copied().filter(has_min_uptime).collect();
         let full = full.borrow().clone();

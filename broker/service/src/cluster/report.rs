@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{ClusterStatus, Member};
-use felix_catalogue::{Catalogue, StreamClass, StreamEntry};
+use felix_catalogue::{Catalogue, Domain, StreamClass, StreamEntry};
 use felix_log::ShardKey;
 use felix_wire::ShardId;
 
@@ -32,7 +32,10 @@ pub(crate) async fn status(cluster: &Cluster, service: &CatalogueService) -> Clu
         .shards_of(StreamClass::Quorum)
         .count()
         .saturating_sub(whole);
-    report.shards_with_zone_majority = Some(catalogue.shards_with_zone_majority());
+    report.shards_with_zone_majority = Some(catalogue.shards_with_majority_in_one(Domain::Zone));
+    report.shards_with_node_majority = catalogue
+        .is_finalized()
+        .then(|| catalogue.shards_with_majority_in_one(Domain::Node));
     if report.shards_moving == 0 && catalogue.has_logs() {
         let mut next = Catalogue::clone(&catalogue);
         next.plan_moves(&cluster.serving());
@@ -69,6 +72,7 @@ fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
         address: member.contact.address.clone(),
         peer_address: member.contact.peer_address.clone(),
         zone: member.zone.clone(),
+        node: member.node.clone(),
         voter: status.voters.contains(key),
         up: cluster.serves(*key),
         shards: held(StreamClass::Memory, *key) + held(StreamClass::Durable, *key) + led_by(Some(*key)),
@@ -101,6 +105,7 @@ fn local_status(cluster: &Cluster, catalogue: &Catalogue) -> ClusterStatus {
         shards_without_leader: led_by(None),
         shards_moving: catalogue.moving_shards(),
         shards_with_zone_majority: None,
+        shards_with_node_majority: None,
         brokers,
     }
 }

@@ -8,7 +8,7 @@ use tokio_util::sync::CancellationToken;
 use super::{FrontEnds, Node};
 use crate::{
     base::{fatal, request_error::close_code},
-    cluster::{Cluster, dial, membership, moves, own_zone, rebalancer, repair},
+    cluster::{Cluster, dial, membership, moves, own_location, rebalancer, repair},
     node::peer_listener,
     peers::{protocol::SHORT_TIMEOUT, rejection::PeerRejection, requests::Ping},
     shards::catalogue::Follower,
@@ -40,7 +40,7 @@ pub(crate) async fn run(
             repair::run(&cluster, service, metrics),
             membership::keep_registered(&cluster, service),
             membership::watch_peers(&cluster, service),
-            own_zone::store(&cluster, service),
+            own_location::store(&cluster, service),
             rebalancer::run(&cluster, service),
         )
     };

@@ -7,7 +7,7 @@ use axum::{
     middleware::Next,
     response::{IntoResponse, Response},
 };
-use felix_admin::{ClusterStatus, MayStop, PutZone};
+use felix_admin::{ClusterStatus, MayStop, PatchNodes, PutZone};
 use felix_broker_service::{
     routing::{SHORT_TIMEOUT, node_id_of},
     wiring::ClusterAdmin,
@@ -122,6 +122,20 @@ pub(super) async fn delete_zone(
     api.cluster()?;
     api.node
         .change_catalogue(|next| next.set_zone(node_id_of(&id), None))
+        .await?;
+    show(api).await
+}
+
+pub(super) async fn patch_nodes(
+    api: State<Api>,
+    JsonBody(body): JsonBody<PatchNodes>,
+) -> Result<Json<ClusterStatus>, ApiError> {
+    api.cluster()?;
+    api.node
+        .change_catalogue(|next| {
+            let mut nodes = body.nodes.iter();
+            nodes.try_for_each(|(id, node)| next.set_node(node_id_of(id), node.as_deref()))
+        })
         .await?;
     show(api).await
 }

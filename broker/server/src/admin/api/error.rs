@@ -210,6 +210,9 @@ impl From<ChangeError> for ApiError {
                 conflict(code, ErrorKind::DoNotRetry)
             }
             ChangeError::TooFewBrokers => conflict("TooFewBrokers", ErrorKind::Retry),
+            ChangeError::NotFinalized { .. } => {
+                conflict(ErrorCode::UpgradeInProgress.name(), ErrorKind::DoNotRetry)
+            }
             ChangeError::Full => conflict("Full", ErrorKind::DoNotRetry),
             ChangeError::Restore(RestoreRefusal::InProgress) => conflict("Restoring", ErrorKind::Retry),
             ChangeError::Restore(_) => conflict("RestoreRefused", ErrorKind::DoNotRetry),

@@ -2,7 +2,7 @@
 
 use std::net::SocketAddr;
 
-use felix_catalogue::{ZONE_GRAMMAR, is_zone};
+use felix_catalogue::{NODE_GRAMMAR, ZONE_GRAMMAR, is_node, is_zone};
 use rustls::pki_types::ServerName;
 
 use super::{MIN_MEMORY_BUDGET, Settings, WrongSetting, wrong};
@@ -71,6 +71,9 @@ impl Settings {
         }
         if !self.zone.as_deref().is_none_or(is_zone) {
             return wrong("zone", ZONE_GRAMMAR);
+        }
+        if !self.node.as_deref().is_none_or(is_node) {
+            return wrong("node", NODE_GRAMMAR);
         }
         if self
             .memory_budget
