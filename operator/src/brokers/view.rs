@@ -28,10 +28,25 @@ impl Deref for ClusterView {
 impl ClusterView {
     /// Whether one zone has a majority of a quorum shard's replicas, or of the catalogue's voters.
     pub(crate) fn has_zone_majority(&self) -> bool {
+        self.shards_with_zone_majority > Some(0) || self.has_most_votes_in_one(|member| member.zone.as_ref())
+    }
+
+    /// The same for one node.
+    pub(crate) fn has_node_majority(&self) -> bool {
+        self.shards_with_node_majority > Some(0) || self.has_most_votes_in_one(|member| member.node.as_ref())
+    }
+
+    fn has_most_votes_in_one(&self, place_of: fn(&Member) -> Option<&String>) -> bool {
         let voters = || self.brokers.iter().filter(|member| member.voter);
-        let votes_in = |zone: &String| voters().filter(|voter| voter.zone.as_ref() == Some(zone)).count();
-        let mut zones = voters().filter_map(|voter| voter.zone.as_ref());
-        self.shards_with_zone_majority > Some(0) || zones.any(|zone| 2 * votes_in(zone) > voters().count())
+        let votes_in = |place| voters().filter(|voter| place_of(voter) == Some(place)).count();
+        voters()
+            .filter_map(place_of)
+            .any(|place| 2 * votes_in(place) > voters().count())
+    }
+
+    /// Whether the brokers place replicas by their nodes. That needs 0.8.0 on all of them, and no hold of the formats.
+    pub(crate) const fn stores_nodes(&self) -> bool {
+        self.0.shards_with_node_majority.is_some()
     }
 
     /// Whether half of the pods or more have another volume than before.

@@ -1,7 +1,8 @@
-//! Finds the node and the zone of each broker's pod, and tells the brokers their zones.
+//! Finds the node and the zone of each broker's pod, and tells the brokers both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use felix_admin::{Member, PatchNodes};
 use felix_crds::SpreadPolicy;
 use k8s_openapi::api::core::v1::Pod;
 use kube::{Client, ResourceExt};
@@ -13,8 +14,8 @@ use crate::{
     k8s::nodes::{self, Lookup, ZONE_LABEL},
 };
 
-/// With fewer zones, one of them has two of a shard's three replicas.
-pub(crate) const ENOUGH_ZONES: usize = 3;
+/// With fewer zones or nodes, one of them has two of a shard's three replicas.
+pub(crate) const ENOUGH_DOMAINS: usize = 3;
 
 /// Where the pods of a cluster of several brokers run.
 #[derive(Clone, Debug, Default)]
@@ -25,6 +26,8 @@ pub(crate) struct Locations {
     pub(crate) zones: BTreeMap<String, String>,
     /// Why the zone of a pod with a node is not known.
     pub(crate) unknown: Option<UnknownZone>,
+    /// Whether a start or a rolling restart is under way, so that further pods may change their nodes.
+    pub(crate) is_in_flux: bool,
 }
 
 /// Why a zone is not known.
@@ -38,15 +41,16 @@ pub(crate) enum UnknownZone {
     Unreadable(String),
 }
 
-/// The zone that a member should get.
+/// What the catalogue should learn about where its members run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct ZoneChange {
-    /// The member's broker ID.
-    id: String,
-    zone: String,
+pub(crate) enum ZoneChange {
+    /// The nodes of several members.
+    Nodes(PatchNodes),
+    /// The zone of the member with this broker ID.
+    Zone { id: String, zone: String },
 }
 
-/// Why the brokers have not stored a zone.
+/// Why the brokers have not stored a zone or a node.
 #[derive(Clone, Debug)]
 pub(crate) struct ZoneRefusal {
     pub(crate) message: String,
@@ -58,6 +62,11 @@ impl Locations {
     /// The names of the known zones.
     pub(crate) fn distinct_zones(&self) -> BTreeSet<&str> {
         self.zones.values().map(String::as_str).collect()
+    }
+
+    /// The names of the nodes.
+    pub(crate) fn distinct_nodes(&self) -> BTreeSet<&str> {
+        self.nodes.values().map(String::as_str).collect()
     }
 
     /// Whether the pods that stay after scaling down are known to break `spread.zones: Required`. A zone would then hold majorities,
@@ -72,21 +81,46 @@ impl Locations {
         }
         let skew = counts.values().max().zip(counts.values().min());
         policy(cluster) == Some(SpreadPolicy::Required)
-            && skew.is_some_and(|(most, least)| most - least > 1 || counts.len() < ENOUGH_ZONES)
+            && skew.is_some_and(|(most, least)| most - least > 1 || counts.len() < ENOUGH_DOMAINS)
     }
 
     /// The zones that the catalogue lacks. A zone that is not known stays as it is stored. So does that of a member that is down,
     /// because its pod may have another volume by now.
-    pub(crate) fn not_stored(&self, view: &ClusterView) -> Vec<ZoneChange> {
+    pub(crate) fn zones_not_stored(&self, view: &ClusterView) -> Vec<ZoneChange> {
         let members = view.brokers.iter().filter(|member| member.up);
         let changes = members.filter_map(|member| {
             let zone = self.zones.get(&member.name)?;
-            (member.zone.as_ref() != Some(zone)).then(|| ZoneChange {
+            (member.zone.as_ref() != Some(zone)).then(|| ZoneChange::Zone {
                 id: member.id.clone(),
                 zone: zone.clone(),
             })
         });
         changes.collect()
+    }
+
+    /// The members that are up and whose node the catalogue lacks, each with that node.
+    pub(crate) fn nodes_not_stored<'a>(
+        &'a self,
+        view: &'a ClusterView,
+    ) -> impl Iterator<Item = (&'a Member, &'a String)> {
+        let members = view.brokers.iter().filter(|member| member.up);
+        let with_nodes = members.filter_map(|member| Some((member, self.nodes.get(&member.name)?)));
+        with_nodes.filter(|(member, node)| member.node.as_ref() != Some(node))
+    }
+
+    /// The nodes to send, if the brokers can store them. Three brokers need none, because each has every replica. A changed node
+    /// waits for the end of a restart, or replicas would move after each pod.
+    pub(crate) fn nodes_due(&self, cluster: &ValidatedCluster, view: &ClusterView) -> Option<ZoneChange> {
+        let has_stored_nodes = view.brokers.iter().any(|member| member.node.is_some());
+        if !view.stores_nodes() || (cluster.replicas <= SMALLEST_CLUSTER && !has_stored_nodes) {
+            return None;
+        }
+        let nodes: BTreeMap<_, _> = self
+            .nodes_not_stored(view)
+            .filter(|(member, _)| member.node.is_none() || !self.is_in_flux)
+            .map(|(member, node)| (member.id.clone(), Some(node.clone())))
+            .collect();
+        (!nodes.is_empty()).then_some(ZoneChange::Nodes(PatchNodes { nodes }))
     }
 }
 
@@ -96,8 +130,11 @@ pub(crate) fn policy(cluster: &ValidatedCluster) -> Option<SpreadPolicy> {
 }
 
 /// Reads the Nodes of the pods. A single broker needs none.
-pub(crate) async fn observe(client: &Client, pods: &[Pod]) -> Locations {
-    let mut found = Locations::default();
+pub(crate) async fn observe(client: &Client, pods: &[Pod], is_in_flux: bool) -> Locations {
+    let mut found = Locations {
+        is_in_flux,
+        ..Locations::default()
+    };
     if pods.len() < 2 {
         return found;
     }
@@ -136,7 +173,7 @@ async fn zone_of(client: &Client, node: &str) -> Result<String, UnknownZone> {
     }
 }
 
-/// The zones to send. None is sent where it could change no placement: three
+/// The nodes and zones to send. No zone is sent where it could change no placement: three
 /// brokers each have every replica, and one zone leaves no choice. None is sent either if the spec says `zones: None`.
 pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Views) -> Vec<ZoneChange> {
     let Some((_, view)) = views.of_majority() else {
@@ -145,17 +182,21 @@ pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Vie
     let has_stored_zones = view.brokers.iter().any(|member| member.zone.is_some());
     let is_wanted = locations.distinct_zones().len() > 1 && policy(cluster) != Some(SpreadPolicy::None);
     let can_matter = is_wanted || has_stored_zones;
+    let mut changes = Vec::from_iter(locations.nodes_due(cluster, view));
     if cluster.replicas > SMALLEST_CLUSTER && can_matter {
-        locations.not_stored(view)
-    } else {
-        Vec::new()
+        changes.extend(locations.zones_not_stored(view));
     }
+    changes
 }
 
-/// Sends zones until one is refused.
+/// Sends changes until one is refused.
 pub(crate) async fn send(broker: &BrokerApi, changes: &[ZoneChange]) -> Result<(), ZoneRefusal> {
-    for ZoneChange { id, zone } in changes {
-        broker.set_zone(id, zone).await.map_err(|error| ZoneRefusal {
+    for change in changes {
+        let response = match change {
+            ZoneChange::Nodes(nodes) => broker.set_nodes(nodes).await,
+            ZoneChange::Zone { id, zone } => broker.set_zone(id, zone).await,
+        };
+        response.map_err(|error| ZoneRefusal {
             message: error.to_string(),
             awaits_upgrade: error.code() == Some("UpgradeInProgress"),
         })?;

@@ -6,6 +6,7 @@ use crate::{
         backup,
         observed::{Observed, workload},
         state::ClusterState,
+        status,
         validated::ValidatedCluster,
         volumes::lost_volumes,
     },
@@ -26,7 +27,9 @@ pub(super) async fn observe(
         ..ClusterState::default()
     };
     let pods = &state.workload.pods;
-    state.locations = zones::observe(&context.client, pods).await;
+    let before = observed.cluster.status.as_ref();
+    let is_planned = before.is_some_and(|before| status::is_planned(&before.conditions));
+    state.locations = zones::observe(&context.client, pods, is_planned).await;
     reports::reset_backoff_for_new_spec(context, &observed.cluster, pods);
     if let Some(credentials) = credentials(context, names).await? {
         state.views = membership::observe(context, names, pods, &credentials).await;

@@ -74,16 +74,15 @@ pub(super) fn progress(
     if let Some(replacing) = replacing.filter(|finding| finding.status == ConditionStatus::True) {
         return Finding::yes(PROGRESSING, Reason::Replacing, replacing.message);
     }
-    if state
-        .views
-        .of_majority()
-        .is_some_and(|(_, view)| view.shards_moving > 0)
-    {
-        return Finding::yes(
-            PROGRESSING,
-            Reason::MovingShards,
-            "shards move to other brokers while they serve",
-        );
+    if let Some((_, view)) = state.views.of_majority() {
+        if view.shards_moving > 0 {
+            return Finding::yes(PROGRESSING, Reason::MovingShards, "shards move to other brokers");
+        }
+        // The view was read before the brokers had these nodes, so it lacks the moves that follow from them.
+        if state.locations.nodes_due(cluster, view).is_some() && state.outcomes.zone_refusal.is_none() {
+            let message = "the brokers get the names of their nodes, and may then move replicas apart";
+            return Finding::yes(PROGRESSING, Reason::MovingShards, message);
+        }
     }
     if state.outcomes.evictions == Evictions::Forbidden {
         let what = if state.outcomes.budget.is_none() {

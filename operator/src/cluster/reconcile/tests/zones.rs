@@ -1,6 +1,13 @@
-//! The condition Spread, and the zones that the operator sends to the brokers.
+//! The condition Spread, and the zones and nodes that the operator sends to the brokers.
 
-use super::{maintenance::model::Model, membership::pod, *};
+use super::{
+    maintenance::{
+        ask_for_restart,
+        model::{MAX_STEPS, Model},
+    },
+    membership::pod,
+    *,
+};
 
 /// Puts the pods on nodes, in the order of their ordinals. Node `a1` is in zone `a`, and `x1` is in none.
 fn schedule(model: &Model, nodes: &str) {
@@ -92,6 +99,57 @@ async fn five_brokers_get_their_zones_once_they_can_store_them_and_never_lose_th
     // All five brokers of the model vote.
     schedule(&model, "a1 a1 a2 b1 c1");
     assert_eq!(expect(&model, "False Moving", "").await, ["2 in a"]);
+}
+
+#[tokio::test]
+async fn four_brokers_on_three_nodes_get_their_nodes_once_they_can_store_them() {
+    let model = Model::of(4).await;
+    model.lab.api.refuse("GET /api/v1/nodes/x1", 403, "forbidden");
+    schedule(&model, "x1 x2 x3 x1");
+    assert_eq!(expect(&model, "False SharedNode", "holdFormatsAt").await, [""; 0]);
+
+    model.brokers().node_majorities = Some(0);
+    model.step().await;
+    assert_eq!(model.lab.state("Progressing"), "True MovingShards");
+    assert_eq!(model.lab.state("Spread"), "False Moving");
+    model.brokers().node_majorities = Some(2);
+    let sent = expect(&model, "False Moving", "a node may still").await;
+    assert_eq!(sent, ["0 on x1, 1 on x2, 2 on x3, 3 on x1"]);
+    model.brokers().node_majorities = Some(0);
+    expect(&model, "True Nodes", "no node has two replicas").await;
+
+    schedule(&model, "x1 x2 x2 x1");
+    assert_eq!(expect(&model, "False SharedNode", "add nodes").await, ["2 on x2"]);
+}
+
+#[tokio::test]
+async fn a_node_with_most_votes_is_a_risk_and_three_brokers_need_no_nodes() {
+    for (replicas, nodes, state, changes) in [
+        (5, "x1 x1 x1 x2 x3", "False Moving", 1),
+        (3, "x1 x2 x3", "True Nodes", 0),
+    ] {
+        let model = Model::of(replicas).await;
+        model.brokers().node_majorities = Some(0);
+        schedule(&model, nodes);
+        assert_eq!(expect(&model, state, "").await.len(), changes);
+    }
+}
+
+#[tokio::test]
+async fn the_nodes_that_a_restart_changes_are_sent_together_at_its_end() {
+    let model = Model::of(4).await;
+    model.brokers().node_majorities = Some(0);
+    schedule(&model, "x1 x2 x3 x1");
+    model.finish().await;
+    ask_for_restart(&model);
+    for _ in 0..MAX_STEPS {
+        if model.step().await {
+            break;
+        }
+        schedule(&model, "x2 x3 x1 x1");
+    }
+    let history = model.finish().await;
+    assert_eq!(history[4..], ["0 on x2, 1 on x3, 2 on x1"], "{history:?}");
 }
 
 #[tokio::test]

@@ -84,7 +84,7 @@ pub(super) fn exists(
             *by_zone.entry(zone).or_insert(0) += brokers_on(node);
         }
     }
-    let fewest = if by_zone.len() >= zones::ENOUGH_ZONES {
+    let fewest = if by_zone.len() >= zones::ENOUGH_DOMAINS {
         by_zone.values().min()
     } else {
         Some(&0)

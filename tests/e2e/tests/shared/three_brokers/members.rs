@@ -1,6 +1,6 @@
 //! Brokers that join and leave: scaling, and a volume that is deleted.
 
-use std::time::Instant;
+use std::{collections::BTreeMap, time::Instant};
 
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{Kind, Space, USUAL, await_list, poll};
@@ -70,15 +70,31 @@ pub(super) async fn delete_volume(space: &Space) -> Result<()> {
     Ok(())
 }
 
-/// Waits until each broker has about its share of the quorum replicas, and returns the counts.
+/// Waits until the quorum replicas are shared among the nodes, and evenly among the brokers of each. Returns the counts.
 async fn spread_over(space: &Space, brokers: usize) -> Result<Vec<f64>> {
-    let all = f64::from(3 * QUORUM_SHARDS);
+    let shards = f64::from(QUORUM_SHARDS);
     let counts = poll("each broker has its share of the replicas", USUAL, async || {
         let counts = of_each(space, brokers, "felix_quorum_copies").await?;
-        let is_even = counts.iter().all(|count| *count >= all / brokers as f64 - 2.0);
+        let mut by_node = BTreeMap::<_, Vec<f64>>::new();
+        for (ordinal, count) in counts.iter().enumerate() {
+            let pod = space.api::<Pod>().get(&format!("demo-broker-{ordinal}")).await?;
+            let node = pod.spec.and_then(|spec| spec.node_name);
+            by_node.entry(node).or_default().push(*count);
+        }
+        // Three nodes have one replica of each shard. With fewer, a node has at least that.
+        let has_its_share = |there: &Vec<f64>| {
+            let sum: f64 = there.iter().sum();
+            let is_even = there.iter().all(|count| *count >= sum / there.len() as f64 - 2.0);
+            is_even
+                && if by_node.len() > 3 {
+                    sum <= shards
+                } else {
+                    sum >= shards
+                }
+        };
         ensure!(
-            is_even && counts.iter().sum::<f64>() == all,
-            "they have {counts:?}"
+            by_node.values().all(has_its_share) && counts.iter().sum::<f64>() == 3.0 * shards,
+            "they have {by_node:?}"
         );
         Ok(Some(counts))
     });

@@ -26,6 +26,7 @@ pub(crate) struct Member {
     pub(crate) draining: bool,
     pub(crate) empty: bool,
     zone: Option<String>,
+    node: Option<String>,
     /// Number of steps until its replicas have caught up.
     pub(crate) behind: u32,
     pub(crate) durable_shards: usize,
@@ -47,6 +48,12 @@ pub(crate) struct Brokers {
     pub(crate) refuses: bool,
     /// The number of shards with a majority in one zone.
     pub(crate) zone_majorities: usize,
+    /// The number of shards with a majority on one node. `None`: the brokers cannot store nodes.
+    pub(crate) node_majorities: Option<usize>,
+    /// The number of quorum shards without a leader.
+    pub(crate) leaderless: usize,
+    /// Whether the brokers still have a former admin token.
+    pub(crate) has_old_token: bool,
     /// Whether zones are refused, because formats are held.
     pub(crate) holds_formats: bool,
     /// Whether a broker that is no longer a member has logs, and is therefore refused.
@@ -123,13 +130,14 @@ impl Brokers {
             json!({
                 "id": member.id.to_string(), "name": format!("demo-broker-{}", member.ordinal), "up": self.is_up(member),
                 "voter": self.is_up(member) && !member.empty, "durableShards": member.durable_shards, "copies": u32::from(!member.empty),
-                "draining": member.draining, "empty": member.empty && member.durable_shards == 0, "zone": member.zone,
+                "draining": member.draining, "empty": member.empty && member.durable_shards == 0, "zone": member.zone, "node": member.node,
             })
         });
         json!({
             "brokerId": self.volumes[&ordinal].to_string(), "state": "serving", "leader": "0", "quorumStreams": 1,
             "shardsShortOfCopies": self.lagging().count(), "brokers": members.collect::<Vec<_>>(),
-            "shardsWithZoneMajority": self.zone_majorities,
+            "shardsWithZoneMajority": self.zone_majorities, "shardsWithNodeMajority": self.node_majorities,
+            "shardsWithoutLeader": self.leaderless,
         })
     }
 
@@ -146,6 +154,8 @@ impl Brokers {
         }
         match asked.path {
             _ if self.mute == Some(asked.ordinal) => (500, json!({})),
+            _ if self.has_old_token => (401, json!({ "code": "Unauthenticated" })),
+            "/api/v1/cluster/nodes" => self.set_nodes(&asked.body["nodes"]),
             "/api/v1/broker" => (200, self.info(asked.ordinal)),
             "/api/v1/authentication" => {
                 if asked.method == "PUT" {
@@ -169,6 +179,18 @@ impl Brokers {
         self.history.push(format!("{id} in {zone}"));
         let member = self.members.iter_mut().find(|member| member.id.to_string() == id);
         member.unwrap().zone = Some(zone.to_owned());
+        (200, json!({}))
+    }
+
+    fn set_nodes(&mut self, nodes: &Value) -> (u16, Value) {
+        let mut changes = Vec::new();
+        for member in &mut self.members {
+            if let Some(node) = nodes[member.id.to_string()].as_str() {
+                changes.push(format!("{} on {node}", member.id));
+                member.node = Some(node.to_owned());
+            }
+        }
+        self.history.push(changes.join(", "));
         (200, json!({}))
     }
 
