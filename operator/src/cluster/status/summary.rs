@@ -28,13 +28,17 @@ pub(super) fn name_worst_problem(findings: &mut [Finding], is_planned: bool, is_
     let Some(worst) = problems.min_by_key(|problem| rank(problem)).cloned() else {
         return false;
     };
+    // A mere risk must not hide why the cluster is not ready.
+    let is_mild = MILDEST.contains(&worst.kind);
     let mut has_borrowed = false;
     for finding in findings {
-        let names_no_problem = matches!(
-            finding.reason,
-            Reason::Serving | Reason::Updating | Reason::ScalingDown
-        ) || (finding.reason == Reason::Starting && is_restart_held);
-        if finding.kind == READY && names_no_problem {
+        let gives_way = match finding.reason {
+            Reason::Serving => true,
+            Reason::Updating | Reason::ScalingDown => !is_mild,
+            Reason::Starting => is_restart_held && !is_mild,
+            _ => false,
+        };
+        if finding.kind == READY && gives_way {
             has_borrowed = true;
             finding.reason = reason_with_subject(&worst);
             finding.message += &format!("{SEE_CONDITION}{}", worst.kind);
@@ -96,6 +100,7 @@ mod tests {
         let full = ("StorageWritable", Reason::DiskFull);
         let lagging = (SHARDS_REPLICATED, Reason::TooFewCopies);
         let shared = ("Spread", Reason::SharedNode);
+        let small = ("RetentionFits", Reason::VolumeTooSmall);
         for (ready, others, expected) in [
             (
                 serving.clone(),
@@ -114,6 +119,13 @@ mod tests {
                 serving.clone(),
                 [shared, ("ANewCondition", Reason::Damaged)],
                 Reason::Damaged,
+            ),
+            (serving.clone(), [shared, small], Reason::VolumeTooSmall),
+            (not_ready(Reason::Updating), [shared, small], Reason::Updating),
+            (
+                not_ready(Reason::ScalingDown),
+                [shared, small],
+                Reason::ScalingDown,
             ),
             (serving, [lagging, full], Reason::DiskFull),
             (
