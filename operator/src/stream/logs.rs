@@ -47,19 +47,24 @@ pub(super) fn unlimited_history(held: &Stream) -> Option<Finding> {
     })
 }
 
-/// The message about shards that wait for a broker that is down, if there are any.
+/// The message about shards that have no leader, if there are any.
 pub(super) fn waiting(stream: &FelixStream, held: &Stream) -> Option<String> {
-    let until = match held.spec.class {
+    let why = match held.spec.class {
         StreamClass::Memory => {
-            "it is back, or until a majority of the brokers has restarted them empty on another broker"
+            "a broker is away, and its shards wait until it is back, or until a majority of the brokers has restarted them empty on \
+             another broker"
         }
-        StreamClass::Quorum => "two of their three replicas are connected and have elected a leader",
-        StreamClass::Durable | StreamClass::Unset | StreamClass::Unknown(_) => "it is back",
+        // A new shard has no leader either, although all brokers run.
+        StreamClass::Quorum => {
+            "shards have no leader. Each elects one within seconds, as long as two of its three replicas are connected"
+        }
+        StreamClass::Durable | StreamClass::Unset | StreamClass::Unknown(_) => {
+            "a broker is away, and its shards wait until it is back"
+        }
     };
     // The list comes last, because a long message is cut.
     Some(format!(
-        "a broker is away, and its shards wait until {until}. Condition BrokersConnected of FelixCluster {} says more. Clients \
-         cannot use {}",
+        "{why}. If this lasts, see condition BrokersConnected of FelixCluster {}. Clients cannot use {}",
         stream.spec.cluster_ref.name,
         shards(&held.waiting_shards)?
     ))

@@ -87,6 +87,20 @@ async fn shards_that_wait_for_their_broker_are_named() {
 }
 
 #[tokio::test]
+async fn a_quorum_stream_that_elects_its_leaders_blames_no_broker() {
+    let lab = three(|_| cluster_view(&[true; 3])).await;
+    set_class(&lab, "quorum");
+    lab.reconcile("stream-0").await;
+    lab.held.0.lock().unwrap().get_mut("stream-0").unwrap()["waitingShards"] = json!([0]);
+    lab.reconcile("stream-0").await;
+    let message = lab.message("stream-0");
+    assert!(
+        message.starts_with("shards have no leader") && !message.contains("away"),
+        "{message}"
+    );
+}
+
+#[tokio::test]
 async fn a_quorum_stream_needs_three_brokers() {
     for (replicas, reason) in [(1, "TooFewBrokers"), (3, "Serving")] {
         let lab = three(|_| cluster_view(&[true; 3])).await;
