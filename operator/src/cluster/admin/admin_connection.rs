@@ -1,15 +1,18 @@
 //! Connects to the admin API of a cluster's brokers: finds their addresses, the CA bundle and the admin token.
 
-use std::net::{IpAddr, SocketAddr};
+use std::{
+    fmt::Display,
+    net::{IpAddr, SocketAddr},
+};
 
 use futures::{StreamExt as _, stream::FuturesUnordered};
 use k8s_openapi::api::core::v1::{Pod, Secret};
 use kube::{ResourceExt, api::ListParams};
 
 use crate::{
-    brokers::api::{BrokerApi, Endpoint},
+    brokers::api::{BrokerApi, BrokerApiError, Endpoint},
     cluster::{observed::secret_text, restarts::restart::is_ready},
-    k8s::names::{ClusterNames, selector_text},
+    k8s::names::{ADMIN_PORT, ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
 };
 
@@ -80,6 +83,28 @@ async fn best_of(brokers: &[BrokerApi]) -> Option<&BrokerApi> {
     }
     // The choice is deterministic, because the status of each stream may quote this broker.
     brokers.get(answering.into_iter().min().unwrap_or_default())
+}
+
+/// The message of a failed request, with the remedy that fits its cause.
+pub(crate) fn explain(error: &BrokerApiError, names: &ClusterNames) -> String {
+    match error {
+        BrokerApiError::Unreachable { .. } | BrokerApiError::Timeout { .. } => unreachable(error),
+        BrokerApiError::Rejected {
+            status: 401, host, ..
+        } => format!(
+            "admin API of {host}: the broker does not have the token in Secret {} yet. Kubernetes takes a minute or two to give a \
+             running pod a new one; if this lasts, delete the pod",
+            names.admin_token()
+        ),
+        _ => error.to_string(),
+    }
+}
+
+/// The message about a broker to which the operator gets no connection.
+pub(crate) fn unreachable(error: impl Display) -> String {
+    format!(
+        "{error}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers; a NetworkPolicy may keep it out"
+    )
 }
 
 /// Uses the pod's IP address, which needs no DNS and no proxy. The certificate is checked against the pod's host name.

@@ -16,7 +16,7 @@ pub(crate) use self::{
     loss_consent::LossConsent,
     views::Views,
 };
-use super::admin_connection::{Credentials, endpoint};
+use super::admin_connection::{Credentials, endpoint, explain, unreachable};
 use crate::{
     brokers::{
         ClusterView,
@@ -90,12 +90,12 @@ async fn ask(
     let endpoint = endpoint(pod, context.admin_port, names, credentials);
     let endpoint = endpoint.ok_or_else(|| format!("pod {} has no address", pod.name_any()))?;
     if let Some(error) = context.backoff.last_error(&endpoint.pod) {
-        return Err(error);
+        return Err(unreachable(error));
     }
     let api = BrokerApi::new(endpoint).map_err(|error| error.to_string())?;
     let view = api.view().await;
     context.backoff.record(&api.endpoint().pod, view.as_ref().err());
-    Ok((api, view.map_err(|error| error.to_string())?))
+    Ok((api, view.map_err(|error| explain(&error, names))?))
 }
 
 /// The name of the pod, unless its broker objects to being stopped.
@@ -113,6 +113,7 @@ async fn consent(pod: &Pod, broker: &BrokerApi) -> Option<String> {
 }
 
 /// Makes at most one change, because the views are stale after it. For the same reason it then withdraws all consents to stop.
+/// Only drains begin together, so that no shard moves to a broker that leaves too.
 pub(crate) async fn change_members(
     context: &Context,
     observed: &Observed,
@@ -122,7 +123,8 @@ pub(crate) async fn change_members(
 ) {
     let Some(broker) = views.apis.get(pod) else { return };
     let mut refusals = Vec::new();
-    for member in changes {
+    let mut changes = changes.iter().peekable();
+    while let Some(member) = changes.next() {
         let change = member.change;
         let response = match change {
             Change::Drain | Change::RebuildReplicas => broker.set_draining(&member.id, true).await,
@@ -145,7 +147,9 @@ pub(crate) async fn change_members(
             Ok(()) => publish_event(context, observed, member).await,
         }
         views.consenting.clear();
-        break;
+        if change != Change::Drain || changes.peek().is_none_or(|next| next.change != Change::Drain) {
+            break;
+        }
     }
     views.refusals = refusals;
 }

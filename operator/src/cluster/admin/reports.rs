@@ -8,7 +8,7 @@ use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
 use super::{
-    admin_connection::{Credentials, endpoint},
+    admin_connection::{Credentials, endpoint, explain, unreachable},
     membership::Views,
 };
 use crate::{
@@ -31,7 +31,7 @@ pub(crate) struct Reports {
     pub(crate) full_volumes: BTreeMap<String, Option<String>>,
     /// By the pod of each broker that has responded, the peers to which it sends records over UDP.
     pub(crate) peers_over_udp: BTreeMap<String, Vec<String>>,
-    /// Why a broker did not respond.
+    /// Why a broker did not respond, with the remedy.
     pub(crate) failure: Option<String>,
     /// All streams, if they could be listed.
     pub(crate) streams: Option<StreamList>,
@@ -176,7 +176,7 @@ async fn ask(
     let name = pod.name_any();
     let uid = pod.uid().unwrap_or_default();
     if let Some(error) = context.backoff.last_error(&uid) {
-        return Some(Err(error));
+        return Some(Err(unreachable(error)));
     }
     let response = match BrokerApi::new(endpoint) {
         Ok(api) => api.broker().await.map(|info| (info, api)),
@@ -185,6 +185,6 @@ async fn ask(
     context.backoff.record(&uid, response.as_ref().err());
     Some(response.map_err(|error| {
         tracing::warn!(pod = name, %error, "a broker does not respond");
-        error.to_string()
+        explain(&error, names)
     }))
 }

@@ -10,7 +10,7 @@ use crate::{
         observed::Observed,
         validated::ValidatedCluster,
     },
-    k8s::names::{ADMIN_PORT, ClusterNames},
+    k8s::names::ClusterNames,
 };
 
 /// Whether the brokers have the keys and rules of the spec. A cluster without authentication lacks this condition.
@@ -68,9 +68,7 @@ pub(super) fn finding(
             Finding::yes(AUTHENTICATION_APPLIED, Reason::Applied, message)
         }
         (None, Some(failure)) => {
-            let message = format!(
-                "the broker gets no new keys or rules: {failure}. Let the operator connect to its TCP port {ADMIN_PORT}"
-            );
+            let message = format!("the broker gets no new keys or rules: {failure}");
             Finding::unknown(AUTHENTICATION_APPLIED, Reason::NoAnswer, message)
         }
         (None, None) => Finding::unknown(

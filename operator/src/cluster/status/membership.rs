@@ -1,6 +1,6 @@
 //! Computes the condition BrokersConnected, which only clusters of several brokers have, and reports lost volumes. Pure.
 
-use felix_admin::{Member, MemberState};
+use felix_admin::{ClusterStatus, Member, MemberState};
 use felix_crds::{ConditionStatus, Finding, Reason};
 
 use super::{ClusterState, READY, health::AVAILABLE, workload};
@@ -12,7 +12,7 @@ use crate::{
         observed::Observed,
         validated::ValidatedCluster,
     },
-    k8s::names::{ADMIN_PORT, LOST_BROKERS, PEER_PORT},
+    k8s::names::{LOST_BROKERS, PEER_PORT},
 };
 
 /// Whether all brokers are members of one cluster and reach each other.
@@ -47,9 +47,7 @@ pub(super) fn finding(
         finding.unwrap_or_else(|| match (views.of_majority(), &views.failure) {
             (Some((_, view)), _) => with_majority(cluster, view, state, consent),
             (None, Some(failure)) if views.by_pod.is_empty() || !is_bootstrapped => {
-                let message =
-                    format!("{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers");
-                Finding::unknown(BROKERS_CONNECTED, Reason::NoAnswer, message)
+                Finding::unknown(BROKERS_CONNECTED, Reason::NoAnswer, failure)
             }
             (None, _) if is_bootstrapped => without_majority(cluster, state),
             (None, _) => bootstrapping(cluster, state),
@@ -159,8 +157,8 @@ fn without_majority(cluster: &ValidatedCluster, state: &ClusterState) -> Finding
         return Finding::no(BROKERS_CONNECTED, Reason::VolumesEmpty, message);
     }
     let message = format!(
-        "no majority of the brokers is connected. The brokers that are ready serve their memory and durable shards, but no other \
-         broker can become ready, and streams and rules cannot change. Bring the missing pods back with their volumes, check that \
+        "no majority of the brokers is connected. The brokers that are ready serve their memory and durable shards, but quorum \
+         shards stop if they lack two replicas. No other broker can become ready, and streams and rules cannot change. Bring the missing pods back with their volumes, check that \
          the disks are mounted, and let the pods reach each other at UDP port {PEER_PORT}. If the volumes are lost, see \
          \"Two of three volumes\" on the page \"Recovery\" of the manual"
     );
@@ -184,9 +182,10 @@ fn with_majority(
         });
         let away: Vec<_> = away.iter().map(|name| workload::with_node(name, pods)).collect();
         let message = format!(
-            "the cluster serves without {}. Quorum shards go on with their other replicas, the durable shards of the missing \
-             brokers wait, and their memory shards start empty on other brokers. {advice}",
-            away.join(", ")
+            "the cluster lacks {}. {}. The durable shards of the missing brokers wait, and their memory shards start empty on \
+             other brokers. {advice}",
+            away.join(", "),
+            quorum_shards(view, away.len())
         );
         return Finding::no(BROKERS_CONNECTED, Reason::BrokerAway, message);
     }
@@ -226,6 +225,17 @@ fn with_majority(
         Reason::Connected,
         format!("all {} brokers are up", view.pods().len()),
     )
+}
+
+/// What the absence of this many pods means for quorum shards. The brokers notice a moment later that a shard has lost its leader.
+const fn quorum_shards(view: &ClusterStatus, away: usize) -> &'static str {
+    if view.shards_without_leader > 0 {
+        "Some quorum shards have stopped, because they have no leader; see condition ShardsReplicated"
+    } else if away > 1 {
+        "A quorum shard stops if two of its three replicas are on these brokers"
+    } else {
+        "Quorum shards go on with their other replicas"
+    }
 }
 
 /// Makes Ready and Available False while the volume of a single broker is missing.

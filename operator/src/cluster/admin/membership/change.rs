@@ -81,29 +81,31 @@ fn is_gone(member: &Member, cluster: &ValidatedCluster, views: &Views, majority:
     })
 }
 
-fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Option<(Change, &'a Member)> {
-    let member = next_to_leave(cluster, view)?;
+/// All surplus members are drained at once, so that each shard moves straight to a broker that stays. They are removed one by one.
+fn scale_down<'a>(cluster: &ValidatedCluster, view: &'a ClusterView) -> Vec<(Change, &'a Member)> {
+    let Some(next) = next_to_leave(cluster, view) else {
+        return Vec::new();
+    };
     let others_are_up = cluster
         .pods()
         .filter(|pod| cluster.keeps(pod))
         .all(|pod| view.is_up(&pod));
     // A lost volume is only recognized by the new member in its pod, which must therefore stay until the old one is removed.
     // And no durable shard may move to a stand-in, whose directory is hidden when the disk is mounted again.
-    let awaits_volume = view
-        .replaced()
-        .any(|lost| lost.name == member.name || lost.durable_shards > 0);
-    if !others_are_up || awaits_volume {
-        return None;
+    let awaits_volume = |member: &Member| {
+        view.replaced()
+            .any(|lost| lost.name == member.name || lost.durable_shards > 0)
+    };
+    if !others_are_up || awaits_volume(next) {
+        return Vec::new();
     }
-    // A surplus member that is down is drained first: no other replica of its shards can move while its own is missing.
-    let is_in_the_way =
-        |other: &&Member| is_surplus(cluster, other) && !other.draining && !view.is_up(&other.name);
-    let member = view.brokers.iter().find(is_in_the_way).unwrap_or(member);
-    match (member.draining, member.empty) {
-        (false, _) => Some((Change::Drain, member)),
-        (true, true) => Some((Change::Remove, member)),
-        (true, false) => None,
-    }
+    let is_due = |member: &&Member| is_surplus(cluster, member) && !member.draining && !awaits_volume(member);
+    let drains = view.brokers.iter().rev().filter(is_due);
+    let removal = (next.draining && next.empty).then_some((Change::Remove, next));
+    drains
+        .map(|member| (Change::Drain, member))
+        .chain(removal)
+        .collect()
 }
 
 /// The surplus member with the highest ordinal, because a StatefulSet can only remove its last pod.

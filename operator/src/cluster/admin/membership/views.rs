@@ -20,7 +20,7 @@ pub(crate) struct Views {
     pub(crate) by_pod: BTreeMap<String, ClusterView>,
     /// The admin API of each of those pods.
     pub(super) apis: BTreeMap<String, BrokerApi>,
-    /// Why one of the brokers did not respond.
+    /// Why one of the brokers did not respond, with the remedy.
     pub(crate) failure: Option<String>,
     /// Why the request to bootstrap the cluster failed.
     pub(crate) bootstrap_error: Option<String>,

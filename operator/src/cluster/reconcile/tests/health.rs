@@ -114,7 +114,7 @@ async fn a_dead_node_is_named_and_degraded_is_not_down() {
     assert!(
         lab.condition("Ready")
             .message
-            .contains("without demo-broker-1 on node node-b.")
+            .contains("lacks demo-broker-1 on node node-b.")
     );
 
     model.lose_node(1);

@@ -57,7 +57,7 @@ async fn slow_test_each_broker_is_restarted_once_and_with_its_consent_wherever_t
 
 #[tokio::test]
 async fn slow_test_brokers_leave_one_at_a_time_wherever_the_operator_dies() {
-    let expected = ["PUT 4/drain", "DELETE 4", "PUT 3/drain", "DELETE 3"];
+    let expected = ["PUT 4/drain", "PUT 3/drain", "DELETE 4", "DELETE 3"];
     survives_every_crash(5, |model| model.scale(3), &expected).await;
 }
 
@@ -197,12 +197,47 @@ async fn a_broker_that_has_joined_unseen_is_drained_too() {
 }
 
 #[tokio::test]
-async fn a_surplus_broker_that_is_down_is_drained_out_of_turn() {
+async fn all_surplus_brokers_are_drained_at_once_even_if_one_is_down() {
+    for is_down in [false, true] {
+        let model = Model::of(5).await;
+        if is_down {
+            model.brokers().volumes.insert(3, usize::MAX);
+        }
+        model.scale(3);
+        model.lab.reconcile().await.unwrap();
+        assert_eq!(model.brokers().history, ["PUT 4/drain", "PUT 3/drain"]);
+    }
+}
+
+#[tokio::test]
+async fn no_message_says_that_shards_go_on_while_some_may_have_stopped() {
     let model = Model::of(5).await;
-    model.brokers().volumes.insert(3, usize::MAX);
-    model.scale(3);
-    model.lab.settle().await;
-    assert_eq!(model.brokers().history, ["PUT 3/drain", "PUT 4/drain"]);
+    for (away, leaderless, words) in [
+        (4, 0, "go on"),
+        (4, 1, "have stopped"),
+        (3, 0, "stops if two"),
+        (3, 22, "have stopped"),
+    ] {
+        model.brokers().volumes.insert(away, usize::MAX);
+        model.brokers().leaderless = leaderless;
+        model.lab.reconcile().await.unwrap();
+        let message = model.lab.condition("BrokersConnected").message;
+        assert!(message.contains(words), "{message}");
+        let status = model.lab.api.get(CLUSTER).unwrap()["status"].to_string();
+        assert_eq!(status.contains("go on"), words == "go on", "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_refused_admin_token_is_not_blamed_on_the_network() {
+    let model = Model::of(3).await;
+    model.brokers().has_old_token = true;
+    model.lab.reconcile().await.unwrap();
+    let message = model.lab.condition("BrokersConnected").message;
+    assert!(
+        message.contains("Secret demo-admin-token") && !message.contains("port"),
+        "{message}"
+    );
 }
 
 #[tokio::test]

@@ -80,6 +80,7 @@ async fn scaling_up() -> Three {
             (_, "/api/v1/authentication") => return (200, json!({ "spec": { "type": "none" } })),
             (_, "/api/v1/cluster/may-stop") => return (200, json!({ "mayStop": true })),
             ("POST", _) => *view = cluster_view(&[true]),
+            ("PUT", "/api/v1/cluster/brokers/id-3/drain") => view["brokers"][3]["draining"] = json!(true),
             ("PUT", "/api/v1/cluster/brokers/id-4/drain") => view["brokers"][4]["draining"] = json!(true),
             ("DELETE", _) => *view = cluster_view(&[true; 3]),
             _ => {}
@@ -237,7 +238,10 @@ async fn a_further_scale_up_restarts_nothing_and_no_member_loses_its_pod() {
     start(&three.lab, 4, true);
     three.lab.settle().await;
     assert_eq!(three.reported(), "ScalingDown Connected");
-    assert_eq!(three.changes(), ["0 PUT /api/v1/cluster/brokers/id-4/drain"]);
+    assert_eq!(
+        three.changes(),
+        [4, 3].map(|id| format!("0 PUT /api/v1/cluster/brokers/id-{id}/drain"))
+    );
 }
 
 #[tokio::test]
@@ -279,7 +283,7 @@ async fn rules_go_to_the_majority_while_the_first_broker_is_cut_off() {
         .set_views([cluster_view(&[true, false, false]), majority.clone(), majority])
         .await;
     assert_eq!(three.reported(), "BrokerAway BrokerAway");
-    three.assert_message_contains("without demo-broker-0.");
+    three.assert_message_contains("lacks demo-broker-0.");
     assert_eq!(three.lab.state("Available"), "True Degraded");
     three.views.lock().unwrap()[1]["streams"] = json!([]);
     three
