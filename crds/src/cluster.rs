@@ -1,5 +1,7 @@
 //! The FelixCluster resource: its spec, printer columns and validation rules.
 
+mod additions;
+mod anti_affinity;
 mod authentication;
 mod backup;
 mod broker_config;
@@ -17,10 +19,18 @@ mod storage;
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::api::core::v1::ResourceRequirements;
 use kube::{CustomResource, KubeSchema};
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 pub use self::{
+    additions::{
+        ClaimVolumeSpec, ConfigMapVolumeSpec, EmptyDirSpec, EnvSourceSpec, EnvVarSpec, FieldReference,
+        FileSpec, FilesSpec, KeyReference, Medium, ResourceReference, SecretVolumeSpec, VolumeMountSpec,
+        VolumeSpec,
+    },
+    anti_affinity::{PodAntiAffinitySpec, PodTermSpec, WeightedPodTermSpec},
     authentication::{
         AuthenticationKind, AuthenticationSpec, AuthenticationStatus, IssuerSpec, PasswordSecret, UserSpec,
     },
@@ -51,7 +61,7 @@ pub use self::{
 };
 use crate::{
     bounds,
-    quantity::{amount, at_most, is_amount},
+    quantity::{ByteQuantity, QuantityError, amount, at_most, is_amount},
     shared::ResourceSpec,
     team::TeamSpec,
 };
@@ -111,8 +121,8 @@ pub const MAX_CLUSTER_NAME: usize = 40;
     printcolumn(
         name = "UDP-Buffers",
         type_ = "string",
-        json_path = r#".status.conditions[?(@.type=="UdpBuffersGranted")].status"#,
-        description = "Whether the node grants the UDP buffers that were requested"
+        json_path = ".status.grantedUdpBuffers",
+        description = "The smallest UDP buffers that a broker was granted"
     ),
     printcolumn(
         name = "Kept-Streams",
@@ -181,6 +191,9 @@ pub const MAX_CLUSTER_NAME: usize = 40;
 #[x_kube(validation = Rule::new("!has(self.teams) || size(self.teams) == 0 || self.authentication.type == 'Token'").message(
     "teams: set authentication.type to Token; otherwise each team could use the streams of all others"
 ))]
+#[x_kube(validation = Rule::new(
+    "!has(self.volumeMounts) || self.volumeMounts.all(m, has(self.volumes) && self.volumes.exists(v, v.name == m.name))"
+).message("volumeMounts: give each mount the name of an entry of spec.volumes"))]
 pub struct FelixClusterSpec {
     /// Number of brokers: 1, or 3 to 9. 0 stops the cluster and keeps its volumes and certificates. Growing from 1
     /// restarts that broker, which empties its memory streams. Lowering it drains one broker at a time, down to 3.
@@ -191,7 +204,7 @@ pub struct FelixClusterSpec {
     ))]
     pub replicas: i32,
     /// The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded
-    /// (status.defaultImage).
+    /// (status.defaultImage). A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub image: Option<ImageSpec>,
     /// The release that the brokers must be able to roll back to, such as 0.7.0. They then write no newer formats. Without it, the way
@@ -204,19 +217,20 @@ pub struct FelixClusterSpec {
         "holdFormatsAt: name a release such as 0.7.0 or 0.8.0, or remove the field"
     ))]
     pub hold_formats_at: Option<String>,
-    /// Secrets with registry credentials, for the brokers and benchmarks of this cluster.
+    /// Secrets with registry credentials, for the brokers and benchmarks of this cluster. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 8))]
     pub image_pull_secrets: Vec<SecretReference>,
-    /// CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores and
-    /// 1Gi; what you set replaces all of that. The limits give the defaults of config.lanes and config.memoryBudgetBytes.
+    /// Resources of a broker, as in a pod. By default it requests 250m and 512Mi, and is limited to 2 cores and 1Gi. What you leave out
+    /// keeps its default. The limits give the defaults of config.lanes and config.memoryBudgetBytes. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceSpec>,
     /// The volume of each broker.
     pub storage: StorageSpec,
-    /// The UDP socket buffer sizes that brokers request. Condition UdpBuffersGranted reports what the node grants.
-    #[serde(default)]
-    pub udp_buffers: UdpBufferSpec,
+    /// The UDP socket buffer sizes that brokers need. Condition UdpBuffersGranted is False if a node grants less. Another size restarts
+    /// the brokers.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub udp_buffers: Option<UdpBufferSpec>,
     /// The server certificate and the CA that signs it.
     #[serde(default)]
     pub tls: TlsSpec,
@@ -270,6 +284,21 @@ pub struct FelixClusterSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub pod_annotations: BTreeMap<String, String>,
+    /// Additional environment variables of the brokers, as in a container. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 32))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
+    pub env: Vec<EnvVarSpec>,
+    /// Additional volumes of the brokers' pods, as in a pod. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["name".to_string()]))]
+    pub volumes: Vec<VolumeSpec>,
+    /// Where these volumes appear, as in a container. A change restarts the brokers.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 16))]
+    #[x_kube(merge_strategy = ListMerge::Map(vec!["mountPath".to_string()]))]
+    pub volume_mounts: Vec<VolumeMountSpec>,
     /// The security context of brokers, benchmarks and kubectl felix. By default user, group and fsGroup are 65532; what you set
     /// replaces all three, so `{}` lets OpenShift choose them. A change restarts the brokers.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -281,6 +310,10 @@ pub struct FelixClusterSpec {
     /// clients of `external`. A change restarts nothing.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub network_policy: Option<NetworkPolicySpec>,
+    /// With Manual, a change restarts running brokers only after `kubectl felix restart`, or once the annotation
+    /// felix.dev/approved-revision names status.pendingRevision. Automatic by default.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub restart_approval: Option<RestartApproval>,
     /// While this is true, the operator only writes the status of this cluster. It does not send new signing keys to the brokers
     /// either, or renew the server certificate, which expires after 30 to 90 days.
     #[serde(default)]
@@ -288,6 +321,46 @@ pub struct FelixClusterSpec {
     /// Settings of the brokers. A change restarts them, one at a time, which empties their memory streams.
     #[serde(default)]
     pub config: BrokerConfigSpec,
+}
+
+/// Who decides when a change restarts the brokers.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(description = "")]
+pub enum RestartApproval {
+    /// The operator restarts them at once.
+    Automatic,
+    /// The operator waits for an approval.
+    Manual,
+}
+
+impl FelixClusterSpec {
+    /// The resources of a broker's container, in canonical spelling.
+    ///
+    /// # Errors
+    /// If an amount is invalid.
+    pub fn broker_resources(&self) -> Result<ResourceRequirements, QuantityError> {
+        let resources = self.resources.clone().unwrap_or_default();
+        resources.requirements(&self.default_resources())
+    }
+
+    /// The memory budget of each broker, in bytes: half of its limit unless the spec says otherwise.
+    pub fn memory_budget(&self) -> Option<i64> {
+        let resources = self.resources.clone().unwrap_or_default();
+        let limit = resources.memory_limit(&self.default_resources());
+        self.config.memory_budget_bytes.or(limit.map(|limit| limit / 2))
+    }
+
+    /// A budget that does not fit into the default memory limit raises that to twice the budget.
+    fn default_resources(&self) -> ResourceSpec {
+        let mut defaults = ResourceSpec::default();
+        if let Some(budget) = self.config.memory_budget_bytes
+            && defaults.memory_limit(&defaults) <= Some(budget)
+        {
+            let limit = ByteQuantity::new(budget.saturating_mul(2).to_string());
+            defaults.limits.get_or_insert_default().memory = Some(limit);
+        }
+        defaults
+    }
 }
 
 fn one() -> i32 {

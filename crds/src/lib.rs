@@ -42,6 +42,11 @@ pub use cluster::{
 };
 pub use cluster::{BackupStatus, NEVER, RecoveryPhase, RecoverySpec, RunStatus, StoreSpec, VariableSpec};
 pub use cluster::{
+    ClaimVolumeSpec, ConfigMapVolumeSpec, EmptyDirSpec, EnvSourceSpec, EnvVarSpec, FieldReference, FileSpec,
+    FilesSpec, KeyReference, Medium, PodAntiAffinitySpec, PodTermSpec, ResourceReference, RestartApproval,
+    SecretVolumeSpec, VolumeMountSpec, VolumeSpec, WeightedPodTermSpec,
+};
+pub use cluster::{
     FsGroupChangePolicy, IpBlockSpec, LabelOperator, LabelRequirementSpec, LabelSelectorSpec,
     NetworkPeerSpec, NetworkPolicySpec, PasswordSecret, PodSecurityContextSpec, SeLinuxOptionsSpec,
     SeccompKind, SeccompProfileSpec, ServiceAccountSpec, UserSpec,

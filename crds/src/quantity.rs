@@ -9,9 +9,13 @@ use std::{borrow::Cow, fmt};
 
 use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Deserializer, Serialize, de::Error as _};
+use serde_json::json;
 
 /// Maximum length of a quantity, in bytes.
 const MAX_TEXT: u32 = 24;
+
+/// The value of a limit that removes its default.
+pub(crate) const UNLIMITED: &str = "unlimited";
 
 /// The grammar of an amount of bytes, as the API server checks it.
 const BYTES_PATTERN: &str = r"^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$";
@@ -228,15 +232,18 @@ impl CpuQuantity {
     /// # Errors
     /// As [`CpuQuantity::millicores`].
     pub fn canonical(&self) -> Result<String, QuantityError> {
-        self.millicores().map(|milli| {
-            if milli % 1_000_000 == 0 && milli > 0 {
-                format!("{}k", milli / 1_000_000)
-            } else if milli % 1000 == 0 {
-                format!("{}", milli / 1000)
-            } else {
-                format!("{milli}m")
-            }
-        })
+        self.millicores().map(canonical_cpu)
+    }
+}
+
+/// The spelling of thousandths of a core that Kubernetes stores unchanged.
+pub(crate) fn canonical_cpu(milli: i64) -> String {
+    if milli % 1_000_000 == 0 && milli > 0 {
+        format!("{}k", milli / 1_000_000)
+    } else if milli % 1000 == 0 {
+        format!("{}", milli / 1000)
+    } else {
+        format!("{milli}m")
     }
 }
 
@@ -278,6 +285,24 @@ impl JsonSchema for CpuQuantity {
     fn json_schema(_: &mut SchemaGenerator) -> Schema {
         quantity_schema(CPU_PATTERN, CPU_REMEDY)
     }
+}
+
+/// The schema of an amount of CPU that may be [`UNLIMITED`].
+pub(crate) fn cpu_or_unlimited_schema(_: &mut SchemaGenerator) -> Schema {
+    or_unlimited(CPU_PATTERN, CPU_REMEDY)
+}
+
+/// The schema of an amount of bytes that may be [`UNLIMITED`].
+pub(crate) fn bytes_or_unlimited_schema(_: &mut SchemaGenerator) -> Schema {
+    or_unlimited(BYTES_PATTERN, BYTES_REMEDY)
+}
+
+fn or_unlimited(pattern: &str, remedy: &str) -> Schema {
+    let mut schema = quantity_schema(pattern, remedy);
+    let rule = format!("self != string(self) || self == '{UNLIMITED}' || matches(self, r'{pattern}')");
+    let rules = json!([{ "rule": rule, "message": format!("{remedy}. A limit may also be {UNLIMITED}") }]);
+    schema.insert("x-kubernetes-validations".to_owned(), rules);
+    schema
 }
 
 /// Uses a CEL rule instead of a `pattern`, because a rule's message can name the remedy.

@@ -66,7 +66,7 @@ fn check<S: Serialize + DeserializeOwned>(kind: &str, smallest: &Value, groups: 
 #[test]
 fn clusters() {
     let smallest = json!({ "storage": { "size": "1Gi" }, "authentication": {} });
-    check::<FelixClusterSpec>("FelixCluster", &smallest, &["udpBuffers", "config"]);
+    check::<FelixClusterSpec>("FelixCluster", &smallest, &["config"]);
 }
 
 #[test]
@@ -130,10 +130,14 @@ fn defaults_are_stored_so_that_other_ones_later_change_no_cluster() {
     assert_eq!(spec["authentication"]["type"], "Token");
     assert_eq!(spec["tls"], json!({ "managed": {} }));
     assert_eq!(spec["storage"]["deletionPolicy"], "Retain");
-    assert_eq!(
-        spec["udpBuffers"],
-        json!({ "receiveBytes": 8_388_608, "sendBytes": 8_388_608 })
-    );
+}
+
+#[test]
+fn no_udp_buffer_is_stored_that_the_user_has_not_asked_for() {
+    for buffers in [Value::Null, json!({}), json!({ "sendBytes": "1Mi" })] {
+        let spec = json!({ "storage": { "size": "1Gi" }, "udpBuffers": buffers });
+        assert_eq!(stored(&spec_schema("FelixCluster"), &spec)["udpBuffers"], buffers);
+    }
 }
 
 #[test]

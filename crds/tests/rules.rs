@@ -261,6 +261,77 @@ fn bad_clusters_are_refused_with_what_to_do() {
 }
 
 #[test]
+fn additions_to_pods_that_collide_or_reach_the_node_are_refused() {
+    let volumes = json!([{ "name": "extra", "emptyDir": {} }]);
+    let base = || with(small(), "/volumes", volumes.clone());
+    let mount = |name: &str, path: &str| json!([{ "name": name, "mountPath": path }]);
+    let env = |name: &str| json!([{ "name": name, "value": "1" }]);
+    let disk = |size: &str| json!({ "ephemeral-storage": size });
+    for (pointer, value, message) in [
+        ("/env", env("FELIX_ALLOW_ANONYMOUS"), "without FELIX_"),
+        ("/env", env("OPTIONAL_FELIX_ALLOW_ANONYMOUS"), "without FELIX_"),
+        ("/env", env("POD_IP"), "the operator sets"),
+        ("/env", json!([{ "name": "A", "valueFrom": {} }]), "exactly one"),
+        (
+            "/volumes",
+            json!([{ "name": "data", "emptyDir": {} }]),
+            "operator's own",
+        ),
+        (
+            "/volumes",
+            json!([{ "name": "a", "hostPath": { "path": "/mnt" } }]),
+            "hostPath",
+        ),
+        (
+            "/volumeMounts",
+            mount("config", "/mnt"),
+            "an entry of spec.volumes",
+        ),
+        (
+            "/volumeMounts",
+            mount("extra", "/etc/felix/admin"),
+            "the broker needs",
+        ),
+        ("/volumeMounts", mount("extra", "/var/lib/"), "the broker needs"),
+        (
+            "/volumeMounts",
+            mount("extra", "/mnt/../etc/felix"),
+            "absolute path",
+        ),
+        (
+            "/resources",
+            json!({ "requests": { "cpu": "unlimited" } }),
+            "only a limit",
+        ),
+        (
+            "/resources",
+            json!({ "requests": disk("2Gi"), "limits": disk("1Gi") }),
+            "requests.ephemeral-storage",
+        ),
+    ] {
+        refused(&cluster(&with(base(), pointer, value)), message);
+    }
+    let spec = with(base(), "/volumeMounts", mount("extra", "/etc/felix-extra"));
+    let spec = with(
+        spec,
+        "/resources",
+        json!({ "requests": { "cpu": 1 }, "limits": { "cpu": "unlimited" } }),
+    );
+    check(&cluster(&with(spec, "/env", env("TZ")))).unwrap();
+}
+
+#[test]
+fn the_default_memory_limit_has_room_for_the_budget() {
+    let spec = with(small(), "/resources", json!({ "requests": { "cpu": 1 } }));
+    assert_eq!(cluster(&spec).spec.memory_budget(), Some(512 << 20));
+    let large = cluster(&with(spec, "/config", json!({ "memoryBudgetBytes": "3Gi" })));
+    assert_eq!(
+        json!(large.spec.broker_resources().unwrap())["limits"]["memory"],
+        "6Gi"
+    );
+}
+
+#[test]
 fn bad_certificate_fields_are_refused_with_what_to_do() {
     for (tls, message) in [
         (json!({ "extraNames": ["a"] }), "managed: {}"),
@@ -285,10 +356,7 @@ fn amounts_are_taken_as_numbers_and_with_units() {
     }));
     check(&spelled).unwrap();
     assert_eq!(spelled.spec.config.memory_budget_bytes, Some(256 << 20));
-    assert_eq!(
-        spelled.spec.udp_buffers.receive_bytes,
-        spelled.spec.udp_buffers.send_bytes
-    );
+    assert_eq!(spelled.spec.udp_buffers.unwrap().asked(), [Some(1 << 20); 2]);
     let spelled = stream(&json!({
         "clusterRef": { "name": "demo" }, "class": "memory", "ringBytes": "64Mi", "slowSubscriber": { "windowBytes": "8Mi" },
     }));

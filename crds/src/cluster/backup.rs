@@ -36,8 +36,8 @@ pub struct StoreSpec {
         "caConfigMap: write the name of a ConfigMap in the namespace of the FelixCluster"
     ))]
     pub ca_config_map: Option<String>,
-    /// CPU and memory of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi; what you set
-    /// replaces all of that.
+    /// Resources of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi. What you leave
+    /// out keeps its default.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub resources: Option<ResourceSpec>,
     /// Annotations for the Job's ServiceAccount, as a cloud's workload identity needs them. The account is called NAME-backup or

@@ -2,40 +2,57 @@
 
 use std::collections::BTreeMap;
 
+use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::KubeSchema;
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
 use crate::{
     bounds,
-    quantity::{byte_count, byte_count_schema},
+    quantity::{ByteQuantity, byte_count_schema},
 };
 
 /// Maximum number of namespaces in `tls.caNamespaces`. Each costs a request in every reconcile.
 pub const MAX_CA_NAMESPACES: usize = 64;
 
+/// What a broker requests for a UDP buffer whose size is not in the spec.
+const DEFAULT_BUFFER_BYTES: i32 = 8 << 20;
+
 /// The UDP socket buffer sizes that a broker requests, in bytes.
 ///
 /// There is no field for sysctls: no pod can raise net.core.rmem_max. The node must be tuned.
-#[derive(KubeSchema, Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct UdpBufferSpec {
-    /// Receive buffer in bytes. 8 MiB by default.
-    #[serde(default = "eight_mebibytes", deserialize_with = "byte_count")]
+    /// Receive buffer in bytes. Without it, a broker takes what the node grants, up to 8 MiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "buffer")]
-    pub receive_bytes: i64,
-    /// Send buffer in bytes. 8 MiB by default.
-    #[serde(default = "eight_mebibytes", deserialize_with = "byte_count")]
+    pub receive_bytes: Option<IntOrString>,
+    /// Send buffer in bytes. Without it, a broker takes what the node grants, up to 8 MiB.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "buffer")]
-    pub send_bytes: i64,
+    pub send_bytes: Option<IntOrString>,
 }
 
-impl Default for UdpBufferSpec {
-    fn default() -> Self {
-        Self {
-            receive_bytes: eight_mebibytes(),
-            send_bytes: eight_mebibytes(),
-        }
+impl UdpBufferSpec {
+    /// The sizes that the user has asked for, to receive and to send, in bytes.
+    pub fn asked(&self) -> [Option<i64>; 2] {
+        [&self.receive_bytes, &self.send_bytes].map(|size| match size.as_ref()? {
+            IntOrString::Int(bytes) => Some(i64::from(*bytes)),
+            IntOrString::String(text) => ByteQuantity::new(text).bytes().ok(),
+        })
+    }
+
+    /// The sizes that a broker requests from the kernel, to receive and to send, in bytes.
+    pub fn requested(&self) -> [i64; 2] {
+        self.asked()
+            .map(|size| size.unwrap_or(DEFAULT_BUFFER_BYTES.into()))
+    }
+
+    /// Whether it is spelled like the default that the API server has stored in the objects of releases before 0.8.0.
+    pub fn is_former_default(&self) -> bool {
+        let default = Some(IntOrString::Int(DEFAULT_BUFFER_BYTES));
+        self.receive_bytes == default && self.send_bytes == default
     }
 }
 
@@ -101,10 +118,6 @@ pub struct ClientServiceSpec {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     #[schemars(schema_with = "bounds::annotations")]
     pub annotations: BTreeMap<String, String>,
-}
-
-fn eight_mebibytes() -> i64 {
-    8 << 20
 }
 
 fn buffer(_: &mut SchemaGenerator) -> Schema {

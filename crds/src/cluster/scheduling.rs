@@ -6,7 +6,7 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
-use super::node_affinity::NodeAffinitySpec;
+use super::{NodeAffinitySpec, PodAntiAffinitySpec};
 use crate::bounds;
 
 /// Where pods may run.
@@ -20,6 +20,9 @@ pub struct SchedulingSpec {
     /// Nodes that the pods need or prefer, as in a pod but only with matchExpressions.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub node_affinity: Option<NodeAffinitySpec>,
+    /// Pods that the brokers avoid, as in a pod. It adds to spread. Not for benchmarks or backups.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub pod_anti_affinity: Option<PodAntiAffinitySpec>,
     /// Taints that the pods tolerate, as in a pod.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]

@@ -121,6 +121,17 @@ pub struct FelixClusterStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = MAX_TEAMS))]
     pub teams: Vec<TeamStatus>,
+    /// The smallest UDP buffers that a broker was granted, such as 4Mi. If they differ, those to receive and to send, such as 4Mi/208Ki.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub granted_udp_buffers: Option<String>,
+    /// Whether spec.udpBuffers only holds the default that a release before 0.8.0 has stored. It then counts as not set.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub udp_buffers_defaulted: Option<bool>,
+    /// The revision of the pods whose restart waits for approval. The annotation felix.dev/approved-revision approves it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub pending_revision: Option<String>,
     /// State of each broker.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 99))]

@@ -13,16 +13,21 @@ use kube::{Api, api::PropagationPolicy};
 
 use super::{
     backup,
-    build::{self, ClaimTemplate, Objects},
+    build::{self, Change, ClaimTemplate, Objects, Template, has_peers},
     certificates::material::{self, own::OwnCertificate},
     network::network_policy,
     observed::Observed,
-    restarts::{restart, template},
+    restarts::{
+        admission::{self, Objection},
+        restart, template,
+    },
     validated::ValidatedCluster,
     volumes::storage::{self, Correction},
 };
 use crate::{
-    k8s::apply::{Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged},
+    k8s::apply::{
+        ApplyError, Desired, apply, apply_if_unchanged, delete_if_same_uid, delete_unchanged, find,
+    },
     runtime::{
         clock,
         context::Context,
@@ -35,9 +40,9 @@ use crate::{
 /// The result of applying the objects.
 #[derive(Debug, Default)]
 pub(super) struct Applied {
-    /// Whether the StatefulSet, and all that its pods need, is as the spec says.
+    /// Whether the StatefulSet, and all that its pods need, is applied. It may have kept its template, if the new one is refused.
     pub(super) has_stateful_set: bool,
-    /// Why the claims keep the StatefulSet from being applied.
+    /// Why the claims, or a refusal of its pods, keep the StatefulSet from matching the spec.
     pub(super) obstacle: Option<Obstacle>,
     /// The CA bundle for clients, if the certificates were written.
     pub(super) ca_bundle: Option<String>,
@@ -57,8 +62,15 @@ pub(super) async fn apply_all(
     let now = clock::now_utc();
     let kept = material::keep(observed, &cluster.certificate_names, now);
     let (material, made) = material::make(kept, cluster, now).map_err(internal)?;
-    let pods = template::choose(observed.workload.stateful_set.as_ref(), cluster);
-    let objects = build::build(cluster, &material, &claims, pods)?;
+    let live = observed.workload.stateful_set.as_ref();
+    let wanted = template::choose(live, cluster);
+    let refusal = Box::pin(refusal(context, observed, cluster, &wanted)).await;
+    let kept = live.filter(|_| refusal.is_some()).and_then(template::keep);
+    // Further pods from the template of a single broker would each be a cluster of their own.
+    let may_scale = kept
+        .as_ref()
+        .is_none_or(|kept| has_peers(kept.pod.spec.as_ref()) == cluster.has_peers());
+    let objects = build::build(cluster, &material, &claims, kept.unwrap_or(wanted))?;
     let owner = Owner::new(context, cluster.names.namespace(), &cluster.owner);
     let client = &context.client;
     let certificates = failures.record(apply_certificates(context, &owner, observed, &objects).await)?;
@@ -77,7 +89,7 @@ pub(super) async fn apply_all(
         certificates,
         failures.record(token)?.map(drop),
         failures.record(apply_in_order(context, &objects.identity).await)?,
-        failures.record(apply(client, &objects.config).await)?.map(drop),
+        failures.record(apply_config(context, &objects.config, refusal.is_some()).await)?,
         failures
             .record(apply(client, &objects.headless_service).await)?
             .map(drop),
@@ -92,21 +104,56 @@ pub(super) async fn apply_all(
         }
         // A pod that is created from the new template with the old settings would count as up to date.
         _ if needed_by_pods.contains(&None) => {}
+        // A new StatefulSet would get the refused template.
+        Err(_) if refusal.is_some() => {}
+        Ok(_) if !may_scale => {}
         Ok(_) => {
-            let read = observed.workload.stateful_set.as_ref();
-            if read.is_none() {
+            if live.is_none() {
                 // The claims of a StatefulSet have no owner, so they would leak if the FelixCluster has just been deleted.
                 owner.ensure_exists().await?;
             }
             applied.has_stateful_set = failures
-                .record(apply_if_unchanged(client, &objects.stateful_set, read).await)?
+                .record(apply_if_unchanged(client, &objects.stateful_set, live).await)?
                 .is_some();
         }
         Err(correction) => {
             applied.obstacle = failures.record(correct_storage(context, observed, correction).await)?
         }
     }
+    applied.obstacle = applied.obstacle.or(refusal);
     Ok(applied)
+}
+
+/// Why the StatefulSet must keep its template: an evicted pod would not come back with the new one. If the operator is not allowed
+/// to find out, the template is written, so that a broken pod can still be mended.
+async fn refusal(
+    context: &Context,
+    observed: &Observed,
+    cluster: &ValidatedCluster,
+    wanted: &Template,
+) -> Option<Obstacle> {
+    if wanted.change != Change::Wanted || cluster.replicas == 0 {
+        return None;
+    }
+    let set = observed.workload.stateful_set.as_ref()?;
+    let old = observed
+        .workload
+        .pods
+        .iter()
+        .find(|pod| restart::is_running(pod) && !restart::is_terminating(pod))?;
+    match admission::check(context, &observed.names, set, &wanted.pod, old).await {
+        Ok(Some(objection @ Objection::Refused(_))) => Some(objection.obstacle()),
+        Ok(Some(Objection::Unchecked(_)) | None) => None,
+        Err(error) => Some(Obstacle::from(&ReconcileError::from(error))),
+    }
+}
+
+/// The settings belong to the template: a larger memory budget needs its larger limit. So they are kept with it.
+async fn apply_config(context: &Context, config: &Desired, is_kept: bool) -> Result<(), ApplyError> {
+    if !is_kept || find(&context.client, config).await?.is_none() {
+        apply(&context.client, config).await?;
+    }
+    Ok(())
 }
 
 /// The CA is stored first, so that nobody gets a certificate from a CA that could still be lost.

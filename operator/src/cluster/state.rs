@@ -76,6 +76,8 @@ pub(crate) struct Outcomes {
     pub(crate) expansion_refusals: Vec<Refusal>,
     /// The progress of the rolling restart.
     pub(crate) restart: RestartStep,
+    /// Why a pod was not deleted for a restart or a new volume.
+    pub(crate) pod_refusal: Option<Obstacle>,
     /// How clients reach the brokers from outside Kubernetes.
     pub(crate) external: ExternalStatus,
     /// The copies of the CA bundle in other namespaces, if this reconcile has looked at them.

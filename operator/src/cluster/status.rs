@@ -1,5 +1,6 @@
 //! Computes the status of a FelixCluster and its conditions from the cluster's state. Pure.
 
+mod approval;
 mod authentication;
 mod backup;
 mod expiry;
@@ -20,13 +21,12 @@ mod stall;
 mod storage;
 mod summary;
 mod transport;
+mod udp_buffers;
 mod unapplied_teams;
 mod upgrade;
 mod workload;
 
-use felix_crds::{
-    Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, Reason, UdpBufferSpec, merge,
-};
+use felix_crds::{Condition, ConditionStatus, FelixCluster, FelixClusterStatus, Finding, Reason, merge};
 use kube::ResourceExt;
 
 use self::{health::Health, storage::storage_bound, workload::diagnose};
@@ -34,11 +34,13 @@ pub(crate) use self::{
     health::is_planned, logs::has_log_conditions, shards::SHARDS_REPLICATED, stall::stall,
 };
 use super::{
-    admin::{limits, membership::single_broker, reports::Reports},
+    admin::{limits, membership::single_broker},
     build::Change,
     certificates::{ca_copies, ca_replacement},
+    network::asked_buffers,
     observed::{Observed, Workload},
     restarts::{
+        approval::pending,
         restart::{self, RestartStep},
         template,
     },
@@ -48,7 +50,7 @@ use super::{
     volumes::{lost_volumes, replacement},
 };
 use crate::{
-    k8s::names::{ADMIN_PORT, RESTARTED_AT, selector_text},
+    k8s::names::{RESTARTED_AT, selector_text},
     runtime::{failure::Obstacle, status::parse_time},
 };
 
@@ -56,8 +58,6 @@ use crate::{
 pub(crate) const READY: &str = "Ready";
 /// Whether the operator or Kubernetes is still at work.
 pub(crate) const PROGRESSING: &str = "Progressing";
-/// Whether the nodes grant the requested UDP buffers.
-pub(crate) const UDP_BUFFERS_GRANTED: &str = "UdpBuffersGranted";
 
 /// The status of a valid cluster, without its kept streams, and whether Ready has borrowed its reason from another condition.
 pub(crate) fn status(
@@ -93,6 +93,9 @@ pub(crate) fn status(
         authentication: authentication::column(observed, cluster, state),
         ca_namespaces: ca_copies::namespaces(observed, state.outcomes.ca_copies.as_ref()),
         teams: teams::status(&observed.cluster, state),
+        granted_udp_buffers: udp_buffers::column(&state.reports.brokers),
+        udp_buffers_defaulted: Some(asked_buffers::is_defaulted(&observed.cluster)),
+        pending_revision: pending(cluster, &state.workload).map(|pending| pending.revision),
         brokers: state.reports.brokers.clone(),
         ..with_findings(&observed.cluster, &findings, now)
     };
@@ -126,7 +129,7 @@ fn findings(
         storage::progress(progressing, &storage),
         health.available(),
         storage,
-        udp_buffers(cluster, &state.reports),
+        udp_buffers::finding(cluster, &state.reports),
     ];
     findings.extend(connected);
     findings.extend(shards::replicated(state));
@@ -167,6 +170,9 @@ fn findings(
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
     let borrows_reason = summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
+    if let Some(pending) = pending(cluster, &state.workload) {
+        approval::report(&mut findings, cluster, &pending);
+    }
     (findings, borrows_reason)
 }
 
@@ -398,61 +404,6 @@ fn pending_restart(observed: &Observed) -> String {
         names.cluster(),
         names.namespace(),
     )
-}
-
-fn udp_buffers(cluster: &ValidatedCluster, reports: &Reports) -> Finding {
-    let brokers = &reports.brokers;
-    if brokers.is_empty()
-        && let Some(failure) = &reports.failure
-    {
-        let message = format!(
-            "{failure}. Let the operator connect to TCP port {ADMIN_PORT} of the brokers; a NetworkPolicy may keep it out"
-        );
-        return Finding::unknown(UDP_BUFFERS_GRANTED, Reason::NoAnswer, message);
-    }
-    if brokers.is_empty() {
-        return Finding::unknown(
-            UDP_BUFFERS_GRANTED,
-            Reason::NoBroker,
-            "no broker has reported its buffers yet",
-        );
-    }
-    let Some(broker) = reports.clamped() else {
-        return Finding::yes(
-            UDP_BUFFERS_GRANTED,
-            Reason::Granted,
-            "every broker has the UDP buffers that it asks for",
-        );
-    };
-    let buffers = &broker.udp_buffers;
-    if cluster.udp_buffers == UdpBufferSpec::default() {
-        let message = format!(
-            "spec.udpBuffers is not set, so the brokers use what the node grants: {} bytes to receive and {} to send in pod {}. If \
-             bursts cost throughput, set spec.udpBuffers and raise the node's limits",
-            buffers.receive.granted_bytes, buffers.send.granted_bytes, broker.pod,
-        );
-        return Finding::yes(UDP_BUFFERS_GRANTED, Reason::NodeDefault, message);
-    }
-    let asked = buffers.receive.asked_bytes.max(buffers.send.asked_bytes);
-    let tuner = match cluster.tuner_max_bytes.filter(|max| *max < asked) {
-        Some(max) => {
-            format!("the node tuner stops at {max}: raise the chart's nodeTuner.maxBytes, or ask for less")
-        }
-        None => "the chart's nodeTuner can do that".to_owned(),
-    };
-    let message = format!(
-        "pod {} asked for {} bytes to receive and was granted {}. It asked for {} bytes to send and was granted {}. Raise \
-         net.core.rmem_max to {} and net.core.wmem_max to {} on its node ({tuner}). The brokers then get the larger buffers without \
-         a restart",
-        broker.pod,
-        buffers.receive.asked_bytes,
-        buffers.receive.granted_bytes,
-        buffers.send.asked_bytes,
-        buffers.send.granted_bytes,
-        buffers.receive.asked_bytes,
-        buffers.send.asked_bytes,
-    );
-    Finding::no(UDP_BUFFERS_GRANTED, Reason::Clamped, message)
 }
 
 fn was_kept(observed: &Observed) -> bool {

@@ -1,30 +1,30 @@
 //! Validates a FelixCluster, and resolves its defaults and its identity into a `ValidatedCluster`. Pure.
 
-use std::{collections::BTreeMap, net::IpAddr};
+mod additions;
+
+use std::net::IpAddr;
 
 use felix_crds::{
     AuthenticationKind, BrokerConfigSpec, FelixCluster, FelixClusterSpec, ImageSpec, QuantityError,
-    ResourceAmounts, StoreSpec,
+    ResourceAmounts, ResourceSpec, RestartApproval, StoreSpec, UdpBufferSpec,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
+use k8s_openapi::{api::core::v1::ResourceRequirements, apimachinery::pkg::apis::meta::v1::OwnerReference};
 use kube::{Resource as _, ResourceExt};
 
 use super::{
     admin::membership::single_broker,
     backup::recovery,
     build,
-    network::{external::reported_names, external_kafka::ExternalKafka},
+    network::{asked_buffers, external::reported_names, external_kafka::ExternalKafka},
     observed::Observed,
     restarts::template,
-    validated::{
-        Backup, ClaimAnnotations, Image, Recovery, Resources, StopTimes, StorageRequest, ValidatedCluster,
-    },
+    validated::{Backup, ClaimAnnotations, Image, Recovery, StopTimes, StorageRequest, ValidatedCluster},
     volumes::{claim_annotations, offset_jumps},
 };
 use crate::{
     brokers::SMALLEST_CLUSTER,
     k8s::{
-        names::{CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT, string_map},
+        names::{APPROVED_REVISION, CLUSTER_ID_LABEL, MIN_REPLICAS, RESTARTED_AT},
         security_context,
     },
 };
@@ -58,6 +58,9 @@ pub(crate) enum InvalidCluster {
     /// An annotation is invalid.
     #[error("{0}")]
     Annotation(String),
+    /// An addition to the pods is not allowed.
+    #[error("{0}")]
+    Addition(String),
     /// A quantity is invalid.
     #[error("{field}: {error}")]
     Quantity {
@@ -72,7 +75,6 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
     felix_crds::check(cluster).map_err(|errors| InvalidCluster::Rules(errors.to_string()))?;
     let spec = &cluster.spec;
     let service = spec.client_service.clone().unwrap_or_default();
-    let resources = spec.resources.clone().unwrap_or_default();
     let min_replicas = min_replicas(observed);
     let at_least = |fewest: Option<i32>| match spec.replicas {
         0 => 0,
@@ -84,6 +86,8 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         generation: cluster.metadata.generation.unwrap_or_default(),
         pods_hash: template::pods_hash(spec),
         restarted_at: restarted_at(observed),
+        restart_approval: spec.restart_approval.unwrap_or(RestartApproval::Automatic),
+        approved_revision: cluster.annotations().get(APPROVED_REVISION).cloned(),
         hold_formats_at: spec.hold_formats_at.clone(),
         offset_jumps: offset_jumps::requested(observed).map_err(InvalidCluster::Annotation)?,
         replicas: at_least(min_replicas),
@@ -97,13 +101,15 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
             .iter()
             .map(|secret| secret.name.clone())
             .collect(),
-        resources: Resources {
-            requests: amounts(resources.requests.as_ref(), "spec.resources.requests")?,
-            limits: amounts(resources.limits.as_ref(), "spec.resources.limits")?,
-        },
+        resources: spec
+            .broker_resources()
+            .map_err(|error| InvalidCluster::Quantity {
+                field: "spec.resources",
+                error,
+            })?,
         storage: storage(spec)?,
         deletion_policy: spec.storage.deletion_policy,
-        udp_buffers: spec.udp_buffers,
+        udp_buffers: udp_buffers(cluster),
         authentication: spec.authentication.clone(),
         restarts_to_open: template::restarts_to_open(observed),
         awaits_authentication: awaits_authentication(cluster),
@@ -120,6 +126,7 @@ pub(crate) fn validate(observed: &Observed, defaults: &Defaults) -> Result<Valid
         service_annotations: service.annotations,
         pod_labels: spec.pod_labels.clone(),
         pod_annotations: spec.pod_annotations.clone(),
+        additions: additions::additions(spec, &observed.names)?,
         claim_annotations: claim_annotations(observed),
         security_context: security_context::of_broker(spec),
         service_account: spec.service_account.clone().unwrap_or_default(),
@@ -268,20 +275,11 @@ fn explicit_image(spec: &ImageSpec) -> Option<String> {
     }
 }
 
-fn amounts(
-    amounts: Option<&ResourceAmounts>,
-    field: &'static str,
-) -> Result<BTreeMap<String, String>, InvalidCluster> {
-    let mut out = BTreeMap::new();
-    let quantity = |error| InvalidCluster::Quantity { field, error };
-    let Some(amounts) = amounts else { return Ok(out) };
-    if let Some(cpu) = &amounts.cpu {
-        out.insert("cpu".to_owned(), cpu.canonical().map_err(quantity)?);
-    }
-    if let Some(memory) = &amounts.memory {
-        out.insert("memory".to_owned(), memory.canonical().map_err(quantity)?);
-    }
-    Ok(out)
+fn udp_buffers(cluster: &FelixCluster) -> UdpBufferSpec {
+    let asked = cluster.spec.udp_buffers.clone();
+    asked
+        .filter(|_| !asked_buffers::is_defaulted(cluster))
+        .unwrap_or_default()
 }
 
 fn backup(cluster: &FelixClusterSpec) -> Result<Option<Backup>, InvalidCluster> {
@@ -304,17 +302,15 @@ fn recovery(observed: &Observed) -> Result<Option<Recovery>, InvalidCluster> {
     }))
 }
 
-fn job_resources(store: &StoreSpec, field: &'static str) -> Result<Resources, InvalidCluster> {
-    Ok(match &store.resources {
-        Some(resources) => Resources {
-            requests: amounts(resources.requests.as_ref(), field)?,
-            limits: amounts(resources.limits.as_ref(), field)?,
-        },
-        None => Resources {
-            requests: string_map([("cpu", "50m"), ("memory", "128Mi")]),
-            limits: string_map([("cpu", "1"), ("memory", "384Mi")]),
-        },
-    })
+fn job_resources(store: &StoreSpec, field: &'static str) -> Result<ResourceRequirements, InvalidCluster> {
+    let defaults = ResourceSpec {
+        requests: Some(ResourceAmounts::new("50m", "128Mi")),
+        limits: Some(ResourceAmounts::new("1", "384Mi")),
+    };
+    let resources = store.resources.as_ref().unwrap_or(&defaults);
+    resources
+        .requirements(&defaults)
+        .map_err(|error| InvalidCluster::Quantity { field, error })
 }
 
 fn storage(spec: &FelixClusterSpec) -> Result<StorageRequest, InvalidCluster> {

@@ -4,10 +4,13 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationSpec, BackupSpec, BrokerConfigSpec, DeletionPolicy, ExternalSpec, KafkaSpec,
-    NetworkPolicySpec, PullPolicy, RecoveryPhase, RecoverySpec, SchedulingSpec, ServiceAccountSpec, TeamSpec,
-    UdpBufferSpec,
+    NetworkPolicySpec, PullPolicy, RecoveryPhase, RecoverySpec, RestartApproval, SchedulingSpec,
+    ServiceAccountSpec, TeamSpec, UdpBufferSpec,
 };
-use k8s_openapi::{api::core::v1::PodSecurityContext, apimachinery::pkg::apis::meta::v1::OwnerReference};
+use k8s_openapi::{
+    api::core::v1::{EnvVar, PodAntiAffinity, PodSecurityContext, ResourceRequirements, Volume, VolumeMount},
+    apimachinery::pkg::apis::meta::v1::OwnerReference,
+};
 
 use super::network::external_kafka::ExternalKafka;
 use crate::k8s::names::ClusterNames;
@@ -24,6 +27,9 @@ pub(crate) struct ValidatedCluster {
     pub(crate) pods_hash: String,
     /// The last request for a restart, if there was one.
     pub(crate) restarted_at: Option<String>,
+    pub(crate) restart_approval: RestartApproval,
+    /// The revision of the pods whose restart the user has approved.
+    pub(crate) approved_revision: Option<String>,
     pub(crate) hold_formats_at: Option<String>,
     /// The number of the latest offset jump that the user has asked for.
     pub(crate) offset_jumps: Option<u32>,
@@ -39,9 +45,10 @@ pub(crate) struct ValidatedCluster {
     /// The images of the brokers that were ready before this reconcile.
     pub(crate) serving_images: Vec<String>,
     pub(crate) pull_secrets: Vec<String>,
-    pub(crate) resources: Resources,
+    pub(crate) resources: ResourceRequirements,
     pub(crate) storage: StorageRequest,
     pub(crate) deletion_policy: DeletionPolicy,
+    /// The sizes that the user has asked for.
     pub(crate) udp_buffers: UdpBufferSpec,
     pub(crate) authentication: AuthenticationSpec,
     /// Whether the spec opens the cluster, but the StatefulSet's template does not let its brokers admit anonymous clients.
@@ -66,6 +73,7 @@ pub(crate) struct ValidatedCluster {
     pub(crate) service_annotations: BTreeMap<String, String>,
     pub(crate) pod_labels: BTreeMap<String, String>,
     pub(crate) pod_annotations: BTreeMap<String, String>,
+    pub(crate) additions: Additions,
     pub(crate) claim_annotations: ClaimAnnotations,
     pub(crate) security_context: PodSecurityContext,
     pub(crate) service_account: ServiceAccountSpec,
@@ -118,17 +126,17 @@ impl ValidatedCluster {
 }
 
 /// `spec.backup`, with the resources of its Jobs.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Backup {
     pub(crate) spec: BackupSpec,
-    pub(crate) resources: Resources,
+    pub(crate) resources: ResourceRequirements,
 }
 
 /// `spec.recovery`, with the resources of its Job.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq)]
 pub(crate) struct Recovery {
     pub(crate) spec: RecoverySpec,
-    pub(crate) resources: Resources,
+    pub(crate) resources: ResourceRequirements,
     /// How far it was before this reconcile.
     pub(crate) phase: RecoveryPhase,
     /// Whether the user has confirmed for this very FelixCluster that it may start without a backup.
@@ -145,11 +153,13 @@ pub(crate) struct Image {
     pub(crate) default: Option<String>,
 }
 
-/// Requests and limits in canonical spelling.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Resources {
-    pub(crate) requests: BTreeMap<String, String>,
-    pub(crate) limits: BTreeMap<String, String>,
+/// What the user adds to the pods of the brokers.
+#[derive(Clone, Debug, PartialEq)]
+pub(crate) struct Additions {
+    pub(crate) variables: Vec<EnvVar>,
+    pub(crate) volumes: Vec<Volume>,
+    pub(crate) mounts: Vec<VolumeMount>,
+    pub(crate) anti_affinity: Option<PodAntiAffinity>,
 }
 
 /// The requested size and class of each volume.

@@ -8,6 +8,7 @@ pub(crate) mod jobs;
 pub(crate) mod names;
 pub(crate) mod nodes;
 pub(crate) mod pods;
+pub(crate) mod quota;
 pub(crate) mod security_context;
 pub(crate) mod signing_keys;
 pub(crate) mod stores;

@@ -38,6 +38,8 @@ pub(crate) const SPEC_HASH: &str = "felix.dev/spec-hash";
 pub(crate) const TEMPLATE_HASH: &str = "felix.dev/template-hash";
 /// On a FelixCluster: any new value restarts its brokers. On their pods: the value that they were created with.
 pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
+/// On a FelixCluster: the revision of the pods whose restart is approved. On its StatefulSet: the one that came with a request for a restart.
+pub(crate) const APPROVED_REVISION: &str = "felix.dev/approved-revision";
 /// On a FelixCluster: the number of the latest offset jump. The user raises it after going back to volume snapshots.
 pub(crate) const RESTORES: &str = "felix.dev/restores";
 /// The annotation that `kubectl rollout restart` writes into a pod template.

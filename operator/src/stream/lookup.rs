@@ -72,7 +72,7 @@ async fn find_with_cluster(
     let lookup = lookup.insert(Lookup {
         looked_up_at,
         is_terminating: cluster.metadata.deletion_timestamp.is_some(),
-        memory: memory(&cluster),
+        memory: cluster.spec.memory_budget(),
         replicas: cluster.spec.replicas.unsigned_abs(),
         default_retention_bytes: convert::limits(cluster.spec.limits).default_retention_bytes,
         is_open: is_open(&cluster),
@@ -131,17 +131,4 @@ fn is_open(cluster: &FelixCluster) -> bool {
     let reported = cluster.status.as_ref().and_then(|status| status.authentication);
     cluster.spec.authentication.kind == AuthenticationKind::None
         && reported.is_none_or(|reported| reported == AuthenticationStatus::Open)
-}
-
-/// The memory budget of each broker, in bytes: half of its limit unless the spec says otherwise.
-fn memory(cluster: &FelixCluster) -> Option<i64> {
-    let limit = || {
-        let limits = cluster.spec.resources.clone().unwrap_or_default().limits?;
-        limits.memory?.bytes().ok()
-    };
-    cluster
-        .spec
-        .config
-        .memory_budget_bytes
-        .or_else(|| limit().map(|limit| limit / 2))
 }

@@ -312,6 +312,9 @@ impl State {
             .as_ref()
             .and_then(|policy| policy(&request, &mut body));
         let refused = refused.or_else(|| denied.map(|message| refusal(422, &message)));
+        if parameter(uri.query().unwrap_or_default(), "dryRun") == "All" {
+            return refused.unwrap_or((201, body));
+        }
         self.writes.push(request);
         match (dead(self), refused) {
             (Some(Moment::Before), _) => refusal(500, "dead"),

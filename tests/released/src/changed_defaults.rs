@@ -11,5 +11,7 @@ pub const SETTINGS: &[(&str, &str)] = &[
 /// that a release has stored keep its default.
 pub const FIELDS: &[(&str, &str)] = &[
     ("FelixCluster", "/spec/authentication/type"),
+    ("FelixCluster", "/spec/udpBuffers/receiveBytes"),
+    ("FelixCluster", "/spec/udpBuffers/sendBytes"),
     ("FelixStream", "/spec/class"),
 ];

@@ -22,10 +22,10 @@ use serde_json::json;
 
 use super::{
     metadata::{owned, with_common},
-    pod::{self, quantities},
+    pod,
 };
 use crate::{
-    cluster::validated::{Backup, Recovery, Resources, ValidatedCluster},
+    cluster::validated::{Backup, Recovery, ValidatedCluster},
     k8s::{
         difference::hex_digest,
         names::{ADMIN_PORT, CLI_CONTAINER, CLUSTER_LABEL, ClusterNames, TEMPLATE_HASH, string_map},
@@ -47,7 +47,7 @@ const DEAD_NODE_SECONDS: i64 = 30;
 /// One command of `felix` that uses a store.
 struct Task<'a> {
     store: &'a StoreSpec,
-    resources: &'a Resources,
+    resources: &'a ResourceRequirements,
     account: String,
     /// `kubectl felix` takes the URL from these.
     arguments: Vec<String>,
@@ -268,11 +268,7 @@ fn container(cluster: &ValidatedCluster, task: &Task<'_>) -> Container {
             .secret_name
             .as_ref()
             .map(|name| vec![credentials(name)]),
-        resources: Some(ResourceRequirements {
-            requests: quantities(&task.resources.requests),
-            limits: quantities(&task.resources.limits),
-            ..ResourceRequirements::default()
-        }),
+        resources: Some(task.resources.clone()),
         security_context: broker.security_context,
         termination_message_policy: Some("FallbackToLogsOnError".to_owned()),
         volume_mounts: Some(vec![VolumeMount {

@@ -72,8 +72,9 @@ fn config_file(cluster: &ValidatedCluster) -> String {
     set("shutdown_drain_timeout_ms", json!(cluster.stop.drain * 1000));
     set("tls_cert", json!(format!("{CONFIG_FOLDER}/tls/tls.crt")));
     set("tls_key", json!(format!("{CONFIG_FOLDER}/tls/tls.key")));
-    set("udp_recv_buffer", json!(cluster.udp_buffers.receive_bytes));
-    set("udp_send_buffer", json!(cluster.udp_buffers.send_bytes));
+    let [receive, send] = cluster.udp_buffers.requested();
+    set("udp_recv_buffer", json!(receive));
+    set("udp_send_buffer", json!(send));
     as_yaml(&settings)
 }
 

@@ -1,5 +1,6 @@
 //! Builds the Kubernetes objects of a validated cluster. Pure: no client, no clock, no random numbers.
 
+mod additions;
 mod anonymous;
 pub(super) mod backup;
 mod claims;

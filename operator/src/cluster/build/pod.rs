@@ -1,19 +1,16 @@
 //! The pod template of the brokers. It depends on whether they have peers, but not on how many, nor on the operator's version.
 
-use std::collections::BTreeMap;
-
 use k8s_openapi::{
     api::core::v1::{
         ConfigMap, ConfigMapProjection, Container, ContainerPort, EnvVar, HTTPGetAction, KeyToPath,
         Lifecycle, LifecycleHandler, LocalObjectReference, PodSpec, PodTemplateSpec, Probe,
-        ProjectedVolumeSource, ResourceRequirements, SecretProjection, SleepAction, Volume, VolumeMount,
-        VolumeProjection,
+        ProjectedVolumeSource, SecretProjection, SleepAction, Volume, VolumeMount, VolumeProjection,
     },
-    apimachinery::pkg::{api::resource::Quantity, util::intstr::IntOrString},
+    apimachinery::pkg::util::intstr::IntOrString,
 };
 
 use super::{
-    anonymous,
+    additions, anonymous,
     config::{CONFIG_FILE, CONFIG_FOLDER, DATA_FOLDER, digest},
     extra_certificate, kafka,
     metadata::with_common,
@@ -55,6 +52,7 @@ pub(super) fn template(cluster: &ValidatedCluster, config: &ConfigMap) -> PodTem
         spread::add(&mut pod, cluster);
     }
     kafka::add(&mut pod, cluster);
+    additions::add(&mut pod, &cluster.additions);
     PodTemplateSpec {
         metadata: Some(without_mesh_injection(labels, annotations)),
         spec: Some(pod),
@@ -96,11 +94,7 @@ pub(super) fn container(cluster: &ValidatedCluster) -> Container {
             port("metrics", "TCP", METRICS_PORT),
             port("admin", "TCP", ADMIN_PORT),
         ]),
-        resources: Some(ResourceRequirements {
-            requests: quantities(&cluster.resources.requests),
-            limits: quantities(&cluster.resources.limits),
-            ..ResourceRequirements::default()
-        }),
+        resources: Some(cluster.resources.clone()),
         volume_mounts: Some(vec![
             VolumeMount {
                 name: CONFIG_VOLUME.to_owned(),
@@ -222,17 +216,4 @@ fn probe(path: &str, period_seconds: i32, failure_threshold: i32) -> Probe {
         timeout_seconds: Some(5),
         ..Probe::default()
     }
-}
-
-pub(super) fn quantities(amounts: &BTreeMap<String, String>) -> Option<BTreeMap<String, Quantity>> {
-    not_empty_map(
-        amounts
-            .iter()
-            .map(|(key, value)| (key.clone(), Quantity(value.clone())))
-            .collect(),
-    )
-}
-
-fn not_empty_map<V>(map: BTreeMap<String, V>) -> Option<BTreeMap<String, V>> {
-    Some(map).filter(|map| !map.is_empty())
 }

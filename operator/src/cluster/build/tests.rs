@@ -204,6 +204,51 @@ fn equal_spellings_of_quantities_give_equal_templates() {
 }
 
 #[test]
+fn additions_join_what_the_operator_puts_into_the_pods_of_brokers() {
+    let term = json!({ "labelSelector": { "matchLabels": { "app": "db" } }, "topologyKey": "kubernetes.io/hostname" });
+    let preferred = json!({ "weight": 1, "podAffinityTerm": term });
+    let mut spec = json!({
+        "replicas": 3, "storage": { "size": "1Gi" },
+        "env": [{ "name": "EMPTY", "value": "" }],
+        "volumes": [{ "name": "scratch", "emptyDir": { "sizeLimit": "1024Mi" } }],
+        "volumeMounts": [{ "name": "scratch", "mountPath": "/tmp", "readOnly": false }],
+        "scheduling": { "podAntiAffinity": { "preferredDuringSchedulingIgnoredDuringExecution": [preferred] } },
+    });
+    let pod = template(&checked(&spec))["spec"].take();
+    // They are spelled as the API server stores them, or each reconcile would find a difference.
+    assert_eq!(
+        pod["containers"][0]["env"].as_array().unwrap().last().unwrap(),
+        &json!({ "name": "EMPTY" })
+    );
+    assert_eq!(
+        pod["containers"][0]["volumeMounts"][2],
+        json!({ "name": "scratch", "mountPath": "/tmp" })
+    );
+    assert_eq!(pod["volumes"][1]["emptyDir"]["sizeLimit"], "1Gi");
+    let rules = &pod["affinity"]["podAntiAffinity"]["preferredDuringSchedulingIgnoredDuringExecution"];
+    assert_eq!((&rules[0]["weight"], &rules[1]), (&json!(100), &preferred));
+    assert_eq!(
+        crate::k8s::pods::scheduling(&checked(&spec).scheduling).affinity,
+        None,
+        "Jobs inherit this"
+    );
+    for (source, words) in [
+        (
+            json!({ "name": "scratch", "secret": { "secretName": "demo-ca" } }),
+            "the CA's key",
+        ),
+        (
+            json!({ "name": "scratch", "persistentVolumeClaim": { "claimName": "data-demo-broker-1" } }),
+            "data of a broker",
+        ),
+    ] {
+        spec["volumes"] = json!([source]);
+        let refusal = validate(&observed(&spec), &defaults()).unwrap_err().to_string();
+        assert!(refusal.contains(words), "{refusal}");
+    }
+}
+
+#[test]
 fn a_changed_setting_image_or_resource_changes_the_template() {
     let base = template(&validated());
     for (field, value) in [

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use felix_crds::{FelixCluster, UdpBufferSpec};
+use felix_crds::FelixCluster;
 use futures::{Stream, StreamExt as _, stream::select_all};
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::{
@@ -28,6 +28,9 @@ use crate::{
     },
     runtime::context::Context,
 };
+
+/// The buffers to receive and to send, in bytes.
+type Sizes = [i64; 2];
 
 /// The wait after a failed write.
 const RETRY: std::time::Duration = std::time::Duration::from_secs(5);
@@ -113,35 +116,29 @@ fn follow(api: Api<Guarded<FelixCluster>>) -> (Store<Guarded<FelixCluster>>, Cha
 }
 
 /// The requests of all readable clusters. One that is being deleted counts, because its brokers may still run.
-fn asked(stores: &[Store<Guarded<FelixCluster>>]) -> impl Iterator<Item = UdpBufferSpec> {
+fn asked(stores: &[Store<Guarded<FelixCluster>>]) -> impl Iterator<Item = Sizes> {
     let clusters = stores.iter().flat_map(Store::state);
-    clusters.filter_map(|cluster| cluster.0.as_ref().ok().map(|cluster| cluster.spec.udp_buffers))
+    clusters.filter_map(|cluster| {
+        let buffers = cluster.0.as_ref().ok()?.spec.udp_buffers.clone();
+        Some(buffers.unwrap_or_default().requested())
+    })
 }
 
 async fn write(
     context: &Context,
     namespace: &str,
-    buffers: UdpBufferSpec,
+    buffers: Sizes,
 ) -> Result<(), crate::k8s::apply::ApplyError> {
     let desired = Desired::new(&config_map(namespace, buffers))?;
     apply(&context.client, &desired).await.map(drop)
 }
 
 /// The maximum for each direction, or 0 without a cluster.
-fn largest(asked: impl Iterator<Item = UdpBufferSpec>) -> UdpBufferSpec {
-    asked.fold(
-        UdpBufferSpec {
-            receive_bytes: 0,
-            send_bytes: 0,
-        },
-        |max, next| UdpBufferSpec {
-            receive_bytes: max.receive_bytes.max(next.receive_bytes),
-            send_bytes: max.send_bytes.max(next.send_bytes),
-        },
-    )
+fn largest(asked: impl Iterator<Item = Sizes>) -> Sizes {
+    asked.fold([0, 0], |max, next| [max[0].max(next[0]), max[1].max(next[1])])
 }
 
-fn config_map(namespace: &str, buffers: UdpBufferSpec) -> ConfigMap {
+fn config_map(namespace: &str, [receive, send]: Sizes) -> ConfigMap {
     ConfigMap {
         metadata: ObjectMeta {
             name: Some(UDP_BUFFERS_CONFIG_MAP.to_owned()),
@@ -150,8 +147,8 @@ fn config_map(namespace: &str, buffers: UdpBufferSpec) -> ConfigMap {
             ..ObjectMeta::default()
         },
         data: Some(string_map([
-            ("receiveBytes", buffers.receive_bytes.to_string().as_str()),
-            ("sendBytes", buffers.send_bytes.to_string().as_str()),
+            ("receiveBytes", receive.to_string().as_str()),
+            ("sendBytes", send.to_string().as_str()),
         ])),
         ..ConfigMap::default()
     }
@@ -229,13 +226,9 @@ mod tests {
 
     #[test]
     fn the_largest_is_taken_direction_by_direction() {
-        let buffers = |receive_bytes, send_bytes| UdpBufferSpec {
-            receive_bytes,
-            send_bytes,
-        };
-        assert_eq!(largest([buffers(1, 9), buffers(5, 2)].into_iter()), buffers(5, 9));
-        assert_eq!(largest(std::iter::empty()), buffers(0, 0));
-        let data = config_map("felix", buffers(5, 9)).data.unwrap();
+        assert_eq!(largest([[1, 9], [5, 2]].into_iter()), [5, 9]);
+        assert_eq!(largest(std::iter::empty()), [0, 0]);
+        let data = config_map("felix", [5, 9]).data.unwrap();
         assert_eq!(data, string_map([("receiveBytes", "5"), ("sendBytes", "9")]));
     }
 }

@@ -17,7 +17,12 @@ use crate::{
         certificates::ca_copies,
         network::external,
         observed::Observed,
-        restarts::{budget, restart::RestartStep},
+        restarts::{
+            admission::{self, Objection},
+            budget,
+            restart::{RestartStep, is_ready, is_running},
+            template::template_of,
+        },
         state::ClusterState,
         teams,
         volumes::{claim_annotations, expansion, lost_volumes, replacement},
@@ -75,12 +80,11 @@ pub(super) async fn execute(
                 .await?;
         }
         Step::RestartPod(pod) => {
-            let restarted = restart_pod(context, observed, pod).await;
-            state.outcomes.restart = match restarted {
-                Ok(()) => RestartStep::Restart(pod.clone()),
-                Err(_) => RestartStep::Wait("a pod cannot be deleted".to_owned()),
-            };
-            restarted?;
+            state.outcomes.restart = RestartStep::Wait("a pod cannot be replaced".to_owned());
+            if !is_running(pod) || may_replace(context, observed, pod, state).await? {
+                restart_pod(context, observed, pod).await?;
+                state.outcomes.restart = RestartStep::Restart(pod.clone());
+            }
         }
         Step::DeferRestart(why) => state.outcomes.restart = RestartStep::Wait(why.clone()),
         Step::ReplaceLostVolume(planned) => {
@@ -92,7 +96,7 @@ pub(super) async fn execute(
                 lost_volumes::delete(context, observed, planned).await?;
             }
         }
-        Step::ReplaceMarkedVolume(planned) => replace_marked_volume(context, inputs, planned).await?,
+        Step::ReplaceMarkedVolume(planned) => replace_marked_volume(context, inputs, planned, state).await?,
         Step::SyncExternalService { dry_run } => {
             let broker = state.reports.reached.as_ref().map(|broker| &broker.api);
             let broker = broker.zip(state.outcomes.authentication.as_ref());
@@ -115,13 +119,47 @@ async fn replace_marked_volume(
     context: &Context,
     inputs: Inputs<'_>,
     planned: &replacement::Deletion,
+    state: &mut ClusterState,
 ) -> Result<(), kube::Error> {
+    // Until its claim is deleted, the broker can still return to the cluster.
+    if let replacement::Deletion::Claim(claim) = planned {
+        let mut pods = state.workload.pods.iter();
+        let pod = pods
+            .find(|pod| claim.name_any().ends_with(&pod.name_any()))
+            .cloned();
+        if let Some(pod) = pod
+            && !may_replace(context, inputs.observed, &pod, state).await?
+        {
+            return Ok(());
+        }
+    }
     let fresh = Box::pin(observe(context, inputs.observed, inputs.cluster)).await?;
     let decided = replacement::decide(&inputs.observed.cluster, inputs.cluster, &fresh);
     if decided.is_some_and(|decided| decided.phase.deletion() == Some(planned)) {
         replacement::delete(context, inputs.observed, planned).await?;
     }
     Ok(())
+}
+
+/// Tries the successor of a pod, and records an objection. A policy may be newer than the StatefulSet's template.
+async fn may_replace(
+    context: &Context,
+    observed: &Observed,
+    pod: &Pod,
+    state: &mut ClusterState,
+) -> Result<bool, kube::Error> {
+    let set = state.workload.stateful_set.as_ref();
+    let Some((set, template)) = set.zip(set.and_then(template_of)) else {
+        return Ok(false);
+    };
+    let objection = Box::pin(admission::check(context, &observed.names, set, template, pod)).await?;
+    // A broker that does not serve has too little to lose to wait for a right of the operator.
+    let objection = objection.filter(|objection| is_ready(pod) || matches!(objection, Objection::Refused(_)));
+    let Some(objection) = objection else {
+        return Ok(true);
+    };
+    state.outcomes.pod_refusal = Some(objection.obstacle());
+    Ok(false)
 }
 
 async fn restart_pod(context: &Context, observed: &Observed, pod: &Pod) -> Result<(), kube::Error> {

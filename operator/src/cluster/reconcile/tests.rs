@@ -1,5 +1,6 @@
 //! Whole reconciles against the fake API server: when idle, after drift, and with a crash at every write.
 
+mod approval;
 mod authentication;
 mod backoff;
 mod backup;
@@ -20,6 +21,7 @@ mod own_certificate;
 mod races;
 mod recovery;
 mod refusals;
+mod refused_pods;
 mod replacement;
 mod restarts;
 mod single_volume;

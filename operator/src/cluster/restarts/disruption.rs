@@ -5,7 +5,10 @@
 use k8s_openapi::api::core::v1::Pod;
 use kube::ResourceExt;
 
-use super::restart::{self, RestartStep, is_ready, is_terminating};
+use super::{
+    approval,
+    restart::{self, RestartStep, is_ready, is_terminating},
+};
 use crate::cluster::{
     admin::membership::Views,
     build::has_peers,
@@ -17,10 +20,14 @@ use crate::cluster::{
 /// The next step of the rolling restart that the cluster can tolerate.
 pub(crate) fn restart(cluster: &ValidatedCluster, state: &ClusterState) -> RestartStep {
     let ClusterState { workload, views, .. } = state;
+    let next = |has_started: &dyn Fn(&Pod) -> bool| match approval::pending(cluster, workload) {
+        Some(_) => restart::next_repair(workload, cluster.replicas),
+        None => restart::next(workload, cluster.replicas, has_started),
+    };
     if views.min_replicas(cluster).is_none() {
         // New brokers cannot become ready before the single one has restarted. It keeps serving until they are known to run.
         let has_started = |pod: &Pod| is_ready(pod) || views.waits(&pod.name_any());
-        return restart::next(workload, cluster.replicas, has_started);
+        return next(&has_started);
     }
     if !cluster.has_peers() {
         return RestartStep::Wait("the cluster was bootstrapped while spec.replicas was lowered".to_owned());
@@ -32,7 +39,7 @@ pub(crate) fn restart(cluster: &ValidatedCluster, state: &ClusterState) -> Resta
     if let Some(pod) = workload.pods.iter().find(is_wanted_back) {
         return RestartStep::Restart(Box::new(pod.clone()));
     }
-    match restart::next(workload, cluster.replicas, is_ready) {
+    match next(&is_ready) {
         RestartStep::Restart(pod) if is_ready(&pod) && has_peers(pod.spec.as_ref()) => {
             with_consent(cluster, state)
         }
@@ -55,6 +62,9 @@ fn with_consent(cluster: &ValidatedCluster, state: &ClusterState) -> RestartStep
 
 /// Any outdated broker will do. While one lags, it is the only one that may stop, and the restart may repair it.
 fn next_to_restart<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Pod> {
+    if approval::pending(cluster, &state.workload).is_some() {
+        return None;
+    }
     let outdated = || restart::outdated(&state.workload);
     let consenting = outdated().find(|pod| state.views.may_stop(&pod.name_any()));
     consenting.or_else(|| outdated().find(|pod| needs_restart_for_space(cluster, state, &pod.name_any())))

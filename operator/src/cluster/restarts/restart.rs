@@ -8,10 +8,10 @@ use k8s_openapi::api::{apps::v1::StatefulSet, core::v1::Pod};
 use kube::ResourceExt;
 
 use super::template::is_made_from_template;
-use crate::cluster::observed::Workload;
+use crate::{cluster::observed::Workload, k8s::names::BROKER_CONTAINER};
 
 /// The label with a pod's revision, which the StatefulSet controller sets.
-const REVISION_LABEL: &str = "controller-revision-hash";
+pub(super) const REVISION_LABEL: &str = "controller-revision-hash";
 
 /// The next step of a rolling restart.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -27,6 +27,22 @@ pub(crate) enum RestartStep {
 
 /// Decides the next step for the pods of a StatefulSet. A ready pod is restarted only after each updated one `has_started`.
 pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod) -> bool) -> RestartStep {
+    next_among(workload, replicas, has_started, |pod| is_current(pod, workload))
+}
+
+/// The next step while the restart is not approved: only a pod whose broker does not run is replaced.
+pub(crate) fn next_repair(workload: &Workload, replicas: i32) -> RestartStep {
+    next_among(workload, replicas, is_ready, |pod| {
+        is_current(pod, workload) || is_running(pod)
+    })
+}
+
+fn next_among(
+    workload: &Workload,
+    replicas: i32,
+    has_started: impl Fn(&Pod) -> bool,
+    stays: impl Fn(&Pod) -> bool,
+) -> RestartStep {
     let stateful_set = workload.stateful_set.as_ref();
     if stateful_set.and_then(update_revision).is_none() {
         return RestartStep::Wait("the StatefulSet controller has not seen the change yet".to_owned());
@@ -34,8 +50,7 @@ pub(crate) fn next(workload: &Workload, replicas: i32, has_started: impl Fn(&Pod
     if let Some(terminating) = workload.pods.iter().find(|pod| is_terminating(pod)) {
         return RestartStep::Wait(format!("pod {} is stopping", terminating.name_any()));
     }
-    let (right, wrong): (Vec<&Pod>, Vec<&Pod>) =
-        workload.pods.iter().partition(|pod| is_current(pod, workload));
+    let (right, wrong): (Vec<&Pod>, Vec<&Pod>) = workload.pods.iter().partition(|pod| stays(pod));
     let Some(first) = wrong.first() else {
         return if count(&right) < replicas {
             RestartStep::Wait("a pod is missing".to_owned())
@@ -80,6 +95,22 @@ pub(crate) fn is_ready(pod: &Pod) -> bool {
             .into_iter()
             .flatten()
             .any(|c| c.type_ == "Ready" && c.status == "True")
+}
+
+/// Whether the broker of a pod runs, and so has memory streams to lose, even if it is not ready at the moment.
+pub(crate) fn is_running(pod: &Pod) -> bool {
+    let mut containers = pod
+        .status
+        .iter()
+        .flat_map(|status| status.container_statuses.iter().flatten());
+    is_ready(pod)
+        || containers.any(|container| {
+            container.name == BROKER_CONTAINER
+                && container
+                    .state
+                    .as_ref()
+                    .is_some_and(|state| state.running.is_some())
+        })
 }
 
 /// Whether a pod is being deleted.

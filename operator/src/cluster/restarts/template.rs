@@ -23,15 +23,15 @@ use crate::{
     k8s::{
         difference::hex_digest,
         names::{
-            BROKER_CONTAINER, RESTARTED_AT, ROLLOUT_RESTART, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH,
-            string_map,
+            APPROVED_REVISION, BROKER_CONTAINER, RESTARTED_AT, ROLLOUT_RESTART, SPEC_GENERATION, SPEC_HASH,
+            TEMPLATE_HASH, string_map,
         },
     },
 };
 
 /// Fields of the spec that do not affect pods. Whether `replicas` gives them peers, and `tls` a second certificate,
 /// is read from the template, and so is whether `authentication` needs a restart. `external.kafka` is an exception.
-const NOT_ABOUT_PODS: [&str; 13] = [
+const NOT_ABOUT_PODS: [&str; 14] = [
     "authentication",
     "backup",
     "clientService",
@@ -41,14 +41,54 @@ const NOT_ABOUT_PODS: [&str; 13] = [
     "paused",
     "recovery",
     "replicas",
+    "restartApproval",
     "serviceAccount",
     "storage",
     "teams",
     "tls",
 ];
 
-/// Decides between the template that the StatefulSet has and a new one.
+/// The number of hexadecimal digits of a revision.
+const REVISION_DIGITS: usize = 10;
+
+/// The template for the StatefulSet. A request for a restart approves the revision that comes with it, and no later one.
 pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> Template {
+    let mut chosen = live_or_new(live, cluster);
+    if let Some(set) = live
+        && let Some(before) = template_of(set)
+    {
+        let revision = revision(&chosen.pod, before);
+        if restarted_at(before) != restarted_at(&chosen.pod)
+            || set.annotations().get(APPROVED_REVISION) == Some(&revision)
+        {
+            chosen.origin.insert(APPROVED_REVISION.to_owned(), revision);
+        }
+    }
+    chosen
+}
+
+/// The template that a StatefulSet has, with its origin. So a wanted change is still wanted in the next reconcile.
+pub(crate) fn keep(live: &StatefulSet) -> Option<Template> {
+    let mut origin = live.annotations().clone();
+    origin.retain(|key, _| {
+        [APPROVED_REVISION, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH].contains(&key.as_str())
+    });
+    Some(Template {
+        pod: template_of(live)?.clone(),
+        origin,
+        change: Change::Nothing,
+    })
+}
+
+/// Names the pods of a template once it is applied over `live`, whose annotation of `kubectl rollout restart` stays.
+pub(crate) fn revision(template: &PodTemplateSpec, live: &PodTemplateSpec) -> String {
+    let mut revision = hex_digest(&json!([hash_in(template), rollout_restart(live)]));
+    revision.truncate(REVISION_DIGITS);
+    revision
+}
+
+/// Decides between the template that the StatefulSet has and a new one.
+fn live_or_new(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> Template {
     let mut pod = pod_template(cluster);
     let hash = hex_digest(&json!(pod));
     let metadata = pod.metadata.get_or_insert_default();
@@ -123,7 +163,10 @@ pub(crate) fn is_reproducible(observed: &Observed, cluster: &ValidatedCluster) -
 /// A hash of the fields of a spec that affect pods.
 pub(crate) fn pods_hash(spec: &FelixClusterSpec) -> String {
     let external_kafka = ExternalKafka::of(spec.external.as_ref());
+    // It makes no difference to a pod how a size is spelled, or whether it is the default.
+    let [receive, send] = spec.udp_buffers.clone().unwrap_or_default().requested();
     let mut spec = json!(spec);
+    spec["udpBuffers"] = json!({ "receiveBytes": receive, "sendBytes": send });
     if let Some(fields) = spec.as_object_mut() {
         fields.retain(|field, _| !NOT_ABOUT_PODS.contains(&field.as_str()));
         fields.extend(external_kafka.map(|kafka| ("externalKafka".to_owned(), json!(kafka.setting()))));

@@ -11,7 +11,10 @@ use super::{ClusterState, PROGRESSING, READY, membership::SEVERE, shards, upgrad
 use crate::{
     cluster::{
         observed::{Observed, Workload},
-        restarts::restart::{self, RestartStep, is_ready, is_terminating},
+        restarts::{
+            approval,
+            restart::{self, RestartStep, is_ready, is_terminating},
+        },
         validated::ValidatedCluster,
         volumes::replacement::{self, Phase},
     },
@@ -78,7 +81,7 @@ impl Health {
         let away: Vec<String> = away.cloned().collect();
         let with_nodes: Vec<_> = away.iter().map(|pod| workload::with_node(pod, pods)).collect();
         let mut outdated = Vec::new();
-        if state.workload.stateful_set.is_some() {
+        if state.workload.stateful_set.is_some() && approval::pending(cluster, &state.workload).is_none() {
             outdated.extend(restart::outdated(&state.workload).map(ResourceExt::name_any));
             outdated.retain(|pod| wanted.contains(pod));
         }

@@ -61,7 +61,7 @@ fn serving() -> ClusterState {
             claims: vec![claim("Bound", "fast")],
         },
         reports: Reports {
-            brokers: vec![broker((8, 8), (8, 8))],
+            brokers: vec![broker((65_536, 65_536), (65_536, 65_536))],
             ..Reports::default()
         },
         ..ClusterState::default()
@@ -128,12 +128,12 @@ fn a_serving_cluster() {
 #[test]
 fn clamped_buffers_are_reported_with_the_remedy_and_the_cluster_stays_ready() {
     let mut state = serving();
-    state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 4_194_304))];
-    let reported = "asked for 8388608 bytes to receive and was granted 212992. It asked for 8388608 bytes to send and was \
+    state.reports.brokers = vec![broker((8_388_608, 4096), (8_388_608, 4_194_304))];
+    let reported = "asked for 8388608 bytes to receive and was granted 4096. It asked for 8388608 bytes to send and was \
                 granted 4194304. Raise net.core.rmem_max to 8388608";
     expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
     expect(&state, "Ready", True, "Clamped", "UdpBuffersGranted");
-    state.reports.brokers = vec![broker((8, 8), (64 << 20, 32 << 20))];
+    state.reports.brokers = vec![broker((8, 8), (64 << 20, 4096))];
     let reported = "the node tuner stops at 33554432: raise the chart's nodeTuner.maxBytes";
     expect(&state, "UdpBuffersGranted", False, "Clamped", reported);
     state.reports.brokers = vec![broker((8, 8), (8, 4))];
@@ -146,13 +146,38 @@ fn clamped_buffers_are_reported_with_the_remedy_and_the_cluster_stays_ready() {
 fn what_every_node_grants_is_no_warning_where_nobody_asks_for_more() {
     let mut state = serving();
     state.reports.brokers = vec![broker((8_388_608, 212_992), (8_388_608, 212_992))];
-    for default in [json!({}), json!({ "receiveBytes": "8Mi" })] {
+    for default in [json!({}), Value::Null] {
         let reported = condition(
             &status_with(&json!({ "udpBuffers": default }), &state),
             "UdpBuffersGranted",
         );
         assert_eq!((reported.status, reported.reason.as_str()), (True, "NodeDefault"));
         assert!(reported.message.contains("212992"), "{}", reported.message);
+    }
+}
+
+#[test]
+fn each_size_that_is_asked_for_is_compared_with_every_broker() {
+    let mut state = serving();
+    let granted = |receive, send| broker((8 << 20, receive), (8 << 20, send));
+    state.reports.brokers = vec![granted(8 << 20, 8 << 20), granted(4 << 20, 8 << 20)];
+    for (asked, expected) in [
+        (
+            json!({ "receiveBytes": "8Mi", "sendBytes": "8Mi" }),
+            (False, "Clamped"),
+        ),
+        (
+            json!({ "receiveBytes": 8 << 20, "sendBytes": 8 << 20 }),
+            (False, "Clamped"),
+        ),
+        (json!({ "receiveBytes": "8Mi" }), (False, "Clamped")),
+        (json!({ "sendBytes": "8Mi" }), (True, "Granted")),
+        (json!({ "sendBytes": "16Mi" }), (False, "Restarting")),
+    ] {
+        let status = status_with(&json!({ "udpBuffers": asked }), &state);
+        let found = condition(&status, "UdpBuffersGranted");
+        assert_eq!((found.status, found.reason.as_str()), expected, "{asked}");
+        assert_eq!(status.granted_udp_buffers.as_deref(), Some("4Mi/8Mi"));
     }
 }
 

@@ -12,6 +12,8 @@ use kube::{
 };
 use serde_json::json;
 
+use crate::three_brokers::allow_pods;
+
 #[test]
 fn a_good_image_after_a_bad_one_arrives_by_itself() -> Result<()> {
     scenario("bad-image", async |space| {
@@ -78,13 +80,30 @@ fn settings_and_resources_arrive_and_labels_restart_nothing() -> Result<()> {
         space.await_ready(Kind::Cluster, "demo").await?;
 
         let old = space.broker_pod("demo").await?.uid();
+        let beyond_quota = json!({ "spec": { "resources": { "limits": { "memory": "7Gi" } } } });
+        space.patch(Kind::Cluster, "demo", &beyond_quota).await?;
         space
-            .patch(
-                Kind::Cluster,
-                "demo",
-                &json!({ "spec": { "resources": { "limits": { "cpu": "1", "memory": "320Mi" } } } }),
+            .await_condition(
+                (Kind::Cluster, "demo"),
+                "Ready",
+                ("False", Some("PodRefused")),
+                USUAL,
             )
             .await?;
+        ensure!(
+            space.broker_pod("demo").await?.uid() == old,
+            "the broker was stopped for a pod that is refused"
+        );
+
+        // The old pod fills the quota, and frees it for the new one.
+        allow_pods(space, "1").await?;
+        let fitting = json!({ "spec": {
+            "resources": { "limits": { "cpu": "1", "memory": "320Mi", "ephemeral-storage": "64Mi" } },
+            "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
+            "volumes": [{ "name": "scratch", "emptyDir": {} }],
+            "volumeMounts": [{ "name": "scratch", "mountPath": "/tmp" }],
+        } });
+        space.patch(Kind::Cluster, "demo", &fitting).await?;
         let pod = space.await_new_broker("demo", &old).await?;
         let container = pod
             .spec

@@ -1,6 +1,9 @@
 //! What restarts running brokers, and what does not, such as an upgrade of the operator or of Kubernetes.
 
+use serde::Deserialize as _;
+
 use super::*;
+use crate::cluster::test_support;
 
 /// A cluster that serves, with a pod template that an older operator has rendered.
 async fn made_by_an_older_operator() -> Lab {
@@ -140,6 +143,53 @@ async fn an_upgrade_from_a_released_version_restarts_nothing() {
         assert_eq!(lab.condition("Ready").status, ConditionStatus::True);
         assert_eq!(lab.condition("Progressing").reason, "PendingRestart");
     }
+}
+
+/// The release has stored its default of `udpBuffers`, and rendered no default beside the resources that were set.
+#[test]
+fn no_stored_spec_of_the_last_release_gets_a_new_template() {
+    let stored = felix_released::text("stored.yaml");
+    let objects =
+        serde_yaml::Deserializer::from_str(&stored).map(|document| Value::deserialize(document).unwrap());
+    let mut specs = Vec::from_iter(
+        objects
+            .filter(|o| o["kind"] == "FelixCluster")
+            .map(|mut o| o["spec"].take()),
+    );
+    let mut partial = specs[0].clone();
+    partial["resources"] = json!({ "requests": { "cpu": "300m" } });
+    specs.push(partial);
+    for spec in specs {
+        let mut observed = test_support::observed(&spec);
+        let checked = |observed: &Observed| validate(observed, &test_support::defaults()).unwrap();
+        let mut set = test_support::stateful_set(&checked(&observed));
+        set.annotations_mut()
+            .insert("felix.dev/template-hash".to_owned(), "older".to_owned());
+        let change = |observed: &Observed| template::choose(Some(&set), &checked(observed)).change;
+        assert_eq!(change(&observed), build::Change::Postponed, "{spec}");
+        // The upgrade step removes the stored default.
+        observed
+            .cluster
+            .spec
+            .udp_buffers
+            .take_if(|buffers| buffers.is_former_default());
+        observed.cluster.metadata.generation = Some(2);
+        assert_eq!(change(&observed), build::Change::Postponed, "{spec}");
+    }
+}
+
+/// Otherwise a change such as scaling would bring the new template, and so restart the brokers.
+#[test]
+fn a_spec_has_the_hash_that_the_last_release_gave_it() {
+    let released: Vec<Value> = serde_yaml::from_str(&felix_released::text("cluster-objects.yaml")).unwrap();
+    let set = released
+        .iter()
+        .find(|object| object["kind"] == "StatefulSet")
+        .unwrap();
+    assert_eq!(
+        set["metadata"]["annotations"]["felix.dev/spec-hash"],
+        validated().pods_hash
+    );
 }
 
 #[tokio::test]

@@ -12,7 +12,10 @@ use crate::{
     brokers::{ClusterView, SMALLEST_CLUSTER},
     cluster::{
         admin::membership::{Change, MemberChange, next_to_leave},
-        restarts::restart::{self, is_unscheduled, unschedulable},
+        restarts::{
+            approval,
+            restart::{self, is_unscheduled, unschedulable},
+        },
         state::ClusterState,
         validated::ValidatedCluster,
         volumes::storage,
@@ -342,7 +345,10 @@ impl Case<'_> {
         self.check_healthy(view)?;
         // A rolling restart waits for the pod of a deleted claim, so that pod cannot wait for the restart.
         let holds_restart = marked.iter().any(|marked| storage::is_terminating(marked.claim));
-        if !holds_restart && restart::outdated(&self.state.workload).next().is_some() {
+        let workload = &self.state.workload;
+        let is_rolling = restart::outdated(workload).next().is_some()
+            && approval::pending(self.cluster, workload).is_none();
+        if !holds_restart && is_rolling {
             return Err(waiting("the rolling restart is over"));
         }
         match view.brokers.iter().find(|member| member.draining) {
