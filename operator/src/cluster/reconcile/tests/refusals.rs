@@ -53,7 +53,7 @@ async fn whichever_request_is_refused_the_status_says_so_and_follows_a_dying_bro
     requests.remove("GET /api/v1/namespaces/ns/serviceaccounts/demo-backup");
     requests.remove("GET /api/v1/namespaces/ns/serviceaccounts/demo-recovery");
     let writes = requests.iter().filter(|request| !request.starts_with("GET"));
-    assert_eq!(writes.count(), 18, "{requests:#?}");
+    assert_eq!(writes.count(), 19, "{requests:#?}");
     for request in requests {
         for (path, object) in &objects {
             lab.api.put(path, object.clone());
