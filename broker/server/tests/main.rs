@@ -19,6 +19,7 @@ mod compressed_streams;
 mod conditions;
 mod connections_are_shared_evenly;
 mod connections_stay_on_their_lane;
+mod counters_begin_at_zero;
 mod delivery_latency;
 mod durable_streams;
 mod full_links;

@@ -19,7 +19,7 @@ use crate::{
     context::BrokerContext,
     net::{mtu::DatagramSizes, udp::BufferHandle},
     node::{
-        metrics::{GroupMetrics, StreamMetrics},
+        metrics::{DropMetrics, GroupMetrics, StreamMetrics},
         readiness::Readiness,
     },
     shards::rate_limiter::RateLimiter,
@@ -57,6 +57,7 @@ pub struct Node {
     client_sockets: Weak<BufferHandle>,
     access_metrics: AccessMetrics,
     stream_metrics: StreamMetrics,
+    drop_metrics: DropMetrics,
     group_metrics: GroupMetrics,
 }
 

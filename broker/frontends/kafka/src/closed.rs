@@ -60,6 +60,24 @@ pub(super) enum Closed {
 }
 
 impl Closed {
+    /// All that [`Self::reason`] returns.
+    pub(super) const REASONS: [&str; 14] = [
+        "tls",
+        "plaintext",
+        "no_tokens",
+        "unknown_broker",
+        "unreachable_broker",
+        "too_many_relays",
+        "unauthenticated",
+        "malformed",
+        "unsupported",
+        "too_large",
+        "slow",
+        "overloaded",
+        "unacknowledged",
+        "late_request",
+    ];
+
     /// The label in the metrics; `None` for an ordinary end.
     pub(super) const fn reason(&self) -> Option<&'static str> {
         Some(match self {

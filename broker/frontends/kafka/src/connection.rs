@@ -90,11 +90,7 @@ pub async fn serve(context: Arc<KafkaContext>, mut accepted: Accepted) {
     };
     let closed = served.await.err().unwrap_or(Closed::Ended);
     if let Some(reason) = closed.reason() {
-        context
-            .metrics()
-            .closed
-            .get_or_create(&[("reason", reason)])
-            .inc();
+        context.metrics().count_closed(reason);
         context.warn(
             reason,
             format_args!("the connection of the Kafka client at {address} is closed: {closed}"),

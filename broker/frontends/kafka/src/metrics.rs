@@ -4,7 +4,10 @@ use std::sync::atomic::AtomicU64;
 
 use arc_swap::ArcSwap;
 use felix_broker_service::metrics::Exposition;
+use felix_kafka_protocol::{ApiKey, ErrorCode};
 use prometheus_client::metrics::{counter::Counter, family::Family, gauge::Gauge};
+
+use crate::closed::Closed;
 
 type Counters<const LABELS: usize> = Family<[(&'static str, &'static str); LABELS], Counter>;
 
@@ -23,7 +26,7 @@ pub(crate) struct KafkaMetrics {
     pub(crate) connections: Gauge,
     pub(crate) relayed: Gauge,
     pub(crate) relayed_bytes: Counter,
-    pub(crate) closed: Counters<1>,
+    closed: Counters<1>,
     pub(crate) requests: Counters<1>,
     pub(crate) errors: Counters<2>,
     pub(crate) gaps: Counters<1>,
@@ -58,6 +61,12 @@ impl KafkaMetrics {
         out.add("felix_kafka_groups_used_ratio", groups_used);
     }
 
+    /// Counts a connection that was closed for one of the [`Closed::REASONS`].
+    pub(crate) fn count_closed(&self, reason: &'static str) {
+        debug_assert!(Closed::REASONS.contains(&reason), "{reason} has no series at 0");
+        self.closed.get_or_create(&[("reason", reason)]).inc();
+    }
+
     /// Counts a transaction that has ended with one of the [`OUTCOMES`].
     pub(crate) fn count_transaction(&self, outcome: &'static str) {
         self.transactions.get_or_create(&[("outcome", outcome)]).inc();
@@ -74,33 +83,39 @@ impl KafkaMetrics {
 }
 
 impl Default for KafkaMetrics {
-    /// The series of gaps, transactions and share groups exist from the start, because their alerts would otherwise miss the first one.
+    /// The series exist from the start, because alerts and panels would otherwise miss their first events.
     fn default() -> Self {
-        let gaps = Counters::default();
-        for reason in ["damaged", "former_incarnation", "not_kept"] {
-            drop(gaps.get_or_create(&[("reason", reason)]));
-        }
-        let transactions = Counters::default();
-        for outcome in OUTCOMES {
-            drop(transactions.get_or_create(&[("outcome", outcome)]));
-        }
-        let share_records = Counters::default();
-        for outcome in SHARE_OUTCOMES {
-            drop(share_records.get_or_create(&[("outcome", outcome)]));
+        // All APIs with all errors would be thousands of series. These two carry the records.
+        let errors = Counters::default();
+        for api in [ApiKey::Produce, ApiKey::Fetch] {
+            for error in ErrorCode::ALL.iter().filter(|error| **error != ErrorCode::None) {
+                drop(errors.get_or_create(&[("api", api.name()), ("error", error.name())]));
+            }
         }
         Self {
             connections: Gauge::default(),
             relayed: Gauge::default(),
             relayed_bytes: Counter::default(),
-            closed: Counters::default(),
-            requests: Counters::default(),
-            errors: Counters::default(),
-            gaps,
-            decompressed: Counters::default(),
-            transactions,
+            closed: zeros("reason", Closed::REASONS),
+            requests: zeros("api", ApiKey::ALL.iter().map(|api| api.name())),
+            errors,
+            gaps: zeros("reason", ["damaged", "former_incarnation", "not_kept"]),
+            decompressed: zeros(
+                "reason",
+                ["compression_none", "compacted", "scheduled", "irregular"],
+            ),
+            transactions: zeros("outcome", OUTCOMES),
             share_sessions: Gauge::default(),
-            share_records,
+            share_records: zeros("outcome", SHARE_OUTCOMES),
             groups_used: ArcSwap::default(),
         }
     }
+}
+
+fn zeros(label: &'static str, values: impl IntoIterator<Item = &'static str>) -> Counters<1> {
+    let counters = Counters::default();
+    for value in values {
+        drop(counters.get_or_create(&[(label, value)]));
+    }
+    counters
 }

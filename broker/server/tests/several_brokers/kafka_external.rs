@@ -37,7 +37,7 @@ fn closed(reason: &str) -> String {
 
 async fn until_closed(cluster: &TestCluster, number: u8, reason: &str) {
     let count = async || metric(&cluster[number].metrics_text().await, &closed(reason));
-    until(count, Option::is_some).await;
+    until(count, |count| *count > Some(0)).await;
 }
 
 /// Unlike an embedded broker, a process has the real clock.

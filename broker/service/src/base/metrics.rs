@@ -24,7 +24,6 @@ pub(crate) use histogram::LatencyHistogram;
 pub(crate) use log::LogMetrics;
 pub(crate) use table::TABLE;
 pub use totals::ConnectionUsage;
-pub(crate) use totals::Dropped;
 pub(crate) use traffic::{LaneCounters, StreamCounters, Traffic};
 
 /// All counters and histograms.

@@ -29,7 +29,7 @@ use crate::{
         udp::{BufferHandle, Buffers},
     },
     node::{
-        metrics::{GroupMetrics, StreamMetrics},
+        metrics::{DropMetrics, GroupMetrics, StreamMetrics},
         prepare::{CatalogueFiles, Prepared, StoredCatalogue},
         readiness::Readiness,
         start_error::StartError,
@@ -283,6 +283,7 @@ impl Node {
             client_sockets: Arc::downgrade(startup.sockets),
             access_metrics: access,
             stream_metrics: StreamMetrics::default(),
+            drop_metrics: DropMetrics::default(),
             group_metrics: GroupMetrics::default(),
             context: Arc::new(context),
         }

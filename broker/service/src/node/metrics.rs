@@ -1,6 +1,7 @@
 //! Renders the text of `/metrics` from the broker's counters and from its present state.
 
 mod cluster;
+mod dropped;
 mod groups;
 mod source;
 mod storage;
@@ -8,20 +9,18 @@ mod streams;
 mod teams;
 mod transactions;
 
+use felix_core::Dropped;
 use felix_wire::ErrorCode;
-use prometheus_client::{
-    encoding::EncodeLabelSet,
-    metrics::{counter::Counter, family::Family, gauge::ConstGauge},
-    registry::Registry,
-};
+use prometheus_client::{encoding::EncodeLabelSet, metrics::gauge::ConstGauge, registry::Registry};
 
+pub(crate) use dropped::DropMetrics;
 pub(crate) use groups::GroupMetrics;
 pub(crate) use streams::StreamMetrics;
 
 use crate::{
     auth::metrics::AccessMetrics,
     base::metrics::{
-        Dropped, FileLabel, Limit, MemoryKind, Metrics, ResultLabel, WatchedFile,
+        FileLabel, Limit, MemoryKind, Metrics, ResultLabel, WatchedFile,
         exposition::{counters, gauges, register},
         table::*,
     },
@@ -52,7 +51,8 @@ pub(crate) struct Scrape {
     pub(crate) sizes: DatagramSizes,
     pub(crate) certificate_expiry_seconds: i64,
     pub(crate) certificate_remaining_ratio: f64,
-    pub(crate) dropped: Vec<Dropped>,
+    /// By stream, the records that subscriptions have dropped.
+    pub(crate) dropped: Vec<(String, Dropped)>,
     /// By stream, the batches that its rate limit has delayed or refused.
     pub(crate) throttled: Vec<(String, u64)>,
     pub(crate) storage: StorageReport,
@@ -76,12 +76,6 @@ pub(crate) struct MemoryShare {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
-struct DropLabels {
-    stream: String,
-    policy: &'static str,
-}
-
-#[derive(Clone, Debug, PartialEq, Eq, Hash, EncodeLabelSet)]
 struct InfoLabels {
     version: &'static str,
     cluster_id: String,
@@ -96,7 +90,7 @@ impl Metrics {
         register_memory(&mut registry, scrape);
         register_network(&mut registry, scrape);
         register_sizes(&mut registry, scrape.sizes);
-        register_dropped(&mut registry, &scrape.dropped);
+        dropped::register_dropped(&mut registry, &scrape.dropped);
         register_throttled(&mut registry, &scrape.throttled);
         streams::register_streams(&mut registry, &scrape.stream_series);
         register_lags(&mut registry, &scrape.lags);
@@ -113,17 +107,14 @@ impl Metrics {
     }
 
     fn register_counters(&self, registry: &mut Registry) {
-        let results = Family::<ResultLabel, Counter>::default();
-        results
-            .get_or_create(&ResultLabel { result: "stored" })
-            .inc_by(self.stored.get());
-        for code in ErrorCode::ALL {
+        // Each result has its series from the start, because Prometheus cannot see the first increase of a series that appears at 1.
+        let refused = ErrorCode::ALL.iter().map(|code| {
             let label = ResultLabel { result: code.name() };
-            if let Some(refused) = self.refused.get(&label) {
-                results.get_or_create(&label).inc_by(refused.get());
-            }
-        }
-        register(registry, &PUBLISH_REQUESTS, results);
+            let batches = self.refused.get(&label).map_or(0, |refused| refused.get());
+            (label, batches)
+        });
+        let stored = (ResultLabel { result: "stored" }, self.stored.get());
+        register(registry, &PUBLISH_REQUESTS, counters(refused.chain([stored])));
         register(registry, &PUBLISH_RECORDS, self.publish_records.clone());
         register(registry, &PUBLISH_BYTES, self.publish_bytes.clone());
         register(registry, &SUBSCRIBE_RECORDS, self.subscribe_records.clone());
@@ -244,17 +235,6 @@ fn register_sizes(registry: &mut Registry, sizes: DatagramSizes) {
     register(registry, &LARGE_ARRIVE, gauge(u64::from(sizes.probe_succeeded)));
 }
 
-fn register_dropped(registry: &mut Registry, dropped: &[Dropped]) {
-    let series = dropped.iter().map(|entry| {
-        let labels = DropLabels {
-            stream: entry.stream.clone(),
-            policy: entry.policy.name(),
-        };
-        (labels, entry.records)
-    });
-    register(registry, &DROPPED, counters(series));
-}
-
 fn register_throttled(registry: &mut Registry, throttled: &[(String, u64)]) {
     let series = throttled
         .iter()
@@ -287,8 +267,6 @@ fn register_lags(registry: &mut Registry, lags: &[Lag]) {
 
 #[cfg(test)]
 mod tests {
-    use felix_catalogue::SlowSubscriberPolicy;
-
     use std::collections::BTreeSet;
 
     use super::*;
@@ -359,11 +337,13 @@ mod tests {
             certificate_expiry_seconds: -10,
             certificate_remaining_ratio: 0.25,
             throttled: vec![("s".into(), 4)],
-            dropped: vec![Dropped {
-                stream: "s".into(),
-                policy: SlowSubscriberPolicy::DropOld,
-                records: 11,
-            }],
+            dropped: vec![(
+                "s".into(),
+                Dropped {
+                    drop_new: 0,
+                    drop_old: 11,
+                },
+            )],
         }
     }
 
@@ -396,6 +376,7 @@ mod tests {
             "felix_subscribe_dropped_total{stream=\"s\",policy=\"drop_old\"} 11",
             "felix_publish_requests_total{result=\"stored\"} 1",
             "felix_publish_requests_total{result=\"RecordTooLarge\"} 1",
+            "felix_publish_requests_total{result=\"Overloaded\"} 0",
             "felix_publish_records_total 64",
             "felix_memory_short_seconds_total{kind=\"ids\"} 0",
             "felix_stream_memory_bytes{stream=\"jobs\",kind=\"postponed\"} 17",

@@ -82,7 +82,10 @@ pub fn metrics_page() -> String {
          minutes. What the others do meanwhile is counted under the stream `_others`, so no counter falls or jumps. `felix_log_bytes` has\n\
          the 1,000 largest streams and `_others`, and `felix_publish_throttled_total` only the 1,000 that were throttled most.\n\n\
          `felix_udp_receive_dropped_packets_total` exists only on Linux. Packets that the kernel has merged (GRO) count as one.\n\n\
-         `felix_subscribe_dropped_total` has a series, at 0, as soon as a subscription has its policy: for 1,000 streams, and `_others`.\n\
+         Counters exist at 0 before their first event, so `increase()` sees it. The exceptions are `felix_kafka_errors_total` for other APIs than\n\
+         Produce and Fetch, and series whose stream, group or rate limit is younger than the last scrape, or whose group has just come with a shard.\n\n\
+         `felix_subscribe_dropped_total` has both dropping policies of each memory stream at every broker, until the stream is deleted. Beyond 1,000\n\
+         memory streams, those that have dropped records last have the series, and the rest is counted as `_others`.\n\
          It can be higher than the sum of the gaps. A subscription that moves to another connection is counted on both until its program has\n\
          read up to the move, and one that reconnects may still get records that were counted.\n\n\
          A group has its series from its creation on, at each broker that leads a shard of its stream. Take the `max` of members and\n\

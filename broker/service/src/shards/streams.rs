@@ -4,15 +4,15 @@ mod growth;
 mod stream;
 
 use std::{
-    collections::{BTreeMap, HashMap},
-    sync::{Arc, Mutex, RwLock},
+    collections::HashMap,
+    sync::{Arc, RwLock},
 };
 
-use felix_catalogue::{Catalogue, ReplicaStatus, ShardEntry, ShardRef, SlowSubscriberPolicy};
+use felix_catalogue::{Catalogue, ReplicaStatus, ShardEntry, ShardRef};
 use felix_wire::{StreamClass, StreamName};
 
 use crate::{
-    base::{fatal, metrics},
+    base::fatal,
     shards::{
         memory_account::MemoryAccount,
         replicas::{LocalReplica, LocalReplicas},
@@ -31,8 +31,6 @@ pub(crate) const OTHERS: &str = "_others";
 pub struct LiveStreams {
     broker: u64,
     live: RwLock<HashMap<StreamName, Arc<Stream>>>,
-    /// The records that deleted streams had dropped.
-    former: Mutex<DropSeries>,
     storage: Arc<Storage>,
     replicas: Option<Arc<LocalReplicas>>,
     memory: MemoryAccount,
@@ -45,7 +43,6 @@ impl LiveStreams {
             storage,
             replicas: None,
             live: RwLock::default(),
-            former: Mutex::default(),
             memory,
         }
     }
@@ -149,7 +146,7 @@ impl LiveStreams {
             if entry.is_some_and(|entry| stream.is_outgrown_by(entry)) {
                 outgrown.insert(stream.name().clone(), stream);
             } else {
-                self.end_stream(&stream);
+                stream.end();
             }
         }
         let mut abandoned = 0;
@@ -177,7 +174,8 @@ impl LiveStreams {
             stream.change_spec(&entry.spec);
             if let Some(former) = outgrown.remove(stream.name()) {
                 former.hand_over_to(stream);
-                self.end_stream(&former);
+                former.end();
+                stream.inherit_dropped(&former);
             }
         }
         drop(live);
@@ -189,33 +187,6 @@ impl LiveStreams {
         abandoned
     }
 
-    /// Records dropped by stream and policy since the process began, with a bound on the number of series.
-    pub(crate) fn dropped(&self) -> Vec<metrics::Dropped> {
-        let live = self.live.read().unwrap_or_else(fatal::poisoned);
-        let mut former = self.former.lock().unwrap_or_else(fatal::poisoned);
-        let mut present = Vec::new();
-        for stream in live.values() {
-            for (policy, records) in stream.dropped() {
-                // This reserves the stream's series.
-                former.add(stream.name(), policy, 0);
-                present.push((stream.name(), policy, records));
-            }
-        }
-        let mut sums = former.clone();
-        drop(former);
-        for (stream, policy, records) in present {
-            sums.add(stream, policy, records);
-        }
-        let series = sums.0.into_iter();
-        series
-            .map(|((stream, policy), records)| metrics::Dropped {
-                stream,
-                policy,
-                records,
-            })
-            .collect()
-    }
-
     /// Bytes held beside the rings, without those of waiting writes.
     pub(crate) fn bytes_beside_rings(&self) -> u64 {
         let mut bytes = self.replicas().map_or(0, LocalReplicas::held_bytes);
@@ -223,32 +194,6 @@ impl LiveStreams {
             stream.for_each_holder(|holder| bytes += holder.bytes_beside_ring());
         }
         bytes
-    }
-
-    fn end_stream(&self, stream: &Stream) {
-        stream.end();
-        let mut former = self.former.lock().unwrap_or_else(fatal::poisoned);
-        for (policy, records) in stream.dropped() {
-            former.add(stream.name(), policy, records);
-        }
-    }
-}
-
-/// Records dropped by stream and policy. A stream keeps its series, and a stream that has been counted under [`OTHERS`] stays there. So no
-/// counter falls while the process runs.
-#[derive(Clone, Debug, Default)]
-struct DropSeries(BTreeMap<(String, SlowSubscriberPolicy), u64>);
-
-impl DropSeries {
-    fn add(&mut self, stream: &StreamName, policy: SlowSubscriberPolicy, records: u64) {
-        let own = (stream.as_str().to_owned(), policy);
-        let has_series = self.0.len() < MAX_SERIES || self.0.contains_key(&own);
-        let series = if has_series {
-            own
-        } else {
-            (OTHERS.to_owned(), policy)
-        };
-        *self.0.entry(series).or_default() += records;
     }
 }
 

@@ -101,7 +101,6 @@ impl<'a> Cursor<'a> {
             policy,
             window,
         })??;
-        stream.record_policy(policy);
         let started = CursorStart {
             from,
             policy: Some(policy),

@@ -1,14 +1,4 @@
-//! Sums that streams and connections keep themselves, and report when the metrics are read.
-
-use felix_catalogue::SlowSubscriberPolicy;
-
-/// Records dropped for one stream and policy since the broker started.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Dropped {
-    pub(crate) stream: String,
-    pub(crate) policy: SlowSubscriberPolicy,
-    pub(crate) records: u64,
-}
+//! Sums that connections keep themselves, and report when the metrics are read.
 
 /// The memory that the connections of clients use at present.
 pub struct ConnectionUsage {

@@ -3,6 +3,7 @@
 use std::{cmp::Reverse, collections::BTreeMap, sync::Arc};
 
 use felix_admin::{Group, Transaction};
+use felix_wire::StreamClass;
 
 use super::{MemoryShare, Scrape, streams::Reading, teams::TeamSeries, transactions::TransactionSeries};
 use crate::{
@@ -42,6 +43,10 @@ impl Node {
             .iter()
             .map(|stream| (stream.name().to_string(), group_admin::list(stream)))
             .chain(kafka_groups);
+        let in_memory = streams
+            .iter()
+            .filter(|stream| stream.class() == StreamClass::Memory);
+        let dropped = in_memory.map(|stream| (stream.name().clone(), stream.dropped()));
         let now = context.clock.now();
         let readings = streams.iter().map(|stream| Reading::take(stream, now)).collect();
         context.metrics.render(
@@ -64,7 +69,7 @@ impl Node {
                 sizes: self.sizes,
                 certificate_expiry_seconds: self.certificates.seconds_left(),
                 certificate_remaining_ratio: self.certificates.ratio_left(),
-                dropped: context.catalogue.streams().dropped(),
+                dropped: self.drop_metrics.series(dropped),
                 throttled: most_throttled(&streams),
                 key_ages: providers::key_ages(&catalogue, context.sessions.policies.now()),
                 cluster: ClusterGauges {

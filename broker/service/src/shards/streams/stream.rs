@@ -9,14 +9,11 @@ use std::{
 };
 
 use arc_swap::ArcSwap;
-use felix_catalogue::{
-    MAX_AGE_SECONDS, OverloadPolicy, Partitioner, ShardEntry, SlowSubscriberPolicy, StreamEntry, StreamSpec,
-};
+use felix_catalogue::{MAX_AGE_SECONDS, OverloadPolicy, Partitioner, ShardEntry, StreamEntry, StreamSpec};
 use felix_core::{Dropped, Shard, ShardConfig};
 use felix_log::{ShardKey, Status, Volume};
 use felix_wire::{
-    Compression, Incarnation, Nanos, Reached, ShardId, SlowPolicy, StreamClass, StreamName, Term,
-    is_within_retention,
+    Compression, Incarnation, Nanos, Reached, ShardId, StreamClass, StreamName, Term, is_within_retention,
 };
 
 use super::growth::LiveGrowths;
@@ -44,8 +41,6 @@ pub struct Stream {
     replicas: Option<Arc<LocalReplicas>>,
     /// The records that former incarnations of its shards have dropped here.
     formerly_dropped: Mutex<Dropped>,
-    /// Which policies a subscription has had, in the order of [`SlowSubscriberPolicy::ALL`].
-    policies_seen: Mutex<[bool; 3]>,
     /// Batches that the rate limit has delayed or refused here.
     throttled: AtomicU64,
     counters: StreamCounters,
@@ -123,7 +118,6 @@ impl Stream {
             locations: RwLock::new(vec![ShardLocation::default(); entry.shards.len()]),
             replicas: if is_quorum { replicas.cloned() } else { None },
             formerly_dropped: Mutex::default(),
-            policies_seen: Mutex::default(),
             throttled: AtomicU64::new(0),
             counters: StreamCounters::default(),
             warned: Mutex::default(),
@@ -361,10 +355,7 @@ impl Stream {
                     abandoned += shard
                         .tail()
                         .map_or(0, |tail| tail.0.saturating_sub(location.tail_when_isolated));
-                    add(
-                        &mut self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned),
-                        shard,
-                    );
+                    self.count_formerly_dropped(shard.read_core(Shard::dropped));
                 }
                 *location = ShardLocation {
                     broker: wanted.broker,
@@ -395,16 +386,6 @@ impl Stream {
         }
     }
 
-    /// From now on the metrics show what this policy drops, even if that is 0.
-    pub(crate) fn record_policy(&self, policy: SlowPolicy) {
-        let index = match policy {
-            SlowPolicy::DropNew => 0,
-            SlowPolicy::DropOld => 1,
-            SlowPolicy::Block => 2,
-        };
-        self.policies_seen.lock().unwrap_or_else(fatal::poisoned)[index] = true;
-    }
-
     pub(super) fn change_spec(&self, spec: &StreamSpec) {
         if **self.spec.load() != *spec {
             self.spec.store(Arc::new(spec.clone()));
@@ -424,21 +405,31 @@ impl Stream {
         }
     }
 
-    /// What was dropped under each policy that a subscription has had.
-    pub(super) fn dropped(&self) -> impl Iterator<Item = (SlowSubscriberPolicy, u64)> + use<> {
+    /// The records that its subscriptions have dropped on this broker.
+    pub(crate) fn dropped(&self) -> Dropped {
+        // A shard that moves goes from one summand to the other under this lock.
+        let locations = self.locations.read().unwrap_or_else(fatal::poisoned);
         let mut sum = *self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned);
-        for (_, shard) in self.shards() {
-            add(&mut sum, &shard);
+        for shard in locations.iter().filter_map(|location| location.shard.as_ref()) {
+            add(&mut sum, shard.read_core(Shard::dropped));
         }
-        let seen = *self.policies_seen.lock().unwrap_or_else(fatal::poisoned);
-        let records = [sum.drop_new, sum.drop_old, 0];
-        let all = SlowSubscriberPolicy::ALL.into_iter().zip(records).zip(seen);
-        all.filter_map(|(counted, seen)| seen.then_some(counted))
+        sum
+    }
+
+    /// Continues the count of the incarnation that a growth has replaced.
+    pub(super) fn inherit_dropped(&self, former: &Self) {
+        self.count_formerly_dropped(former.dropped());
+    }
+
+    fn count_formerly_dropped(&self, dropped: Dropped) {
+        add(
+            &mut self.formerly_dropped.lock().unwrap_or_else(fatal::poisoned),
+            dropped,
+        );
     }
 }
 
-fn add(sum: &mut Dropped, shard: &ShardHandle) {
-    let dropped = shard.read_core(Shard::dropped);
+const fn add(sum: &mut Dropped, dropped: Dropped) {
     sum.drop_new += dropped.drop_new;
     sum.drop_old += dropped.drop_old;
 }

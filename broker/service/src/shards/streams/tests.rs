@@ -2,49 +2,10 @@
 
 use felix_catalogue::{Contact, PutStream, StreamSpec};
 use felix_core::PublisherId;
-use felix_wire::{Incarnation, SlowPolicy};
+use felix_wire::Incarnation;
 
 use super::*;
 use crate::shards::shard::tests::{of, publish};
-
-#[test]
-fn what_deleted_streams_dropped_takes_bounded_memory() {
-    let streams = LiveStreams::new(0, MemoryAccount::new(1 << 20), Storage::unused());
-    let mut catalogue = Catalogue::new("cluster");
-    for number in 0..2 * MAX_SERIES {
-        let name = format!("orders-{number}");
-        let put = PutStream {
-            name: &name,
-            owner: "owner",
-            expected_version: None,
-            spec: StreamSpec::memory(),
-            incarnation: &Incarnation(number as u128).to_string(),
-            now_ms: 0,
-        };
-        catalogue.put_stream(put).unwrap();
-        streams.follow(&catalogue);
-        let stream = streams.get(&name).unwrap();
-        stream.record_policy(SlowPolicy::DropOld);
-        catalogue.delete_stream(&name, "owner", None).unwrap();
-        streams.follow(&catalogue);
-    }
-    assert_eq!(streams.former.lock().unwrap().0.len(), MAX_SERIES + 1);
-}
-
-#[test]
-fn streams_without_a_series_of_their_own_are_counted_together() {
-    let mut series = DropSeries::default();
-    let policy = SlowSubscriberPolicy::DropOld;
-    let name = |number| StreamName::new(&format!("orders-{number}")).unwrap();
-    for round in 1..=2 {
-        for number in 0..MAX_SERIES + 10 {
-            series.add(&name(number), policy, 1);
-        }
-        assert_eq!(series.0[&("orders-0".to_owned(), policy)], round);
-        assert_eq!(series.0[&(OTHERS.to_owned(), policy)], 10 * round);
-    }
-    assert!(StreamName::new(OTHERS).is_err(), "a stream may have this name");
-}
 
 #[test]
 fn a_broker_that_was_cut_off_counts_what_it_took_meanwhile() {
