@@ -44,6 +44,8 @@ pub struct Checked(Result<Signed, TokenRefusal>);
 #[derive(Clone, Debug)]
 struct Signed {
     identity: Identity,
+    /// The pod to which Kubernetes has bound the token.
+    pod: Option<Box<str>>,
     /// `None` for a password.
     lifetime: Result<Option<Lifetime>, TokenRefusal>,
 }
@@ -78,6 +80,7 @@ impl Verifier {
             user.and_then(|user| Identity::user(felix_password::ISSUER, &user.name, Some(iter::empty())));
         let signed = identity.map(|identity| Signed {
             identity,
+            pod: None,
             lifetime: Ok(None),
         });
         Checked(signed.ok_or(TokenRefusal::Password))
@@ -96,6 +99,9 @@ impl Verifier {
         signer.check_signature(&token)?;
         Ok(Signed {
             identity: signer.identity(&token.claims)?,
+            pod: token.claims["kubernetes.io"]["pod"]["name"]
+                .as_str()
+                .map(|name| printable(name).into()),
             lifetime: signer.lifetime(&token.claims).map(Some),
         })
     }
@@ -266,6 +272,11 @@ impl Checked {
             .as_ref()
             .ok()
             .map(|signed| printable(&signed.identity.to_string()))
+    }
+
+    /// The name of the pod that the token was issued to, for logs and lists. This is known if the signature is good.
+    pub fn pod(&self) -> Option<&str> {
+        self.0.as_ref().ok()?.pod.as_deref()
     }
 }
 

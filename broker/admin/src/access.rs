@@ -161,6 +161,38 @@ pub struct ClientList {
     pub would_be_refused: usize,
     /// At most 100: first those that would be rejected, then those with the largest lag.
     pub clients: Vec<ClientInfo>,
+    /// Who has lost records within the last day, connected or not. `None` from a broker of 0.7.0, which does not know.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub losses: Option<Vec<Loss>>,
+    /// Number of brokers whose losses are missing, because they have not responded or are of 0.7.0.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub missing_brokers: Option<usize>,
+}
+
+/// The records of one stream that a subscriber has lost for one reason, on all its connections. Escape its texts before printing.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase", default)]
+pub struct Loss {
+    /// See [`ClientInfo::pod`].
+    pub pod: Option<String>,
+    /// The identity in its token.
+    pub who: Option<String>,
+    /// Its address at its last loss. `None` in the sum of the subscribers for which a broker had no more room.
+    pub address: Option<SocketAddr>,
+    /// Its user agent.
+    pub agent: String,
+    /// The name of the stream. Such a sum may also have `_others`.
+    pub stream: String,
+    /// `drop_new`, `drop_old`, `not_kept` or `damaged`.
+    pub reason: String,
+    /// How many. For `not_kept` and `damaged`, this is an upper limit.
+    pub lost_records: u64,
+    /// Seconds since the first of them was found lost.
+    pub first_seconds_ago: u64,
+    /// Seconds since the last one was.
+    pub last_seconds_ago: u64,
+    /// Whether the subscriber has a connection now.
+    pub connected: bool,
 }
 
 /// A connected client. It chooses some of these texts itself, so escape them before printing.
@@ -172,6 +204,9 @@ pub struct ClientInfo {
     pub broker: Option<String>,
     /// The identity in its token.
     pub who: Option<String>,
+    /// The pod that its token was issued to, or else the one that its agent names.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub pod: Option<String>,
     /// Its address.
     pub address: Option<SocketAddr>,
     /// What its connection travels over. `None` where another broker forwards the client.
@@ -193,6 +228,9 @@ pub struct ClientInfo {
     pub requests: BTreeSet<String>,
     /// The sum of the lags of its subscriptions.
     pub lag_records: u64,
+    /// The records that it has lost on this connection, if any.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub lost_records: Option<u64>,
     /// Why the mode `token` would reject it.
     pub would_be_refused: Option<String>,
 }

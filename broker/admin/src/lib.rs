@@ -32,7 +32,7 @@ pub use hyper::Method;
 
 pub use self::{
     access::{
-        Authentication, AuthenticationResponse, ClientInfo, ClientList, Issuer, Kubernetes, Mode,
+        Authentication, AuthenticationResponse, ClientInfo, ClientList, Issuer, Kubernetes, Loss, Mode,
         PutAuthentication, Right, Rule, Transport, User,
     },
     broker::{BrokerInfo, Storage, UdpBuffer, UdpBuffers},

@@ -90,6 +90,8 @@ pub(crate) enum Command {
     DeleteGroup(DeleteGroup),
     Brokers,
     Clients,
+    /// A variant of its own, because the `felix` of 0.7.0 reads only [`Self::Clients`].
+    FilteredClients(crate::admin::clients::Filter),
     Limits(ClusterLimits),
     Access(Access),
     Teams,

@@ -111,6 +111,7 @@ fn unconfirmed_action(command: &Command) -> Option<String> {
         | Command::Teams
         | Command::Transactions
         | Command::Clients
+        | Command::FilteredClients(_)
         | Command::Limits(_)
         | Command::LimitStream(_)
         | Command::Bench(_) => None,

@@ -64,6 +64,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Both, "transactions abort", "Abort the transaction of a producer that is gone for good", "transactions abort transfers-1"),
     (ShownIn::Both, "brokers", "List the brokers", "brokers"),
     (ShownIn::Both, "clients", "List the clients with all their details", "clients --json"),
+    (ShownIn::Both, "clients", "Name the subscribers that have lost records of a stream", "clients --lost --stream orders"),
     (ShownIn::Both, "limits", "Show the limits", "limits"),
     (ShownIn::Felix, "limits", "Keep at most 10 GiB in each shard of new streams", "limits --default-retention-bytes 10Gi"),
     (ShownIn::Both, "access show", "Show who may use a stream", "access show orders"),

@@ -215,6 +215,7 @@ async fn execute(request: Request, flags: Flags, stop: &Stop) -> Result<Exit, Fa
         | Command::Teams
         | Command::Transactions
         | Command::AbortTransaction(_)
+        | Command::FilteredClients(_)
         | Command::Clients => return run_in_pod(&kubectl, &cluster, &identity, &request, stop).await,
     }
     Ok(Exit::Done)

@@ -218,7 +218,11 @@ async fn execute(
                 .await?
         }
         Command::Teams => stop.guard(admin::teams::list(&connection, options)).await?,
-        Command::Clients => stop.guard(clients::list(&connection, options)).await?,
+        Command::Clients => {
+            stop.guard(clients::list(&connection, &clients::Filter::default(), options))
+                .await?
+        }
+        Command::FilteredClients(filter) => stop.guard(clients::list(&connection, &filter, options)).await?,
         Command::Limits(flags) => {
             stop.guard(limits::of_cluster(&flags, &connection, options))
                 .await?

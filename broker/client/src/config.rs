@@ -202,7 +202,7 @@ impl Builder {
         self
     }
 
-    /// The program's name and version, for the broker's logs.
+    /// The program's name and version, for the broker's logs. In Kubernetes, the client adds the name of its pod.
     #[must_use]
     pub fn agent(mut self, agent: &str) -> Self {
         self.agent = agent.to_owned();
@@ -282,7 +282,7 @@ impl Builder {
             address,
             server_name,
             authorities: authorities.clone(),
-            agent: self.agent.clone(),
+            agent: with_pod(&self.agent),
             preferred_lane: self.preferred_lane,
             transport: self.transport,
             purpose: felix_quic::Purpose::Ordinary,
@@ -311,6 +311,12 @@ impl Builder {
         }
         Ok(authorities)
     }
+}
+
+/// A broker that checks no tokens has no other way to name the pod of a client, whose address may soon belong to another one.
+fn with_pod(agent: &str) -> String {
+    let pod = std::env::var_os("KUBERNETES_SERVICE_HOST").and_then(|_| std::env::var("HOSTNAME").ok());
+    pod.map_or_else(|| agent.to_owned(), |pod| format!("{agent} (pod {pod})"))
 }
 
 #[cfg(test)]

@@ -5,10 +5,12 @@ use std::{collections::BTreeSet, fs, path::Path};
 
 use felix_broker::reference;
 use felix_client::SlowPolicy;
+use serde_json::json;
 
 use crate::{
+    authentication::setup::{put_stream, start},
     groups::workers::{member_of, open},
-    support::{STREAM, broker_with, client_of, metric},
+    support::{STREAM, client_of, metric},
 };
 
 /// Only Linux counts it.
@@ -59,7 +61,8 @@ fn matchers(text: &str) -> Vec<&str> {
 #[tokio::test]
 async fn a_broker_without_events_has_each_counter_of_the_alerts_and_dashboards() {
     // A rate limit and a group each bring a series of their own.
-    let broker = broker_with(|spec| spec.publish_bytes_per_second = Some(1 << 20)).await;
+    let broker = start(|_| {}).await;
+    put_stream(&broker, json!({ "publishBytesPerSecond": 1 << 20 })).await;
     let text = broker.metrics_text();
     let dropped = [SlowPolicy::DropNew, SlowPolicy::DropOld].map(|policy| {
         let policy = policy.as_str();

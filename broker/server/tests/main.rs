@@ -31,6 +31,7 @@ mod kafka;
 mod key_filters;
 mod limits_hold;
 mod logging_never_blocks;
+mod losses_are_logged;
 mod named_subscriptions;
 mod named_subscriptions_survive_kills;
 mod new_readers_skip_nothing;

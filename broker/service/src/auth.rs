@@ -5,6 +5,7 @@ pub(crate) mod admin_token;
 pub(crate) mod audit;
 mod identities;
 pub(crate) mod link;
+pub(crate) mod losses;
 pub(crate) mod metrics;
 mod own_machine;
 pub(crate) mod policy;

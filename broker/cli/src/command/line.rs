@@ -9,7 +9,7 @@ use super::{
     DeleteSubscription, GetKey, LimitStream, Publish, Redrive, Reply, ReserveName, ResetGroup,
     ResetSubscription, SendRequest, ShowTable, Tail, UpdateStream, values,
 };
-use crate::{completions::Shell, exit::Failure};
+use crate::{admin::clients::Filter, completions::Shell, exit::Failure};
 
 #[derive(Subcommand)]
 #[allow(clippy::large_enum_variant, reason = "a process has one")]
@@ -59,8 +59,8 @@ pub(crate) enum CommandLine {
     Transactions(Transactions),
     /// List the brokers, and how many shards each leads
     Brokers,
-    /// List the 100 connected clients that lag most
-    Clients,
+    /// List the 100 connected clients that lag most, and the subscribers that have lost records
+    Clients(Filter),
     /// Show or change the default retention and the limit on connections
     Limits(ClusterLimits),
     /// Show or change who may publish and subscribe
@@ -260,7 +260,8 @@ impl CommandLine {
                 Some(TransactionChange::Abort(flags)) => Command::AbortTransaction(flags),
             },
             Self::Brokers => Command::Brokers,
-            Self::Clients => Command::Clients,
+            Self::Clients(filter) if filter == Filter::default() => Command::Clients,
+            Self::Clients(filter) => Command::FilteredClients(filter),
             Self::Access {
                 stream: Some(_),
                 command: Some(_),

@@ -100,6 +100,7 @@ impl Identity {
             | Command::Transactions
             | Command::AbortTransaction(_)
             | Command::Clients
+            | Command::FilteredClients(_)
             | Command::Limits(_)
             | Command::LimitStream(_)
             | Command::Bench(_) => {

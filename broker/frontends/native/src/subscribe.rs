@@ -171,7 +171,7 @@ async fn open_and_serve(
         send,
     ))
     .await?;
-    grant.show(subscription.inner.detail());
+    subscription.inner.show(&grant);
     subscription.record_report();
     let may_block = subscription.inner.blocking().is_some();
     if subscription.inner.bytes() < STREAM_BYTES {

@@ -1,21 +1,28 @@
-//! The list of clients that the admin API shows: who they are, what they use, and how far behind they are.
+//! The list of clients that the admin API shows: who they are, what they use, how far behind they are, and what they have lost.
 
 use std::{
     cmp::Reverse,
-    collections::BTreeSet,
+    collections::{BTreeSet, HashSet},
     sync::{
         Arc, Weak,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
-    time::Duration,
+    time::{Duration, Instant},
 };
 
 use felix_admin::{ClientInfo, ClientList};
 use felix_catalogue::ReaderCost;
 use felix_wire::{Offset, StreamName, SubscriptionName};
 
-use super::{audit::Subject, policy::Action};
-use crate::{auth::sessions::Sessions, cluster::Cluster, shards::shard::ShardHandle};
+use super::{
+    losses::{self, Identified},
+    policy::Action,
+};
+use crate::{
+    auth::sessions::Sessions,
+    cluster::Cluster,
+    shards::shard::{Attached, ShardHandle},
+};
 
 const MAX_CLIENTS: usize = 100;
 /// Maximum number of entries in each of a client's lists.
@@ -34,14 +41,22 @@ pub enum Detail {
 /// The offset up to which a subscription has been sent its shard, from which its lag is computed.
 pub struct Progress {
     shard: Weak<ShardHandle>,
+    /// Dangling in a stream with a log.
+    pub(super) attached: Weak<Attached>,
     next: AtomicU64,
     pub(crate) cost: ReaderCost,
 }
 
 impl Progress {
-    pub(crate) fn new(shard: &Arc<ShardHandle>, from: Offset, cost: ReaderCost) -> Arc<Self> {
+    pub(crate) fn new(
+        shard: &Arc<ShardHandle>,
+        attached: Weak<Attached>,
+        from: Offset,
+        cost: ReaderCost,
+    ) -> Arc<Self> {
         Arc::new(Self {
             shard: Arc::downgrade(shard),
+            attached,
             next: AtomicU64::new(from.0),
             cost,
         })
@@ -65,25 +80,41 @@ impl Progress {
 /// Counts all clients, and lists first those that would be refused and then the slowest.
 pub(crate) async fn list_clients(sessions: &Sessions, cluster: Option<&Cluster>) -> ClientList {
     let mut all = ClientList::default();
+    let mut connected = HashSet::new();
     for session in sessions.all() {
+        session.collect_drops();
         let mut client = session.report();
+        let ip = client.address.map(|address| address.ip());
+        connected.insert((client.pod.clone(), client.who.clone(), ip, client.agent.clone()));
         client.broker = cluster.map(|cluster| cluster.contact.name.clone());
         all.total += 1;
         all.would_be_refused += usize::from(client.would_be_refused.is_some());
         insert(&mut all, client);
         tokio::task::consume_budget().await;
     }
+    let mut losses = sessions.losses.lock().list(Instant::now());
+    for loss in &mut losses {
+        let ip = loss.address.map(|address| address.ip());
+        loss.connected = connected.contains(&(loss.pod.clone(), loss.who.clone(), ip, loss.agent.clone()));
+    }
+    all.losses = Some(losses);
     all
 }
 
-/// Adds the clients of another broker.
-pub(crate) fn merge(mut all: ClientList, other: ClientList) -> ClientList {
-    all.total += other.total;
-    all.would_be_refused += other.would_be_refused;
-    other
-        .clients
-        .into_iter()
-        .for_each(|client| insert(&mut all, client));
+/// Combines the lists of those brokers that have responded, out of this number of `brokers`.
+pub(crate) fn merge(lists: Vec<ClientList>, brokers: usize) -> ClientList {
+    let mut all = ClientList::default();
+    let mut losses = Vec::new();
+    for list in lists {
+        all.total += list.total;
+        all.would_be_refused += list.would_be_refused;
+        list.clients
+            .into_iter()
+            .for_each(|client| insert(&mut all, client));
+        losses.extend(list.losses);
+    }
+    all.missing_brokers = brokers.checked_sub(losses.len()).filter(|missing| *missing > 0);
+    all.losses = Some(losses::merge(losses.into_iter().flatten()));
     all
 }
 
@@ -101,11 +132,12 @@ fn insert(all: &mut ClientList, client: ClientInfo) {
 }
 
 /// The entry of a client, without its publishers and subscriptions.
-pub(super) fn describe(subject: Subject<'_>, connected: Duration) -> ClientInfo {
+pub(super) fn describe(client: Identified, connected: Duration) -> ClientInfo {
     ClientInfo {
-        who: subject.who,
-        address: Some(subject.address),
-        agent: subject.agent.to_owned(),
+        who: client.who,
+        pod: client.pod,
+        address: Some(client.address),
+        agent: client.agent,
         connected_seconds: connected.as_secs(),
         ..ClientInfo::default()
     }

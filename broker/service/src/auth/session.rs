@@ -4,6 +4,7 @@
 //! read under the session's lock, so the next review sees everything that was opened under an older policy.
 
 mod growth;
+mod losses;
 mod teams;
 mod topics;
 
@@ -66,6 +67,7 @@ struct State {
     /// See [`Session::delay_growth`].
     fixed_streams: VecDeque<Weak<Stream>>,
     reopening: growth::Reopening,
+    lost_records: u64,
 }
 
 /// A client's token, or the result of checking its password.
@@ -93,7 +95,8 @@ struct Open {
 
 /// The permission of a publisher or subscription to continue. Its session lists it until this is dropped.
 pub struct Grant {
-    session: Arc<Session>,
+    pub(crate) session: Arc<Session>,
+    pub(crate) stream: StreamName,
     id: u64,
     revoked: oneshot::Receiver<RequestError>,
 }
@@ -173,6 +176,7 @@ impl Session {
                 next_id: 0,
                 fixed_streams: VecDeque::new(),
                 reopening: growth::Reopening::default(),
+                lost_records: 0,
             }),
         });
         let (mut state, policy) = session.lock_with_policy();
@@ -292,6 +296,7 @@ impl Session {
         );
         Ok(Grant {
             session: Arc::clone(self),
+            stream: stream.clone(),
             id,
             revoked,
         })
@@ -306,7 +311,8 @@ impl Session {
 
     pub(super) fn report(&self) -> ClientInfo {
         let (state, policy) = self.lock_with_policy();
-        let mut report = report::describe(self.subject(&state.token), self.since.elapsed());
+        let mut report = report::describe(self.identify(&state.token), self.since.elapsed());
+        report.lost_records = Some(state.lost_records).filter(|records| *records > 0);
         let transport = if self.connection.is_over_tcp() {
             Transport::Tcp
         } else {

@@ -12,8 +12,8 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, task, time};
 
 use super::{
-    audit::Audit, identities::ConnectionsByIdentity, policy::Policies, providers, providers::UnknownKeys,
-    session::Session,
+    audit::Audit, identities::ConnectionsByIdentity, losses::LossTable, policy::Policies, providers,
+    providers::UnknownKeys, session::Session,
 };
 use crate::{
     auth::metrics::AccessMetrics,
@@ -36,6 +36,7 @@ pub struct Sessions {
     /// Long tokens take their memory from this.
     pub(super) memory: ConnectionShare,
     pub(super) by_identity: Arc<ConnectionsByIdentity>,
+    pub(super) losses: Mutex<LossTable>,
     /// By the ID of the connection.
     by_connection: Mutex<HashMap<usize, Weak<Session>>>,
 }
@@ -54,6 +55,7 @@ impl Sessions {
             unknown_keys: UnknownKeys::default(),
             memory,
             by_identity: Arc::default(),
+            losses: Mutex::default(),
             by_connection: Mutex::default(),
         })
     }

@@ -44,9 +44,9 @@ impl Node {
     /// The clients of all brokers that respond.
     pub async fn list_clients(&self) -> ClientList {
         let context = &self.context;
-        let others = request_all_peers(context, &ListClients).await;
-        let own = report::list_clients(&context.sessions, context.cluster.as_deref()).await;
-        others.into_iter().fold(own, report::merge)
+        let mut lists = request_all_peers(context, &ListClients).await;
+        lists.push(report::list_clients(&context.sessions, context.cluster.as_deref()).await);
+        report::merge(lists, context.catalogue.current().members().len())
     }
 
     /// This broker's identity, version, socket buffers and the health of its logs.

@@ -12,7 +12,7 @@ use tokio::{task::spawn_blocking, time};
 
 use super::Node;
 use crate::{
-    auth::providers,
+    auth::{losses, providers},
     base::{
         fatal::essential_blocking, metrics::WatchedFile, session_clock, shutdown::Phase,
         stall_timeout::MIN_BLOCKING_THROUGHPUT, tls::RELOAD_INTERVAL,
@@ -56,6 +56,7 @@ pub const NODE_TASKS: &[(&str, Task)] = &[
     ("direct segments",    |node| direct_segments::manage(&node.context).boxed()),
     // Connections
     ("UDP buffers",        |node| request_udp_buffers(node).boxed()),
+    ("lost records",       |node| losses::watch(&node.context.sessions).boxed()),
     // Access
     ("access review",      |node| node.context.sessions.review().boxed()),
     ("identity providers", |node| follow_providers(node).boxed()),

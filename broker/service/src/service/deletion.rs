@@ -67,7 +67,7 @@ pub(super) async fn delete_for_admin(
             check_within(&reader, Offset(offset), shard.tail()?).await?;
             Offset(offset)
         }
-        DeleteBefore::Time(time) => reader.cursor(context, Start::Time(Nanos(time))).await?.1,
+        DeleteBefore::Time(time) => reader.cursor(context, Start::Time(Nanos(time)), None).await?.1,
         DeleteBefore::End => shard.tail()?,
     };
     let former = shard.status().offsets.start;

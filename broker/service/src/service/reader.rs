@@ -8,6 +8,7 @@ use felix_wire::{Batch, ErrorCode, Nanos, Offset, ShardId, SlowPolicy, Start, Su
 use tokio::sync::futures::Notified;
 
 use crate::{
+    auth::session::Session,
     base::request_error::RequestError,
     context::BrokerContext,
     service::local_shard::LocalShard,
@@ -195,7 +196,7 @@ impl ShardReader {
         context: &BrokerContext,
         offsets: Range<Offset>,
     ) -> Result<Option<Range<Offset>>, RequestError> {
-        let (mut cursor, mut position) = self.cursor(context, Start::Offset(offsets.start)).await?;
+        let (mut cursor, mut position) = self.cursor(context, Start::Offset(offsets.start), None).await?;
         while position < offsets.end {
             let mut deliveries = Vec::new();
             let _source = cursor.poll(SEARCH_CREDIT, &mut deliveries).await?;
@@ -217,12 +218,14 @@ impl ShardReader {
         Ok(None)
     }
 
-    /// A cursor for one request, and its first offset. It never makes publishers wait. It counts no gaps, because it also serves
-    /// searches, and cannot know what its consumer has read before. It also reads open and aborted transactions.
+    /// A cursor for one request, and its first offset. It never makes publishers wait. Its gaps are losses of the `consumer`; a
+    /// search has none. The metrics count no gaps of a log, because it cannot know what its consumer has read before. It also reads open
+    /// and aborted transactions.
     pub async fn cursor<'a>(
         &'a self,
         context: &'a BrokerContext,
         start: Start,
+        consumer: Option<&Arc<Session>>,
     ) -> Result<(Cursor<'a>, Offset), RequestError> {
         let request = Subscribe {
             policy: self.is_in_memory().then_some(SlowPolicy::DropOld),
@@ -230,6 +233,9 @@ impl ShardReader {
             ..Subscribe::new(self.stream.name().clone(), self.id, start)
         };
         let (mut cursor, started) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
+        if let Some(session) = consumer {
+            cursor.read_for(context, session, self.stream.name());
+        }
         if let Some(cursor) = cursor.in_log() {
             cursor.stop_counting();
             cursor.set_isolation(Isolation::Uncommitted);

@@ -11,7 +11,10 @@ use felix_wire::{AppendBound, Nanos, Offset, Snapshot};
 use tokio::sync::futures::Notified;
 
 use crate::{
-    auth::report::{Detail, Progress},
+    auth::{
+        report::{Detail, Progress},
+        session::Grant,
+    },
     base::{metrics::LaneCounters, request_error::RequestError},
     context::BrokerContext,
     shards::{
@@ -44,9 +47,10 @@ pub struct ShardSubscription<'a> {
 }
 
 impl<'a> ShardSubscription<'a> {
-    /// What the list of clients shows of it.
-    pub fn detail(&self) -> Detail {
-        Detail::Subscription(Arc::clone(&self.progress))
+    /// Lets the list of clients show its lag and its losses under the client that has this grant.
+    pub fn show(&mut self, grant: &Grant) {
+        self.cursor.read_for(self.context, &grant.session, &grant.stream);
+        grant.show(Detail::Subscription(Arc::clone(&self.progress)));
     }
 
     /// The bytes that it takes from the share for connections.
@@ -155,7 +159,7 @@ impl<'a> ShardSubscription<'a> {
     }
 
     /// Its cursor in the ring, if it has the policy `block` and so can make publishers wait.
-    pub const fn blocking(&self) -> Option<&Arc<Attached>> {
+    pub fn blocking(&self) -> Option<&Arc<Attached>> {
         self.cursor.blocking()
     }
 

@@ -77,7 +77,7 @@ async fn begin(
         .is_some_and(|log| log.status().bytes > SMALL_LOG_BYTES)
     {
         let appended = Nanos(wanted.0.saturating_sub(MAX_NANOS_AHEAD));
-        start = start.max(reader.cursor(context, Start::Time(appended)).await?.1);
+        start = start.max(reader.cursor(context, Start::Time(appended), None).await?.1);
     }
     shard.with_timestamps(|index| index.begin(offsets.start, start));
     Ok(start..offsets.end)
@@ -93,7 +93,7 @@ async fn scan(
     let candidate_from = |from| shard.with_timestamps(|index| index.first_candidate(from, wanted));
     let mut next = candidate_from(offsets.start);
     while next < offsets.end {
-        let (mut cursor, mut position) = reader.cursor(context, Start::Offset(next)).await?;
+        let (mut cursor, mut position) = reader.cursor(context, Start::Offset(next), None).await?;
         while position == next && next < offsets.end {
             let mut deliveries = Vec::new();
             let _source = cursor.poll(CREDIT, &mut deliveries).await?;

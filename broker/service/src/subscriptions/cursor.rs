@@ -3,16 +3,20 @@
 //! A cursor of a memory stream reads only the ring. A cursor of a durable or quorum stream reads the ring while that has its next
 //! batch, and the log otherwise. The task that serves a subscription does not know which kind it has.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_core::{Attach, Delivery, Isolation, Source};
 use felix_log::Conversion;
-use felix_wire::{ErrorCode, Offset, SlowPolicy, Snapshot, Subscribe};
+use felix_wire::{ErrorCode, Gap, GapReason, Offset, SlowPolicy, Snapshot, StreamName, Subscribe};
 use tokio::sync::futures::Notified;
 
 use crate::{
-    base::request_error::RequestError,
+    auth::session::Session,
+    base::{
+        metrics::{Metrics, log::skipped_in},
+        request_error::RequestError,
+    },
     context::BrokerContext,
     shards::{
         lookup::confirmed,
@@ -26,11 +30,20 @@ use crate::{
 pub struct Cursor<'a> {
     shard: &'a ShardHandle,
     kind: Kind<'a>,
+    /// `None` while the broker reads for itself.
+    client: Option<Client<'a>>,
+}
+
+/// The client that loses what the cursor does not deliver.
+struct Client<'a> {
+    session: Arc<Session>,
+    stream: StreamName,
+    metrics: &'a Metrics,
 }
 
 enum Kind<'a> {
-    /// In a memory stream, with the policy for a slow subscriber.
-    Ring(Arc<Attached>, SlowPolicy),
+    /// In a memory stream.
+    Ring(Arc<Attached>),
     /// In a stream with a log. Boxed, so that the tasks of other subscriptions stay small.
     Log(Box<LogCursor<'a>>),
 }
@@ -86,7 +99,14 @@ impl<'a> Cursor<'a> {
             cutoff: cursor.cutoff(),
         };
         let kind = Kind::Log(Box::new(cursor));
-        Ok((Self { shard, kind }, started))
+        Ok((
+            Self {
+                shard,
+                kind,
+                client: None,
+            },
+            started,
+        ))
     }
 
     fn attach_to_ring(
@@ -108,8 +128,15 @@ impl<'a> Cursor<'a> {
             first_horizon: Offset::ZERO,
             cutoff: Offset::ZERO,
         };
-        let kind = Kind::Ring(Arc::new(attached), policy);
-        Ok((Self { shard, kind }, started))
+        let kind = Kind::Ring(Arc::new(attached));
+        Ok((
+            Self {
+                shard,
+                kind,
+                client: None,
+            },
+            started,
+        ))
     }
 
     /// Fills the empty list `out` with the next batches and gaps, and returns where they were read. If it stays empty, wait for
@@ -119,12 +146,59 @@ impl<'a> Cursor<'a> {
         credit: ReadCredit,
         out: &mut Vec<Delivery>,
     ) -> Result<Source, RequestError> {
-        match &mut self.kind {
-            Kind::Ring(attached, _) => {
+        let source = match &mut self.kind {
+            Kind::Ring(attached) => {
                 attached.poll(credit.ring, out)?;
-                Ok(Source::Ring)
+                Source::Ring
             }
-            Kind::Log(cursor) => cursor.poll(credit, out).await,
+            Kind::Log(cursor) => cursor.poll(credit, out).await?,
+        };
+        for delivery in out {
+            if let Delivery::Gap(gap) = delivery {
+                self.record_skipped(*gap);
+            }
+        }
+        Ok(source)
+    }
+
+    /// From now on, the records that the cursor does not deliver count as lost by this client.
+    pub(crate) fn read_for(
+        &mut self,
+        context: &'a BrokerContext,
+        session: &Arc<Session>,
+        stream: &StreamName,
+    ) {
+        self.client = Some(Client {
+            session: Arc::clone(session),
+            stream: stream.clone(),
+            metrics: &context.metrics,
+        });
+    }
+
+    /// Dropped records are left out here, because they count before their gap is polled.
+    fn record_skipped(&self, gap: Gap) {
+        let Some(client) = &self.client else { return };
+        let reason = if gap.reason == GapReason::NotKept {
+            "not_kept"
+        } else if gap.reason == GapReason::Damaged {
+            "damaged"
+        } else {
+            return;
+        };
+        client
+            .session
+            .record_loss(&client.stream, reason, skipped_in(gap));
+        // The reads of a log count their gaps themselves.
+        if self.attached().is_some() {
+            client.metrics.observe_gap(gap);
+        }
+    }
+
+    /// The cursor's attachment to the ring, for as long as the cursor lives; dangling in a stream with a log.
+    pub(crate) fn weakly_attached(&self) -> Weak<Attached> {
+        match &self.kind {
+            Kind::Ring(attached) => Arc::downgrade(attached),
+            Kind::Log(_) => Weak::new(),
         }
     }
 
@@ -173,14 +247,16 @@ impl<'a> Cursor<'a> {
     /// The cursor's attachment to the ring; `None` in a stream with a log.
     pub(super) fn attached(&self) -> Option<&Attached> {
         match &self.kind {
-            Kind::Ring(attached, _) => Some(attached),
+            Kind::Ring(attached) => Some(attached),
             Kind::Log(_) => None,
         }
     }
 
     /// The cursor's attachment to the ring, if it has the policy `block` and so can make publishers wait.
-    pub(crate) const fn blocking(&self) -> Option<&Arc<Attached>> {
-        if let Kind::Ring(attached, SlowPolicy::Block) = &self.kind {
+    pub(crate) fn blocking(&self) -> Option<&Arc<Attached>> {
+        if let Kind::Ring(attached) = &self.kind
+            && attached.policy == SlowPolicy::Block
+        {
             Some(attached)
         } else {
             None
@@ -194,7 +270,17 @@ impl<'a> Cursor<'a> {
 
     /// Whether it has undelivered records that exist only in memory, and would be lost if the process ended.
     pub(crate) fn would_lose_records(&self) -> bool {
-        matches!(&self.kind, Kind::Ring(attached, _) if attached.has_more())
+        matches!(&self.kind, Kind::Ring(attached) if attached.has_more())
+    }
+}
+
+impl Drop for Cursor<'_> {
+    fn drop(&mut self) {
+        if let (Some(client), Some(attached)) = (&self.client, self.attached()) {
+            client
+                .session
+                .record_loss(&client.stream, attached.policy.as_str(), attached.detach());
+        }
     }
 }
 

@@ -82,7 +82,7 @@ impl Serve<Coordinator> for FindOffsets {
                 ResetTo::Time(time) => {
                     partition
                         .reader
-                        .cursor(&coordinator.context, Start::Time(Nanos(time)))
+                        .cursor(&coordinator.context, Start::Time(Nanos(time)), None)
                         .await?
                         .1
                 }

@@ -172,7 +172,8 @@ impl<'a> Reading<'a> {
         // The right may have been revoked while the request waited.
         self.client
             .stream(partition.reader.stream().name().as_str(), Action::Subscribe)?;
-        let (mut cursor, mut position) = partition.reader.cursor(context, start).await?;
+        let consumer = Some(&self.client.session);
+        let (mut cursor, mut position) = partition.reader.cursor(context, start, consumer).await?;
         let is_restarted = start == Start::Earliest && partition.had_former_offset(context, self.next);
         let mut gap = is_restarted.then_some(GapReason::FormerIncarnation);
         let mut deliveries = Vec::new();

@@ -104,7 +104,9 @@ impl<'a> DeadLetters<'a> {
             return Ok(kept);
         }
         let reader = &self.joined.partition.reader;
-        let opened = reader.cursor(&self.client.broker, Start::Offset(offset)).await;
+        let opened = reader
+            .cursor(&self.client.broker, Start::Offset(offset), None)
+            .await;
         let (mut cursor, _) = opened.map_err(|error| error.message)?;
         let mut deliveries = Vec::new();
         let _source = cursor

@@ -1,7 +1,7 @@
 //! The counters of the logs: group commits, reads and gaps.
 
 use felix_log::{CommitFile, GroupCommit, Read};
-use felix_wire::GapReason;
+use felix_wire::{Gap, GapReason, Lost};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 
 use super::LatencyHistogram;
@@ -73,14 +73,18 @@ impl LogMetrics {
             Read::Batches(batches) => self
                 .read_bytes
                 .inc_by(batches.iter().map(|batch| batch.len() as u64).sum()),
-            Read::Gap(gap) if gap.lost == felix_wire::Lost::Unknown => 0,
-            // Retention has removed an offset jump too, so nobody knows the number of records.
-            Read::Gap(gap) if gap.to.is_some_and(|to| felix_log::is_offset_jump(gap.from, to)) => {
-                self.skipped(gap.reason).inc()
-            }
-            Read::Gap(gap) => self
-                .skipped(gap.reason)
-                .inc_by(gap.to.map_or(0, |to| gap.from.distance_to(to))),
+            Read::Gap(gap) => self.skipped(gap.reason).inc_by(skipped_in(*gap)),
         };
+    }
+}
+
+/// For how many skipped records a gap counts.
+pub(crate) fn skipped_in(gap: Gap) -> u64 {
+    match gap.to {
+        _ if gap.lost == Lost::Unknown => 0,
+        // Retention has removed an offset jump too, so nobody knows the number of records.
+        Some(to) if felix_log::is_offset_jump(gap.from, to) => 1,
+        Some(to) => gap.from.distance_to(to),
+        None => 0,
     }
 }

@@ -25,7 +25,7 @@ metrics! {
     DROPPED = "counter" "felix_subscribe_dropped_total" ["stream, policy"]
         "Records that subscriptions missed because they were slow, counted even before they read the gap";
     SKIPPED = "counter" "felix_subscribe_skipped_total" ["reason"]
-        "Offsets of durable streams that subscriptions got as a gap: not_kept or damaged";
+        "Offsets that subscriptions got as a gap because they were not_kept or damaged";
     PUBLISH_REQUESTS = "counter" "felix_publish_requests_total" ["result"]
         "Batches from publishers by result: stored, or the name of the error";
     THROTTLED = "counter" "felix_publish_throttled_total" ["stream"]

@@ -90,13 +90,14 @@ impl<'a> ShardSubscription<'a> {
             }),
             append_bound: None,
         };
+        let progress = Progress::new(shard, cursor.weakly_attached(), started.from, cost);
         let subscription = Self {
             context,
             shard,
             cursor,
             filter,
             counters,
-            progress: Progress::new(shard, started.from, cost),
+            progress,
             aborts: named.map(|named| Box::new(TrailingAborts::new(named.name.clone()))),
             deferred_search: deferred_search.map(Box::new),
         };

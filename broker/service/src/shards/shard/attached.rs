@@ -1,9 +1,12 @@
 //! A subscription's cursor in the ring of a memory shard.
 
-use std::sync::Arc;
+use std::sync::{
+    Arc,
+    atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
+};
 
 use felix_core::{Attach, AttachError, CursorId, Delivery, Shard};
-use felix_wire::Offset;
+use felix_wire::{Gap, GapReason, Lost, Offset, SlowPolicy};
 
 use super::{Ended, ShardHandle};
 
@@ -12,6 +15,11 @@ use super::{Ended, ShardHandle};
 pub struct Attached {
     shard: Arc<ShardHandle>,
     pub(super) cursor: CursorId,
+    pub(crate) policy: SlowPolicy,
+    /// The dropped records whose gaps were polled, and those that [`Self::take_dropped`] has returned. The shard's lock guards both.
+    dropped_in_gaps: AtomicU64,
+    dropped_taken: AtomicU64,
+    is_detached: AtomicBool,
 }
 
 impl ShardHandle {
@@ -21,8 +29,15 @@ impl ShardHandle {
         attach: Attach,
     ) -> Result<Result<(Attached, Offset), AttachError>, Ended> {
         let attached = self.update_core(|core| core.attach(attach))?;
-        let shard = Arc::clone(self);
-        Ok(attached.map(|(cursor, from)| (Attached { shard, cursor }, from)))
+        let at = |cursor| Attached {
+            shard: Arc::clone(self),
+            cursor,
+            policy: attach.policy,
+            dropped_in_gaps: AtomicU64::new(0),
+            dropped_taken: AtomicU64::new(0),
+            is_detached: AtomicBool::new(false),
+        };
+        Ok(attached.map(|(cursor, from)| (at(cursor), from)))
     }
 }
 
@@ -31,8 +46,37 @@ impl Attached {
     /// [`ShardHandle::readers`].
     pub(crate) fn poll(&self, credit: u64, out: &mut Vec<Delivery>) -> Result<(), Ended> {
         let locked = self.shard.lock_served()?;
-        locked.update(|backend| backend.client_access().poll(self.cursor, credit, out));
+        locked.update(|backend| {
+            let earlier = out.len();
+            backend.client_access().poll(self.cursor, credit, out);
+            for delivery in &out[earlier..] {
+                if let Delivery::Gap(gap) = delivery {
+                    self.dropped_in_gaps.fetch_add(dropped_in(*gap), Relaxed);
+                }
+            }
+        });
         Ok(())
+    }
+
+    /// The records that it has dropped since the last call, also if their gap has not been polled.
+    pub(crate) fn take_dropped(&self) -> u64 {
+        self.shard.read_core(|core| self.take_dropped_in(core))
+    }
+
+    fn take_dropped_in(&self, core: &Shard) -> u64 {
+        let total = self.dropped_in_gaps.load(Relaxed) + core.pending_gap(self.cursor).map_or(0, dropped_in);
+        total.saturating_sub(self.dropped_taken.fetch_max(total, Relaxed))
+    }
+
+    /// Detaches the cursor, and returns the last result of [`Self::take_dropped`]. Both happen under one lock, so no drop lies between.
+    pub(crate) fn detach(&self) -> u64 {
+        if self.is_detached.swap(true, Relaxed) {
+            return 0;
+        }
+        let Ok(locked) = self.shard.lock() else { return 0 };
+        let dropped = self.take_dropped_in(locked.core());
+        locked.update(|backend| backend.client_access().detach(self.cursor));
+        dropped
     }
 
     /// Whether a poll with credit would deliver something.
@@ -61,8 +105,14 @@ impl Attached {
 
 impl Drop for Attached {
     fn drop(&mut self) {
-        if let Ok(locked) = self.shard.lock() {
-            locked.update(|backend| backend.client_access().detach(self.cursor));
-        }
+        self.detach();
+    }
+}
+
+const fn dropped_in(gap: Gap) -> u64 {
+    if let (GapReason::DropNew | GapReason::DropOld, Lost::Exactly(records)) = (gap.reason, gap.lost) {
+        records
+    } else {
+        0
     }
 }
