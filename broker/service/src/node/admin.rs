@@ -61,6 +61,7 @@ impl Node {
         let streams = broker.catalogue.streams();
         let storage = log_health::of_broker(streams);
         let is_full = storage.as_ref().is_some_and(|storage| storage.full);
+        let space = streams.storage().space();
         BrokerInfo {
             cluster_id: broker.identity.cluster_id.clone(),
             broker_id: broker.identity.broker_id.clone(),
@@ -78,6 +79,8 @@ impl Node {
                 send: buffer(buffers.send),
             },
             storage,
+            free_disk_bytes: Some(space.free.saturating_sub(streams.storage().kept_bytes(space))),
+            free_memory_bytes: Some(broker.memory.budget().saturating_sub(broker.memory.used())),
             largest_stream: is_full.then(|| log_health::largest_stream(streams)).flatten(),
             finalized_release: catalogue.finalized_release().map(|release| release.to_string()),
             peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
