@@ -1,10 +1,20 @@
 //! Writes results to standard output, whose reader may stall or leave, and messages to standard error.
 
-use std::io;
+use std::{
+    io,
+    sync::atomic::{AtomicU64, Ordering::Relaxed},
+};
 
 use tokio::io::{AsyncWriteExt, Interest, unix::AsyncFd};
 
 use crate::{escape, exit::Failure};
+
+static WRITTEN_BYTES: AtomicU64 = AtomicU64::new(0);
+
+/// How much this process has written with [`write`].
+pub(crate) fn written_bytes() -> u64 {
+    WRITTEN_BYTES.load(Relaxed)
+}
 
 /// Writes one line to standard error.
 pub(crate) fn note(message: &str) {
@@ -19,7 +29,10 @@ pub(crate) async fn write(bytes: impl AsRef<[u8]>) -> Result<bool, Failure> {
         stdout.flush().await
     };
     match written.await {
-        Ok(()) => Ok(true),
+        Ok(()) => {
+            WRITTEN_BYTES.fetch_add(bytes.as_ref().len() as u64, Relaxed);
+            Ok(true)
+        }
         Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(false),
         Err(error) => Err(Failure::permanent(format!(
             "standard output cannot be written: {error}"

@@ -6,6 +6,7 @@ mod cluster;
 mod exec;
 mod follow;
 mod job;
+mod job_log;
 mod kubectl;
 mod object;
 mod pod;
@@ -65,7 +66,7 @@ enum Task {
     Status,
     /// Write resources, events, logs and metrics into one file for a bug report, without secrets
     Report(Report),
-    /// Restart all brokers, one at a time
+    /// Restart all brokers, one at a time. This also approves a restart that waits
     Restart(Restart),
     /// Confirm that a new cluster may start empty, after spec.recovery has found no backup
     StartEmpty(StartEmpty),

@@ -91,7 +91,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
         options,
         connection,
     } = arguments;
-    let (request, relayed) = match task {
+    let request = match task {
         Task::Line(Line::HashPassword) => return stop.guard(hash_password::run()).await,
         Task::Line(Line::Completions { shell, line }) => {
             let streams = async |connection: Connection| streams::names(&connection, options).await;
@@ -118,7 +118,7 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                 connection.check_admin_is_known()?;
             }
             confirm::ask(&request.command, || connection.admin_address(), stop).await?;
-            (request, None)
+            request
         }
         Task::Backup(flags) => {
             return stop
@@ -136,13 +136,19 @@ pub(crate) async fn run(arguments: Arguments, stop: &Stop) -> Result<Exit, Failu
                 .map(|()| Exit::Done);
         }
         // The plugin has checked the request, and has asked the user.
-        Task::Relay => relay::receive(stop.clone()).map(|(request, input)| (request, Some(input)))?,
+        Task::Relay => {
+            let (request, input) = relay::receive(stop.clone())?;
+            execute(request, Some(input), connection, stop).await?;
+            relay::report_success();
+            return Ok(Exit::Done);
+        }
         Task::Idle { seconds, unused } => {
             idle::run(seconds, unused, stop).await;
             return Ok(Exit::Done);
         }
     };
-    execute(request, relayed, connection, stop).await
+    execute(request, None, connection, stop).await?;
+    Ok(Exit::Done)
 }
 
 /// `relayed` is the input that the plugin has sent along.
@@ -151,7 +157,7 @@ async fn execute(
     relayed: Option<Input>,
     connection: Connection,
     stop: &Stop,
-) -> Result<Exit, Failure> {
+) -> Result<(), Failure> {
     match command {
         Command::Publish(publish) => {
             let input = || relayed.unwrap_or_else(Input::stdin);
@@ -230,7 +236,7 @@ async fn execute(
         Command::LimitStream(flags) => stop.guard(update::limit(&flags, &connection, options)).await?,
         Command::Bench(bench) => bench::run(&bench, &connection, options, stop).await?,
     }
-    Ok(Exit::Done)
+    Ok(())
 }
 
 #[cfg(test)]

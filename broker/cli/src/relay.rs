@@ -6,13 +6,33 @@
 //!
 //! For `tail --name` and `--group`, each further frame holds the number of bytes that the plugin has printed so far (`u64`, big-endian). The pod
 //! commits or acknowledges only those: what is still on its way through `kubectl exec` may never be printed.
+//!
+//! After a success, the pod writes a last line to standard error, with the number of bytes that it has written to standard output.
+//! `kubectl exec` also exits with 0 when the kubelet restarts, and that line can overtake the output.
 
 use std::io::{self, Read};
 
-use crate::{command::Request, escape, exit::Failure, input::Input, stop::Stop};
+use crate::{command::Request, escape, exit::Failure, input::Input, output, stop::Stop};
 
 /// Maximum size of a frame. The longest command line fits, as JSON.
 const MAX_FRAME_BYTES: usize = 16 << 20;
+
+/// The words around the number in the line of a success. It begins like kubectl's own line about a failure, so that the plugin of 0.7.0
+/// does not show it.
+const SUCCESS: (&str, &str) = ("command terminated with exit code 0 after ", " bytes of output");
+
+/// Tells the plugin that the command has succeeded.
+pub(crate) fn report_success() {
+    felix_logging::eprintln!("{}{}{}", SUCCESS.0, output::written_bytes(), SUCCESS.1);
+}
+
+/// The bytes of output, if this is the whole line of [`report_success`].
+pub(crate) fn parse_success(line: &str) -> Option<u64> {
+    line.strip_prefix(SUCCESS.0)?
+        .strip_suffix(SUCCESS.1)?
+        .parse()
+        .ok()
+}
 
 pub(crate) fn frame(body: &[u8]) -> Vec<u8> {
     let length = u32::try_from(body.len()).unwrap_or(u32::MAX);

@@ -2,8 +2,6 @@
 
 mod template;
 
-use std::process::Stdio;
-
 use clap::{Args, Subcommand};
 use felix_backup::Location;
 use serde_json::{Value, json};
@@ -12,7 +10,8 @@ use tokio::time::sleep;
 use self::template::Template;
 use super::{
     cluster::Cluster,
-    kubectl::{Kubectl, cannot_run},
+    job_log::JobLog,
+    kubectl::Kubectl,
     pod::{POLL_INTERVAL, START_TIMEOUT},
 };
 use crate::{
@@ -182,9 +181,7 @@ async fn follow(kubectl: &Kubectl, job: &str) -> Result<Exit, Failure> {
             .unwrap_or("see `kubectl get events`");
         Failure::permanent(format!("the pod did not start within {START_TIMEOUT:?}: {why}"))
     })??;
-    let mut logs = kubectl.command(&["logs", "--follow", &format!("job/{job}")]);
-    logs.stdout(Stdio::inherit()).stderr(Stdio::inherit());
-    logs.status().await.map_err(cannot_run)?;
+    let log = JobLog::follow(kubectl, job).await?;
     loop {
         let state = state().await?;
         if state.is_null() {
@@ -192,8 +189,10 @@ async fn follow(kubectl: &Kubectl, job: &str) -> Result<Exit, Failure> {
         }
         if let Some(code) = state["terminated"]["exitCode"].as_i64() {
             let reason = text(&state["terminated"]["reason"]);
-            return Exit::from_code(code as i32)
+            let exit = Exit::from_code(code as i32)
                 .ok_or_else(|| Failure::retry(format!("felix has ended with {code} ({reason})")));
+            let printed = log.finish(kubectl).await.map_err(Failure::report);
+            return if code == 0 { printed.and(exit) } else { exit };
         }
     }
 }

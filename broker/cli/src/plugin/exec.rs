@@ -1,21 +1,23 @@
 //! Runs a command in the pod through `kubectl exec`, and carries input, output, Ctrl-C and the exit code. `kubectl attach` would
 //! lose the first lines.
 
-use std::{convert::Infallible, future::pending};
+use std::{convert::Infallible, future::pending, io, process::ExitStatus};
 
 use tokio::{
     io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader},
     process::{Child, ChildStderr, ChildStdin, ChildStdout},
     sync::{Notify, watch},
+    time::timeout,
 };
 
 use super::{
     job::{CONTAINER, PROGRAM},
     kubectl::cannot_run,
+    pod,
     target::Target,
 };
 use crate::{
-    command::{Command, Request},
+    command::{Command, Options, Request},
     escape,
     exit::{Exit, Failure},
     input::{CHUNK_BYTES, Input},
@@ -23,15 +25,26 @@ use crate::{
     stop::Stop,
 };
 
+/// What standard error has said about the end of the command.
+#[derive(Clone, Copy)]
+enum Reported {
+    /// `felix` has succeeded, and has written this many bytes to standard output.
+    Success(u64),
+    Failure(Exit),
+    Nothing,
+}
+
 pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Result<Exit, Failure> {
     let (mut child, stdin, stdout, stderr) = start(target)?;
-    let publishes = matches!(request.command, Command::Publish(_));
-    let writes = publishes || matches!(request.command, Command::ResetSubscription(_));
+    let writes = matches!(
+        request.command,
+        Command::Publish(_) | Command::ResetSubscription(_)
+    );
     let unwanted = Notify::new();
     let printed = watch::Sender::new(0);
     let work = async {
         let results = async {
-            let copied = copy_output(stdout, publishes, &unwanted, &printed).await;
+            let copied = copy_output(stdout, &request.command, &unwanted, &printed).await;
             (copied, child.wait().await)
         };
         tokio::join!(results, copy_notes(stderr))
@@ -48,13 +61,16 @@ pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Resu
         ended = work => ended,
         () = sending => return Err(if writes { cut_off(&request.command) } else { Failure::interrupted() }),
     };
-    if !copied? || status.is_ok_and(|status| status.success()) {
+    let Some(received) = copied? else {
         return Ok(Exit::Done);
+    };
+    match (
+        outcome(target, request, reported, received, status).await?,
+        unreadable,
+    ) {
+        (Exit::Interrupted, Some(failure)) => Err(failure),
+        (exit, _) => Ok(exit),
     }
-    if let (Some(Exit::Interrupted), Some(failure)) = (reported, unreadable) {
-        return Err(failure);
-    }
-    reported.ok_or_else(|| cut_off(&request.command))
 }
 
 /// Runs a command that takes no input, and returns its output instead of printing it.
@@ -64,13 +80,52 @@ pub(super) async fn capture(target: &Target, request: &Request) -> Result<Vec<u8
     stdin.write_all(&relay::first_frame(request)).await.ok();
     let mut printed = Vec::new();
     let (read, reported) = tokio::join!(stdout.read_to_end(&mut printed), copy_notes(stderr));
-    if read.is_ok() && child.wait().await.is_ok_and(|status| status.success()) {
-        return Ok(printed);
+    read.map_err(|_| cut_off(&request.command))?;
+    let exit = outcome(
+        target,
+        request,
+        reported,
+        printed.len() as u64,
+        child.wait().await,
+    )
+    .await?;
+    if exit != Exit::Done {
+        return Err(Failure::new(exit, "felix in the pod has failed"));
     }
-    Err(reported.map_or_else(
-        || cut_off(&request.command),
-        |exit| Failure::new(exit, "felix in the pod has failed"),
-    ))
+    Ok(printed)
+}
+
+/// The exit code of the command, of whose output the plugin has `received` this many bytes. Fails if it was cut off.
+async fn outcome(
+    target: &Target,
+    request: &Request,
+    reported: Reported,
+    received: u64,
+    kubectl: io::Result<ExitStatus>,
+) -> Result<Exit, Failure> {
+    let has_succeeded = match reported {
+        Reported::Failure(exit) => return Ok(exit),
+        Reported::Success(written) => received >= written,
+        Reported::Nothing => {
+            kubectl.is_ok_and(|status| status.success()) && succeeds_silently(target, request.options).await
+        }
+    };
+    if has_succeeded {
+        Ok(Exit::Done)
+    } else {
+        Err(cut_off(&request.command))
+    }
+}
+
+/// Whether the pod has the `felix` of 0.7.0, which reports no success. It is asked only after the command, when a kubelet that is
+/// restarting cannot answer.
+async fn succeeds_silently(target: &Target, options: Options) -> bool {
+    let version = timeout(
+        pod::probe_timeout(options),
+        pod::version(&target.kubectl, &target.pod),
+    )
+    .await;
+    matches!(version, Ok(Ok(version)) if version.starts_with("felix 0.7."))
 }
 
 fn start(target: &Target) -> Result<(Child, ChildStdin, ChildStdout, ChildStderr), Failure> {
@@ -149,50 +204,66 @@ async fn send(
     .await
 }
 
-/// Returns whether standard output kept its reader to the end. If not, the rest is still read, so that the command in the pod can end.
-/// `printed` counts the bytes that were written.
+/// Returns the number of bytes that have arrived, or `None` if the command only prints records, and was stopped because their reader has
+/// left. The rest is then still read, so that the command in the pod can end. `printed` counts the bytes that were written.
 async fn copy_output(
     mut stdout: ChildStdout,
-    publishes: bool,
+    command: &Command,
     unwanted: &Notify,
     printed: &watch::Sender<u64>,
-) -> Result<bool, Failure> {
+) -> Result<Option<u64>, Failure> {
+    let publishes = matches!(command, Command::Publish(_));
+    let ends_with_reader = matches!(command, Command::Tail(_) | Command::Table(_) | Command::Reply(_));
     let copy = async {
         let mut buffer = vec![0; CHUNK_BYTES];
+        let mut received = 0;
         while let Ok(length @ 1..) = stdout.read(&mut buffer).await {
+            received += length as u64;
             match output::write(&buffer[..length]).await {
                 Ok(true) => printed.send_modify(|bytes| *bytes += length as u64),
                 Ok(false) | Err(_) if publishes => {
                     output::note(String::from_utf8_lossy(&buffer[..length]).trim_end())
                 }
-                ended @ (Ok(false) | Err(_)) => return ended,
+                Ok(false) if ends_with_reader => return Ok(None),
+                Ok(false) => {}
+                Err(failure) => return Err(failure),
             }
         }
-        Ok(true)
+        Ok(Some(received))
     };
     let copied = tokio::select! {
         copied = copy => copied,
-        () = output::reader_left(), if !publishes => Ok(false),
+        () = output::reader_left(), if ends_with_reader => Ok(None),
     };
     unwanted.notify_one();
     tokio::io::copy(&mut stdout, &mut tokio::io::sink()).await.ok();
     copied
 }
 
-/// Returns how the command has failed, if kubectl says so. Its own exit code cannot tell a final error from a broken connection.
-async fn copy_notes(stderr: ChildStderr) -> Option<Exit> {
+/// Prints all lines but those about the command's end. kubectl's own exit code cannot tell that end from a broken connection.
+async fn copy_notes(stderr: ChildStderr) -> Reported {
     let mut lines = BufReader::new(stderr).split(b'\n');
-    let mut exit = None;
+    let mut reported = Reported::Nothing;
     while let Ok(Some(line)) = lines.next_segment().await {
         let line = escape::text(line);
+        if let Some(written) = relay::parse_success(&line) {
+            reported = Reported::Success(written);
+            continue;
+        }
         if let Some(code) = line.strip_prefix("command terminated with exit code ") {
-            exit = code.parse().ok().and_then(Exit::from_code);
+            // kubectl never reports 0, so that is a line of success that was cut.
+            let exit = code
+                .parse()
+                .ok()
+                .filter(|code| *code != 0)
+                .and_then(Exit::from_code);
+            reported = exit.map_or(Reported::Nothing, Reported::Failure);
             continue;
         }
         if line.contains("cannot create resource \"pods/exec\"") {
-            exit = Some(Exit::Final);
+            reported = Reported::Failure(Exit::Final);
         }
         felix_logging::eprintln!("{line}");
     }
-    exit
+    reported
 }

@@ -37,8 +37,7 @@ pub(super) async fn find_or_start(
     if let Some(pod) = newest {
         let name = text(&pod["metadata"]["name"]);
         let node = text(&pod["spec"]["nodeName"]);
-        let probe_timeout = options.timeout.unwrap_or_default().max(CONNECT_TIMEOUT);
-        if timeout(probe_timeout, is_reachable(kubectl, name)).await == Ok(true) {
+        if timeout(probe_timeout(options), is_reachable(kubectl, name)).await == Ok(true) {
             return Ok(name.to_owned());
         }
         output::note(&format!("the pod {name} on the node {node} does not answer"));
@@ -56,12 +55,22 @@ pub(super) async fn find_or_start(
     started
 }
 
+/// What `felix --version` prints in the pod.
+pub(super) async fn version(kubectl: &Kubectl, pod: &str) -> Result<String, Failure> {
+    let exec = ["exec", pod, "--container", CONTAINER, "--", PROGRAM, "--version"];
+    kubectl.print(&exec).await
+}
+
+/// How long a pod may take to tell its [`version`].
+pub(super) fn probe_timeout(options: Options) -> Duration {
+    options.timeout.unwrap_or_default().max(CONNECT_TIMEOUT)
+}
+
 /// A pod on a dead node is `Running` for minutes. So it is probed first: a command that was sent cannot be repeated safely.
 async fn is_reachable(kubectl: &Kubectl, pod: &str) -> bool {
-    let exec = ["exec", pod, "--container", CONTAINER, "--", PROGRAM, "--version"];
     // With these errors the pod is reachable, so another one would not help. The command itself reports them.
     let from_the_pod = ["command terminated with exit code", "(Forbidden)"];
-    let failure = kubectl.run(&exec, "").await.err();
+    let failure = version(kubectl, pod).await.err();
     failure.is_none_or(|failure| from_the_pod.iter().any(|words| failure.message.contains(words)))
 }
 
