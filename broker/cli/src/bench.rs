@@ -1,18 +1,20 @@
-//! `felix bench`: runs the quick preset of the latency benchmark in this process.
+//! `felix bench`: runs the quick preset of the latency benchmark in this process, on a temporary stream.
 
-use felix_admin::{PutStream, StreamClass, StreamSpec};
+mod spec;
+mod temporary;
+
+use felix_admin::{Client, StreamClass, StreamSpec};
 use felix_latency::{Target, run_latency};
+use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
+    admin::no_such_stream,
     command::{Bench, Options},
     connection::Connection,
     exit::Failure,
     output,
     stop::Stop,
 };
-
-/// The owner of temporary streams in the catalogue.
-const OWNER: &str = "felix-bench";
 
 pub(crate) async fn run(
     flags: &Bench,
@@ -25,33 +27,44 @@ pub(crate) async fn run(
             "only kubectl felix takes --output; here, save the lines of --json and give them to felix-bench report",
         ));
     }
-    if let Some(stream) = &flags.stream {
+    if let Some(stream) = &flags.stream
+        && flags.write_into_stream
+    {
         return measure(stream, connection, options, stop).await;
     }
-    let stream = temporary_name();
-    let mut request = PutStream {
-        owner: OWNER.to_owned(),
-        catalogue_version: None,
-        spec: StreamSpec::default(),
-    };
-    request.spec.class = StreamClass::Memory;
-    request.spec.slow_subscriber.allow_block = true;
+    // A terminal that closes must not leave the stream behind.
+    let mut hangups = signal(SignalKind::hangup())
+        .map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;
     let api = connection.admin(options)?;
-    // Ctrl-C does not cancel this request, which could leave the stream behind.
-    api.put_stream(&stream, &request).await?;
-    let measured = measure(&stream, connection, options, stop).await;
-    if let Err(error) = api.delete_stream(&stream, OWNER, None).await {
-        output::note(&format!(
-            "the stream {stream} was not deleted: {}",
-            Failure::from(error).message
-        ));
-    }
-    measured
+    let spec = stop.guard(plan(&api, flags)).await?;
+    temporary::with_stream(&api, spec, async |stream| {
+        tokio::select! {
+            measured = measure(stream, connection, options, stop) => measured,
+            _ = hangups.recv() => Err(Failure::interrupted()),
+        }
+    })
+    .await
 }
 
-/// A random name for the stream or FelixBenchmark of one run.
-pub(crate) fn temporary_name() -> String {
-    format!("bench-{:08x}", rand::random::<u32>())
+/// The spec of the temporary stream.
+async fn plan(api: &Client, flags: &Bench) -> Result<StreamSpec, Failure> {
+    let model = match &flags.stream {
+        Some(name) => {
+            api.stream(name)
+                .await?
+                .ok_or_else(|| no_such_stream(name))?
+                .stream
+                .spec
+        }
+        None => StreamSpec {
+            class: flags.class.clone().unwrap_or(StreamClass::Memory),
+            shards: flags.shards.unwrap_or(1),
+            ..StreamSpec::default()
+        },
+    };
+    temporary::remove_abandoned(api).await?;
+    let broker = api.broker().await?;
+    spec::like(model, broker.free_disk_bytes, broker.free_memory_bytes)
 }
 
 async fn measure(

@@ -21,6 +21,7 @@ mod words;
 use std::{ffi::OsString, fmt, time::Duration};
 
 use clap::Args;
+use felix_admin::StreamClass;
 use felix_client::{Nanos, Start};
 use jiff::Timestamp;
 use serde::{Deserialize, Serialize};
@@ -232,9 +233,21 @@ pub(crate) struct Tail {
 #[derive(Args, Debug, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Bench {
-    /// A stream that may be filled with test records [default: a temporary memory stream]
+    /// Measure a temporary stream with the settings of this one, which gets no records
     #[arg(value_parser = values::stream)]
     pub(crate) stream: Option<String>,
+    /// Class of the temporary stream [default: memory]
+    #[arg(long, ignore_case = true, value_parser = settings::class(), conflicts_with = "stream")]
+    #[serde(skip)]
+    pub(crate) class: Option<StreamClass>,
+    /// Shards of the temporary stream [default: 1]
+    #[arg(long, value_name = "NUMBER", value_parser = values::shards, conflicts_with = "stream")]
+    #[serde(skip)]
+    pub(crate) shards: Option<u32>,
+    /// Fill STREAM itself with some 600 MB of test records. Its readers get them, and its own records may be deleted (not with kubectl felix)
+    #[arg(long, requires = "stream")]
+    #[serde(skip)]
+    pub(crate) write_into_stream: bool,
     /// Save the results as an HTML page (only with kubectl felix)
     #[arg(long, value_name = "FILE")]
     #[serde(skip)]

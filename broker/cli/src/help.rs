@@ -74,6 +74,7 @@ const EXAMPLES: &[(ShownIn, &str, &str, &str)] = &[
     (ShownIn::Felix, "access set", "Set the authentication and the rules from a file", "access set access.json"),
     (ShownIn::Both, "teams", "List the teams", "teams"),
     (ShownIn::Both, "bench", "Measure with a temporary stream", "bench"),
+    (ShownIn::Both, "bench", "Measure with a temporary stream that has the settings of another", "bench orders"),
     (ShownIn::Plugin, "bench", "Measure, and save the results as a page", "bench --output report.html"),
     (ShownIn::Both, "hash-password", "Print the hash of the password in a file", "hash-password <password.txt"),
     (ShownIn::Both, "completions", "Save the completions for bash, to be read with `source`", "completions bash >felix.bash"),

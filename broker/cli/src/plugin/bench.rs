@@ -1,18 +1,19 @@
 //! `kubectl felix bench`: creates a FelixBenchmark and shows its progress and results.
 
-use std::{path::Path, process::Stdio, time::Duration};
+use std::{path::Path, time::Duration};
 
+use felix_admin::StreamClass;
 use serde_json::{Value, json};
 use tokio::time::{Instant, sleep};
 
 use super::{
     cluster::Cluster,
-    kubectl::{Kubectl, cannot_run},
+    job_log::JobLog,
+    kubectl::Kubectl,
     pod::{POLL_INTERVAL, START_TIMEOUT},
     streams::STREAMS,
 };
 use crate::{
-    bench::temporary_name,
     command::{Bench, Options},
     escape,
     exit::{Exit, Failure},
@@ -32,23 +33,22 @@ pub(super) async fn run(
     options: Options,
     stop: &Stop,
 ) -> Result<(), Failure> {
-    let name = temporary_name();
-    let object = |kind: &str, mut spec: Value| {
-        spec["clusterRef"] = json!({ "name": cluster.name });
-        json!({ "apiVersion": "felix.dev/v1alpha1", "kind": kind, "metadata": { "name": name, "labels": cluster.labels }, "spec": spec })
-    };
+    if flags.write_into_stream {
+        return Err(Failure::usage(
+            "only felix takes --write-into-stream; a FelixBenchmark always measures a stream of its own",
+        ));
+    }
+    let stream = stop.guard(stream_settings(kubectl, flags)).await?;
+    let name = format!("bench-{:08x}", rand::random::<u32>());
+    let object = json!({
+        "apiVersion": "felix.dev/v1alpha1",
+        "kind": "FelixBenchmark",
+        "metadata": { "name": name, "labels": cluster.labels },
+        "spec": { "clusterRef": { "name": cluster.name }, "stream": stream, "latency": { "preset": "quick" } },
+    });
     let ended = stop
         .guard(async {
-            let stream = if let Some(stream) = &flags.stream {
-                kubectl.get(&[STREAMS, stream]).await?;
-                stream
-            } else {
-                let spec = json!({ "class": "memory", "slowSubscriber": { "allowBlock": true }, "deletionPolicy": "Delete" });
-                kubectl.create(&object("FelixStream", spec)).await?;
-                &name
-            };
-            let spec = json!({ "streamRef": { "name": stream }, "latency": { "preset": "quick" } });
-            kubectl.create(&object("FelixBenchmark", spec)).await?;
+            kubectl.create(&object).await.map_err(explain_refusal)?;
             output::note(&format!(
                 "starting the FelixBenchmark {name}, which keeps the results"
             ));
@@ -59,10 +59,38 @@ pub(super) async fn run(
     if ended.as_ref().is_err_and(|failure| failure.exit != Exit::Final) {
         kubectl.delete(BENCHMARKS, &name).await;
     }
-    if flags.stream.is_none() {
-        kubectl.delete(STREAMS, &name).await;
-    }
     ended
+}
+
+/// The value of `spec.stream`. The FelixBenchmark never names the user's stream, because the operator of 0.7.0 would write into it.
+async fn stream_settings(kubectl: &Kubectl, flags: &Bench) -> Result<Value, Failure> {
+    let Some(name) = &flags.stream else {
+        let class = flags.class.as_ref().unwrap_or(&StreamClass::Memory);
+        return Ok(json!({ "class": class, "shards": flags.shards.unwrap_or(1) }));
+    };
+    let model = kubectl.get(&[STREAMS, name]).await?;
+    // The status has what the brokers have chosen for a spec that leaves it open.
+    let fields = ["class", "shards", "compression"]
+        .into_iter()
+        .filter_map(|field| {
+            let value = model["status"].get(field).or_else(|| model["spec"].get(field))?;
+            Some((field.to_owned(), value.clone()))
+        });
+    Ok(Value::Object(fields.collect()))
+}
+
+/// The definition of 0.7.0 has no `spec.stream`, and requires `spec.streamRef`.
+fn explain_refusal(failure: Failure) -> Failure {
+    let of_last_release = ["unknown field \"spec.stream\"", "spec.streamRef: Required"];
+    if of_last_release
+        .iter()
+        .any(|words| failure.message.contains(words))
+    {
+        return Failure::permanent(
+            "this cluster's FelixBenchmarks cannot make a stream of their own yet; upgrade the operator and its definitions to 0.8.0",
+        );
+    }
+    failure
 }
 
 /// Returns the status, and prints meanwhile what the run waits for. The wait for its turn has a longer timeout.
@@ -91,16 +119,20 @@ async fn await_start(kubectl: &Kubectl, name: &str) -> Result<Value, Failure> {
 
 async fn follow(kubectl: &Kubectl, name: &str, json: bool, page: Option<&Path>) -> Result<(), Failure> {
     let status = await_start(kubectl, name).await?;
-    if !json && let Some(job) = status["jobName"].as_str() {
-        let mut logs = kubectl.command(&["logs", "--follow", &format!("job/{job}")]);
-        logs.stdout(Stdio::inherit())
-            .stderr(Stdio::inherit())
-            .status()
-            .await
-            .map_err(cannot_run)?;
-    }
+    let log = match status["jobName"].as_str() {
+        Some(job) if !json => Some(JobLog::follow(kubectl, job).await?),
+        Some(_) | None => None,
+    };
     // The deadline of the FelixBenchmark bounds this wait.
     let status = await_end(kubectl, name).await?;
+    let printed = match log {
+        // The failure is final, so that the FelixBenchmark and its results stay.
+        Some(log) => log
+            .finish(kubectl)
+            .await
+            .map_err(|failure| Failure::permanent(failure.message)),
+        None => Ok(()),
+    };
     if json {
         output::write(
             items(&status["rows"])
@@ -120,7 +152,7 @@ async fn follow(kubectl: &Kubectl, name: &str, json: bool, page: Option<&Path>) 
             text(&status["message"])
         )));
     }
-    saved
+    printed.and(saved)
 }
 
 /// Copies the page that the Job has left in its ConfigMap. A failure is final, so that the FelixBenchmark and its results stay.

@@ -1,7 +1,5 @@
 //! The commands that use the admin API.
 
-use serde_json::Value;
-
 use crate::support::{BOTH, Broker};
 
 #[tokio::test]
@@ -155,18 +153,6 @@ async fn the_systems_cas_are_trusted_on_request_and_never_for_the_admin_api() {
     }
     let without_any = broker.felix_with_variables("SSL_CERT_FILE=/dev/null publish orders a --system-cas");
     without_any.ends(1).await.noted("ca-certificates");
-}
-
-#[tokio::test]
-async fn a_benchmark_measures_on_a_stream_that_it_deletes_again() {
-    let broker = Broker::start().await;
-    broker.felix("bench nowhere").ends(1).await.noted("UnknownStream");
-    let mut bench = broker.felix("bench --json --token any");
-    let row: Value = serde_json::from_str(&bench.line().await).unwrap();
-    assert_eq!(row["result"]["passed"], true, "{row}");
-    bench.ctrl_c();
-    bench.ends(130).await;
-    assert_eq!(broker.felix("streams --json").ends(0).await.json().len(), 2);
 }
 
 #[tokio::test]

@@ -10,6 +10,7 @@ mod backup_of_compacted;
 mod backup_of_jobs;
 mod backup_of_names;
 mod backup_of_share_groups;
+mod bench;
 mod completions;
 mod compression;
 mod conditions;

@@ -10,6 +10,40 @@ async fn a_pod_that_gives_no_result_leaves_a_publish_unknown() {
 }
 
 #[tokio::test]
+async fn a_command_that_is_cut_off_fails_although_kubectl_succeeds() {
+    let broker = Broker::start().await;
+    let mut publish = broker.plugin("publish orders --context cut-input");
+    publish.write("one\nhal").await;
+    publish.ends(4).await.noted("unknown which records were stored");
+    let stored = broker.felix("tail orders --exit").ends(0).await.text;
+    assert!(!stored.contains("hal"), "{stored}");
+
+    let published = broker.plugin("publish payments one two").ends(0).await;
+    published.without("exit code");
+    let tail = broker.plugin("tail payments --exit --context cut-output");
+    assert_eq!(tail.ends(3).await.text, "on");
+    // This command reads the pod's output itself.
+    let create = broker.plugin("streams create audit --context cut-result");
+    create.ends(3).await.noted("the connection to it broke");
+}
+
+#[tokio::test]
+async fn a_pod_of_the_last_release_succeeds_without_saying_so() {
+    let broker = Broker::start().await;
+    let line = "publish orders one --context cut-result";
+    broker.plugin(line).ends(4).await;
+    broker.plugin(&format!("{line}-0.7.0")).ends(0).await;
+}
+
+#[tokio::test]
+async fn a_command_whose_output_has_no_reader_still_gives_its_result() {
+    let broker = Broker::start().await;
+    let mut command = broker.plugin("streams nowhere");
+    command.0.stdout = None;
+    command.ends(1).await.noted("there is no stream nowhere");
+}
+
+#[tokio::test]
 async fn a_pod_on_a_dead_node_is_replaced_by_one_on_another() {
     let broker = Broker::start().await;
     let publish = broker.plugin("publish orders --context dead-node --timeout 10s");
@@ -76,6 +110,29 @@ async fn the_page_of_a_benchmark_is_saved() {
     assert!(!page.exists());
     broker.plugin(&line).ends(0).await;
     assert_eq!(std::fs::read_to_string(page).unwrap(), "<html>figures");
+}
+
+#[tokio::test]
+async fn a_benchmark_names_no_stream_of_the_user_and_prints_its_whole_log() {
+    let broker = Broker::start().await;
+    let (whole, cut) = tokio::join!(
+        broker.plugin("bench ledger").ends(0),
+        broker.plugin("bench ledger --context no-log").ends(1)
+    );
+    assert_eq!(whole.text, "the first row, the last row\n");
+    cut.noted("its output may be incomplete");
+    let created = std::fs::read(broker.0.data_dir().join("felixstream")).unwrap();
+    assert_eq!(
+        serde_json::from_slice::<serde_json::Value>(&created).unwrap()["spec"],
+        serde_json::json!({
+            "clusterRef": { "name": "demo" },
+            "stream": { "class": "quorum", "shards": 3, "compression": "lz4" },
+            "latency": { "preset": "quick" },
+        })
+    );
+    let refused = broker.plugin("bench ledger --context old-operator");
+    refused.ends(1).await.noted("upgrade the operator");
+    broker.plugin("bench ledger --write-into-stream").ends(2).await;
 }
 
 #[tokio::test]
