@@ -158,7 +158,9 @@ impl<'a> Bench<'a> {
         let place = self.options.pods.place();
         let label = format!(
             "payload {} fanout {} batch {}",
-            row.payload, row.fanout, row.batch
+            row.value_bytes(),
+            row.fanout,
+            row.batch
         );
         let records: Vec<u64> = place.all().map(|place| row.records_of(place)).collect();
         options

@@ -9,6 +9,7 @@ use serde::{Deserialize, Serialize};
 use crate::Class;
 use crate::cpu;
 use crate::engine::meter::latency_histogram;
+use crate::engine::payload::HEADER_BYTES;
 use crate::engine::schedule::SendDelays;
 use crate::engine::verify::Faults;
 use crate::environment::{Environment, Tool};
@@ -105,11 +106,14 @@ pub struct RowSummary {
     pub batch: u64,
     /// Records measured.
     pub records: u64,
-    /// Median of publish to delivery, over all deliveries.
+    /// Median of publish to delivery, over all deliveries. A latency that was not measured is 0, and is left out of the JSON.
+    #[serde(default, skip_serializing_if = "is_unmeasured")]
     pub p50_nanoseconds: u64,
     /// 99th percentile of publish to delivery.
+    #[serde(default, skip_serializing_if = "is_unmeasured")]
     pub p99_nanoseconds: u64,
     /// 99.9th percentile of publish to delivery.
+    #[serde(default, skip_serializing_if = "is_unmeasured")]
     pub p999_nanoseconds: u64,
     /// Deliveries a second, all subscribers together.
     pub delivered_per_second: u64,
@@ -127,6 +131,17 @@ pub struct RowSummary {
     pub reordered: u64,
     /// Whether everything came once, in order, unchanged and acknowledged.
     pub passed: bool,
+}
+
+impl RowSummary {
+    /// Bytes of a value on the wire, which is what tables show.
+    pub fn value_bytes(&self) -> u64 {
+        self.payload_bytes.max(HEADER_BYTES as u64)
+    }
+}
+
+const fn is_unmeasured(nanoseconds: &u64) -> bool {
+    *nanoseconds == 0
 }
 
 /// Figures beside the summary.

@@ -35,7 +35,7 @@ pub(crate) fn heading() -> String {
 pub(crate) fn line(row: &RowSummary, detail: &Detail) -> String {
     let queueing = row.batch > 1 && detail.timeliness.is_none();
     let cells = [
-        size(row.payload_bytes),
+        size(row.value_bytes()),
         row.fanout.to_string(),
         row.batch.to_string(),
         grouped(row.records),
@@ -59,7 +59,7 @@ pub(crate) fn line(row: &RowSummary, detail: &Detail) -> String {
 
 /// What the columns mean.
 pub(crate) fn legend() -> &'static str {
-    "payload: bytes of a value (0: the 32-byte verification header alone). p50/p99/p999: publish to delivery, all\n\
+    "payload: bytes of a value (at least the 32 of the verification header). p50/p99/p999: publish to delivery, all\n\
      deliveries. With ~ they are no latencies: the row publishes as fast as it can, so they show how long records waited\n\
      in buffers.\n\
      delivered/s: delivered throughput, all subscribers; per sub/s: for one. CPU s/GB: processor seconds of this process\n\
@@ -107,7 +107,8 @@ fn latency(nanoseconds: u64, queueing: bool) -> String {
     let mark = if queueing { "~" } else { "" };
     let ns = nanoseconds as f64;
     match nanoseconds {
-        0..1_000 => format!("{mark}{nanoseconds} ns"),
+        0 => "-".into(),
+        1..1_000 => format!("{mark}{nanoseconds} ns"),
         1_000..1_000_000 => format!("{mark}{:.1} us", ns / 1e3),
         1_000_000..1_000_000_000 => format!("{mark}{:.1} ms", ns / 1e6),
         _ => format!("{mark}{:.2} s", ns / 1e9),
@@ -148,6 +149,12 @@ mod tests {
     }
 
     #[test]
+    fn a_row_shows_the_size_that_was_sent() {
+        let line = line(&RowSummary::default(), &Detail::default());
+        assert!(line.trim_start().starts_with("32 B"), "{line}");
+    }
+
+    #[test]
     fn a_failed_row_says_why() {
         let detail = Detail {
             failure: Some("no delivery for 15 s".into()),
@@ -158,6 +165,7 @@ mod tests {
 
     #[test]
     fn latencies_carry_their_unit_and_mark() {
+        assert_eq!(latency(0, true), "-");
         assert_eq!(latency(999, false), "999 ns");
         assert_eq!(latency(21_340, false), "21.3 us");
         assert_eq!(latency(2_500_000_000, true), "~2.50 s");

@@ -119,7 +119,8 @@ impl Metrics {
             ..
         } = *row;
         let latencies = [row.p50_nanoseconds, row.p99_nanoseconds, row.p999_nanoseconds];
-        for (quantile, nanoseconds) in QUANTILES.into_iter().zip(latencies) {
+        let quantiles = QUANTILES.into_iter().zip(latencies);
+        for (quantile, nanoseconds) in quantiles.filter(|(_, nanoseconds)| *nanoseconds > 0) {
             let labels = QuantileLabels {
                 payload,
                 fanout,
@@ -215,6 +216,7 @@ mod tests {
             ..RowSummary::default()
         });
         let text = metrics.text();
+        assert!(!text.contains(r#"quantile="0.5""#), "{text}");
         for line in [
             r#"felix_benchmark_delivery_latency_seconds{payload="256",fanout="10",batch="1",quantile="0.99"} 0.00025"#,
             r#"felix_benchmark_delivered_records_per_second{payload="256",fanout="10",batch="1"} 5000.0"#,

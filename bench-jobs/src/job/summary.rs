@@ -1,5 +1,6 @@
 //! The files that a run leaves. The operator copies `summary.json` into the status of a FelixBenchmark.
 
+use std::collections::BTreeSet;
 use std::path::Path;
 
 use felix_latency::Class;
@@ -13,6 +14,10 @@ use crate::results::sweep::Sweep;
 
 /// The longest reason of a failure, in characters.
 const FAILURE_MAX: usize = 1000;
+
+/// The most warnings in a summary, and the characters of each.
+const WARNINGS_MAX: usize = 10;
+const WARNING_MAX: usize = 300;
 
 /// What `latency` or `sweep` has measured.
 pub(crate) struct Outcome {
@@ -115,6 +120,8 @@ struct Summary<'a> {
     passed: bool,
     #[serde(skip_serializing_if = "Option::is_none")]
     failure: Option<String>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    warnings: Vec<String>,
 }
 
 impl Outcome {
@@ -153,7 +160,27 @@ impl Outcome {
             rows: &self.rows,
             passed: self.has_passed(),
             failure: failure.map(|why| why.chars().take(FAILURE_MAX).collect()),
+            warnings: self.warnings(),
         })
+    }
+
+    /// The warnings of all lines, each once.
+    fn warnings(&self) -> Vec<String> {
+        let of_rows = self
+            .lines
+            .iter()
+            .filter_map(Line::latency)
+            .flat_map(|line| &line.detail.warnings);
+        let of_sweep = self
+            .lines
+            .iter()
+            .filter_map(Line::sweep)
+            .flat_map(|line| &line.warnings);
+        let distinct = BTreeSet::from_iter(of_rows.chain(of_sweep));
+        let shortened = distinct
+            .into_iter()
+            .map(|text| text.chars().take(WARNING_MAX).collect());
+        shortened.take(WARNINGS_MAX).collect()
     }
 }
 
@@ -170,4 +197,33 @@ fn class_of(line: &Line) -> Option<Class> {
 fn failure_of(line: &Line) -> Option<String> {
     let of_row = || line.latency()?.detail.failure.clone();
     line.sweep().and_then(|line| line.failure.clone()).or_else(of_row)
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+    use crate::results::sweep::{SweepLine, System};
+
+    #[test]
+    fn a_summary_has_each_warning_once_and_only_measured_latencies() {
+        let mut line = SweepLine::example(Sweep::Backlog, System::Felix, 50);
+        line.warnings.push("not caught up".into());
+        let figures = RowSummary {
+            p99_nanoseconds: 7,
+            ..RowSummary::default()
+        };
+        let outcome = Outcome {
+            lines: vec![Line::Sweep(line.clone().into()), Line::Sweep(line.into())],
+            rows: vec![SummaryRow { figures, point: None }],
+            trials: 2,
+            sweep: Some(Sweep::Backlog),
+            errors: Vec::new(),
+        };
+        let summary: Value = serde_json::from_str(&outcome.summary(&outcome.environment()).unwrap()).unwrap();
+        assert_eq!(summary["warnings"], json!(["not caught up"]));
+        assert_eq!(summary["rows"][0].get("p50Nanoseconds"), None);
+        assert_eq!(summary["rows"][0]["p99Nanoseconds"], 7);
+    }
 }

@@ -54,7 +54,7 @@ fn cells(matrix: &Matrix, index: usize) -> Vec<String> {
         }
     };
     vec![
-        size(row.payload.into()),
+        size(row.value_bytes() as u64),
         row.fanout.to_string(),
         row.batch.to_string(),
         format!("{} of {}", usable().count(), matrix.trials()),
@@ -96,7 +96,7 @@ pub(super) fn outcome(line: &ResultLine) -> String {
     format!(
         "trial {}, payload {}, fanout {}, batch {}: {outcome}",
         line.trial.unwrap_or(1),
-        size(row.payload_bytes),
+        size(row.value_bytes()),
         row.fanout,
         row.batch
     )
