@@ -28,9 +28,10 @@ use rustix::process::{Resource, getrlimit, setrlimit};
 use tokio::task::JoinSet;
 
 use crate::cli::{CaseArgs, Class};
+use crate::host::disk::check_room;
 use crate::host::loopback::PATH_ENTRY;
 use crate::host::role::{Name, Role};
-use crate::plan::{Case, Pattern, Target, Transport};
+use crate::plan::{Case, Pattern, Target, Transport, disk};
 use crate::servers;
 use crate::servers::access::Access;
 use crate::servers::broker::folder_for;
@@ -54,6 +55,9 @@ pub(crate) async fn run(args: &CaseArgs) -> anyhow::Result<()> {
     if let Some(given) = &mut given {
         given.adapt(&mut case).await?;
         case.check().map_err(anyhow::Error::msg)?;
+    }
+    if given.is_none() && case.class != Class::Memory {
+        check_room(&args.data_dir, disk::of_case(&case, args.warmup + args.seconds))?;
     }
     let directory = folder_for(args.class, &args.data_dir)?;
     let ip_path = start_ip_path(args)?;

@@ -1,6 +1,7 @@
 //! The command line of `felix-bench`: the only place that names a flag, and the checks that need no network.
 
 mod case;
+mod consent;
 pub(crate) mod exit;
 mod job;
 mod latency;
@@ -13,6 +14,7 @@ pub use felix_latency::{Class, PolicyChoice};
 
 use crate::host::loopback;
 pub use case::{CaseArgs, RoleArgs};
+pub use consent::Consent;
 pub use job::JobArgs;
 pub use latency::LatencyArgs;
 pub(crate) use latency::latency_settings;

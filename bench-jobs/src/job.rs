@@ -45,6 +45,7 @@ pub(crate) struct Job {
 impl Job {
     /// Checks the flags now, so that a run does not fail to store its results after everything was measured.
     pub(crate) fn new(args: &JobArgs) -> anyhow::Result<Self> {
+        args.consent.check(args.address.as_deref(), &args.stream)?;
         let membership = args.membership(Environment::read().node)?;
         let target = Broker::at_address(args)?.map(|broker| broker.target(args.transport));
         let configmaps = ConfigMaps::new(&args.results_configmap)?;

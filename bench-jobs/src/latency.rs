@@ -5,13 +5,15 @@ mod trials;
 
 use anyhow::Context;
 use felix_latency::row::Row;
-use felix_latency::{Options, Results, follow_latency, open_json_file};
+use felix_latency::{Class, Options, Results, follow_latency, open_json_file};
 
 use crate::cli::LatencyArgs;
 use crate::cli::exit::{FAILED, Failure, bad_input};
 use crate::host::child;
+use crate::host::disk::check_room;
 use crate::job::Job;
 use crate::job::summary::{Outcome, SummaryRow};
+use crate::plan::disk;
 use crate::results::Line;
 use in_process::{measure, measure_trial, options};
 use trials::Trials;
@@ -38,6 +40,9 @@ impl Plan {
     fn new(args: LatencyArgs) -> anyhow::Result<Self> {
         let rows = args.rows()?;
         let job = Job::new(&args.job)?;
+        if args.class != Class::Memory {
+            check_room(&args.data_dir, disk::of_rows(&rows, args.class))?;
+        }
         // Checked now, so that a run does not fail to store its results after everything was measured.
         if let Some(path) = &args.json {
             open_json_file(path)?;

@@ -83,7 +83,13 @@ fn run_program(
 async fn run(command: Command) -> Result<u8, Failure> {
     match command {
         Command::Latency(args) => return latency::run(*args).await,
-        Command::Case(args) => until_stopped(case::run(&args)).await?,
+        Command::Case(args) => {
+            let allowed = args
+                .consent
+                .check(args.given.address.as_deref(), &args.given.stream);
+            allowed.map_err(bad_input)?;
+            until_stopped(case::run(&args)).await?
+        }
         Command::Sweep(args) => sweep::run(&args).await?,
         Command::Role(_) => run_role().await?,
         Command::Disk(args) => sweep::disk::run(&args)?,

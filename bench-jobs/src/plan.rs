@@ -1,5 +1,6 @@
 //! The parameters of one measurement, and the limits that follow from them. Pure.
 
+pub(crate) mod disk;
 pub(crate) mod jetstream;
 pub(crate) mod keyed;
 pub(crate) mod stream;

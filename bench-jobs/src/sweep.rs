@@ -19,7 +19,7 @@ use felix_logging::{eprintln, println};
 use crate::case::{raise_open_file_limit, share};
 use crate::cli::exit::{Failure, bad_input};
 use crate::cli::{Shape, SweepArgs};
-use crate::host::disk::folder_in;
+use crate::host::disk::{check_room, folder_in};
 use crate::job::Job;
 use crate::job::summary::Outcome;
 use crate::plan::WITHOUT_ZMQ;
@@ -130,6 +130,9 @@ impl<'a> Session<'a> {
         let runs = runs(&systems);
         if args.job.address.is_none() && runs.iter().any(|run| run.workload.class != Class::Memory) {
             folder_in(&args.data_dir)?;
+            for run in &runs {
+                check_room(&args.data_dir, run::disk_bytes(run, args)?)?;
+            }
         }
         if let Some(path) = &args.json {
             felix_latency::open_json_file(path)?;

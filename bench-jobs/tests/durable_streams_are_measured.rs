@@ -21,7 +21,7 @@ async fn latency_asks_another_brokers_durable_stream_for_no_policy() {
     };
     broker.create_stream("felix-bench", spec).await.unwrap();
     let line = printed(&format!(
-        "latency --address {} --ca {}/tls/ca.crt --policy block --print-json --row total=20,warmup=0",
+        "latency --address {} --ca {}/tls/ca.crt --write-into-stream --policy block --print-json --row total=20,warmup=0",
         broker.addr(),
         broker.data_dir().display()
     ));

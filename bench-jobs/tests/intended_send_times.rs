@@ -27,7 +27,10 @@ async fn disturbed(results: &Path, disturb: impl AsyncFnOnce(Pid)) -> Value {
     let mut records = client.subscribe("felix-bench").open().await.unwrap();
     let mut bench = Command::new(env!("CARGO_BIN_EXE_felix-bench"))
         .stdout(Stdio::null())
-        .args("latency --policy stream --rate 100 --total 400 --warmup 0 --address".split(' '))
+        .args(
+            "latency --policy stream --rate 100 --total 400 --warmup 0 --write-into-stream --address"
+                .split(' '),
+        )
         .args([&address, "--ca"])
         .arg(broker.data_dir().join("tls/ca.crt"))
         .arg("--json")

@@ -23,7 +23,11 @@ async fn given(folder: &TempDir) -> (EmbeddedBroker, String) {
         .await
         .unwrap();
     let ca = broker.data_dir().join("tls/ca.crt");
-    let flags = format!("--address {} --ca {} --stream load", broker.addr(), ca.display());
+    let flags = format!(
+        "--address {} --ca {} --stream load --write-into-stream",
+        broker.addr(),
+        ca.display()
+    );
     (broker, flags)
 }
 

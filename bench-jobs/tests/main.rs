@@ -7,6 +7,7 @@ mod cases_are_measured;
 mod durable_streams_are_measured;
 #[cfg(feature = "experiments")]
 mod experiments_run;
+mod harmful_runs_are_refused;
 mod intended_send_times;
 mod keys_and_shards_are_measured;
 mod patterns_are_measured;

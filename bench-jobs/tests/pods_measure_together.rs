@@ -78,7 +78,14 @@ impl Setup {
 fn pod(address: &str, ca: &Path, results: &Path, index: u32, flags: &str) -> Child {
     Command::new(env!("CARGO_BIN_EXE_felix-bench"))
         .args(flags.split(' '))
-        .args(["--stream", "load", "--address", address, "--ca"])
+        .args([
+            "--write-into-stream",
+            "--stream",
+            "load",
+            "--address",
+            address,
+            "--ca",
+        ])
         .arg(ca)
         .args([format!("--pod-index={index}"), format!("--node=node-{index}")])
         .arg("--results-dir")

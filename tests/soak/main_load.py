@@ -59,7 +59,7 @@ def hold(rate: int, scene: Scene) -> None:
 
 
 def case(brokers: Brokers, seconds: float, *flags: str) -> Any:
-    given = (f"--address={brokers.address(1, 'quic')}", f"--ca={brokers.ca}", f"--stream={STREAM}")
+    given = (f"--address={brokers.address(1, 'quic')}", f"--ca={brokers.ca}", f"--stream={STREAM}", "--write-into-stream")
     times = (f"--warmup={WARMUP_SHARE * seconds}", f"--seconds={seconds}")
     output = output_of([felix_program("felix-bench"), "case", "--target=felix", *SHAPE, *given, *times, *flags])
     result = json.loads(output.splitlines()[-1])

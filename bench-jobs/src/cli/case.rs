@@ -9,7 +9,7 @@ use felix_latency::engine::payload::Content;
 use felix_latency::pods::Place;
 use felix_lossy_proxy::Faults;
 
-use super::{Class, bounded, clients, packet, seconds};
+use super::{Class, Consent, bounded, clients, packet, seconds};
 use crate::host::disk;
 use crate::host::loopback::ETHERNET_MTU;
 use crate::plan::jetstream::JetStreamOptions;
@@ -200,6 +200,9 @@ pub struct CaseArgs {
     /// The stream, if the brokers are already running.
     #[command(flatten)]
     pub given: GivenStream,
+    /// Whether that stream may get test records.
+    #[command(flatten)]
+    pub consent: Consent,
     /// With --address and --backlog-mib: a broker's data folder on this machine. Its files are dropped from the page cache before the
     /// backlog is read. May be repeated.
     #[arg(long, value_name = "FOLDER", requires_all = ["address", "backlog_mib"], value_parser = folder)]

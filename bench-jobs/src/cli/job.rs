@@ -10,6 +10,8 @@ use felix_client::Transport;
 use felix_latency::Options;
 use felix_latency::pods::{Membership, Place};
 
+use super::Consent;
+
 /// A broker at an address, the pods that measure it, and their outputs.
 #[derive(Clone, Debug, Args)]
 pub struct JobArgs {
@@ -28,6 +30,9 @@ pub struct JobArgs {
     /// Stream to publish to and subscribe from. It must exist, except for an embedded broker.
     #[arg(long, value_name = "NAME", default_value = "felix-bench")]
     pub stream: String,
+    /// Whether that stream may get test records.
+    #[command(flatten)]
+    pub consent: Consent,
     /// What carries the clients' QUIC packets: auto, udp or tcp. The results name the one that was used.
     #[arg(long, default_value = "auto")]
     pub transport: Transport,

@@ -16,7 +16,7 @@ use crate::host::disk;
 const ROWS_OF_THEIR_OWN: [&str; 3] = ["all", "preset", "row"];
 
 /// Flags that do not influence the figures, and may change when a run is resumed.
-const NO_SETTINGS: [&str; 14] = [
+const NO_SETTINGS: [&str; 15] = [
     "binary",
     "ca",
     "token-file",
@@ -31,6 +31,7 @@ const NO_SETTINGS: [&str; 14] = [
     "metrics-bind",
     "deadline-seconds",
     "resume",
+    "write-into-stream",
 ];
 
 /// `felix-bench latency`.

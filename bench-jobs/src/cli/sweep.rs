@@ -64,7 +64,7 @@ pub struct SweepArgs {
     /// Threads of each process with publishers or subscribers. On a machine with many cores, one thread may be the limit.
     #[arg(long, value_name = "THREADS", default_value_t = 1, value_parser = |text: &str| bounded(text, 1, 64))]
     pub workers: usize,
-    /// Folder on the disk that durable and quorum streams are measured on. It needs up to 5 GiB during a run, and 20 GiB for open-messaging
+    /// Folder on the disk that durable and quorum streams are measured on. It needs up to 5 GiB during a run, and 24 GiB for open-messaging
     /// and backlog.
     #[arg(long, value_name = "FOLDER", default_value = disk::USUAL_FOLDER)]
     pub data_dir: PathBuf,

@@ -3,7 +3,8 @@
 use std::fs::File;
 use std::path::Path;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
+use felix_latency::units::memory;
 use felix_logging::eprintln;
 use tempfile::TempDir;
 
@@ -23,6 +24,21 @@ pub(crate) fn folder_in(parent: &Path) -> anyhow::Result<TempDir> {
     // Otherwise the first sync that is measured pays for removing the files of the run before.
     File::open(folder.path())?.sync_all()?;
     Ok(folder)
+}
+
+/// Fails unless a run that writes this many bytes below `folder` leaves a quarter of the free space to other programs.
+pub(crate) fn check_room(folder: &Path, bytes: u64) -> anyhow::Result<()> {
+    let shown = folder.display();
+    let system = rustix::fs::statvfs(folder)
+        .with_context(|| format!("--data-dir {shown} must be a folder that this user can write to"))?;
+    let allowed = system.f_bavail.saturating_mul(system.f_frsize) / 4 * 3;
+    ensure!(
+        bytes <= allowed,
+        "the run needs up to {} in {shown}, but may take only {}, which is three quarters of the free space: name another --data-dir, or measure less",
+        memory(bytes),
+        memory(allowed)
+    );
+    Ok(())
 }
 
 /// Whether a folder is on a tmpfs.

@@ -10,6 +10,7 @@ use tokio::process::Command;
 use super::plan::Run;
 use crate::cli::{CaseArgs, SweepArgs};
 use crate::host::child::{self, Ended};
+use crate::plan::disk;
 use crate::results::Header;
 use crate::results::printed;
 use crate::results::sweep::{Figures, Sweep, SweepLine, System};
@@ -20,6 +21,13 @@ pub(super) const WARMUP_SHARE: f64 = 0.4;
 /// The seconds of warm-up before a window of this length.
 pub(super) fn warmup(seconds: f64) -> f64 {
     (WARMUP_SHARE * seconds).clamp(0.05, 2.0)
+}
+
+/// How much of the disk the run takes.
+pub(super) fn disk_bytes(run: &Run, args: &SweepArgs) -> anyhow::Result<u64> {
+    let case = CaseArgs::of_flags(&run.workload.case_flags(run.system))?.case();
+    let seconds = run.workload.seconds(args.seconds(run.workload.sweep));
+    Ok(disk::of_case(&case, warmup(seconds) + seconds))
 }
 
 /// Measures once. Whatever goes wrong in the child is the line's failure.

@@ -125,7 +125,7 @@ class OwnClientRuns:
         flags = ["--target=felix", "--pattern=keyed", "--transport=auto", f"--payload={shape.payload}", f"--keys={shape.keys}"]
         flags += [f"--publishers={shape.publishers}", "--own-connections", f"--fanout={min(shape.consumers, self.site.shards)}"]
         flags += [f"--address={self.brokers.address(1, 'quic')}", f"--ca={self.brokers.ca}", f"--stream={self.site.topic}"]
-        flags += [f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
+        flags += ["--write-into-stream", f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
         seen: dict[str, Any] = json.loads(output_of([self.bench, "case", *flags, *more]).splitlines()[-1])
         if not seen["deliveriesPerSecond"]:
             raise RunError("nothing arrived in the window")

@@ -65,6 +65,8 @@ impl<'a> ClientPod<'a> {
         let container = json!({
             "name": "client", "image": format!("localhost/felix-bench:{}", self.tag),
             "command": ["/usr/local/bin/felix-bench", "latency"], "args": arguments,
+            // The image of 0.7.0 would refuse the flag.
+            "env": [{ "name": "FELIX_BENCH_WRITE_INTO_STREAM", "value": "true" }],
             "resources": { "limits": { "cpu": "100m", "memory": "256Mi" } },
             "securityContext": {
                 "runAsNonRoot": true, "allowPrivilegeEscalation": false,

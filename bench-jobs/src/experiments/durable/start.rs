@@ -1,16 +1,14 @@
 //! How long a broker takes to serve again after `kill -9`. It opens its logs after its ports, so the time is taken until the first ack.
 
-use std::path::Path;
-
 use anyhow::ensure;
 use felix_broker::FullStreamSpec;
 use felix_client::{Publisher, Record};
 use felix_latency::clock::now_ns;
-use felix_latency::units::memory;
 use serde_json::{Value, json};
 
 use super::setup::Setup;
 use crate::cli::Class;
+use crate::host::disk::check_room;
 use crate::plan::stream::STREAM;
 use crate::plan::stream::stream_spec;
 use crate::servers::brokers::Brokers;
@@ -31,7 +29,7 @@ pub(super) async fn measure(setup: Setup<'_>, log_mib: u64) -> anyhow::Result<Va
     let added = (log_mib * RECORDS_PER_MIB)
         .saturating_sub(found)
         .max(FILLING.batch);
-    check_space(setup.data, added * FILLING.value_bytes as u64)?;
+    check_room(setup.data, added * FILLING.value_bytes as u64)?;
     fill(publisher, added).await?;
     brokers.kill().await?;
 
@@ -62,18 +60,4 @@ async fn publish_one(setup: Setup<'_>, brokers: &Brokers) -> anyhow::Result<(Pub
         .await?
         .await?;
     Ok((publisher, receipt.offset))
-}
-
-/// Fails unless the given number of bytes is free, since publishers would wait a minute for a full disk.
-fn check_space(folder: &Path, bytes: u64) -> anyhow::Result<()> {
-    let system = rustix::fs::statvfs(folder)?;
-    let free = system.f_bavail.saturating_mul(system.f_frsize);
-    ensure!(
-        free >= bytes,
-        "{} has {} free, and the run needs {}: name another --data-dir",
-        folder.display(),
-        memory(free),
-        memory(bytes)
-    );
-    Ok(())
 }
