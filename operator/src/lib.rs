@@ -4,6 +4,7 @@ mod benchmark;
 mod brokers;
 mod cluster;
 mod config;
+mod cron;
 mod k8s;
 mod metrics;
 mod node_tuner;

@@ -3,7 +3,6 @@
 
 pub(super) mod recovery;
 pub(super) mod run;
-pub(super) mod schedule;
 pub(super) mod stuck;
 
 use felix_crds::NEVER;

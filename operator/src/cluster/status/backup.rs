@@ -13,7 +13,6 @@ use crate::{
         backup::{
             Backups,
             run::{Run, RunState},
-            schedule::longest_pause,
         },
         validated::ValidatedCluster,
     },
@@ -198,7 +197,7 @@ fn backed_up(cluster: &ValidatedCluster, spec: &BackupSpec, record: &Record, now
 fn max_age(spec: &BackupSpec) -> (Duration, String) {
     let max_age = spec.max_age.duration().unwrap_or(Duration::MAX);
     let text = format!("spec.backup.maxAge ({})", spec.max_age);
-    match longest_pause(&spec.schedule) {
+    match crate::cron::longest_pause(&spec.schedule) {
         Some(pause) if pause >= max_age => {
             let minutes = pause.as_secs() / 60;
             let text = format!(
