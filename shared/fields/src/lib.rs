@@ -4,12 +4,14 @@
 //! follows Kubernetes. [`STREAM_FIELDS`] has what they share, and works on the JSON of each. The README says how to add a field.
 
 mod age;
+mod benchmark;
 mod charge;
 mod field;
 mod release;
 mod stream;
 
 pub use age::{exact_age, history_warning};
+pub use benchmark::{benchmark_stream, is_benchmark_stream};
 pub use charge::{log_charge, state_allowance};
 pub use field::{Field, Kind, Scope};
 pub use release::Release;

@@ -9,6 +9,7 @@ use std::{
 
 use felix_admin::{GroupKind, Stream, StreamList, paths};
 use felix_client::{Client, Start};
+use felix_fields::is_benchmark_stream;
 use felix_wire::StreamName;
 use jiff::Timestamp;
 use serde_json::Value;
@@ -111,6 +112,7 @@ impl Source for Brokers<'_> {
         let StreamList::<Value> { mut streams, .. } = self.cluster.retry(list).await?;
         // The stream of Kafka's groups has a name that no client may use. Its offsets are backed up as positions.
         streams.retain(|stream| stream.storage.is_some() && StreamName::new(&stream.name).is_ok());
+        streams.retain(|stream| !is_benchmark_stream(&stream.name));
         Ok(streams)
     }
 

@@ -3,6 +3,7 @@
 use std::{collections::BTreeMap, time::Duration};
 
 use felix_admin::Stream;
+use felix_fields::is_benchmark_stream;
 use felix_wire::StreamName;
 use futures::{StreamExt as _, stream};
 use tokio::time::Instant;
@@ -20,7 +21,7 @@ pub(super) async fn markers(cluster: &Cluster) -> Result<BTreeMap<String, Marker
     if streams.iter().all(|stream| StreamName::new(&stream.name).is_ok()) {
         return Ok(BTreeMap::new());
     }
-    streams.retain(|stream| stream.storage.is_some());
+    streams.retain(|stream| stream.storage.is_some() && !is_benchmark_stream(&stream.name));
     let read = async |stream: Stream| {
         let mut markers = Markers::default();
         if let Ok(list) = cluster.admin.shards(&stream.name).await {

@@ -2,6 +2,7 @@
 
 use felix_admin::{Stream, StreamClass, VolumeRoom, state_allowance};
 use felix_crds::{FelixCluster, Finding, Reason};
+use felix_fields::is_benchmark_stream;
 
 use crate::cluster::{state::ClusterState, validated::ValidatedCluster};
 
@@ -43,10 +44,11 @@ fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
     judge(streams, &room)
 }
 
+/// The stream of a benchmark does not count, because it is sized by the free space and goes with its run.
 fn with_logs(streams: &[Stream]) -> impl Iterator<Item = &Stream> {
     streams
         .iter()
-        .filter(|stream| stream.spec.class != StreamClass::Memory)
+        .filter(|stream| stream.spec.class != StreamClass::Memory && !is_benchmark_stream(&stream.name))
 }
 
 fn judge(streams: &[Stream], fullest: &VolumeRoom) -> Option<Finding> {
