@@ -1,20 +1,26 @@
-//! FelixBenchmark: one run of the latency matrix or of a sweep against a FelixCluster.
+//! FelixBenchmark: a run of the latency matrix or of a sweep against a FelixCluster, or a schedule of such runs.
 
 mod status;
+mod thresholds;
 mod unchanged;
 
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::OwnerReference;
 use kube::{CustomResource, KubeSchema};
 use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::{Deserialize, Serialize};
 
-pub use self::status::{
-    BenchmarkEnvironment, BenchmarkPhase, FelixBenchmarkStatus, LatencyResult, ResultReference,
+pub use self::{
+    status::{
+        BenchmarkEnvironment, BenchmarkPhase, FelixBenchmarkStatus, LastRun, LatencyResult, ResultReference,
+    },
+    thresholds::{Figure, FigureCheck, RowThreshold, ThresholdsSpec},
 };
 use crate::{
     cluster::SchedulingSpec,
     duration::DurationText,
     quantity::{byte_count_schema, optional_byte_count},
     shared::{ClusterReference, ResourceSpec},
+    stream::{Compression, StreamClass},
 };
 
 /// What a benchmark should measure.
@@ -29,7 +35,7 @@ use crate::{
     status = "FelixBenchmarkStatus",
     shortname = "fxb",
     category = "felix",
-    doc = "One run of a benchmark in a Job against a FelixCluster of the same namespace. Its results stay in its status.",
+    doc = "A benchmark of a FelixCluster of the same namespace, once or on a schedule. Each run has a Job and a stream of its own. Its results stay in its status.",
     printcolumn(
         name = "Phase",
         type_ = "string",
@@ -47,11 +53,22 @@ use crate::{
         name = "Passed",
         type_ = "boolean",
         json_path = ".status.passed",
-        description = "Whether every record arrived, unchanged and once"
+        description = "Whether every record arrived, unchanged and once, and no threshold was missed"
+    ),
+    printcolumn(name = "Schedule", type_ = "string", json_path = ".spec.schedule", description = "When it runs", priority = 1),
+    printcolumn(
+        name = "Next-Run",
+        type_ = "string",
+        json_path = ".status.nextRunTime",
+        description = "When the next run is due",
+        priority = 1
     ),
     printcolumn(name = "Age", type_ = "date", json_path = ".metadata.creationTimestamp"),
     validation = Rule::new("size(self.metadata.name) <= 63").message(
         "metadata.name: choose a name of at most 63 characters; it becomes a label"
+    ),
+    validation = Rule::new("!has(self.spec.schedule) || size(self.metadata.name) <= 52").message(
+        "metadata.name: with spec.schedule, choose a name of at most 52 characters; each run adds a number to it"
     ),
 )]
 #[serde(rename_all = "camelCase")]
@@ -67,17 +84,37 @@ use crate::{
 #[x_kube(validation = Rule::new(
     "!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320"
 ).message("spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together"))]
+#[x_kube(validation = Rule::new("!has(self.stream) || !has(self.streamRef)").message(
+    "spec.stream and spec.streamRef: set at most one of them"
+))]
+#[x_kube(validation = Rule::new(
+    "has(self.stream) == has(oldSelf.stream) && has(self.streamRef) == has(oldSelf.streamRef) && has(self.schedule) == has(oldSelf.schedule)"
+).message("stream, streamRef and schedule cannot be added or removed: create another FelixBenchmark instead"))]
+#[x_kube(validation = Rule::new("has(self.schedule) || !has(self.historyLimit)").message(
+    "spec.historyLimit: leave it out, or set spec.schedule"
+))]
+#[x_kube(validation = Rule::new(
+    "!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 3))"
+).message("spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 3"))]
 pub struct FelixBenchmarkSpec {
     /// The FelixCluster to measure, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "clusterRef cannot change: create another FelixBenchmark instead"
     ))]
     pub cluster_ref: ClusterReference,
-    /// The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
+    /// The settings of the stream that each run creates for itself, and deletes afterwards. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[x_kube(validation = Rule::new("self == oldSelf").message(
+        "stream cannot change: create another FelixBenchmark instead"
+    ))]
+    pub stream: Option<BenchmarkStreamSpec>,
+    /// In place of stream, a FelixStream whose class, shards, compression, partitioner and ring are copied. Nothing is written to
+    /// it. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "streamRef cannot change: create another FelixBenchmark instead"
     ))]
-    pub stream_ref: StreamReference,
+    pub stream_ref: Option<StreamReference>,
     /// The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(unchanged::latency()).message(
@@ -126,15 +163,51 @@ pub struct FelixBenchmarkSpec {
         "deadline cannot change: create another FelixBenchmark instead"
     ))]
     pub deadline: DurationText,
-    /// CPU and memory of each load pod, with the defaults of a broker. It cannot change.
+    /// CPU and memory of each load pod, with the defaults of a broker. What you leave out keeps its default. It cannot change.
     #[serde(default)]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "resources cannot change: create another FelixBenchmark instead"
     ))]
     pub resources: ResourceSpec,
-    /// While this is true, the Job is stopped. A run that had begun starts over.
+    /// Limits for the figures. A run that misses one fails.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub thresholds: Option<ThresholdsSpec>,
+    /// When to run, as in a CronJob and in UTC, for example "0 3 * * 0". Each run is a FelixBenchmark with the label
+    /// felix.dev/schedule. By default the benchmark runs once, now.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 128))]
+    pub schedule: Option<String>,
+    /// With a schedule, the number of passed runs that are kept. 10 by default. The last three failed runs are kept too.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 100))]
+    pub history_limit: Option<i32>,
+    /// While this is true, the benchmark has neither Job nor stream. A run that had begun starts over afterwards, and a schedule
+    /// waits for its next time.
     #[serde(default)]
     pub suspend: bool,
+}
+
+impl FelixBenchmark {
+    /// The scheduled FelixBenchmark of which this one is a run.
+    pub fn scheduled_by(&self) -> Option<&OwnerReference> {
+        let mut owners = self.metadata.owner_references.iter().flatten();
+        owners.find(|owner| owner.kind == "FelixBenchmark" && owner.controller == Some(true))
+    }
+}
+
+/// The stream of a run.
+#[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BenchmarkStreamSpec {
+    /// By default that of a new FelixStream: quorum with several brokers, and otherwise durable. The sweep requests takes memory.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub class: Option<StreamClass>,
+    /// Number of shards. 1 by default, and 12 in the sweeps open-messaging and backlog.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 1, max = 256))]
+    pub shards: Option<i32>,
+    /// The codec. none by default. With a codec, the records are JSON events instead of random bytes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<Compression>,
 }
 
 /// A FelixStream in the same namespace.

@@ -26,9 +26,9 @@ mod team;
 
 pub use access::{AccessRule, Right};
 pub use benchmark::{
-    BenchmarkEnvironment, BenchmarkPhase, BenchmarkTransport, FelixBenchmark, FelixBenchmarkSpec,
-    FelixBenchmarkStatus, LatencyPreset, LatencyResult, LatencyRow, LatencySpec, ResultReference,
-    StreamReference, SweepSpec,
+    BenchmarkEnvironment, BenchmarkPhase, BenchmarkStreamSpec, BenchmarkTransport, FelixBenchmark,
+    FelixBenchmarkSpec, FelixBenchmarkStatus, Figure, FigureCheck, LastRun, LatencyPreset, LatencyResult,
+    LatencyRow, LatencySpec, ResultReference, RowThreshold, StreamReference, SweepSpec, ThresholdsSpec,
 };
 pub use cluster::{
     AuthenticationKind, AuthenticationSpec, AuthenticationStatus, BackupSpec, BrokerClaim, BrokerConfigSpec,

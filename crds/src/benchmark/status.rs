@@ -4,9 +4,10 @@ use kube::KubeSchema;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
+use super::{Figure, FigureCheck};
 use crate::{bounds, condition::Condition};
 
-/// Observed state of a run.
+/// Observed state of a run. A schedule has the results of its last finished run.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct FelixBenchmarkStatus {
@@ -14,7 +15,8 @@ pub struct FelixBenchmarkStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub observed_generation: Option<i64>,
-    /// Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person.
+    /// Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person. A
+    /// schedule is Ready while it works, whatever its runs find.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[x_kube(merge_strategy = ListMerge::Map(vec!["type".to_string()]))]
@@ -42,7 +44,7 @@ pub struct FelixBenchmarkStatus {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(schema_with = "bounds::time")]
     pub completion_time: Option<String>,
-    /// Whether every record was delivered once, in order and unchanged.
+    /// Whether every record was delivered once, in order and unchanged, and no threshold was missed.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub passed: Option<bool>,
     /// The node of each load pod, in the order of their indexes.
@@ -63,6 +65,24 @@ pub struct FelixBenchmarkStatus {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 64))]
     pub result_refs: Vec<ResultReference>,
+    /// With a schedule, the last run that has finished.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub last_run: Option<LastRun>,
+    /// With a schedule, when the next run is due. It lies in the past while the run before it has not ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "bounds::time")]
+    pub next_run_time: Option<String>,
+}
+
+/// A finished run of a schedule.
+#[derive(KubeSchema, Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LastRun {
+    /// Name of its FelixBenchmark.
+    #[schemars(length(max = 63))]
+    pub name: String,
+    /// Why it has passed or failed, in one word.
+    #[schemars(length(max = 64))]
+    pub reason: String,
 }
 
 /// Phase of the run. Succeeded and Failed are final.
@@ -72,11 +92,13 @@ pub enum BenchmarkPhase {
     Pending,
     /// The Job is running.
     Running,
+    /// The benchmark has a schedule, and starts runs.
+    Scheduled,
     /// spec.suspend is true.
     Suspended,
     /// Every row passed.
     Succeeded,
-    /// A row did not pass, or the Job failed.
+    /// A row did not pass, a threshold was missed, or the run could not be completed.
     Failed,
 }
 
@@ -103,15 +125,18 @@ pub struct LatencyResult {
     /// Records measured.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub records: i64,
-    /// Median time from publish to delivery.
+    /// Median time from publish to delivery. Rows with batches and sweeps at full speed measure no latency.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p50_nanoseconds: i64,
+    pub p50_nanoseconds: Option<i64>,
     /// 99th percentile of that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p99_nanoseconds: i64,
+    pub p99_nanoseconds: Option<i64>,
     /// 99.9th percentile of that time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
-    pub p999_nanoseconds: i64,
+    pub p999_nanoseconds: Option<i64>,
     /// Records delivered per second, to all subscribers together.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub delivered_per_second: i64,
@@ -133,7 +158,7 @@ pub struct LatencyResult {
     /// Records that arrived out of order.
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub reordered: i64,
-    /// Whether the row passed all checks.
+    /// Whether all records of the row arrived once, in order and unchanged.
     pub passed: bool,
     /// In a sweep, the value of the parameter that it varies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -161,12 +186,38 @@ pub struct LatencyResult {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 0, max = 9_007_199_254_740_991_i64))]
     pub catch_up_ack_p99_nanoseconds: Option<i64>,
+    /// The figures that have a limit or a baseline.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    #[schemars(length(max = 8))]
+    pub checks: Vec<FigureCheck>,
+}
+
+impl LatencyResult {
+    /// The value of a figure, if the row has measured it. Up to 0.7.0, results have 0 in place of a missing latency, and the time that
+    /// batches wait in buffers.
+    pub fn figure(&self, figure: Figure) -> Option<i64> {
+        let is_timed = self.batch <= 1 || self.x.is_some();
+        let latency = |nanoseconds: Option<i64>| nanoseconds.filter(|time| is_timed && *time > 0);
+        match figure {
+            Figure::P50 => latency(self.p50_nanoseconds),
+            Figure::P99 => latency(self.p99_nanoseconds),
+            Figure::P999 => latency(self.p999_nanoseconds),
+            Figure::RecordsPerSecond => Some(self.delivered_per_second),
+            Figure::BytesPerSecond => Some(self.delivered_bytes_per_second),
+            Figure::CatchUpPerSecond => self.catch_up_per_second,
+        }
+        .filter(|_| self.invalid != Some(true))
+    }
 }
 
 /// Where a run took place.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub struct BenchmarkEnvironment {
+    /// Version of the brokers. Several are separated by commas.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 64))]
+    pub broker_version: Option<String>,
     /// Version of the benchmark.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(max = 64))]

@@ -1,7 +1,8 @@
-//! Builds the Job of a validated benchmark run, with its ServiceAccount, RBAC and results ConfigMap. Pure.
+//! Builds the Job of a validated benchmark run, with its FelixStream, ServiceAccount, RBAC and results ConfigMap. Pure.
 
 use std::{collections::BTreeMap, net::SocketAddr};
 
+use felix_crds::FelixStream;
 use k8s_openapi::{
     api::{
         batch::v1::{
@@ -21,7 +22,11 @@ use k8s_openapi::{
     },
 };
 
-use super::{pods::BENCH_CONTAINER, validate::ValidatedRun};
+use super::{
+    pods::BENCH_CONTAINER,
+    stream::{self, Sizes},
+    validate::ValidatedRun,
+};
 use crate::k8s::{
     names::{CLUSTER_LABEL, ClusterNames, FIELD_MANAGER, MANAGED_BY_LABEL, string_map},
     pods::{scheduling, variable, without_mesh_injection},
@@ -31,7 +36,7 @@ use crate::k8s::{
 /// The label by which a pod is traced to its FelixBenchmark.
 pub(crate) const BENCHMARK_LABEL: &str = "felix.dev/benchmark";
 
-/// The label that tells the Jobs of benchmarks from the other Jobs of a cluster.
+/// The label that tells the Jobs and streams of benchmarks from the others of a cluster.
 pub(crate) const COMPONENT_LABEL: &str = "app.kubernetes.io/component";
 /// The value of that label.
 pub(crate) const COMPONENT: &str = "benchmark";
@@ -54,7 +59,19 @@ pub(crate) struct RunObjects {
     pub(crate) job: Job,
 }
 
-/// All objects of a run.
+/// The stream of a run, which must be ready before its other objects are created.
+pub(super) fn own_stream(run: &ValidatedRun, sizes: Sizes) -> FelixStream {
+    FelixStream {
+        metadata: ObjectMeta {
+            name: Some(run.stream.clone()),
+            ..metadata(run)
+        },
+        spec: stream::spec(run, sizes),
+        status: None,
+    }
+}
+
+/// The other objects of a run.
 pub(crate) fn build(run: &ValidatedRun) -> RunObjects {
     RunObjects {
         account: ServiceAccount {
@@ -137,7 +154,6 @@ fn job(run: &ValidatedRun) -> Job {
             active_deadline_seconds: Some(run.deadline_seconds),
             pod_replacement_policy: Some("Failed".to_owned()),
             pod_failure_policy: Some(record_disruptions()),
-            suspend: Some(run.suspend),
             template: PodTemplateSpec {
                 metadata: Some(without_mesh_injection(labels(run), BTreeMap::new())),
                 spec: Some(pod(run)),
@@ -287,7 +303,7 @@ fn container(run: &ValidatedRun) -> Container {
     }
 }
 
-/// The nodes that the results name. These are variables, because an image of an older release refuses flags that it does not know.
+/// The nodes that the results name, and the consent to write into the stream. These are variables, because an image of an older release refuses flags that it does not know.
 fn variables(run: &ValidatedRun) -> Vec<EnvVar> {
     let own_node = EnvVar {
         name: "NODE_NAME".to_owned(),
@@ -302,7 +318,8 @@ fn variables(run: &ValidatedRun) -> Vec<EnvVar> {
     };
     let broker_nodes = (!run.broker_nodes.is_empty())
         .then(|| variable("FELIX_BENCH_BROKER_NODES", run.broker_nodes.join(",")));
-    [own_node].into_iter().chain(broker_nodes).collect()
+    let consent = variable("FELIX_BENCH_WRITE_INTO_STREAM", "true".to_owned());
+    [own_node, consent].into_iter().chain(broker_nodes).collect()
 }
 
 /// Some policies demand probes for every container. The kernel responds to a TCP probe, so it neither disturbs a run nor kills a

@@ -72,6 +72,13 @@ pub(crate) fn status(before: &FelixBenchmarkStatus, findings: &Findings<'_>) -> 
         status.shared_node_with_broker = Some(broker_nodes.any(|node| nodes.contains(&node)));
         status.nodes = nodes;
     }
+    // A suspended run starts over.
+    if progress.phase == BenchmarkPhase::Suspended {
+        status.job_name = None;
+        status.start_time = None;
+        status.nodes.clear();
+        status.shared_node_with_broker = None;
+    }
     // Before the run has ended, a summary can only be left over from a suspended attempt.
     if !progress.phase.is_final() {
         return status;

@@ -1,6 +1,6 @@
 //! Parses `summary.json`, which the benchmark's Job writes to the results ConfigMap, into the fields of the status.
 
-use felix_crds::{BenchmarkEnvironment, LatencyResult};
+use felix_crds::{BenchmarkEnvironment, Figure, LatencyResult};
 use serde::Deserialize;
 
 /// The key of the results ConfigMap that holds the summary.
@@ -42,6 +42,8 @@ pub(crate) struct Summary {
     pub(crate) passed: bool,
     /// Why the run ended early, or why its first failed row failed.
     pub(crate) failure: Option<String>,
+    /// What may make the figures mean less than they seem.
+    pub(crate) warnings: Vec<String>,
     /// The figures, row by row.
     pub(crate) rows: Vec<LatencyResult>,
     /// Where the run took place.
@@ -60,7 +62,8 @@ impl Summary {
         Ok(Self {
             passed: document.passed && document.rows.iter().all(|row| row.passed),
             failure: document.failure.and_then(|failure| text(failure, 400)),
-            rows: document.rows.into_iter().take(MAX_ROWS).collect(),
+            warnings: document.warnings,
+            rows: document.rows.into_iter().take(MAX_ROWS).map(measured).collect(),
             environment: environment(document.tool, document.environment, document.class),
         })
     }
@@ -76,6 +79,8 @@ struct Document {
     rows: Vec<LatencyResult>,
     passed: bool,
     failure: Option<String>,
+    #[serde(default)]
+    warnings: Vec<String>,
 }
 
 #[derive(Deserialize)]
@@ -99,9 +104,20 @@ struct Environment {
     stream_compression: String,
 }
 
+/// The row without the times that are no latencies.
+fn measured(row: LatencyResult) -> LatencyResult {
+    LatencyResult {
+        p50_nanoseconds: row.figure(Figure::P50),
+        p99_nanoseconds: row.figure(Figure::P99),
+        p999_nanoseconds: row.figure(Figure::P999),
+        ..row
+    }
+}
+
 /// The Job leaves unknown values empty or 0, and the status omits them.
 fn environment(tool: Tool, found: Environment, class: String) -> BenchmarkEnvironment {
     BenchmarkEnvironment {
+        broker_version: None,
         tool_version: text(tool.version, 64),
         tool_commit: text(tool.commit, 64),
         kernel: text(found.kernel, 128),
@@ -152,10 +168,18 @@ pub(crate) mod tests {
     fn figures_are_copied_and_what_is_unknown_is_left_out() {
         let summary = Summary::parse(&document(true)).unwrap();
         assert!(summary.passed);
-        assert_eq!(summary.rows[0].p999_nanoseconds, 330_000);
+        assert_eq!(summary.rows[0].p999_nanoseconds, Some(330_000));
         assert_eq!(summary.environment.udp_receive_granted_bytes, Some(4_194_304));
         assert_eq!(summary.environment.mtu_bytes, None);
         assert_eq!(summary.environment.stream_class, None);
+    }
+
+    #[test]
+    fn a_latency_that_was_not_measured_is_absent() {
+        for (from, to) in [(r#""batch":1"#, r#""batch":64"#), ("110000", "0")] {
+            let summary = Summary::parse(&document(true).replace(from, to)).unwrap();
+            assert_eq!(summary.rows[0].p50_nanoseconds, None, "{to}");
+        }
     }
 
     #[test]
@@ -182,7 +206,7 @@ pub(crate) mod tests {
         assert!(summary.passed);
         assert_eq!(
             (summary.rows.len(), summary.rows[0].p50_nanoseconds),
-            (2, 7_299_071)
+            (2, Some(7_299_071))
         );
         assert_eq!(summary.environment.mtu_bytes, Some(6500));
     }

@@ -1,17 +1,22 @@
 //! Decides whether a benchmark may load its cluster now, or waits for another. Pure.
 //!
-//! Two runs on one cluster would spoil each other's figures, and on one stream also their checks. The Jobs say whose turn it is, so a
+//! Two runs on one cluster would spoil each other's figures. The streams and the Jobs of the runs say whose turn it is, so a
 //! restart of the operator loses nothing.
 
-use felix_crds::{BenchmarkPhase, FelixBenchmark, Reason};
+use felix_crds::{BenchmarkPhase, FelixBenchmark, FelixStream, Reason};
 use k8s_openapi::api::batch::v1::Job;
 use kube::ResourceExt;
 
 use super::{status::is_over, validate::run_name, verdict::Progress};
 use crate::k8s::jobs::{has_ended, is_suspended};
 
-/// Why `benchmark` must wait, given all benchmarks and the Jobs of its cluster. The oldest of those that wait goes first.
-pub(crate) fn wait(benchmark: &FelixBenchmark, all: &[&FelixBenchmark], jobs: &[Job]) -> Option<Progress> {
+/// Why `benchmark` must wait, given all benchmarks, and the Jobs and streams of those of its cluster. The oldest of those that wait goes first.
+pub(crate) fn wait(
+    benchmark: &FelixBenchmark,
+    all: &[&FelixBenchmark],
+    jobs: &[Job],
+    streams: &[FelixStream],
+) -> Option<Progress> {
     let mut rivals = all.to_vec();
     rivals.retain(|other| is_rival(other, benchmark));
     rivals.sort_by_key(|other| (other.creation_timestamp(), other.name_any()));
@@ -21,10 +26,13 @@ pub(crate) fn wait(benchmark: &FelixBenchmark, all: &[&FelixBenchmark], jobs: &[
                 < (benchmark.creation_timestamp(), benchmark.name_any())
     };
     let running = rivals.iter().find(|other| has_turn(other, jobs));
-    let awaited = running.or_else(|| rivals.iter().find(|other| is_ahead(other)))?;
+    // A stream counts until the brokers have freed its space, which may be after its benchmark has gone.
+    let mut owners = streams.iter().flat_map(ResourceExt::owner_references);
+    let with_stream = owners.next().map(|owner| owner.name.clone());
+    let next = running.or_else(|| rivals.iter().find(|other| is_ahead(other)));
+    let awaited = with_stream.or_else(|| next.map(|other| other.name_any()))?;
     let message = format!(
-        "it waits for FelixBenchmark {}, because only one benchmark at a time measures FelixCluster {}",
-        awaited.name_any(),
+        "it waits for FelixBenchmark {awaited}, because only one benchmark at a time measures FelixCluster {}",
         benchmark.spec.cluster_ref.name
     );
     Some(Progress::new(
@@ -87,7 +95,7 @@ mod tests {
     }
 
     fn awaited(benchmark: &FelixBenchmark, all: &[&FelixBenchmark], jobs: &[Job]) -> Option<String> {
-        let message = wait(benchmark, all, jobs)?.message;
+        let message = wait(benchmark, all, jobs, &[])?.message;
         Some(message.split([' ', ',']).nth(4).unwrap().to_owned())
     }
 

@@ -4,22 +4,20 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
-    FelixStream, PullPolicy, Reason, ResourceAmounts, ResourceSpec, Right, SchedulingSpec,
-    ServiceAccountSpec, StreamClass,
+    FelixStream, PullPolicy, Reason, ResourceAmounts, ResourceSpec, SchedulingSpec, ServiceAccountSpec,
+    StreamClass,
 };
+use felix_fields::benchmark_stream;
 use k8s_openapi::{
     api::core::v1::{LocalObjectReference, Pod, PodSecurityContext, ResourceRequirements},
     apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
 };
 use kube::{Resource, ResourceExt};
 
-use super::{command, pods, verdict::Progress};
+use super::{command, pods, room::Room, stream::Settings, verdict::Progress};
 use crate::{
-    k8s::{
-        names::{ClusterNames, stream_name},
-        security_context,
-    },
-    runtime::stalled::{SAME_RELEASE, Stall, is_stalled},
+    k8s::{names::ClusterNames, security_context},
+    runtime::stalled::{SAME_RELEASE, Stall, is_stalled, unready},
 };
 
 /// Maximum number of characters of a benchmark's name in the names of its objects. The host name of an Indexed Job's pod (name,
@@ -38,7 +36,7 @@ pub(crate) struct Defaults<'a> {
 pub(crate) struct Found {
     /// The FelixCluster, where it exists.
     pub(crate) cluster: Option<FelixCluster>,
-    /// The FelixStream, where it exists.
+    /// The FelixStream whose settings are copied, where it exists.
     pub(crate) stream: Option<FelixStream>,
     /// The pods of the cluster's brokers.
     pub(crate) brokers: Vec<Pod>,
@@ -57,12 +55,18 @@ pub(crate) struct ValidatedRun {
     pub(crate) owner: OwnerReference,
     /// Name of the FelixCluster.
     pub(crate) cluster: String,
+    /// What its brokers have if they are empty.
+    pub(crate) capacity: Room,
     /// Host and port to dial.
     pub(crate) address: String,
     /// The audience of its token, if the cluster checks tokens.
     pub(crate) audience: Option<String>,
-    /// The stream's name at the broker.
+    /// Whether the cluster refuses clients that no rule allows.
+    pub(crate) needs_rule: bool,
+    /// Name of the run's own stream, and of its FelixStream. It contains the uid, so no other stream can have it.
     pub(crate) stream: String,
+    /// The settings of that stream.
+    pub(crate) settings: Settings,
     /// The subcommand of felix-bench.
     pub(crate) subcommand: Vec<String>,
     /// The flags that say what to measure, and how.
@@ -91,8 +95,6 @@ pub(crate) struct ValidatedRun {
     pub(crate) scheduling: SchedulingSpec,
     /// The address on which the Job serves metrics.
     pub(crate) wildcard_address: IpAddr,
-    /// Whether the Job begins suspended.
-    pub(crate) suspend: bool,
 }
 
 /// Name of the Job of a benchmark, from its name and uid.
@@ -119,7 +121,9 @@ pub(crate) fn validate(
         .controller_owner_ref(&())
         .ok_or_else(|| invalid("the object has no uid"))?;
     let cluster = ready_cluster(&spec.cluster_ref.name, found.cluster.as_ref())?;
-    let stream = ready_stream(benchmark, found.stream.as_ref())?;
+    if let Some(named) = &spec.stream_ref {
+        check_original(benchmark, &named.name, found.stream.as_ref())?;
+    }
     let deadline = spec
         .deadline
         .duration()
@@ -127,20 +131,21 @@ pub(crate) fn validate(
     if deadline.is_zero() {
         return Err(invalid("spec.deadline: give the run at least 1s"));
     }
-    if let Some(stream) = &found.stream {
-        check_class(benchmark, stream)?;
-        check_rights(benchmark, cluster, stream)?;
-    }
+    let settings = Settings::of(spec, found.stream.as_ref(), cluster.spec.replicas);
+    check_class(benchmark, settings.class, cluster)?;
     let names = ClusterNames::new(&namespace, cluster.name_any());
     Ok(ValidatedRun {
         name: run_name(benchmark),
         benchmark: benchmark.name_any(),
         owner,
         cluster: cluster.name_any(),
+        capacity: Room::of(cluster),
         address: names.client_address(),
         audience: (cluster.spec.authentication.kind != AuthenticationKind::None).then(|| names.audience()),
+        needs_rule: cluster.spec.authentication.kind == AuthenticationKind::Token,
         namespace,
-        stream,
+        stream: benchmark_stream(&benchmark.uid().unwrap_or_default()),
+        settings,
         subcommand: command::subcommand(spec),
         flags: command::flags(spec, &benchmark.uid().unwrap_or_default()),
         pods: spec.pods,
@@ -163,7 +168,6 @@ pub(crate) fn validate(
             .scheduling
             .clone()
             .unwrap_or_else(|| inherited_scheduling(cluster)),
-        suspend: spec.suspend,
     })
 }
 
@@ -180,47 +184,50 @@ fn inherited_scheduling(cluster: &FelixCluster) -> SchedulingSpec {
     scheduling
 }
 
-/// Only memory streams carry requests, and only the others keep a backlog.
-fn check_class(benchmark: &FelixBenchmark, stream: &FelixStream) -> Result<(), Progress> {
-    let Some(sweep) = &benchmark.spec.sweep else {
-        return Ok(());
-    };
-    let needed = match (sweep.name.as_str(), stream.class() == Some(StreamClass::Memory)) {
-        ("requests", false) => "memory",
-        ("backlog", true) => "durable or quorum",
+/// Only memory streams carry requests, only the others keep a backlog, and a quorum needs several brokers.
+fn check_class(
+    benchmark: &FelixBenchmark,
+    class: StreamClass,
+    cluster: &FelixCluster,
+) -> Result<(), Progress> {
+    let spec = &benchmark.spec;
+    let problem = match (spec.sweep.as_ref().map(|sweep| sweep.name.as_str()), class) {
+        (Some("requests"), StreamClass::Durable | StreamClass::Quorum) => {
+            "the sweep requests needs the class memory"
+        }
+        (Some("backlog"), StreamClass::Memory) => "the sweep backlog needs the class durable or quorum",
+        (_, StreamClass::Quorum) if cluster.spec.replicas == 1 => {
+            "a single broker needs the class memory or durable"
+        }
         _ => return Ok(()),
     };
-    Err(invalid(format!(
-        "spec.streamRef: the sweep {} needs a stream of class {needed}, and FelixStream {} has another class",
-        sweep.name,
-        stream.name_any()
-    )))
+    let field = if spec.stream_ref.is_some() {
+        "spec.streamRef"
+    } else {
+        "spec.stream.class"
+    };
+    Err(invalid(format!("{field}: {problem}")))
 }
 
-/// A run waits until an access rule allows it. The operator adds none, because then anybody who may create a benchmark could
-/// write to every stream.
-fn check_rights(
-    benchmark: &FelixBenchmark,
-    cluster: &FelixCluster,
-    stream: &FelixStream,
-) -> Result<(), Progress> {
-    let authentication = &cluster.spec.authentication;
-    let namespace = benchmark.namespace().unwrap_or_default();
-    let account = run_name(benchmark);
-    let mut rules = [stream.rules(), authentication.access.clone()].concat();
-    rules.retain(|rule| rule.covers(&stream_name(stream)));
-    let may = |right| rules.iter().any(|rule| rule.allows(&namespace, &account, right));
-    if authentication.kind != AuthenticationKind::Token || (may(Right::Publish) && may(Right::Subscribe)) {
+/// Checks that the run's own stream is ready. One that needs a person fails the run, which would keep its turn meanwhile.
+pub(crate) fn check_own_stream(stream: &FelixStream) -> Result<(), Progress> {
+    let conditions = stream
+        .status
+        .as_ref()
+        .map_or(&[][..], |status| &status.conditions);
+    if holds_ready(stream, conditions) {
         return Ok(());
     }
+    let why = unready(conditions).map(|ready| format!(": {}", ready.message));
     let message = format!(
-        "the run may not use its stream: add {{serviceAccount: {namespace}/{account}, may: [publish, subscribe]}} to spec.access of \
-         FelixStream {}. Each run has its own ServiceAccount; {namespace}/* allows all of them, and every other pod of this namespace",
-        stream.name_any()
+        "its FelixStream {} is not ready{}",
+        stream.name_any(),
+        why.unwrap_or_default()
     );
-    Err(Progress {
-        stall: Stall::After(SAME_RELEASE),
-        ..pending(Reason::RuleMissing, message)
+    Err(if is_stalled(conditions, stream.meta().generation) {
+        Progress::failed(Reason::StreamNotReady, message)
+    } else {
+        pending(Reason::StreamNotReady, message)
     })
 }
 
@@ -253,9 +260,12 @@ fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'
     }
 }
 
-/// The stream's name at the broker, once the stream is there and belongs to the cluster.
-fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Result<String, Progress> {
-    let name = &benchmark.spec.stream_ref.name;
+/// The FelixStream whose settings are copied must belong to the cluster, and be ready, because only then is its class known.
+fn check_original(
+    benchmark: &FelixBenchmark,
+    name: &str,
+    stream: Option<&FelixStream>,
+) -> Result<(), Progress> {
     let Some(stream) = stream else {
         return Err(pending(
             Reason::StreamMissing,
@@ -274,17 +284,16 @@ fn ready_stream(benchmark: &FelixBenchmark, stream: Option<&FelixStream>) -> Res
         )));
     }
     let status = stream.status.as_ref();
-    let ready = status.is_some_and(|status| holds_ready(stream, &status.conditions));
-    match status.and_then(|status| status.stream_name.clone()) {
-        Some(resolved) if ready => Ok(resolved),
-        _ => Err(Progress {
-            stall: stall_of(stream, status.map(|status| &status.conditions[..])),
-            ..pending(
-                Reason::StreamNotReady,
-                format!("FelixStream {name} is not ready; its conditions say why"),
-            )
-        }),
+    if status.is_some_and(|status| holds_ready(stream, &status.conditions)) {
+        return Ok(());
     }
+    Err(Progress {
+        stall: stall_of(stream, status.map(|status| &status.conditions[..])),
+        ..pending(
+            Reason::StreamNotReady,
+            format!("FelixStream {name} is not ready; its conditions say why"),
+        )
+    })
 }
 
 /// A run stalls with its cluster or stream, because Helm waits as long as any resource is in progress. The same release may be

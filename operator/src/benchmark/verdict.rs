@@ -16,7 +16,7 @@ use super::{
 };
 use crate::{
     k8s::{
-        jobs::{condition, is_suspended, since},
+        jobs::{condition, since},
         names::BROKER_CONTAINER,
     },
     runtime::stalled::Stall,
@@ -81,7 +81,8 @@ impl Progress {
         }
     }
 
-    fn failed(reason: Reason, message: impl Into<String>) -> Self {
+    /// A failure with its reason.
+    pub(crate) fn failed(reason: Reason, message: impl Into<String>) -> Self {
         Self::new(BenchmarkPhase::Failed, reason, message)
     }
 }
@@ -100,13 +101,6 @@ pub(crate) fn progress(evidence: &Evidence<'_>) -> Progress {
         (evidence.now.duration_since(since(target)?) >= STOP_TIMEOUT).then_some(target)
     });
     let end = complete.or(failure);
-    if end.is_none() && is_suspended(job) {
-        return Progress::new(
-            BenchmarkPhase::Suspended,
-            Reason::Suspended,
-            "set spec.suspend to false to run",
-        );
-    }
     if let Some(progress) = broker_restarted(evidence, end.and_then(since).unwrap_or(Timestamp::MAX)) {
         return progress;
     }
@@ -172,8 +166,8 @@ fn checks_failed(summary: &Summary) -> Progress {
     }
     if first.dropped > 0 {
         message.push_str(
-            ". Records are dropped when subscribers do not keep up. To avoid that, set slowSubscriber.allowBlock on a memory \
-             stream, or give a durable stream a retention that holds all records of a row",
+            ". Records are dropped when subscribers do not keep up. Give the load pods more CPU in spec.resources, or \
+             use fewer shards",
         );
     }
     Progress::failed(Reason::ChecksFailed, message)

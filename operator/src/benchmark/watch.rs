@@ -1,4 +1,4 @@
-//! The watches that trigger the reconcile of a FelixBenchmark: itself, its Job and pods, and its cluster and stream.
+//! The watches that trigger the reconcile of a FelixBenchmark: itself, its runs, its Job and pods, and its cluster and streams.
 
 use std::sync::Arc;
 
@@ -15,7 +15,9 @@ use kube::{
 };
 use tokio_util::sync::CancellationToken;
 
-use super::{build::BENCHMARK_LABEL, controller::BenchmarkReconciler, status::is_over, turn};
+use super::{
+    build::BENCHMARK_LABEL, controller::BenchmarkReconciler, schedule::SCHEDULE_LABEL, status::is_over, turn,
+};
 use crate::{
     k8s::{names::CLUSTER_LABEL, stores::Guarded},
     runtime::{
@@ -40,7 +42,7 @@ pub(crate) async fn run(context: Arc<Context>, target: &WatchTarget, stop: Cance
     controllers::run(controller, reconciler, context, stop).await;
 }
 
-/// Watches benchmarks, their Jobs and pods, and the streams and clusters that they may wait for.
+/// Watches benchmarks, their runs, Jobs and pods, and the streams and clusters that they may wait for.
 fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<FelixBenchmark>> {
     let controller = Controller::new(context.api_in(target), watcher::Config::default());
     let by_stream = controller.store();
@@ -64,15 +66,25 @@ fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<Fel
         context.api_in::<PartialObjectMeta<Pod>>(target),
         of_run,
     );
+    let controller = watch(
+        controller,
+        context.api_in::<PartialObjectMeta<FelixBenchmark>>(target),
+        |run| Some(ObjectRef::new(run.labels().get(SCHEDULE_LABEL)?).within(&run.namespace()?)),
+    );
     let all = watcher::Config::default;
     controller
         .watches(
             context.api_in::<Guarded<FelixStream>>(target),
             all(),
             move |stream| {
-                waiting(&by_stream, stream.namespace(), |b| {
-                    b.spec.stream_ref.name == stream.name_any()
-                })
+                let owner = of_run(&stream);
+                let mut affected = waiting(&by_stream, stream.namespace(), |b| {
+                    let original = b.spec.stream_ref.as_ref();
+                    original.is_some_and(|original| original.name == stream.name_any())
+                        || (owner.is_some() && turn::is_waiting(b))
+                });
+                affected.extend(owner);
+                affected
             },
         )
         .watches(
@@ -86,20 +98,23 @@ fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<Fel
         )
 }
 
-/// The benchmark that a Job or a pod is labelled with.
+/// The benchmark that a Job, a pod or a stream is labelled with.
 fn of_run<K: Resource<DynamicType = ()>>(child: &K) -> Option<Reference> {
     let name = child.labels().get(BENCHMARK_LABEL)?;
     Some(ObjectRef::new(name).within(&child.namespace()?))
 }
 
-/// The unfinished benchmarks of a namespace that match the predicate.
+/// The unfinished runs of a namespace that match the predicate.
 fn waiting(
     store: &Store<Guarded<FelixBenchmark>>,
     namespace: Option<String>,
     for_this: impl Fn(&FelixBenchmark) -> bool,
 ) -> Vec<Reference> {
     let waits = |benchmark: &FelixBenchmark| {
-        !is_over(benchmark) && benchmark.namespace() == namespace && for_this(benchmark)
+        !is_over(benchmark)
+            && benchmark.spec.schedule.is_none()
+            && benchmark.namespace() == namespace
+            && for_this(benchmark)
     };
     let objects = store.state().into_iter();
     objects

@@ -55,6 +55,7 @@ pub(crate) use self::{
     network::udp_buffers::sync as sync_udp_buffers,
     status::is_planned,
     teams::{TEAMS_APPLIED, collector::AbandonedGroups, consent as team_consent},
+    volumes::expansion::capacity as claim_capacity,
 };
 use crate::{
     k8s::{

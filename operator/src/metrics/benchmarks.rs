@@ -1,11 +1,12 @@
 //! Exports the results of finished benchmarks as metrics. A Job's own endpoint is gone by then, so the operator exports them for
-//! as long as the FelixBenchmark exists.
+//! as long as the FelixBenchmark exists. A schedule shows its last run, so that its series keep their labels.
 
 mod likeness;
+mod verdicts;
 
 use std::fmt;
 
-use felix_crds::{FelixBenchmark, LatencyResult};
+use felix_crds::{FelixBenchmark, Figure, LatencyResult};
 use kube::ResourceExt;
 use prometheus_client::{
     collector::Collector, encoding::DescriptorEncoder, metrics::MetricType, registry::Registry,
@@ -29,11 +30,10 @@ impl Results {
         results
     }
 
-    /// All runs that have results, in the order in which they ended.
+    /// All benchmarks, in the order in which they ended.
     fn benchmarks(&self) -> Vec<FelixBenchmark> {
         let objects = self.0.objects().into_iter();
         let mut found: Vec<FelixBenchmark> = objects.filter_map(|object| object.0.clone().ok()).collect();
-        found.retain(|benchmark| rows_of(benchmark).next().is_some());
         found.sort_by_cached_key(|benchmark| {
             let ended = benchmark
                 .status
@@ -46,8 +46,12 @@ impl Results {
 }
 
 impl Collector for Results {
-    fn encode(&self, encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
-        encode(&self.benchmarks(), encoder)
+    fn encode(&self, mut encoder: DescriptorEncoder<'_>) -> Result<(), fmt::Error> {
+        let all = self.benchmarks().into_iter();
+        let (runs, mut benchmarks): (Vec<_>, Vec<_>) = all.partition(|run| run.scheduled_by().is_some());
+        verdicts::encode(&benchmarks, &runs, &mut encoder)?;
+        benchmarks.retain(|benchmark| rows_of(benchmark).next().is_some());
+        encode(&benchmarks, encoder)
     }
 }
 
@@ -127,13 +131,21 @@ fn encode_info(benchmarks: &[FelixBenchmark], encoder: &mut DescriptorEncoder<'_
     for run in benchmarks {
         let environment = run.status.as_ref().and_then(|status| status.environment.clone());
         let environment = environment.unwrap_or_default();
-        let or_unknown = |value: Option<String>| value.unwrap_or_else(|| "unknown".to_owned());
+        let or_unknown = |value: Option<String>| label_value(value.as_deref().unwrap_or("unknown"));
         let mut labels = run_labels(run);
+        let original = run.spec.stream_ref.as_ref();
         labels.extend([
-            ("felix_cluster", run.spec.cluster_ref.name.clone()),
-            ("stream", run.spec.stream_ref.name.clone()),
+            cluster_label(run),
+            (
+                "stream",
+                original
+                    .map(|stream| label_value(&stream.name))
+                    .unwrap_or_default(),
+            ),
             ("class", or_unknown(environment.stream_class)),
             ("transport", or_unknown(environment.transport)),
+            ("broker_version", or_unknown(environment.broker_version)),
+            schedule_label(run),
         ]);
         family.encode_family(&labels)?.encode_gauge(&1_i64)?;
     }
@@ -150,12 +162,14 @@ fn encode_figures(
     let mut latency = encoder.encode_descriptor(&name, help, None, MetricType::Gauge)?;
     for (labels, row) in rows {
         let quantiles = [
-            ("0.5", row.p50_nanoseconds),
-            ("0.99", row.p99_nanoseconds),
-            ("0.999", row.p999_nanoseconds),
+            ("0.5", Figure::P50),
+            ("0.99", Figure::P99),
+            ("0.999", Figure::P999),
         ];
-        // A sweep at full speed measures no latency.
-        for (quantile, nanoseconds) in quantiles.into_iter().filter(|(_, nanoseconds)| *nanoseconds > 0) {
+        for (quantile, figure) in quantiles {
+            let Some(nanoseconds) = row.figure(figure) else {
+                continue;
+            };
             let mut labels = labels.clone();
             labels.push(("quantile", quantile.to_owned()));
             latency
@@ -201,6 +215,19 @@ fn run_labels(benchmark: &FelixBenchmark) -> Vec<(&'static str, String)> {
         ("namespace", benchmark.namespace().unwrap_or_default()),
         ("benchmark", benchmark.name_any()),
     ]
+}
+
+fn cluster_label(benchmark: &FelixBenchmark) -> (&'static str, String) {
+    ("felix_cluster", label_value(&benchmark.spec.cluster_ref.name))
+}
+
+fn schedule_label(benchmark: &FelixBenchmark) -> (&'static str, String) {
+    ("schedule", benchmark.spec.schedule.is_some().to_string())
+}
+
+/// The encoder escapes nothing, so one quote would spoil the whole scrape.
+fn label_value(text: &str) -> String {
+    text.replace(['"', '\\', '\n'], "_")
 }
 
 fn row_labels(benchmark: &FelixBenchmark, row: RowId) -> Vec<(&'static str, String)> {
@@ -275,8 +302,8 @@ mod tests {
             payload_bytes: 1024,
             fanout: 10,
             batch: 1,
-            p50_nanoseconds: 110_000,
-            p999_nanoseconds: 1_500_000_000,
+            p50_nanoseconds: Some(110_000),
+            p999_nanoseconds: Some(1_500_000_000),
             delivered_per_second: 70_000,
             delivered_bytes_per_second: 71_680_000,
             published_per_second: 7_000,
@@ -314,7 +341,7 @@ mod tests {
                 }],
             );
             let run = guarded.0.as_mut().unwrap();
-            run.spec.stream_ref.name = stream.to_owned();
+            run.spec.stream_ref.as_mut().unwrap().name = stream.to_owned();
             run.status.as_mut().unwrap().completion_time = Some(format!("2026-01-01T00:0{minute}:00Z"));
             guarded
         });
@@ -385,7 +412,7 @@ mod tests {
             x: Some(x),
             passed,
             invalid: Some(invalid),
-            p99_nanoseconds: 2_000_000,
+            p99_nanoseconds: Some(2_000_000),
             delivered_per_second: 500 * x,
             ..LatencyResult::default()
         });
@@ -425,9 +452,53 @@ mod tests {
             [("newer", "quorum", "tcp"), ("older", "unknown", "unknown")].map(|(run, class, transport)| {
                 let run =
                     format!(r#"namespace="team-a",benchmark="{run}",felix_cluster="main",stream="orders""#);
-                format!(r#"felix_benchmark_info{{{run},class="{class}",transport="{transport}"}} 1"#)
+                format!(r#"felix_benchmark_info{{{run},class="{class}",transport="{transport}",broker_version="unknown",schedule="false"}} 1"#)
             });
         assert_eq!(Vec::from_iter(found), expected);
+    }
+
+    #[test]
+    fn a_schedule_shows_the_verdict_of_its_last_run_and_its_runs_show_nothing() {
+        let check = json!({ "figure": "p50", "baseline": 1_000_000, "noisePermille": 50, "limit": 2_000_000, "missed": true });
+        let row = |batch| LatencyResult {
+            batch,
+            passed: true,
+            p50_nanoseconds: Some(3_000_000),
+            checks: vec![serde_json::from_value(check.clone()).unwrap()],
+            ..LatencyResult::default()
+        };
+        let [mut nightly, mut run] =
+            ["nightly", "nightly-7"].map(|name| json!(benchmark(name, vec![row(1), row(64)]).0.unwrap()));
+        run["metadata"]["ownerReferences"] = json!([{ "apiVersion": "felix.dev/v1alpha1", "kind": "FelixBenchmark", "name": "nightly", "uid": "1", "controller": true }]);
+        run["metadata"]["creationTimestamp"] = json!("1970-01-01T00:01:00Z");
+        run["status"]["phase"] = json!("Pending");
+        nightly["metadata"]["uid"] = json!("1");
+        nightly["spec"]["schedule"] = json!("@daily");
+        let status = &mut nightly["status"];
+        status["passed"] = json!(false);
+        status["lastRun"] = json!({ "name": "nightly-7", "reason": "ThresholdMissed" });
+        status["nextRunTime"] = json!("1970-01-02T00:00:00Z");
+        let text = scrape(serde_json::from_value(json!([nightly, run])).unwrap());
+        let name = r#"namespace="team-a",benchmark="nightly""#;
+        let figure = format!(
+            r#"{name},payload="0",fanout="0",batch="1",felix_cluster="main",row="0 B, fan-out 0, batch 1",figure="p50""#
+        );
+        for line in [
+            format!(
+                r#"felix_benchmark_passed{{{name},felix_cluster="main",schedule="true",reason="ThresholdMissed"}} 0.0"#
+            ),
+            format!(r#"felix_benchmark_next_run_timestamp_seconds{{{name},felix_cluster="main"}} 60.0"#),
+            format!("felix_benchmark_threshold_missed{{{figure}}} 1.0"),
+            format!("felix_benchmark_figure{{{figure}}} 0.003"),
+            format!("felix_benchmark_limit{{{figure}}} 0.002"),
+            format!("felix_benchmark_baseline{{{figure}}} 0.001"),
+            format!("felix_benchmark_noise_ratio{{{figure}}} 0.05"),
+        ] {
+            assert!(text.lines().any(|l| l == line), "{line} is not in\n{text}");
+        }
+        for absent in ["nightly-7", r#"batch="64",quantile"#] {
+            assert!(!text.contains(absent), "{absent} is in\n{text}");
+        }
     }
 
     #[test]

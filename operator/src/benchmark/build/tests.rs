@@ -156,31 +156,34 @@ fn the_objects_of_a_run_are_as_recorded() {
 }
 
 #[test]
-fn a_run_has_a_token_and_waits_for_both_rights() {
-    const ACCOUNT: &str = "team-a/nightly-0b8b5b0e-7d5c-4c06-9c1a-0d6f3f5d4a11";
-    let run = |authentication, access| {
-        let mut found = found();
-        found.cluster.as_mut().unwrap().spec.authentication = serde_json::from_value(authentication).unwrap();
-        found.stream.as_mut().unwrap().spec.access = serde_json::from_value(access).unwrap();
-        validate(
-            &benchmark("nightly", json!({ "preset": "quick" })),
-            &found,
-            &DEFAULTS,
-        )
-    };
-    let pod = json!(pod(&run(json!({ "type": "Token" }), json!(null)).unwrap()));
+fn a_run_has_a_token_and_the_only_right_to_a_stream_that_copies_what_affects_speed() {
+    let mut found = found();
+    found.stream.as_mut().unwrap().spec = serde_json::from_value(json!({
+        "clusterRef": { "name": "main" }, "class": "memory", "shards": 2, "compression": "lz4", "ringBytes": "1Mi",
+        "overload": "shed", "publishBytesPerSecond": "1Mi", "deduplicationWindow": 9, "access": [],
+    }))
+    .unwrap();
+    found.cluster.as_mut().unwrap().spec.authentication =
+        serde_json::from_value(json!({ "type": "Token" })).unwrap();
+    let quick = benchmark("nightly", json!({ "preset": "quick" }));
+    let run = validate(&quick, &found, &DEFAULTS).unwrap();
+    let pod = json!(pod(&run));
     let token = &pod["volumes"][1]["projected"]["sources"][0]["serviceAccountToken"];
     assert_eq!(token["audience"], "main.team-a.svc");
     assert!(pod["containers"][0]["args"].to_string().contains("--token-file="));
 
-    let publish = json!([{ "serviceAccount": ACCOUNT, "may": ["publish"] }]);
-    let readers =
-        |who| json!({ "type": "Token", "access": [{ "serviceAccount": who, "may": ["subscribe"] }] });
-    let waiting = run(readers("team-b/*"), publish.clone()).unwrap_err();
-    assert_eq!(waiting.reason, Reason::RuleMissing);
-    assert!(waiting.message.contains(ACCOUNT), "{}", waiting.message);
-    run(readers("team-a/*"), publish).unwrap();
-    run(json!({ "type": "Audit" }), json!([])).unwrap();
+    let stream = own_stream(
+        &run,
+        stream::fit(&quick.spec, &run.settings, &run.capacity).unwrap(),
+    );
+    felix_crds::check(&stream).unwrap();
+    let expected = json!({
+        "clusterRef": { "name": "main" }, "class": "memory", "shards": 2, "compression": "lz4", "ringBytes": 1 << 20,
+        "overload": "pace", "slowSubscriber": { "policy": "drop_new", "windowBytes": 1 << 20, "allowBlock": true },
+        "deletionPolicy": "Delete",
+        "access": [{ "serviceAccount": "team-a/nightly-0b8b5b0e-7d5c-4c06-9c1a-0d6f3f5d4a11", "may": ["publish", "subscribe"] }],
+    });
+    assert_eq!(json!(stream.spec), expected);
 }
 
 #[test]

@@ -1,10 +1,13 @@
 //! What a tool that waits for a FelixBenchmark learns in each of its states.
 
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::{
     super::summary::tests::document,
-    tests::{PATH, benchmark, put_what_it_names, reconcile},
+    tests::{
+        JOB, ORIGINAL, PATH, RESULTS, benchmark, edit, make_streams_ready, put_what_it_names, reconcile,
+        start, start_broker,
+    },
 };
 use crate::testing::{
     fake_api::FakeApi,
@@ -15,19 +18,9 @@ use crate::testing::{
     },
 };
 
-const JOB: &str = "/apis/batch/v1/namespaces/ns/jobs/b-1";
-const RESULTS: &str = "/api/v1/namespaces/ns/configmaps/b-1";
-const STREAM: &str = "/apis/felix.dev/v1alpha1/namespaces/ns/felixstreams/s";
-
 async fn add(states: &mut States, state: &str, truth: Truth, api: &FakeApi) {
     reconcile(api, api.get(PATH).unwrap()).await.unwrap();
     states.add(state, truth, &api.get(PATH).unwrap());
-}
-
-fn edit(api: &FakeApi, path: &str, change: impl FnOnce(&mut Value)) {
-    let mut object = api.get(path).unwrap();
-    change(&mut object);
-    api.put(path, object);
 }
 
 fn suspend(api: &FakeApi, is_suspended: bool, generation: i64) {
@@ -41,23 +34,27 @@ fn suspend(api: &FakeApi, is_suspended: bool, generation: i64) {
 async fn each_state_of_a_benchmark_says_the_truth() {
     let mut states = States::default();
     let api = FakeApi::default();
+    start_broker(&api, 0).await;
     api.put(PATH, benchmark("1", &json!({ "observedGeneration": 0 })));
     states.add_new(api.get(PATH).unwrap());
     add(&mut states, "applied before its cluster", InProgress, &api).await;
     put_what_it_names(&api);
-    edit(&api, STREAM, |stream| {
+    edit(&api, ORIGINAL, |stream| {
         stream["status"]["conditions"][0]["type"] = json!("Stalled");
     });
     reconcile(&api, api.get(PATH).unwrap()).await.unwrap();
     let_pass(11);
     add(&mut states, "its stream has failed", Failed, &api).await;
     put_what_it_names(&api);
+    reconcile(&api, api.get(PATH).unwrap()).await.unwrap();
+    make_streams_ready(&api);
     add(&mut states, "its Job is created", InProgress, &api).await;
     suspend(&api, true, 2);
     reconcile(&api, api.get(PATH).unwrap()).await.unwrap();
     add(&mut states, "suspended", Failed, &api).await;
     suspend(&api, false, 3);
     add(&mut states, "just resumed", InProgress, &api).await;
+    start(&api, PATH).await;
 
     for (state, has_passed, truth) in [("passed", true, Works), ("checks failed", false, Failed)] {
         let api = api.fork();

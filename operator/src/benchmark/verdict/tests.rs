@@ -98,7 +98,7 @@ fn a_row_that_dropped_is_named_with_the_remedy() {
         "rows": [row(1, 0), row(64, 7)], "passed": false,
     });
     let message = checks_failed(&Summary::parse(&text.to_string()).unwrap()).message;
-    for part in ["1 of 2 rows", "batch 64: 7 dropped", "allowBlock"] {
+    for part in ["1 of 2 rows", "batch 64: 7 dropped", "spec.resources"] {
         assert!(message.contains(part), "{message}");
     }
 }
@@ -212,7 +212,6 @@ fn a_missing_image_ends_the_run_a_while_after_the_pod_got_its_node() {
 fn a_run_under_way_says_where_it_is() {
     let active =
         job(json!({ "spec": { "template": { "spec": { "containers": [] } } }, "status": { "active": 1 } }));
-    let held = job(json!({ "spec": { "suspend": true, "template": { "spec": { "containers": [] } } } }));
     let running = pod(json!({ "phase": "Running" }));
     let full = pod(json!({ "phase": "Pending", "conditions": [
         { "type": "PodScheduled", "status": "False", "message": "0/3 nodes are available" },
@@ -228,10 +227,6 @@ fn a_run_under_way_says_where_it_is() {
     assert_eq!(
         check(Some(&active), &[], None),
         (BenchmarkPhase::Pending, "WaitingForPod")
-    );
-    assert_eq!(
-        check(Some(&held), &[], None),
-        (BenchmarkPhase::Suspended, "Suspended")
     );
 }
 

@@ -16,6 +16,7 @@ use crate::{
         },
         validated::ValidatedCluster,
     },
+    cron::longest_pause,
     runtime::status::time_stamp,
 };
 
@@ -197,7 +198,7 @@ fn backed_up(cluster: &ValidatedCluster, spec: &BackupSpec, record: &Record, now
 fn max_age(spec: &BackupSpec) -> (Duration, String) {
     let max_age = spec.max_age.duration().unwrap_or(Duration::MAX);
     let text = format!("spec.backup.maxAge ({})", spec.max_age);
-    match crate::cron::longest_pause(&spec.schedule) {
+    match longest_pause(&spec.schedule) {
         Some(pause) if pause >= max_age => {
             let minutes = pause.as_secs() / 60;
             let text = format!(

@@ -29,8 +29,8 @@ pub(super) fn identified_rows(run: &FelixBenchmark) -> impl Iterator<Item = (Row
     })
 }
 
-/// The last of the `earlier` runs that is like this one, and in which the row passed with as many records. A run on the same stream
-/// comes first; `kubectl felix bench` has a new stream each time.
+/// The last of the `earlier` runs that is like this one, and in which the row passed with as many records. A run that copies the same
+/// FelixStream comes first.
 pub(super) fn previous_run<'a>(
     earlier: &[&'a FelixBenchmark],
     run: &FelixBenchmark,
@@ -53,7 +53,7 @@ pub(super) fn previous_run<'a>(
 /// what a comparison is for.
 fn are_alike(one: &FelixBenchmark, other: &FelixBenchmark) -> bool {
     // Older releases report less. What a run has not reported is taken as unchanged only on the same stream.
-    let is_same_stream = one.spec.stream_ref == other.spec.stream_ref;
+    let is_same_stream = one.spec.stream_ref.is_some() && one.spec.stream_ref == other.spec.stream_ref;
     let agree = |(one, other): (Option<String>, Option<String>)| {
         one == other || (is_same_stream && (one.is_none() || other.is_none()))
     };
