@@ -1,8 +1,8 @@
-# The latency matrix, in a Job beside the broker.
+# The latency matrix, in a Job beside the brokers. It makes its own stream.
 apiVersion: felix.dev/v1alpha1
 kind: FelixBenchmark
 metadata: {name: demo, namespace: felix}
 spec:
   clusterRef: {name: demo}
-  streamRef: {name: benchmark}
+  stream: {class: memory}
   latency: {preset: quick}

@@ -1,5 +1,4 @@
-# A cluster of three brokers, each on its own volume, and three streams in it. The benchmark's subscribers ask for `block`, so that
-# nothing is dropped at full speed; its stream must permit that.
+# A cluster of three brokers, each on its own volume, and two streams in it.
 apiVersion: felix.dev/v1alpha1
 kind: FelixCluster
 metadata: {name: demo, namespace: felix}
@@ -22,11 +21,3 @@ spec:
   clusterRef: {name: demo}
   shards: 3
   retention: {bytes: 200Mi}
----
-apiVersion: felix.dev/v1alpha1
-kind: FelixStream
-metadata: {name: benchmark, namespace: felix}
-spec:
-  clusterRef: {name: demo}
-  class: memory
-  slowSubscriber: {policy: drop_new, allowBlock: true}

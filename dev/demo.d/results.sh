@@ -6,10 +6,10 @@ print_table() {
   printf '%8s %7s %6s %9s %10s %10s %10s %11s %9s %8s  %s\n' \
     payload fanout batch records p50 p99 p99.9 records/s MB/s dropped result
   kubectl get felixbenchmarks.felix.dev demo -o go-template='{{range .status.rows}}{{.payloadBytes}} {{.fanout}} {{.batch}} {{.records}} {{
-    .p50Nanoseconds}} {{.p99Nanoseconds}} {{.p999Nanoseconds}} {{.deliveredPerSecond}} {{.deliveredBytesPerSecond}} {{
+    or .p50Nanoseconds 0}} {{or .p99Nanoseconds 0}} {{or .p999Nanoseconds 0}} {{.deliveredPerSecond}} {{.deliveredBytesPerSecond}} {{
     .dropped}} {{.passed}}{{"\n"}}{{end}}' | awk '
-    function size(bytes) { return bytes >= 1024 && bytes % 1024 == 0 ? bytes / 1024 " KiB" : (bytes < 32 ? 32 : bytes) " B" }
-    function latency(ns) { return ($3 > 1 ? "~" : "") (ns < 1e6 ? sprintf("%.1f us", ns / 1e3) : sprintf("%.1f ms", ns / 1e6)) }
+    function size(bytes) { return bytes >= 1024 && bytes % 1024 == 0 ? bytes / 1024 " KiB" : bytes " B" }
+    function latency(ns) { return ns == 0 ? "-" : (ns < 1e6 ? sprintf("%.1f us", ns / 1e3) : sprintf("%.1f ms", ns / 1e6)) }
     {
       printf "%8s %7d %6d %9d %10s %10s %10s %11d %9.1f %8d  %s\n",
         size($1), $2, $3, $4, latency($5), latency($6), latency($7), $8, $9 / 1e6, $10, $11 == "true" ? "passed" : "FAILED"
@@ -17,7 +17,7 @@ print_table() {
   cat <<'T'
 p50, p99 and p99.9 are percentiles of the time from publish to delivery. With a batch of 1, each record waits for the
 acknowledgement of the one before, so these rows show the latency. With larger batches, the publisher sends as fast as it can:
-these rows show the throughput, and their times, marked with ~, include queueing.
+these rows show the throughput.
 T
 }
 

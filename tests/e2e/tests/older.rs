@@ -4,8 +4,40 @@
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use felix_e2e::{Kind, Space, chart_dir, cluster, helm, plugin::expect, scenario_within, stream};
+use felix_e2e::{
+    Kind, Space, USUAL, await_list, chart_dir, cluster, helm, plugin::expect, scenario_within, stream,
+};
 use serde_json::{Value, json};
+
+/// The first example of the last release's manual.
+const FIRST_BENCHMARK: &str = "
+apiVersion: felix.dev/v1alpha1
+kind: FelixStream
+metadata:
+  name: benchmark
+spec:
+  clusterRef:
+    name: demo
+  class: memory
+  slowSubscriber:
+    allowBlock: true
+---
+apiVersion: felix.dev/v1alpha1
+kind: FelixBenchmark
+metadata:
+  name: first
+spec:
+  clusterRef:
+    name: demo
+  streamRef:
+    name: benchmark
+  latency:
+    rows:
+      - payloadBytes: 256
+        fanout: 1
+        batch: 1
+        records: 5000
+";
 
 #[test]
 fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
@@ -31,6 +63,8 @@ fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
         for name in names {
             expect(space, &format!("publish {name} kept"), 0, "1 record").await?;
         }
+        space.apply_manifests(FIRST_BENCHMARK).await?;
+        let former = passed_benchmark(space, "first").await?;
         let before = stored_streams(space).await?;
         ensure!(before.len() == names.len(), "{before:?}");
         let container = space.broker_container("demo").await?;
@@ -43,6 +77,7 @@ fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
                 .change(Kind::Stream, name, json!({ "deletionPolicy": "Delete" }))
                 .await?;
         }
+        benchmark_runs_again(space, &former).await?;
         ensure!(
             stored_streams(space).await? == before,
             "the new operator has changed a stream"
@@ -51,6 +86,7 @@ fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
             space.broker_container("demo").await? == container,
             "the new operator restarted the broker"
         );
+        eprintln!("last-release: the operator's upgrade has restarted no broker");
 
         for tag in [version, "older"] {
             space.change(Kind::Cluster, "demo", held_with_image(tag)).await?;
@@ -71,12 +107,48 @@ fn the_upgrade_from_the_last_release_changes_no_stream() -> Result<()> {
     })
 }
 
+/// The finished run keeps its results, and the same manifest runs against the older broker.
+async fn benchmark_runs_again(space: &Space, former: &Value) -> Result<()> {
+    let kept = passed_benchmark(space, "first").await?;
+    ensure!(kept["rows"] == former["rows"], "{former:#} has become {kept:#}");
+    space
+        .apply_manifests(&FIRST_BENCHMARK.replace("name: first", "name: second"))
+        .await?;
+    let status = passed_benchmark(space, "second").await?;
+    let version = &status["environment"]["brokerVersion"];
+    ensure!(version == "0.7.0", "{status:#}");
+    let streams = space.felix(Kind::Stream);
+    await_list(
+        &streams,
+        "felix.dev/benchmark",
+        "the run's stream is gone",
+        USUAL,
+        |left| left.is_empty().then_some(()),
+    )
+    .await?;
+    eprintln!(
+        "last-release: its FelixBenchmark runs against a broker of {version}: {}",
+        status["message"]
+    );
+    Ok(())
+}
+
+async fn passed_benchmark(space: &Space, name: &str) -> Result<Value> {
+    let status = space.await_benchmark(name).await?;
+    ensure!(status["phase"] == "Succeeded", "{name}: {status:#}");
+    Ok(status)
+}
+
 /// The identity and the settings of each stream, as the broker has them.
 async fn stored_streams(space: &Space) -> Result<Vec<Value>> {
     let output = expect(space, "streams --json", 0, "").await?;
     let mut streams = Vec::new();
     for line in str::from_utf8(&output.stdout)?.lines() {
         let stream: Value = serde_json::from_str(line)?;
+        // A memory stream gets another incarnation with each restart.
+        if stream["name"] == "benchmark" {
+            continue;
+        }
         let fields = ["name", "incarnation", "owner", "spec"].map(|field| &stream[field]);
         ensure!(fields.iter().all(|value| !value.is_null()), "{stream}");
         streams.push(json!(fields));
@@ -94,7 +166,9 @@ fn held_with_image(tag: &str) -> Value {
 }
 
 async fn install(space: &Space, chart: &str, tag: &str) -> Result<()> {
-    let values = format!("crds.enabled=false,images.operator.tag={tag},images.broker.tag={tag}");
+    let values = format!(
+        "crds.enabled=false,images.operator.tag={tag},images.broker.tag={tag},images.bench.tag={tag}"
+    );
     helm(&[
         "upgrade",
         "--install",

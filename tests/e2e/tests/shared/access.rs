@@ -1,7 +1,7 @@
 //! Pods are admitted by their tokens and the access rules. An invalid rule is refused, and the error names its field.
 
 use anyhow::{Result, ensure};
-use felix_e2e::{ClientPod, Kind, QUICK, Space, USUAL, await_object, cluster, scenario, stream};
+use felix_e2e::{ClientPod, Kind, QUICK, Space, USUAL, cluster, scenario, stream};
 use serde_json::json;
 
 #[test]
@@ -91,26 +91,12 @@ async fn bad_rules(space: &Space) -> Result<()> {
     Ok(())
 }
 
-/// The rule that the status names is all that the run needs.
+/// A run needs no rule, because it has a stream of its own.
 async fn benchmark(space: &Space) -> Result<()> {
     let row = json!({ "payloadBytes": 0, "fanout": 1, "batch": 1, "records": 100, "warmupRecords": 0 });
     let spec = json!({ "clusterRef": { "name": "demo" }, "streamRef": { "name": "orders" }, "latency": { "rows": [row] } });
     space
         .apply(Kind::Benchmark, &Kind::Benchmark.object("run", &spec))
-        .await?;
-    let rule: serde_json::Value = await_object(
-        &space.felix(Kind::Benchmark),
-        "run",
-        "a rule is named",
-        QUICK,
-        |run| {
-            let message = run?.data["status"]["message"].as_str()?;
-            serde_yaml::from_str(message.get(message.find('{')?..=message.find('}')?)?).ok()
-        },
-    )
-    .await?;
-    space
-        .change(Kind::Stream, "orders", json!({ "access": [rule] }))
         .await?;
     let run = space
         .await_condition((Kind::Benchmark, "run"), "Complete", ("True", None), USUAL)

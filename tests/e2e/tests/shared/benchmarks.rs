@@ -1,6 +1,8 @@
 //! Benchmarks with two load pods: a sweep passes, each way to fail ends with its reason, and impossible specs are refused. Needs
 //! `dev/kube` (FELIX_KUBE names it).
 
+mod scheduled;
+
 use anyhow::{Context, Result, ensure};
 use felix_e2e::{
     BrokerNode, Container, Kind, Prometheus, Space, USUAL, await_list, await_object, benchmark,
@@ -22,6 +24,14 @@ fn a_benchmark_that_cannot_be_is_refused_by_field() -> Result<()> {
             (json!({ "latency": quick, "pods": 0 }), "spec.pods"),
             (json!({ "latency": quick, "trials": 0 }), "spec.trials"),
             (json!({ "latency": quick, "transport": "quic" }), "spec.transport"),
+            (
+                json!({ "latency": quick, "stream": {} }),
+                "spec.stream and spec.streamRef",
+            ),
+            (
+                json!({ "latency": quick, "thresholds": { "maxRegressionPercent": 9 } }),
+                "set spec.schedule",
+            ),
             (json!({ "sweep": { "name": "colours" } }), "spec.sweep.name"),
             (json!({ "sweep": { "name": "shapes" } }), "more than one stream"),
             (json!({ "sweep": { "name": "work" }, "pods": 2 }), "spec.pods"),
@@ -38,14 +48,8 @@ fn a_benchmark_that_cannot_be_is_refused_by_field() -> Result<()> {
 fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
     scenario("benchmarks", async |space| {
         space.install_operator(&[]).await?;
-        let memory = json!({ "slowSubscriber": { "allowBlock": true } });
-        // Each run has the stream of its name. Clients of a durable stream could outlive their broker.
-        let mut streams = Vec::from(
-            ["sweep", "killed", "deleted", "hungry", "late"].map(|name| stream(name, "demo", &memory)),
-        );
-        streams.push(stream("orphaned", "demo", &json!({ "class": "durable" })));
-        let roomy = json!({ "resources": { "limits": { "memory": "1Gi" } } });
-        space.ready_cluster(&cluster("demo", &roomy), &streams).await?;
+        let roomy = json!({ "resources": { "limits": { "memory": "1Gi" } }, "storage": { "size": "256Mi" } });
+        space.ready_cluster(&cluster("demo", &roomy), &[]).await?;
         // Runs at full speed take turns, and leave the broker alone while others must not stall.
         let at_full_speed = async {
             sweep(space).await?;
@@ -54,16 +58,18 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
         tokio::try_join!(at_full_speed, deadline_passed(space))?;
         pod_killed(space).await?;
         pod_deleted(space).await?;
-        start(space, "orphaned", endless()).await?;
+        does_not_fit(space).await?;
+        // Clients of a durable stream could outlive their broker. Several pods need the whole row on its volume.
+        let mut orphaned = endless();
+        orphaned["stream"] = json!({ "class": "durable" });
+        orphaned["latency"]["rows"][0]["records"] = json!(150_000);
+        start(space, "orphaned", orphaned).await?;
         broker_killed(space).await?;
         // Only now, because the load pods need the namespace's quota.
         let prometheus = Prometheus::install(space).await?;
-        // A sweep at full speed measures no latency, and one at a fixed rate would depend on this machine's speed.
-        check_dashboards(&prometheus, |query| {
-            query.contains("$sweep") && !query.contains("latency")
-        })
-        .await
-        .map(drop)
+        check_dashboards(&prometheus, |query| query.contains("$sweep"))
+            .await
+            .map(drop)
     })
 }
 
@@ -71,8 +77,7 @@ fn two_pods_run_a_sweep_and_each_failure_has_its_reason() -> Result<()> {
 fn three_benchmarks_that_are_applied_together_take_turns() -> Result<()> {
     scenario("turns", async |space| {
         space.install_operator(&[]).await?;
-        let memory = json!({ "slowSubscriber": { "allowBlock": true } });
-        let streams = [stream("orders", "demo", &memory)];
+        let streams = [stream("orders", "demo", &json!({}))];
         space
             .ready_cluster(&cluster("demo", &json!({})), &streams)
             .await?;
@@ -155,6 +160,13 @@ async fn out_of_memory(space: &Space) -> Result<()> {
     ends_with(space, "hungry", "Failed", reason).await.map(drop)
 }
 
+async fn does_not_fit(space: &Space) -> Result<()> {
+    let mut spec = endless();
+    spec["stream"] = json!({ "class": "durable" });
+    start(space, "large", spec).await?;
+    ends_with(space, "large", "Failed", "DoesNotFit").await.map(drop)
+}
+
 async fn deadline_passed(space: &Space) -> Result<()> {
     let mut spec = endless();
     spec["deadline"] = json!("8s");
@@ -206,6 +218,10 @@ fn endless() -> Value {
 
 async fn start(space: &Space, name: &str, mut spec: Value) -> Result<()> {
     spec["pods"] = json!(2);
+    spec["streamRef"] = Value::Null;
+    if spec["stream"].is_null() {
+        spec["stream"] = json!({ "class": "memory" });
+    }
     space
         .apply(Kind::Benchmark, &benchmark(name, "demo", name, &spec))
         .await?;

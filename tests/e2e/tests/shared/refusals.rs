@@ -56,7 +56,8 @@ fn the_status_names_each_refusal_and_brokers_restart_under_a_policy() -> Result<
 }
 
 async fn own_kinds(space: &Space) -> Result<()> {
-    let run = json!({ "clusterRef": { "name": "demo" }, "streamRef": { "name": "payments" }, "latency": { "preset": "quick" } });
+    let row = json!({ "payloadBytes": 0, "fanout": 1, "batch": 1 });
+    let run = json!({ "clusterRef": { "name": "demo" }, "streamRef": { "name": "payments" }, "latency": { "rows": [row] } });
     space
         .apply(Kind::Benchmark, &Kind::Benchmark.object("run", &run))
         .await?;

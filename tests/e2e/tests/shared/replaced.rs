@@ -14,12 +14,12 @@ fn each_of_many_benchmarks_of_one_name_gets_a_status_of_its_own() -> Result<()> 
             .ready_cluster(&cluster("demo", &json!({})), &[orders])
             .await?;
         let benchmarks = space.felix(Kind::Benchmark);
-        // A run that is suspended has its Job, and no pod that would take time.
+        // A run without a node has its Job, and no running pod that would take time.
         let again = Kind::Benchmark.object(
             "again",
             &json!({
                 "clusterRef": { "name": "demo" }, "streamRef": { "name": "orders" }, "latency": { "preset": "quick" },
-                "suspend": true,
+                "scheduling": { "nodeSelector": { "no-such-label": "yes" } },
             }),
         );
         for number in 1..=if is_full() { 50 } else { 8 } {
@@ -32,14 +32,12 @@ fn each_of_many_benchmarks_of_one_name_gets_a_status_of_its_own() -> Result<()> 
             let status = await_object(&benchmarks, "again", &what, QUICK, |benchmark| {
                 let benchmark = benchmark.filter(|benchmark| benchmark.uid().as_ref() == Some(&uid))?;
                 let status = &benchmark.data["status"];
-                ["Suspended", "Failed", "Succeeded"]
-                    .contains(&status["phase"].as_str()?)
-                    .then(|| status.clone())
+                (status["jobName"].is_string() || status["phase"] == "Failed").then(|| status.clone())
             })
             .await?;
             let own_job = status["jobName"].as_str().is_some_and(|job| job.ends_with(&uid));
             ensure!(
-                status["phase"] == "Suspended" && own_job,
+                status["phase"] == "Pending" && own_job,
                 "benchmark {number}, {uid}: {status:#}"
             );
             benchmarks.delete("again", &DeleteParams::default()).await?;

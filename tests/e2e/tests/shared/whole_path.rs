@@ -19,11 +19,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         let prometheus = Prometheus::install(space).await?;
         space.install_operator(&[]).await?;
         let streams = [
-            stream(
-                "bench",
-                "felix",
-                &json!({ "slowSubscriber": { "allowBlock": true } }),
-            ),
+            stream("bench", "felix", &json!({})),
             stream(
                 "orders",
                 "felix",
@@ -46,6 +42,7 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
         let two_pods = json!({ "pods": 2, "trials": 3, "transport": "tcp" });
         let status = &run_benchmark(space, "matrix", "bench", two_pods).await?;
         check_nodes(space, status).await?;
+        check_stream_is_gone(space).await?;
         check_info(&prometheus).await?;
         let rows = status["rows"].as_array().context("the status has no rows")?;
         check_rows(rows)?;
@@ -91,11 +88,17 @@ fn a_benchmark_in_a_restricted_namespace_says_the_same_everywhere() -> Result<()
 }
 
 /// The scenario `benchmarks` checks the panels of sweeps, `turns` those that compare runs, and `teams` those of teams.
-/// `dev/check/dashboards-drawn` checks those of backups, Kafka's clients, ids and failing conditions.
+/// `dev/check/dashboards-drawn` checks those of schedules, alerts, backups, Kafka's clients, ids and failing conditions.
 fn has_data_here(query: &str) -> bool {
     let elsewhere = [
         "$sweep",
         "felix_benchmark_previous_run",
+        "$row",
+        "ALERTS",
+        "felix_cluster_broker_ready",
+        "--lost",
+        "[$__rate_interval]) > 0",
+        "felix_kafka_gaps_total",
         "$team",
         "BackedUp",
         "felix_backup_",
@@ -106,6 +109,15 @@ fn has_data_here(query: &str) -> bool {
         "felix_stream_open_transaction_age_seconds",
     ];
     !elsewhere.iter().any(|part| query.contains(part))
+}
+
+async fn check_stream_is_gone(space: &Space) -> Result<()> {
+    poll("the run's stream is gone", QUICK, async || {
+        let of_run = ListParams::default().labels("felix.dev/benchmark=matrix");
+        let streams = space.felix(Kind::Stream).list(&of_run).await?;
+        Ok(streams.items.is_empty().then_some(()))
+    })
+    .await
 }
 
 async fn check_info(prometheus: &Prometheus<'_>) -> Result<()> {
