@@ -57,3 +57,14 @@ fn a_schedule_may_change_its_times_and_limits_but_not_its_load() {
         assert!(errors.contains("create another FelixBenchmark"), "{errors}");
     }
 }
+
+#[test]
+fn a_stored_schedule_is_read_whole() {
+    let stored: Value = serde_yaml::from_str(include_str!("samples/scheduled-benchmark.yaml")).unwrap();
+    let read: FelixBenchmark = serde_json::from_value(stored.clone()).unwrap();
+    check_update(&read, &read).unwrap();
+    assert_eq!(json!(read.status), stored["status"]);
+    for field in ["stream", "schedule", "historyLimit", "thresholds"] {
+        assert_eq!(json!(read.spec)[field], stored["spec"][field]);
+    }
+}
