@@ -2,7 +2,6 @@
 
 use std::collections::BTreeSet;
 
-use felix_admin::StreamClass;
 use felix_crds::{FelixBenchmark, FelixCluster, FelixStream};
 use felix_fields::benchmark_stream;
 use futures::{StreamExt as _, stream};
@@ -133,12 +132,11 @@ pub(super) async fn usage(
     };
     let broker = &broker;
     let streams = stream::iter(broker.streams().await?.streams);
-    let asked = streams.map(|stream| async move { (broker.shards(&stream.name).await, stream.spec.class) });
+    let asked = streams.map(|stream| async move { (broker.shards(&stream.name).await, stream.spec) });
     let mut responses = asked.buffer_unordered(STREAMS_AT_ONCE);
-    while let Some((response, class)) = responses.next().await {
+    while let Some((response, spec)) = responses.next().await {
         match response {
-            Ok(list) if class == StreamClass::Memory => usage.rings.extend(list.shards),
-            Ok(list) => usage.logs.extend(list.shards),
+            Ok(list) => usage.add(&spec, list.shards),
             // The stream was deleted meanwhile.
             Err(error) if error.is_not_found() => {}
             Err(error) => return Err(error.into()),

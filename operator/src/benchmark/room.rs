@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use felix_admin::Shard;
+use felix_admin::{Shard, StreamClass, StreamSpec};
 use felix_crds::FelixCluster;
 
 const MIB: u64 = 1 << 20;
 /// The memory budget of a broker with the default limit.
 const DEFAULT_BUDGET: u64 = 512 * MIB;
+/// The ring of a stream that names none.
+const DEFAULT_RING: u64 = 64 * MIB;
 
 /// What a cluster has stored.
 #[derive(Default)]
@@ -18,6 +20,26 @@ pub(super) struct Usage {
     pub(super) logs: Vec<Shard>,
     /// The shards of its memory streams.
     pub(super) rings: Vec<Shard>,
+    /// The rings in which leaders cache the newest records of logs.
+    pub(super) caches: Vec<Shard>,
+}
+
+impl Usage {
+    /// Counts the shards of a stream.
+    pub(super) fn add(&mut self, spec: &StreamSpec, shards: Vec<Shard>) {
+        if spec.class == StreamClass::Memory {
+            self.rings.extend(shards);
+            return;
+        }
+        for mut cache in shards.iter().cloned() {
+            cache.bytes = cache.bytes.min(spec.ring_bytes.unwrap_or(DEFAULT_RING));
+            if let Some(placement) = &mut cache.placement {
+                placement.replicas.clear();
+            }
+            self.caches.push(cache);
+        }
+        self.logs.extend(shards);
+    }
 }
 
 /// What each broker has at least.
@@ -28,6 +50,9 @@ pub(crate) struct Room {
     pub(super) disk_bytes: u64,
     /// The share for rings.
     pub(super) ring_bytes: u64,
+    /// The part of that which displaces no record of a memory stream. A full broker shrinks the rings of idle streams before the
+    /// caches of busy ones.
+    pub(super) harmless_ring_bytes: u64,
     /// Connections over TCP that it accepts, which are fewer than over UDP.
     pub(super) connections: u64,
 }
@@ -44,20 +69,30 @@ impl Room {
         } else {
             (5, 1622)
         };
+        let ring_bytes = for_clients / 16 * sixteenths;
         Self {
             brokers,
             disk_bytes: for_logs(spec.storage.size.bytes().unwrap_or_default().unsigned_abs()),
-            ring_bytes: for_clients / 16 * sixteenths,
+            ring_bytes,
+            harmless_ring_bytes: ring_bytes,
             connections: budget / MIB * connections / (DEFAULT_BUDGET / MIB),
         }
     }
 
-    /// What is free. Only the rings of memory streams count, because those of the others are caches.
+    /// What is free. Caches do not count against `ring_bytes`, because they fill the share of every busy broker.
     pub(super) fn less(self, usage: &Usage) -> Self {
         let disk_bytes = usage.volume_bytes.map_or(self.disk_bytes, for_logs);
+        let in_memory = on_fullest_broker(&usage.rings);
+        let ring_bytes = self.ring_bytes.saturating_sub(in_memory);
+        let cached = if in_memory > 0 {
+            on_fullest_broker(&usage.caches)
+        } else {
+            0
+        };
         Self {
             disk_bytes: disk_bytes.saturating_sub(on_fullest_broker(&usage.logs)),
-            ring_bytes: self.ring_bytes.saturating_sub(on_fullest_broker(&usage.rings)),
+            ring_bytes,
+            harmless_ring_bytes: ring_bytes.saturating_sub(cached),
             ..self
         }
     }
@@ -106,15 +141,28 @@ mod tests {
             serde_json::from_value(json!({ "bytes": mebibytes * MIB, "leader": copies[0], "copies": copies }))
                 .unwrap()
         };
-        let usage = Usage {
+        let mut usage = Usage {
             volume_bytes: Some(1024 * MIB),
-            logs: vec![shard(100, &["a", "b", "c"]), shard(50, &["b"]), shard(20, &["c"])],
-            rings: vec![shard(40, &["a"]), shard(30, &["b"])],
+            ..Usage::default()
         };
+        let of_class = |class| StreamSpec {
+            class,
+            ..StreamSpec::default()
+        };
+        usage.add(&of_class(StreamClass::Quorum), vec![shard(100, &["a", "b", "c"])]);
+        usage.add(
+            &of_class(StreamClass::Durable),
+            vec![shard(50, &["b"]), shard(20, &["c"])],
+        );
+        usage.add(
+            &of_class(StreamClass::Memory),
+            vec![shard(40, &["a"]), shard(30, &["b"])],
+        );
         let expected = Room {
             brokers: 3,
             disk_bytes: (960 - 150) * MIB,
             ring_bytes: (140 - 40) * MIB,
+            harmless_ring_bytes: (140 - 40 - 64) * MIB,
             connections: 1622,
         };
         assert_eq!(

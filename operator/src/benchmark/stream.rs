@@ -106,7 +106,11 @@ fn ring(demand: &Demand, settings: &Settings, room: &Room) -> Result<u64, String
     };
     let least = SMALLEST_RING.max(batches * demand.batch_bytes);
     let rings = settings.shards_on_a_broker(room.brokers);
-    halve_to_fit(settings.ring_bytes, least, room.ring_bytes, |ring| ring * rings).map_err(|sizes| {
+    let on_a_broker = |ring| ring * rings;
+    // Where caches have filled the share, the broker shrinks rings already, and the run adds as little as it can.
+    let harmless =
+        halve_to_fit(settings.ring_bytes, least, room.harmless_ring_bytes, on_a_broker).unwrap_or(least);
+    halve_to_fit(harmless, least, room.ring_bytes, on_a_broker).map_err(|sizes| {
         format!(
             "the run's stream needs {sizes} that the fullest broker has free for rings: use fewer shards or smaller batches, or \
              raise the brokers' memory limit"
@@ -218,6 +222,7 @@ mod tests {
         brokers: 3,
         disk_bytes: 960 * MIB,
         ring_bytes: 140 * MIB,
+        harmless_ring_bytes: 140 * MIB,
         connections: 1622,
     };
 
@@ -272,6 +277,14 @@ mod tests {
         assert_eq!(
             sized(json!({ "latency": two_gigabytes() }), room),
             Ok((4, Some(16)))
+        );
+        let with_caches = Room {
+            harmless_ring_bytes: 8 * MIB,
+            ..room
+        };
+        assert_eq!(
+            sized(json!({ "latency": two_gigabytes() }), with_caches),
+            Ok((2, Some(16)))
         );
     }
 

@@ -140,6 +140,12 @@ mod tests {
     }
 
     #[test]
+    fn the_stream_of_a_benchmark_does_not_count() {
+        let name = felix_fields::benchmark_stream("0b8b5b0e-7d5c-4c06-9c1a-0d6f3f5d4a11");
+        assert!(fits(&[stream(&name, "durable", 9, Some(320))], 1, 1024 * MIB).is_none());
+    }
+
+    #[test]
     fn each_broker_counts_its_share_of_the_replicas() {
         // A shard of 320 MiB takes 440 MiB with its allowance, and a volume of 1 GiB has room for two.
         for (class, shards, brokers, reason) in [
