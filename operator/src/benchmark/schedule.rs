@@ -75,7 +75,7 @@ pub(super) fn plan<'a>(
                 next = upcoming;
             }
             plan.next = Some(next);
-            let message = match plan.start.as_ref().or(unfinished.first().copied()) {
+            let message = match plan.start.as_ref().or_else(|| unfinished.first().copied()) {
                 Some(run) => format!(
                     "run {} is under way, and the next is due at {}",
                     run.name_any(),
