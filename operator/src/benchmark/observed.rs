@@ -21,7 +21,8 @@ use super::{
     validate::{Found, run_name},
 };
 use crate::{
-    cluster::{any_broker, claim_capacity},
+    brokers::api::BrokerApi,
+    cluster::{admin_credentials, admin_endpoint, any_broker, claim_capacity},
     k8s::names::{CLUSTER_LABEL, ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
 };
@@ -128,6 +129,7 @@ pub(super) async fn usage(
     }
     let mut usage = Usage {
         volume_bytes: capacities.into_iter().min().map(i64::unsigned_abs),
+        free_disk_bytes: free_disk_bytes(context, &names, pods).await?,
         ..Usage::default()
     };
     let broker = &broker;
@@ -143,6 +145,25 @@ pub(super) async fn usage(
         }
     }
     Ok(Some(usage))
+}
+
+/// The least free space that a broker reports.
+async fn free_disk_bytes(
+    context: &Context,
+    names: &ClusterNames,
+    pods: &[Pod],
+) -> Result<Option<u64>, ReconcileError> {
+    let Some(credentials) = admin_credentials(context, names).await? else {
+        return Ok(None);
+    };
+    let mut reported = Vec::new();
+    for endpoint in pods
+        .iter()
+        .filter_map(|pod| admin_endpoint(pod, context.admin_port, names, &credentials))
+    {
+        reported.extend(BrokerApi::new(endpoint)?.broker().await?.free_disk_bytes);
+    }
+    Ok(reported.into_iter().min())
 }
 
 /// The versions that the brokers have reported to their FelixCluster.

@@ -16,6 +16,8 @@ const DEFAULT_RING: u64 = 64 * MIB;
 pub(super) struct Usage {
     /// Capacity of the smallest volume, if a claim reports one.
     pub(super) volume_bytes: Option<u64>,
+    /// The least free space of a volume, which also counts files that are no logs. Brokers of 0.7.0 do not report it.
+    pub(super) free_disk_bytes: Option<u64>,
     /// The shards of its durable and quorum streams.
     pub(super) logs: Vec<Shard>,
     /// The shards of its memory streams.
@@ -82,6 +84,7 @@ impl Room {
     /// What is free. Caches do not count against `ring_bytes`, because they fill the share of every busy broker.
     pub(super) fn less(self, usage: &Usage) -> Self {
         let disk_bytes = usage.volume_bytes.map_or(self.disk_bytes, for_logs);
+        let beside_logs = disk_bytes.saturating_sub(on_fullest_broker(&usage.logs));
         let in_memory = on_fullest_broker(&usage.rings);
         let ring_bytes = self.ring_bytes.saturating_sub(in_memory);
         let cached = if in_memory > 0 {
@@ -90,7 +93,7 @@ impl Room {
             0
         };
         Self {
-            disk_bytes: disk_bytes.saturating_sub(on_fullest_broker(&usage.logs)),
+            disk_bytes: beside_logs.min(usage.free_disk_bytes.unwrap_or(u64::MAX)),
             ring_bytes,
             harmless_ring_bytes: ring_bytes.saturating_sub(cached),
             ..self
@@ -165,9 +168,12 @@ mod tests {
             harmless_ring_bytes: (140 - 40 - 64) * MIB,
             connections: 1622,
         };
-        assert_eq!(
-            Room::of(&serde_json::from_value(cluster).unwrap()).less(&usage),
-            expected
-        );
+        let empty = Room::of(&serde_json::from_value(cluster).unwrap());
+        assert_eq!(empty.less(&usage), expected);
+        let reported = Usage {
+            free_disk_bytes: Some(MIB),
+            ..usage
+        };
+        assert_eq!(empty.less(&reported).disk_bytes, MIB);
     }
 }

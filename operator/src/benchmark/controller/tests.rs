@@ -9,7 +9,7 @@ use crate::{
     testing::{
         self,
         fake_api::FakeApi,
-        fake_broker::{FakeBroker, in_secret},
+        fake_broker::{FakeBroker, broker_info, in_secret},
         states::let_pass,
     },
 };
@@ -64,6 +64,7 @@ pub(super) fn put_what_it_names(api: &FakeApi) {
 pub(super) async fn start_broker(api: &FakeApi, mebibytes: u64) {
     testing::clock::hold();
     let broker = FakeBroker::start(move |asked| match asked.path {
+        "/api/v1/broker" => (200, broker_info(&json!("none"))),
         "/api/v1/streams" => (
             200,
             json!({ "catalogueVersion": 1, "streams": [{ "name": "s", "spec": { "class": "durable" } }] }),
