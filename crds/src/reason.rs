@@ -65,7 +65,7 @@ reasons! {
         ManagedCertificateExpired, MissingNames, NameTaken, NoClaim, NoCronJob, NoFreeVolume, NoIdentities,
         NoNamespace, NoPod, NoRoom, NodeRecreated, NotAllowed, NotPinned, NotUpgraded, OverBudget,
         PasswordInvalid, PasswordMissing, PasswordUnreadable, PodRefused, PortUnreachable, RecordsLost, Refused,
-        RestartNeeded, RingsTooLarge, RuleMissing, RulesRefused, SecretMissing, SeveralVolumesLost, ShardFull,
+        RestartNeeded, RingsTooLarge, RulesRefused, SecretMissing, SeveralVolumesLost, ShardFull,
         SharedNames, SharedNode, SingleBroker, SpareBrokerNeeded, Stale, TeamLeft, TeamsNotEnabled,
         TeamsRefused, TooFewBrokers, TooFewReplicas, TooFewZones, TooLate, TooManyTeams, UnevenZones,
         UnknownStorageClass, Unlimited, VerificationFailed, VerificationWarning, VolumeLost, VolumeRefused,

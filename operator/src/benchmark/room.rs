@@ -107,11 +107,7 @@ fn for_logs(volume: u64) -> u64 {
 }
 
 fn memory_budget(cluster: &FelixCluster) -> u64 {
-    let half_the_limit = || {
-        let limits = cluster.spec.resources.as_ref()?.limits.as_ref()?;
-        Some(limits.memory.as_ref()?.bytes().ok()? / 2)
-    };
-    let budget = cluster.spec.config.memory_budget_bytes.or_else(half_the_limit);
+    let budget = cluster.spec.memory_budget();
     budget.map_or(DEFAULT_BUDGET, i64::unsigned_abs)
 }
 

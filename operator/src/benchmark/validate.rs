@@ -4,13 +4,12 @@ use std::{collections::BTreeMap, net::IpAddr};
 
 use felix_crds::{
     AuthenticationKind, BenchmarkPhase, Condition, ConditionStatus, FelixBenchmark, FelixCluster,
-    FelixStream, PullPolicy, Reason, ResourceAmounts, ResourceSpec, SchedulingSpec, ServiceAccountSpec,
-    StreamClass,
+    FelixStream, PullPolicy, Reason, ResourceSpec, SchedulingSpec, ServiceAccountSpec, StreamClass,
 };
 use felix_fields::benchmark_stream;
 use k8s_openapi::{
     api::core::v1::{LocalObjectReference, Pod, PodSecurityContext, ResourceRequirements},
-    apimachinery::pkg::{api::resource::Quantity, apis::meta::v1::OwnerReference},
+    apimachinery::pkg::apis::meta::v1::OwnerReference,
 };
 use kube::{Resource, ResourceExt};
 
@@ -317,28 +316,8 @@ fn holds_ready(object: &impl Resource, conditions: &[Condition]) -> bool {
 }
 
 fn resources(spec: &ResourceSpec) -> Result<ResourceRequirements, Progress> {
-    Ok(ResourceRequirements {
-        requests: spec.requests.as_ref().map(amounts).transpose()?,
-        limits: spec.limits.as_ref().map(amounts).transpose()?,
-        claims: None,
-    })
-}
-
-fn amounts(amounts: &ResourceAmounts) -> Result<BTreeMap<String, Quantity>, Progress> {
-    let mut quantities = BTreeMap::new();
-    if let Some(cpu) = &amounts.cpu {
-        let cpu = cpu
-            .canonical()
-            .map_err(|error| invalid(format!("spec.resources: {error}")))?;
-        quantities.insert("cpu".to_owned(), Quantity(cpu));
-    }
-    if let Some(memory) = &amounts.memory {
-        let memory = memory
-            .canonical()
-            .map_err(|error| invalid(format!("spec.resources: {error}")))?;
-        quantities.insert("memory".to_owned(), Quantity(memory));
-    }
-    Ok(quantities)
+    spec.requirements(&ResourceSpec::default())
+        .map_err(|error| invalid(format!("spec.resources: {error}")))
 }
 
 fn pull_secrets(cluster: &FelixCluster) -> Vec<LocalObjectReference> {
