@@ -20,7 +20,7 @@ use crate::quantity::{
     "resources: lower requests.ephemeral-storage to at most limits.ephemeral-storage"
 ))]
 pub struct ResourceSpec {
-    /// What the scheduler reserves. A default is lowered to the limit that you set.
+    /// What the scheduler reserves. A default is lowered to the limit that you set, and raised to half of your memory limit.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new(format!(
         "(!has(self.cpu) || self.cpu != '{UNLIMITED}') && (!has(self.memory) || self.memory != '{UNLIMITED}')"
@@ -107,7 +107,7 @@ impl ResourceSpec {
         resource: Resource,
         defaults: &Self,
     ) -> Result<(Option<i64>, Option<i64>), QuantityError> {
-        let default_request = resource.read(defaults.requests.as_ref())?;
+        let mut default_request = resource.read(defaults.requests.as_ref())?;
         let request = resource.read(self.requests.as_ref())?;
         let limit = match resource.text(self.limits.as_ref()).as_deref() {
             Some(UNLIMITED) => None,
@@ -117,6 +117,10 @@ impl ResourceSpec {
                 default.map(|default| default.max(request.unwrap_or_default()))
             }
         };
+        // A broker fills half of its memory limit, and a node that is short of memory first evicts the pods that exceed their request.
+        if matches!(resource, Resource::Memory) && resource.text(self.limits.as_ref()).is_some() {
+            default_request = default_request.max(limit.map(|limit| limit / 2));
+        }
         let most = limit.unwrap_or(i64::MAX);
         Ok((
             request.or(default_request.map(|default| default.min(most))),
@@ -206,7 +210,7 @@ mod tests {
             ),
             (
                 json!({ "limits": { "memory": "8Gi" } }),
-                ["250m", "512Mi"],
+                ["250m", "4Gi"],
                 ["2", "8Gi"],
             ),
         ] {
