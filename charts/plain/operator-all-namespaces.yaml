@@ -71,6 +71,10 @@ rules:
   - apiGroups: [""]
     resources: [pods]
     verbs: [get, list, watch, create, delete]
+  # A full quota refuses such a dry run, although the old pod will free its share.
+  - apiGroups: [""]
+    resources: [resourcequotas]
+    verbs: [list]
   # To detect that the namespace is being deleted.
   - apiGroups: [""]
     resources: [namespaces]

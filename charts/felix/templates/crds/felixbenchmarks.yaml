@@ -31,17 +31,27 @@ spec:
       jsonPath: .spec.clusterRef.name
       name: Cluster
       type: string
-    - description: Whether every record arrived, unchanged and once
+    - description: Whether every record arrived, unchanged and once, and no threshold was missed
       jsonPath: .status.passed
       name: Passed
       type: boolean
+    - description: When it runs
+      jsonPath: .spec.schedule
+      name: Schedule
+      priority: 1
+      type: string
+    - description: When the next run is due
+      jsonPath: .status.nextRunTime
+      name: Next-Run
+      priority: 1
+      type: string
     - jsonPath: .metadata.creationTimestamp
       name: Age
       type: date
     name: v1alpha1
     schema:
       openAPIV3Schema:
-        description: One run of a benchmark in a Job against a FelixCluster of the same namespace. Its results stay in its status.
+        description: A benchmark of a FelixCluster of the same namespace, once or on a schedule. Each run has a Job and a stream of its own. Its results stay in its status.
         properties:
           spec:
             description: What a benchmark should measure.
@@ -71,6 +81,12 @@ spec:
                   rule: self.matches('^([0-9]{1,4}h)?([0-9]{1,5}m)?([0-9]{1,6}s)?$')
                 - message: 'deadline cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
+              historyLimit:
+                description: With a schedule, the number of passed runs that are kept. 10 by default. The last three failed runs are kept too.
+                format: int32
+                maximum: 100.0
+                minimum: 1.0
+                type: integer
               latency:
                 description: 'The latency matrix: a preset or rows of your own. Set either latency or sweep. It cannot change.'
                 properties:
@@ -147,56 +163,82 @@ spec:
                   requests:
                     cpu: 250m
                     memory: 512Mi
-                description: CPU and memory of each load pod, with the defaults of a broker. It cannot change.
+                description: CPU and memory of each load pod, with the defaults of a broker. What you leave out keeps its default. It cannot change.
                 properties:
                   limits:
-                    description: The most that may be used. Requests must not be higher.
+                    description: The most that may be used. A default is raised to the request that you set, and `unlimited` removes it.
                     properties:
                       cpu:
                         description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                      memory:
-                        description: Memory, for example 2Gi; at least 64Mi.
+                        - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                      ephemeral-storage:
+                        description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                      memory:
+                        description: Memory, for example 2Gi; at least 64Mi.
+                        maxLength: 24
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
                   requests:
-                    description: What the scheduler reserves.
+                    description: What the scheduler reserves. A default is lowered to the limit that you set, and raised to half of your memory limit.
                     properties:
                       cpu:
                         description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                      memory:
-                        description: Memory, for example 2Gi; at least 64Mi.
+                        - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                      ephemeral-storage:
+                        description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                      memory:
+                        description: Memory, for example 2Gi; at least 64Mi.
+                        maxLength: 24
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
+                    x-kubernetes-validations:
+                    - message: 'resources.requests: write an amount; only a limit can be unlimited'
+                      rule: (!has(self.cpu) || self.cpu != 'unlimited') && (!has(self.memory) || self.memory != 'unlimited')
                 type: object
                 x-kubernetes-validations:
                 - message: 'resources: lower requests.memory to at most limits.memory'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
                 - message: 'resources: lower requests.cpu to at most limits.cpu'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
+                - message: 'resources: lower requests.ephemeral-storage to at most limits.ephemeral-storage'
+                  rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || !(self.requests.ephemeral__dash__storage != string(self.requests.ephemeral__dash__storage) || isQuantity(self.requests.ephemeral__dash__storage)) || !(self.limits.ephemeral__dash__storage != string(self.limits.ephemeral__dash__storage) || isQuantity(self.limits.ephemeral__dash__storage)) || (self.requests.ephemeral__dash__storage == string(self.requests.ephemeral__dash__storage) ? quantity(self.requests.ephemeral__dash__storage) : quantity(''0'').add(self.requests.ephemeral__dash__storage)).compareTo((self.limits.ephemeral__dash__storage == string(self.limits.ephemeral__dash__storage) ? quantity(self.limits.ephemeral__dash__storage) : quantity(''0'').add(self.limits.ephemeral__dash__storage))) <= 0'
                 - message: 'resources cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
+              schedule:
+                description: |-
+                  When to run, as in a CronJob and in UTC, for example "0 3 * * 0". Each run is a FelixBenchmark with the label
+                  felix.dev/schedule. By default the benchmark runs once, now.
+                maxLength: 128
+                minLength: 1
+                type: string
               scheduling:
                 description: |-
                   Where the load pods may run. By default they have the brokers' node selector, tolerations and required node affinity. They
@@ -343,6 +385,251 @@ spec:
                     description: Labels that a node must have.
                     maxProperties: 32
                     type: object
+                  podAntiAffinity:
+                    description: Pods that the brokers avoid, as in a pod. It adds to spread. Not for benchmarks or backups.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: A broker avoids these pods if it can.
+                        items:
+                          description: Pods that a broker avoids if it can.
+                          properties:
+                            podAffinityTerm:
+                              description: The pods to avoid.
+                              properties:
+                                labelSelector:
+                                  description: The labels of the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Requirements that must all hold.
+                                      items:
+                                        description: A requirement on a label.
+                                        properties:
+                                          key:
+                                            description: Key of the label.
+                                            maxLength: 317
+                                            minLength: 1
+                                            type: string
+                                          operator:
+                                            description: How the label is compared with the values.
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            type: string
+                                          values:
+                                            description: Values of the label, for In and NotIn.
+                                            items:
+                                              maxLength: 63
+                                              type: string
+                                            maxItems: 64
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                        x-kubernetes-validations:
+                                        - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                      maxItems: 8
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        maxLength: 63
+                                        type: string
+                                      description: Labels that must all be there.
+                                      maxProperties: 32
+                                      type: object
+                                  type: object
+                                namespaceSelector:
+                                  description: More namespaces, by their labels.
+                                  properties:
+                                    matchExpressions:
+                                      description: Requirements that must all hold.
+                                      items:
+                                        description: A requirement on a label.
+                                        properties:
+                                          key:
+                                            description: Key of the label.
+                                            maxLength: 317
+                                            minLength: 1
+                                            type: string
+                                          operator:
+                                            description: How the label is compared with the values.
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            type: string
+                                          values:
+                                            description: Values of the label, for In and NotIn.
+                                            items:
+                                              maxLength: 63
+                                              type: string
+                                            maxItems: 64
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                        x-kubernetes-validations:
+                                        - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                      maxItems: 8
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        maxLength: 63
+                                        type: string
+                                      description: Labels that must all be there.
+                                      maxProperties: 32
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: Their namespaces. Without this and namespaceSelector, that of the cluster.
+                                  items:
+                                    maxLength: 63
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  type: array
+                                topologyKey:
+                                  description: The label of nodes whose value must differ, for example kubernetes.io/hostname.
+                                  maxLength: 317
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            weight:
+                              description: Weight of this preference. That of spread.nodes is 100.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        maxItems: 8
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: A broker stays pending rather than run beside these pods.
+                        items:
+                          description: Pods by their labels, and how far to stay from them.
+                          properties:
+                            labelSelector:
+                              description: The labels of the pods.
+                              properties:
+                                matchExpressions:
+                                  description: Requirements that must all hold.
+                                  items:
+                                    description: A requirement on a label.
+                                    properties:
+                                      key:
+                                        description: Key of the label.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Values of the label, for In and NotIn.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 64
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                  maxItems: 8
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    type: string
+                                  description: Labels that must all be there.
+                                  maxProperties: 32
+                                  type: object
+                              type: object
+                            namespaceSelector:
+                              description: More namespaces, by their labels.
+                              properties:
+                                matchExpressions:
+                                  description: Requirements that must all hold.
+                                  items:
+                                    description: A requirement on a label.
+                                    properties:
+                                      key:
+                                        description: Key of the label.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Values of the label, for In and NotIn.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 64
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                  maxItems: 8
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    type: string
+                                  description: Labels that must all be there.
+                                  maxProperties: 32
+                                  type: object
+                              type: object
+                            namespaces:
+                              description: Their namespaces. Without this and namespaceSelector, that of the cluster.
+                              items:
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              maxItems: 16
+                              type: array
+                            topologyKey:
+                              description: The label of nodes whose value must differ, for example kubernetes.io/hostname.
+                              maxLength: 317
+                              minLength: 1
+                              type: string
+                          required:
+                          - labelSelector
+                          - topologyKey
+                          type: object
+                        maxItems: 8
+                        type: array
+                    type: object
                   priorityClassName:
                     description: PriorityClass of the pods.
                     maxLength: 253
@@ -415,8 +702,37 @@ spec:
                   rule: 'has(self.nodeSelector) == has(oldSelf.nodeSelector) && (!has(self.nodeSelector) || self.nodeSelector == oldSelf.nodeSelector) && has(self.nodeAffinity) == has(oldSelf.nodeAffinity) && (!has(self.nodeAffinity) || self.nodeAffinity == oldSelf.nodeAffinity) && has(self.priorityClassName) == has(oldSelf.priorityClassName) && (!has(self.priorityClassName) || self.priorityClassName == oldSelf.priorityClassName) && has(self.tolerations) == has(oldSelf.tolerations) && (!has(self.tolerations) || self.tolerations.map(t, [has(t.key) ? t.key : '''', has(t.operator) ? t.operator : ''Equal'', has(t.value) ? t.value : '''', has(t.effect) ? t.effect : '''', has(t.tolerationSeconds) ? string(t.tolerationSeconds) : '''']) == oldSelf.tolerations.map(t, [has(t.key) ? t.key : '''', has(t.operator) ? t.operator : ''Equal'', has(t.value) ? t.value : '''', has(t.effect) ? t.effect : '''', has(t.tolerationSeconds) ? string(t.tolerationSeconds) : '''']))'
                 - message: 'scheduling.spread is only for brokers: leave it out, since load pods always prefer different nodes'
                   rule: '!has(self.spread)'
+              stream:
+                description: The settings of the stream that each run creates for itself, and deletes afterwards. It cannot change.
+                properties:
+                  class:
+                    description: 'By default that of a new FelixStream: quorum with several brokers, and otherwise durable. The sweep requests takes memory.'
+                    enum:
+                    - memory
+                    - durable
+                    - quorum
+                    type: string
+                  compression:
+                    description: The codec. none by default. With a codec, the records are JSON events instead of random bytes.
+                    enum:
+                    - none
+                    - zstd
+                    - lz4
+                    type: string
+                  shards:
+                    description: Number of shards. 1 by default, and 12 in the sweeps open-messaging and backlog.
+                    format: int32
+                    maximum: 256.0
+                    minimum: 1.0
+                    type: integer
+                type: object
+                x-kubernetes-validations:
+                - message: 'stream cannot change: create another FelixBenchmark instead'
+                  rule: self == oldSelf
               streamRef:
-                description: The FelixStream to use, in the same namespace. Its class is the one that is measured. It cannot change.
+                description: |-
+                  In place of stream, a FelixStream whose class, shards, compression, partitioner and ring are copied. Nothing is written to
+                  it. It cannot change.
                 properties:
                   name:
                     description: metadata.name of the FelixStream.
@@ -431,7 +747,9 @@ spec:
                   rule: self == oldSelf
               suspend:
                 default: false
-                description: While this is true, the Job is stopped. A run that had begun starts over.
+                description: |-
+                  While this is true, the benchmark has neither Job nor stream. A run that had begun starts over afterwards, and a schedule
+                  waits for its next time.
                 type: boolean
               sweep:
                 description: A sweep to run in place of the latency matrix. It measures Felix alone, on the one stream. It cannot change.
@@ -489,6 +807,89 @@ spec:
                   rule: self.name == 'backlog' || !has(self.backlogBytes)
                 - message: 'sweep cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
+              thresholds:
+                description: Limits for the figures. A run that misses one fails.
+                properties:
+                  maxRegressionPercent:
+                    description: |-
+                      With a schedule, by how much a row's median latency or rate may be worse than the median of the earlier passed runs. Three
+                      times their noise is allowed on top. It applies from the fourth run on.
+                    format: int32
+                    maximum: 99.0
+                    minimum: 1.0
+                    type: integer
+                  rows:
+                    description: |-
+                      Absolute limits. Each entry applies to the rows that agree with all its payloadBytes, fanout, batch and x, and so to all rows
+                      if it has none of them. A limit that no such row has measured fails the run.
+                    items:
+                      description: Absolute limits for some rows.
+                      properties:
+                        batch:
+                          description: Only rows with this number of records in a batch.
+                          format: int32
+                          maximum: 1024.0
+                          minimum: 1.0
+                          type: integer
+                        fanout:
+                          description: Only rows with this number of subscribers.
+                          format: int32
+                          maximum: 1000.0
+                          minimum: 1.0
+                          type: integer
+                        maxP50:
+                          description: The longest median time from publish to delivery, such as 500us, 2.5ms or 1s.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a latency with the unit us, ms or s, for example 500us or 2.5ms
+                            rule: self.matches('^[0-9]{1,6}([.][0-9]{1,3})?(us|ms|s)$')
+                        maxP99:
+                          description: The same for the 99th percentile.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a latency with the unit us, ms or s, for example 500us or 2.5ms
+                            rule: self.matches('^[0-9]{1,6}([.][0-9]{1,3})?(us|ms|s)$')
+                        maxP999:
+                          description: The same for the 99.9th percentile.
+                          maxLength: 12
+                          type: string
+                          x-kubernetes-validations:
+                          - message: write a latency with the unit us, ms or s, for example 500us or 2.5ms
+                            rule: self.matches('^[0-9]{1,6}([.][0-9]{1,3})?(us|ms|s)$')
+                        minBytesPerSecond:
+                          description: The fewest bytes delivered per second, to all subscribers together, for example 100Mi.
+                          maxLength: 24
+                          maximum: 1099511627776.0
+                          minimum: 1.0
+                          pattern: ^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
+                          x-kubernetes-int-or-string: true
+                        minRecordsPerSecond:
+                          description: The fewest records delivered per second, to all subscribers together.
+                          format: int64
+                          maximum: 9007199254740991.0
+                          minimum: 1.0
+                          type: integer
+                        payloadBytes:
+                          description: Only rows with this size of a record.
+                          format: int64
+                          maximum: 1048576.0
+                          minimum: 0.0
+                          type: integer
+                        x:
+                          description: Only the point of a sweep with this value.
+                          format: int64
+                          maximum: 9007199254740991.0
+                          minimum: 0.0
+                          type: integer
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'thresholds.rows: give each entry one of maxP50, maxP99, maxP999, minRecordsPerSecond and minBytesPerSecond'
+                        rule: has(self.maxP50) || has(self.maxP99) || has(self.maxP999) || has(self.minRecordsPerSecond) || has(self.minBytesPerSecond)
+                    maxItems: 64
+                    type: array
+                type: object
               transport:
                 default: auto
                 description: How the load pods connect. auto is UDP, and TCP if UDP does not answer or the traffic is heavy. It cannot change.
@@ -512,7 +913,6 @@ spec:
                   rule: self == oldSelf
             required:
             - clusterRef
-            - streamRef
             type: object
             x-kubernetes-validations:
             - message: 'spec.latency and spec.sweep: set exactly one of them'
@@ -523,12 +923,20 @@ spec:
               rule: self.pods == 1 || !has(self.sweep) || !(self.sweep.name in ['requests', 'work', 'open-messaging', 'backlog'])
             - message: 'spec.trials: use fewer trials or rows; the ConfigMap of the results holds 320 trials of all rows together'
               rule: '!has(self.latency) || !has(self.latency.rows) || size(self.latency.rows) * self.trials <= 320'
+            - message: 'spec.stream and spec.streamRef: set at most one of them'
+              rule: '!has(self.stream) || !has(self.streamRef)'
+            - message: 'stream, streamRef and schedule cannot be added or removed: create another FelixBenchmark instead'
+              rule: has(self.stream) == has(oldSelf.stream) && has(self.streamRef) == has(oldSelf.streamRef) && has(self.schedule) == has(oldSelf.schedule)
+            - message: 'spec.historyLimit: leave it out, or set spec.schedule'
+              rule: has(self.schedule) || !has(self.historyLimit)
+            - message: 'spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 3'
+              rule: '!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 3))'
           status:
             default:
               message: no operator has taken this FelixBenchmark yet. It runs only in the namespace of its FelixCluster, so a team has to ask the cluster's owner. Otherwise check that the operator runs and watches this namespace
               observedGeneration: 0
               reason: NoOperator
-            description: Observed state of a run.
+            description: Observed state of a run. A schedule has the results of its last finished run.
             properties:
               completionTime:
                 description: When the Job ended.
@@ -536,7 +944,9 @@ spec:
                 maxLength: 40
                 type: string
               conditions:
-                description: Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person.
+                description: |-
+                  Complete and Failed, as in a Job. Ready equals Complete. Stalled is True if the run has failed or waits for a person. A
+                  schedule is Ready while it works, whatever its runs find.
                 items:
                   description: One aspect of an object's state.
                   properties:
@@ -588,6 +998,10 @@ spec:
               environment:
                 description: Where the run took place.
                 properties:
+                  brokerVersion:
+                    description: Version of the brokers. Several are separated by commas.
+                    maxLength: 64
+                    type: string
                   cpuModel:
                     description: Model of the processors.
                     maxLength: 128
@@ -655,9 +1069,29 @@ spec:
                 description: Name of the Job.
                 maxLength: 253
                 type: string
+              lastRun:
+                description: With a schedule, the last run that has finished.
+                properties:
+                  name:
+                    description: Name of its FelixBenchmark.
+                    maxLength: 63
+                    type: string
+                  reason:
+                    description: Why it has passed or failed, in one word.
+                    maxLength: 64
+                    type: string
+                required:
+                - name
+                - reason
+                type: object
               message:
                 description: Human-readable reason for this phase.
                 maxLength: 2048
+                type: string
+              nextRunTime:
+                description: With a schedule, when the next run is due. It lies in the past while the run before it has not ended.
+                format: date-time
+                maxLength: 40
                 type: string
               nodes:
                 description: The node of each load pod, in the order of their indexes.
@@ -673,13 +1107,14 @@ spec:
                 minimum: 0.0
                 type: integer
               passed:
-                description: Whether every record was delivered once, in order and unchanged.
+                description: Whether every record was delivered once, in order and unchanged, and no threshold was missed.
                 type: boolean
               phase:
                 description: Phase of the run. Succeeded and Failed are final.
                 enum:
                 - Pending
                 - Running
+                - Scheduled
                 - Suspended
                 - Succeeded
                 - Failed
@@ -741,6 +1176,48 @@ spec:
                       maximum: 9007199254740991.0
                       minimum: 0.0
                       type: integer
+                    checks:
+                      description: The figures that have a limit or a baseline.
+                      items:
+                        description: What a figure was compared with. Latencies are in nanoseconds.
+                        properties:
+                          baseline:
+                            description: Its median in the earlier passed runs of the schedule.
+                            format: int64
+                            maximum: 9007199254740991.0
+                            minimum: 0.0
+                            type: integer
+                          figure:
+                            description: The figure.
+                            enum:
+                            - p50
+                            - p99
+                            - p999
+                            - recordsPerSecond
+                            - bytesPerSecond
+                            - catchUpPerSecond
+                            type: string
+                          limit:
+                            description: The strictest of its limits.
+                            format: int64
+                            maximum: 9007199254740991.0
+                            minimum: 0.0
+                            type: integer
+                          missed:
+                            description: Whether the figure is worse than that limit.
+                            type: boolean
+                          noisePermille:
+                            description: How much those runs differ, in thousandths of the baseline.
+                            format: int64
+                            maximum: 9007199254740991.0
+                            minimum: 0.0
+                            type: integer
+                        required:
+                        - figure
+                        - missed
+                        type: object
+                      maxItems: 8
+                      type: array
                     deliveredBytesPerSecond:
                       description: Payload bytes delivered per second, to all subscribers together.
                       format: int64
@@ -781,7 +1258,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     p50Nanoseconds:
-                      description: Median time from publish to delivery.
+                      description: Median time from publish to delivery. Rows with batches and sweeps at full speed measure no latency.
                       format: int64
                       maximum: 9007199254740991.0
                       minimum: 0.0
@@ -799,7 +1276,7 @@ spec:
                       minimum: 0.0
                       type: integer
                     passed:
-                      description: Whether the row passed all checks.
+                      description: Whether all records of the row arrived once, in order and unchanged.
                       type: boolean
                     payloadBytes:
                       description: Size of a record in bytes.
@@ -843,9 +1320,6 @@ spec:
                   - duplicates
                   - fanout
                   - lost
-                  - p50Nanoseconds
-                  - p999Nanoseconds
-                  - p99Nanoseconds
                   - passed
                   - payloadBytes
                   - publishedPerSecond
@@ -870,6 +1344,8 @@ spec:
         x-kubernetes-validations:
         - message: 'metadata.name: choose a name of at most 63 characters; it becomes a label'
           rule: size(self.metadata.name) <= 63
+        - message: 'metadata.name: with spec.schedule, choose a name of at most 52 characters; each run adds a number to it'
+          rule: '!has(self.spec.schedule) || size(self.metadata.name) <= 52'
     served: true
     storage: true
     subresources:

@@ -39,8 +39,8 @@ spec:
       jsonPath: .status.authentication
       name: Access
       type: string
-    - description: Whether the node grants the UDP buffers that were requested
-      jsonPath: .status.conditions[?(@.type=="UdpBuffersGranted")].status
+    - description: The smallest UDP buffers that a broker was granted
+      jsonPath: .status.grantedUdpBuffers
       name: UDP-Buffers
       type: string
     - description: Streams that stay with their records although their FelixStream was deleted
@@ -315,55 +315,74 @@ spec:
                     type: object
                   resources:
                     description: |-
-                      CPU and memory of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi; what you set
-                      replaces all of that.
+                      Resources of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi. What you leave
+                      out keeps its default.
                     properties:
                       limits:
-                        description: The most that may be used. Requests must not be higher.
+                        description: The most that may be used. A default is raised to the request that you set, and `unlimited` removes it.
                         properties:
                           cpu:
                             description: CPU in cores, for example 2 or 500m.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                          memory:
-                            description: Memory, for example 2Gi; at least 64Mi.
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          ephemeral-storage:
+                            description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                               rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
                       requests:
-                        description: What the scheduler reserves.
+                        description: What the scheduler reserves. A default is lowered to the limit that you set, and raised to half of your memory limit.
                         properties:
                           cpu:
                             description: CPU in cores, for example 2 or 500m.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                          memory:
-                            description: Memory, for example 2Gi; at least 64Mi.
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          ephemeral-storage:
+                            description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                               rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
+                        x-kubernetes-validations:
+                        - message: 'resources.requests: write an amount; only a limit can be unlimited'
+                          rule: (!has(self.cpu) || self.cpu != 'unlimited') && (!has(self.memory) || self.memory != 'unlimited')
                     type: object
                     x-kubernetes-validations:
                     - message: 'resources: lower requests.memory to at most limits.memory'
                       rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
                     - message: 'resources: lower requests.cpu to at most limits.cpu'
                       rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
+                    - message: 'resources: lower requests.ephemeral-storage to at most limits.ephemeral-storage'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || !(self.requests.ephemeral__dash__storage != string(self.requests.ephemeral__dash__storage) || isQuantity(self.requests.ephemeral__dash__storage)) || !(self.limits.ephemeral__dash__storage != string(self.limits.ephemeral__dash__storage) || isQuantity(self.limits.ephemeral__dash__storage)) || (self.requests.ephemeral__dash__storage == string(self.requests.ephemeral__dash__storage) ? quantity(self.requests.ephemeral__dash__storage) : quantity(''0'').add(self.requests.ephemeral__dash__storage)).compareTo((self.limits.ephemeral__dash__storage == string(self.limits.ephemeral__dash__storage) ? quantity(self.limits.ephemeral__dash__storage) : quantity(''0'').add(self.limits.ephemeral__dash__storage))) <= 0'
                   schedule:
                     default: '*/5 * * * *'
                     description: When a backup runs, as in a CronJob.
@@ -547,6 +566,122 @@ spec:
                 x-kubernetes-validations:
                 - message: 'config: lower initialMtu to at most mtuUpperBound'
                   rule: '!has(self.initialMtu) || !has(self.mtuUpperBound) || self.initialMtu <= self.mtuUpperBound'
+              env:
+                description: Additional environment variables of the brokers, as in a container. A change restarts the brokers.
+                items:
+                  description: An environment variable, as in a container.
+                  properties:
+                    name:
+                      description: Its name. It may not contain FELIX_, begin with LD_, or be POD_IP or POD_NAME.
+                      maxLength: 128
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'env: choose a name without FELIX_; the brokers'' settings come from spec.config and the other fields of the spec'
+                        rule: '!self.contains(''FELIX_'')'
+                      - message: 'env: choose a name of letters, digits and -._; the operator sets POD_IP and POD_NAME, and LD_ would change the broker''s program'
+                        rule: self.matches('^[-._a-zA-Z][-._a-zA-Z0-9]*$') && !self.matches('^(LD_|POD_IP$|POD_NAME$)')
+                    value:
+                      description: Its value.
+                      maxLength: 4096
+                      type: string
+                    valueFrom:
+                      description: Where its value comes from.
+                      properties:
+                        configMapKeyRef:
+                          description: A key of a ConfigMap.
+                          properties:
+                            key:
+                              description: The key.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the object, in this namespace.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            optional:
+                              description: Whether the pod may start without it.
+                              type: boolean
+                          required:
+                          - key
+                          - name
+                          type: object
+                        fieldRef:
+                          description: A field of the pod.
+                          properties:
+                            apiVersion:
+                              description: Version of the pod's schema. v1 by default.
+                              maxLength: 16
+                              minLength: 1
+                              type: string
+                            fieldPath:
+                              description: Its path, for example spec.nodeName.
+                              maxLength: 512
+                              minLength: 1
+                              type: string
+                          required:
+                          - fieldPath
+                          type: object
+                        resourceFieldRef:
+                          description: A request or a limit of the container.
+                          properties:
+                            containerName:
+                              description: Name of the container, which is broker.
+                              maxLength: 6
+                              pattern: ^broker$
+                              type: string
+                            divisor:
+                              description: The unit, for example 1Mi or 1m. "1" by default.
+                              maxLength: 3
+                              pattern: ^1(m|k|M|G|T|Ki|Mi|Gi|Ti)?$
+                              type: string
+                            resource:
+                              description: Which one, for example limits.memory.
+                              maxLength: 64
+                              minLength: 1
+                              type: string
+                          required:
+                          - resource
+                          type: object
+                        secretKeyRef:
+                          description: A key of a Secret.
+                          properties:
+                            key:
+                              description: The key.
+                              maxLength: 253
+                              minLength: 1
+                              type: string
+                            name:
+                              description: Name of the object, in this namespace.
+                              maxLength: 253
+                              minLength: 1
+                              pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                              type: string
+                            optional:
+                              description: Whether the pod may start without it.
+                              type: boolean
+                          required:
+                          - key
+                          - name
+                          type: object
+                      type: object
+                      x-kubernetes-validations:
+                      - message: 'valueFrom: write exactly one of configMapKeyRef, secretKeyRef, fieldRef and resourceFieldRef'
+                        rule: '(has(self.configMapKeyRef) ? 1 : 0) + (has(self.secretKeyRef) ? 1 : 0) + (has(self.fieldRef) ? 1 : 0) + (has(self.resourceFieldRef) ? 1 : 0) == 1'
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'env: write either value or valueFrom'
+                    rule: '!has(self.value) || !has(self.valueFrom)'
+                maxItems: 32
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
               external:
                 description: |-
                   A second Service, NAME-outside, for clients outside of Kubernetes. It needs authentication.type Token. Three brokers with the
@@ -662,7 +797,7 @@ spec:
               image:
                 description: |-
                   The broker image. By default that of the operator; the cluster keeps it when the operator is upgraded
-                  (status.defaultImage).
+                  (status.defaultImage). A change restarts the brokers.
                 properties:
                   digest:
                     description: The digest, for example sha256:4bc4... (64 hexadecimal digits). It has precedence over the tag.
@@ -701,7 +836,7 @@ spec:
                 - message: 'image: set repository together with a tag or a digest, or leave all three out'
                   rule: has(self.repository) == (has(self.tag) || has(self.digest))
               imagePullSecrets:
-                description: Secrets with registry credentials, for the brokers and benchmarks of this cluster.
+                description: Secrets with registry credentials, for the brokers and benchmarks of this cluster. A change restarts the brokers.
                 items:
                   description: A Secret in the same namespace.
                   properties:
@@ -1168,55 +1303,74 @@ spec:
                     type: object
                   resources:
                     description: |-
-                      CPU and memory of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi; what you set
-                      replaces all of that.
+                      Resources of the Job, as in a pod. By default it requests 50m and 128Mi, and is limited to 1 core and 384Mi. What you leave
+                      out keeps its default.
                     properties:
                       limits:
-                        description: The most that may be used. Requests must not be higher.
+                        description: The most that may be used. A default is raised to the request that you set, and `unlimited` removes it.
                         properties:
                           cpu:
                             description: CPU in cores, for example 2 or 500m.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                          memory:
-                            description: Memory, for example 2Gi; at least 64Mi.
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          ephemeral-storage:
+                            description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                               rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
                       requests:
-                        description: What the scheduler reserves.
+                        description: What the scheduler reserves. A default is lowered to the limit that you set, and raised to half of your memory limit.
                         properties:
                           cpu:
                             description: CPU in cores, for example 2 or 500m.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
-                            - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                              rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                          memory:
-                            description: Memory, for example 2Gi; at least 64Mi.
+                            - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                          ephemeral-storage:
+                            description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                             maxLength: 24
                             x-kubernetes-int-or-string: true
                             x-kubernetes-validations:
                             - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                               rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                          memory:
+                            description: Memory, for example 2Gi; at least 64Mi.
+                            maxLength: 24
+                            x-kubernetes-int-or-string: true
+                            x-kubernetes-validations:
+                            - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                              rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                             - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                               rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                         type: object
+                        x-kubernetes-validations:
+                        - message: 'resources.requests: write an amount; only a limit can be unlimited'
+                          rule: (!has(self.cpu) || self.cpu != 'unlimited') && (!has(self.memory) || self.memory != 'unlimited')
                     type: object
                     x-kubernetes-validations:
                     - message: 'resources: lower requests.memory to at most limits.memory'
                       rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
                     - message: 'resources: lower requests.cpu to at most limits.cpu'
                       rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
+                    - message: 'resources: lower requests.ephemeral-storage to at most limits.ephemeral-storage'
+                      rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || !(self.requests.ephemeral__dash__storage != string(self.requests.ephemeral__dash__storage) || isQuantity(self.requests.ephemeral__dash__storage)) || !(self.limits.ephemeral__dash__storage != string(self.limits.ephemeral__dash__storage) || isQuantity(self.limits.ephemeral__dash__storage)) || (self.requests.ephemeral__dash__storage == string(self.requests.ephemeral__dash__storage) ? quantity(self.requests.ephemeral__dash__storage) : quantity(''0'').add(self.requests.ephemeral__dash__storage)).compareTo((self.limits.ephemeral__dash__storage == string(self.limits.ephemeral__dash__storage) ? quantity(self.limits.ephemeral__dash__storage) : quantity(''0'').add(self.limits.ephemeral__dash__storage))) <= 0'
                   retentionAge:
                     description: |-
                       The retention of streams whose backup is older than their own, such as 30d. Raise it in their FelixStreams too. Without it, they
@@ -1282,55 +1436,82 @@ spec:
                   rule: self != 2 && self <= 9
               resources:
                 description: |-
-                  CPU and memory of a broker, as in a pod; at least 64Mi. By default it requests 250m and 512Mi, and is limited to 2 cores and
-                  1Gi; what you set replaces all of that. The limits give the defaults of config.lanes and config.memoryBudgetBytes.
+                  Resources of a broker, as in a pod. By default it requests 250m and 512Mi, and is limited to 2 cores and 1Gi. What you leave out
+                  keeps its default. The limits give the defaults of config.lanes and config.memoryBudgetBytes. A change restarts the brokers.
                 properties:
                   limits:
-                    description: The most that may be used. Requests must not be higher.
+                    description: The most that may be used. A default is raised to the request that you set, and `unlimited` removes it.
                     properties:
                       cpu:
                         description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                      memory:
-                        description: Memory, for example 2Gi; at least 64Mi.
+                        - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                      ephemeral-storage:
+                        description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                      memory:
+                        description: Memory, for example 2Gi; at least 64Mi.
+                        maxLength: 24
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
                   requests:
-                    description: What the scheduler reserves.
+                    description: What the scheduler reserves. A default is lowered to the limit that you set, and raised to half of your memory limit.
                     properties:
                       cpu:
                         description: CPU in cores, for example 2 or 500m.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
-                        - message: write cores as a number such as 2, or thousandths of a core such as 500m
-                          rule: self != string(self) || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
-                      memory:
-                        description: Memory, for example 2Gi; at least 64Mi.
+                        - message: write cores as a number such as 2, or thousandths of a core such as 500m. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^([0-9]{1,4}([.][0-9]{1,3})?|[0-9]{1,7}m)$')
+                      ephemeral-storage:
+                        description: Space on the node for the container's log and emptyDir volumes, for example 1Gi. It has no default.
                         maxLength: 24
                         x-kubernetes-int-or-string: true
                         x-kubernetes-validations:
                         - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte
                           rule: self != string(self) || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
+                      memory:
+                        description: Memory, for example 2Gi; at least 64Mi.
+                        maxLength: 24
+                        x-kubernetes-int-or-string: true
+                        x-kubernetes-validations:
+                        - message: write bytes as a number with Ki, Mi, Gi, Ti or Pi (or k, M, G, T, P), for example 10Gi; a lower-case m would mean thousandths of a byte. A limit may also be unlimited
+                          rule: self != string(self) || self == 'unlimited' || matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$')
                         - message: 'memory: give a broker, a benchmark or a backup at least 64Mi'
                           rule: '!(self != string(self) || isQuantity(self)) || (self == string(self) ? quantity(self) : quantity(''0'').add(self)).compareTo(quantity(''64Mi'')) >= 0'
                     type: object
+                    x-kubernetes-validations:
+                    - message: 'resources.requests: write an amount; only a limit can be unlimited'
+                      rule: (!has(self.cpu) || self.cpu != 'unlimited') && (!has(self.memory) || self.memory != 'unlimited')
                 type: object
                 x-kubernetes-validations:
                 - message: 'resources: lower requests.memory to at most limits.memory'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.memory) || !has(self.limits.memory) || !(self.requests.memory != string(self.requests.memory) || isQuantity(self.requests.memory)) || !(self.limits.memory != string(self.limits.memory) || isQuantity(self.limits.memory)) || (self.requests.memory == string(self.requests.memory) ? quantity(self.requests.memory) : quantity(''0'').add(self.requests.memory)).compareTo((self.limits.memory == string(self.limits.memory) ? quantity(self.limits.memory) : quantity(''0'').add(self.limits.memory))) <= 0'
                 - message: 'resources: lower requests.cpu to at most limits.cpu'
                   rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.cpu) || !has(self.limits.cpu) || !(self.requests.cpu != string(self.requests.cpu) || isQuantity(self.requests.cpu)) || !(self.limits.cpu != string(self.limits.cpu) || isQuantity(self.limits.cpu)) || (self.requests.cpu == string(self.requests.cpu) ? quantity(self.requests.cpu) : quantity(''0'').add(self.requests.cpu)).compareTo((self.limits.cpu == string(self.limits.cpu) ? quantity(self.limits.cpu) : quantity(''0'').add(self.limits.cpu))) <= 0'
+                - message: 'resources: lower requests.ephemeral-storage to at most limits.ephemeral-storage'
+                  rule: '!has(self.requests) || !has(self.limits) || !has(self.requests.ephemeral__dash__storage) || !has(self.limits.ephemeral__dash__storage) || !(self.requests.ephemeral__dash__storage != string(self.requests.ephemeral__dash__storage) || isQuantity(self.requests.ephemeral__dash__storage)) || !(self.limits.ephemeral__dash__storage != string(self.limits.ephemeral__dash__storage) || isQuantity(self.limits.ephemeral__dash__storage)) || (self.requests.ephemeral__dash__storage == string(self.requests.ephemeral__dash__storage) ? quantity(self.requests.ephemeral__dash__storage) : quantity(''0'').add(self.requests.ephemeral__dash__storage)).compareTo((self.limits.ephemeral__dash__storage == string(self.limits.ephemeral__dash__storage) ? quantity(self.limits.ephemeral__dash__storage) : quantity(''0'').add(self.limits.ephemeral__dash__storage))) <= 0'
+              restartApproval:
+                description: |-
+                  With Manual, a change restarts running brokers only after `kubectl felix restart`, or once the annotation
+                  felix.dev/approved-revision names status.pendingRevision. Automatic by default.
+                enum:
+                - Automatic
+                - Manual
+                type: string
               scheduling:
                 description: Where the brokers may run, and benchmarks that have no scheduling of their own. A change restarts the brokers.
                 properties:
@@ -1474,6 +1655,251 @@ spec:
                       type: string
                     description: Labels that a node must have.
                     maxProperties: 32
+                    type: object
+                  podAntiAffinity:
+                    description: Pods that the brokers avoid, as in a pod. It adds to spread. Not for benchmarks or backups.
+                    properties:
+                      preferredDuringSchedulingIgnoredDuringExecution:
+                        description: A broker avoids these pods if it can.
+                        items:
+                          description: Pods that a broker avoids if it can.
+                          properties:
+                            podAffinityTerm:
+                              description: The pods to avoid.
+                              properties:
+                                labelSelector:
+                                  description: The labels of the pods.
+                                  properties:
+                                    matchExpressions:
+                                      description: Requirements that must all hold.
+                                      items:
+                                        description: A requirement on a label.
+                                        properties:
+                                          key:
+                                            description: Key of the label.
+                                            maxLength: 317
+                                            minLength: 1
+                                            type: string
+                                          operator:
+                                            description: How the label is compared with the values.
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            type: string
+                                          values:
+                                            description: Values of the label, for In and NotIn.
+                                            items:
+                                              maxLength: 63
+                                              type: string
+                                            maxItems: 64
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                        x-kubernetes-validations:
+                                        - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                      maxItems: 8
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        maxLength: 63
+                                        type: string
+                                      description: Labels that must all be there.
+                                      maxProperties: 32
+                                      type: object
+                                  type: object
+                                namespaceSelector:
+                                  description: More namespaces, by their labels.
+                                  properties:
+                                    matchExpressions:
+                                      description: Requirements that must all hold.
+                                      items:
+                                        description: A requirement on a label.
+                                        properties:
+                                          key:
+                                            description: Key of the label.
+                                            maxLength: 317
+                                            minLength: 1
+                                            type: string
+                                          operator:
+                                            description: How the label is compared with the values.
+                                            enum:
+                                            - In
+                                            - NotIn
+                                            - Exists
+                                            - DoesNotExist
+                                            type: string
+                                          values:
+                                            description: Values of the label, for In and NotIn.
+                                            items:
+                                              maxLength: 63
+                                              type: string
+                                            maxItems: 64
+                                            type: array
+                                        required:
+                                        - key
+                                        - operator
+                                        type: object
+                                        x-kubernetes-validations:
+                                        - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                          rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                      maxItems: 8
+                                      type: array
+                                    matchLabels:
+                                      additionalProperties:
+                                        maxLength: 63
+                                        type: string
+                                      description: Labels that must all be there.
+                                      maxProperties: 32
+                                      type: object
+                                  type: object
+                                namespaces:
+                                  description: Their namespaces. Without this and namespaceSelector, that of the cluster.
+                                  items:
+                                    maxLength: 63
+                                    minLength: 1
+                                    type: string
+                                  maxItems: 16
+                                  type: array
+                                topologyKey:
+                                  description: The label of nodes whose value must differ, for example kubernetes.io/hostname.
+                                  maxLength: 317
+                                  minLength: 1
+                                  type: string
+                              required:
+                              - labelSelector
+                              - topologyKey
+                              type: object
+                            weight:
+                              description: Weight of this preference. That of spread.nodes is 100.
+                              format: int32
+                              maximum: 100.0
+                              minimum: 1.0
+                              type: integer
+                          required:
+                          - podAffinityTerm
+                          - weight
+                          type: object
+                        maxItems: 8
+                        type: array
+                      requiredDuringSchedulingIgnoredDuringExecution:
+                        description: A broker stays pending rather than run beside these pods.
+                        items:
+                          description: Pods by their labels, and how far to stay from them.
+                          properties:
+                            labelSelector:
+                              description: The labels of the pods.
+                              properties:
+                                matchExpressions:
+                                  description: Requirements that must all hold.
+                                  items:
+                                    description: A requirement on a label.
+                                    properties:
+                                      key:
+                                        description: Key of the label.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Values of the label, for In and NotIn.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 64
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                  maxItems: 8
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    type: string
+                                  description: Labels that must all be there.
+                                  maxProperties: 32
+                                  type: object
+                              type: object
+                            namespaceSelector:
+                              description: More namespaces, by their labels.
+                              properties:
+                                matchExpressions:
+                                  description: Requirements that must all hold.
+                                  items:
+                                    description: A requirement on a label.
+                                    properties:
+                                      key:
+                                        description: Key of the label.
+                                        maxLength: 317
+                                        minLength: 1
+                                        type: string
+                                      operator:
+                                        description: How the label is compared with the values.
+                                        enum:
+                                        - In
+                                        - NotIn
+                                        - Exists
+                                        - DoesNotExist
+                                        type: string
+                                      values:
+                                        description: Values of the label, for In and NotIn.
+                                        items:
+                                          maxLength: 63
+                                          type: string
+                                        maxItems: 64
+                                        type: array
+                                    required:
+                                    - key
+                                    - operator
+                                    type: object
+                                    x-kubernetes-validations:
+                                    - message: 'values: give In and NotIn at least one value, Exists and DoesNotExist none'
+                                      rule: (self.operator in ['In', 'NotIn']) == (has(self.values) && size(self.values) > 0)
+                                  maxItems: 8
+                                  type: array
+                                matchLabels:
+                                  additionalProperties:
+                                    maxLength: 63
+                                    type: string
+                                  description: Labels that must all be there.
+                                  maxProperties: 32
+                                  type: object
+                              type: object
+                            namespaces:
+                              description: Their namespaces. Without this and namespaceSelector, that of the cluster.
+                              items:
+                                maxLength: 63
+                                minLength: 1
+                                type: string
+                              maxItems: 16
+                              type: array
+                            topologyKey:
+                              description: The label of nodes whose value must differ, for example kubernetes.io/hostname.
+                              maxLength: 317
+                              minLength: 1
+                              type: string
+                          required:
+                          - labelSelector
+                          - topologyKey
+                          type: object
+                        maxItems: 8
+                        type: array
                     type: object
                   priorityClassName:
                     description: PriorityClass of the pods.
@@ -1764,14 +2190,12 @@ spec:
                 - message: 'tls: add `managed: {}` for certificates from the operator''s CA, or secretName for your own'
                   rule: has(self.managed) || has(self.secretName) || (has(self.caNamespaces) && size(self.caNamespaces) > 0)
               udpBuffers:
-                default:
-                  receiveBytes: 8388608
-                  sendBytes: 8388608
-                description: The UDP socket buffer sizes that brokers request. Condition UdpBuffersGranted reports what the node grants.
+                description: |-
+                  The UDP socket buffer sizes that brokers need. Condition UdpBuffersGranted is False if a node grants less. Another size restarts
+                  the brokers.
                 properties:
                   receiveBytes:
-                    default: 8388608
-                    description: Receive buffer in bytes. 8 MiB by default.
+                    description: Receive buffer in bytes. Without it, a broker takes what the node grants, up to 8 MiB.
                     maxLength: 24
                     maximum: 1073741824.0
                     minimum: 65536.0
@@ -1780,8 +2204,7 @@ spec:
                     - message: write bytes from 64Ki to 1Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
                       rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
                   sendBytes:
-                    default: 8388608
-                    description: Send buffer in bytes. 8 MiB by default.
+                    description: Send buffer in bytes. Without it, a broker takes what the node grants, up to 8 MiB.
                     maxLength: 24
                     maximum: 1073741824.0
                     minimum: 65536.0
@@ -1790,6 +2213,193 @@ spec:
                     - message: write bytes from 64Ki to 1Gi, as a number or with Ki, Mi, Gi (or k, M, G), for example 64Mi
                       rule: self != string(self) || (matches(self, r'^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$') && quantity(self).compareTo(quantity('64Ki')) >= 0 && quantity(self).compareTo(quantity('1Gi')) <= 0)
                 type: object
+              volumeMounts:
+                description: Where these volumes appear, as in a container. A change restarts the brokers.
+                items:
+                  description: Where a volume appears, as in a container.
+                  properties:
+                    mountPath:
+                      description: An absolute path. It may not be in or above /etc/felix, /var/lib/felix or /usr/local/bin, nor in /dev, /proc or /sys.
+                      maxLength: 253
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'mountPath: write an absolute path such as /mnt/extra, without ''.'', ''..'' or empty parts'
+                        rule: self.matches('^(/[^/:]+)+/?$') && !self.matches('/[.][.]?(/|$)')
+                      - message: 'mountPath: choose a path such as /mnt/extra; the broker needs /etc/felix, /var/lib/felix, /usr/local/bin, /dev, /proc and /sys'
+                        rule: '!self.matches(''^/(etc/felix|var/lib/felix|usr/local/bin|dev|proc|sys)(/|$)'') && !self.matches(''^/(etc|var|var/lib|usr|usr/local)/?$'')'
+                    name:
+                      description: Name of an entry of volumes.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                    readOnly:
+                      description: Whether it is mounted read-only.
+                      type: boolean
+                    subPath:
+                      description: The file or directory of the volume to mount. By default all of it.
+                      maxLength: 253
+                      type: string
+                  required:
+                  - mountPath
+                  - name
+                  type: object
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - mountPath
+                x-kubernetes-list-type: map
+              volumes:
+                description: Additional volumes of the brokers' pods, as in a pod. A change restarts the brokers.
+                items:
+                  description: A volume, as in a pod.
+                  properties:
+                    configMap:
+                      description: The keys of a ConfigMap as files.
+                      properties:
+                        defaultMode:
+                          description: Permissions of the files. 0644 by default.
+                          format: int32
+                          maximum: 511.0
+                          minimum: 0.0
+                          type: integer
+                        items:
+                          description: The keys to mount. All by default.
+                          items:
+                            description: A key as a file.
+                            properties:
+                              key:
+                                description: The key.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              mode:
+                                description: Permissions of the file.
+                                format: int32
+                                maximum: 511.0
+                                minimum: 0.0
+                                type: integer
+                              path:
+                                description: Path of the file within the volume.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - key
+                            - path
+                            type: object
+                          maxItems: 32
+                          type: array
+                        name:
+                          description: Name of the ConfigMap, in this namespace.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        optional:
+                          description: Whether the pod may start without the object or its keys.
+                          type: boolean
+                      required:
+                      - name
+                      type: object
+                    emptyDir:
+                      description: An empty directory that lasts as long as the pod.
+                      properties:
+                        medium:
+                          description: Memory keeps the files in memory, where they count towards the limit. By default they are on the node's disk.
+                          enum:
+                          - Memory
+                          type: string
+                        sizeLimit:
+                          description: The most that it may hold, for example 1Gi.
+                          maxLength: 24
+                          maximum: 1125899906842624.0
+                          minimum: 0.0
+                          pattern: ^[0-9]{1,18}([.][0-9]{1,3})?(k|M|G|T|P|Ki|Mi|Gi|Ti|Pi)?$
+                          x-kubernetes-int-or-string: true
+                      type: object
+                    name:
+                      description: Its name, other than config and data.
+                      maxLength: 63
+                      minLength: 1
+                      type: string
+                      x-kubernetes-validations:
+                      - message: 'volumes: choose a name of lower-case letters, digits and ''-''; config and data are the operator''s own'
+                        rule: self.matches('^[a-z0-9]([-a-z0-9]*[a-z0-9])?$') && !(self in ['config', 'data'])
+                    persistentVolumeClaim:
+                      description: A claim that all brokers share, so several need one that many nodes can mount.
+                      properties:
+                        claimName:
+                          description: Name of the claim, in this namespace.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                        readOnly:
+                          description: Whether it is mounted read-only.
+                          type: boolean
+                      required:
+                      - claimName
+                      type: object
+                    secret:
+                      description: The keys of a Secret as files.
+                      properties:
+                        defaultMode:
+                          description: Permissions of the files. 0644 by default.
+                          format: int32
+                          maximum: 511.0
+                          minimum: 0.0
+                          type: integer
+                        items:
+                          description: The keys to mount. All by default.
+                          items:
+                            description: A key as a file.
+                            properties:
+                              key:
+                                description: The key.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                              mode:
+                                description: Permissions of the file.
+                                format: int32
+                                maximum: 511.0
+                                minimum: 0.0
+                                type: integer
+                              path:
+                                description: Path of the file within the volume.
+                                maxLength: 253
+                                minLength: 1
+                                type: string
+                            required:
+                            - key
+                            - path
+                            type: object
+                          maxItems: 32
+                          type: array
+                        optional:
+                          description: Whether the pod may start without the object or its keys.
+                          type: boolean
+                        secretName:
+                          description: Name of the Secret, in this namespace.
+                          maxLength: 253
+                          minLength: 1
+                          pattern: ^[a-z0-9]([-a-z0-9.]*[a-z0-9])?$
+                          type: string
+                      required:
+                      - secretName
+                      type: object
+                  required:
+                  - name
+                  type: object
+                  x-kubernetes-validations:
+                  - message: 'volumes: write exactly one of configMap, secret, emptyDir and persistentVolumeClaim; hostPath and other kinds are not allowed'
+                    rule: '(has(self.configMap) ? 1 : 0) + (has(self.secret) ? 1 : 0) + (has(self.emptyDir) ? 1 : 0) + (has(self.persistentVolumeClaim) ? 1 : 0) == 1'
+                maxItems: 16
+                type: array
+                x-kubernetes-list-map-keys:
+                - name
+                x-kubernetes-list-type: map
             required:
             - storage
             type: object
@@ -1806,6 +2416,8 @@ spec:
               rule: '!has(self.kafka) || !self.kafka.manageTopics || self.authentication.type == ''None'''
             - message: 'teams: set authentication.type to Token; otherwise each team could use the streams of all others'
               rule: '!has(self.teams) || size(self.teams) == 0 || self.authentication.type == ''Token'''
+            - message: 'volumeMounts: give each mount the name of an entry of spec.volumes'
+              rule: '!has(self.volumeMounts) || self.volumeMounts.all(m, has(self.volumes) && self.volumes.exists(v, v.name == m.name))'
           status:
             default:
               observedGeneration: 0
@@ -2070,6 +2682,10 @@ spec:
                 description: The bootstrap address for Kafka's clients outside of Kubernetes.
                 maxLength: 512
                 type: string
+              grantedUdpBuffers:
+                description: The smallest UDP buffers that a broker was granted, such as 4Mi. If they differ, those to receive and to send, such as 4Mi/208Ki.
+                maxLength: 64
+                type: string
               image:
                 description: The broker image in use.
                 maxLength: 512
@@ -2140,6 +2756,10 @@ spec:
                 maximum: 9007199254740991.0
                 minimum: 0.0
                 type: integer
+              pendingRevision:
+                description: The revision of the pods whose restart waits for approval. The annotation felix.dev/approved-revision approves it.
+                maxLength: 64
+                type: string
               readyReplicas:
                 default: 0
                 description: Number of broker pods that serve clients.
@@ -2234,6 +2854,9 @@ spec:
                   type: object
                 maxItems: 256
                 type: array
+              udpBuffersDefaulted:
+                description: Whether spec.udpBuffers only holds the default that a release before 0.8.0 has stored. It then counts as not set.
+                type: boolean
             type: object
         required:
         - spec
