@@ -1,5 +1,5 @@
 # The demo's namespace: only restricted pods, within a quota. The quota leaves out limits.cpu, or it would refuse pods without that
-# limit. A broker has one by default, but none if its FelixCluster sets `resources` without it.
+# limit. A broker has one by default, but none if its FelixCluster sets it to `unlimited`.
 apiVersion: v1
 kind: Namespace
 metadata:
