@@ -60,7 +60,7 @@ query_all() {
   query "records dropped for slow subscribers since the broker started" 'sum(felix_subscribe_dropped_total)' "$1"
   query "quorum shards that each broker leads" 'sum by (pod) (felix_quorum_leaders)' "$1"
   query "rows of the benchmark that the operator exports" \
-    'count(felix_benchmark_delivery_latency_seconds{benchmark="demo",quantile="0.99"})' "$1"
+    'count(felix_benchmark_delivered_records_per_second{benchmark="demo"})' "$1"
 }
 
 # Waits until Prometheus, which scrapes every two seconds, has the benchmark's results.
