@@ -6,9 +6,9 @@ use kube::ResourceExt;
 use super::{
     admin::{
         authentication::Applied,
+        locations::{LocationRefusal, Locations},
         membership::{LossConsent, Views},
         reports::Reports,
-        zones::{Locations, ZoneRefusal},
     },
     backup::Backups,
     build::refuses_anonymous,
@@ -61,7 +61,7 @@ pub(crate) struct ClusterState {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Outcomes {
     /// Why the brokers have not stored their zones.
-    pub(crate) zone_refusal: Option<ZoneRefusal>,
+    pub(crate) location_refusal: Option<LocationRefusal>,
     /// The brokers' authentication mode, if a broker has responded.
     pub(crate) authentication: Option<Applied>,
     /// Why the brokers have not taken `spec.limits`.

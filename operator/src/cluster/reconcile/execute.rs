@@ -11,7 +11,7 @@ use crate::{
     cluster::{
         admin::{
             authentication::{self, Limits},
-            limits, membership, zones,
+            limits, locations, membership,
         },
         backup,
         certificates::ca_copies,
@@ -42,9 +42,9 @@ pub(super) async fn execute(
         observed, cluster, ..
     } = inputs;
     match step {
-        Step::SendZones(changes) => {
+        Step::SendLocations(changes) => {
             if let Some(broker) = state.views.api_of_majority() {
-                state.outcomes.zone_refusal = zones::send(broker, changes).await.err();
+                state.outcomes.location_refusal = locations::send(broker, changes).await.err();
             }
         }
         Step::ChangeMembers { pod, changes } => {

@@ -2,7 +2,7 @@
 
 use crate::{
     cluster::{
-        admin::{admin_connection::credentials, membership, reports, zones},
+        admin::{admin_connection::credentials, locations, membership, reports},
         backup,
         observed::{Observed, workload},
         state::ClusterState,
@@ -29,7 +29,7 @@ pub(super) async fn observe(
     let pods = &state.workload.pods;
     let before = observed.cluster.status.as_ref();
     let is_planned = before.is_some_and(|before| status::is_planned(&before.conditions));
-    state.locations = zones::observe(&context.client, pods, is_planned).await;
+    state.locations = locations::observe(&context.client, pods, is_planned).await;
     reports::reset_backoff_for_new_spec(context, &observed.cluster, pods);
     if let Some(credentials) = credentials(context, names).await? {
         state.views = membership::observe(context, names, pods, &credentials).await;

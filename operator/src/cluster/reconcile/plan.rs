@@ -11,8 +11,8 @@ use time::OffsetDateTime;
 use crate::cluster::{
     admin::{
         limits,
+        locations::{self, LocationChange},
         membership::{self, Change, MemberChange},
-        zones::{self, ZoneChange},
     },
     backup::{
         recovery::{self, RecoveryStep},
@@ -72,7 +72,7 @@ pub(super) enum Stage {
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     /// Store the zones of these brokers in the catalogue.
-    SendZones(Vec<ZoneChange>),
+    SendLocations(Vec<LocationChange>),
     /// Send these changes to the broker in `pod`, until one is not refused.
     ChangeMembers { pod: String, changes: Vec<MemberChange> },
     /// Let the broker in `pod` bootstrap a cluster of several brokers.
@@ -158,9 +158,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     // The StatefulSet of a paused cluster is not applied, so its members stay, too.
     if inputs.applied.has_stateful_set && state.reports.too_old().is_none() {
         // Zones come first, because a change of members places replicas.
-        let zones = zones::due(cluster, &state.locations, views);
-        if !zones.is_empty() {
-            steps.push(Step::SendZones(zones));
+        let changes = locations::due(cluster, &state.locations, views);
+        if !changes.is_empty() {
+            steps.push(Step::SendLocations(changes));
         }
         let consent = state.loss_consent(&inputs.observed.cluster, cluster);
         let mut changes = membership::due(cluster, views, consent);
@@ -370,7 +370,7 @@ impl Step {
             | Self::Bootstrap { .. }
             | Self::ReplaceLostVolume(_)
             | Self::ReplaceMarkedVolume(_) => Some(FAST),
-            Self::SendZones(_) => match &state.outcomes.zone_refusal {
+            Self::SendLocations(_) => match &state.outcomes.location_refusal {
                 Some(refusal) if refusal.awaits_upgrade => Some(SLOW),
                 _ => Some(FAST),
             },

@@ -79,7 +79,7 @@ pub(super) fn progress(
             return Finding::yes(PROGRESSING, Reason::MovingShards, "shards move to other brokers");
         }
         // The view was read before the brokers had these nodes, so it lacks the moves that follow from them.
-        if state.locations.nodes_due(cluster, view).is_some() && state.outcomes.zone_refusal.is_none() {
+        if state.locations.nodes_due(cluster, view).is_some() && state.outcomes.location_refusal.is_none() {
             let message = "the brokers get the names of their nodes, and may then move replicas apart";
             return Finding::yes(PROGRESSING, Reason::MovingShards, message);
         }

@@ -6,7 +6,7 @@ use super::ClusterState;
 use crate::{
     brokers::{ClusterView, SMALLEST_CLUSTER},
     cluster::{
-        admin::zones::{self, ENOUGH_DOMAINS, Locations, UnknownZone},
+        admin::locations::{self, ENOUGH_DOMAINS, Locations, UnknownZone},
         validated::ValidatedCluster,
     },
     k8s::nodes::ZONE_LABEL,
@@ -27,7 +27,7 @@ pub(super) fn finding(cluster: &ValidatedCluster, state: &ClusterState) -> Optio
         return Some(Finding::unknown(SPREAD, Reason::Unscheduled, message));
     }
     let zones = Vec::from_iter(locations.distinct_zones());
-    let policy = zones::policy(cluster);
+    let policy = locations::policy(cluster);
     let ignores_zones = policy == Some(SpreadPolicy::None) && cluster.replicas > SMALLEST_CLUSTER;
     let why_unknown = match &locations.unknown {
         None if zones.len() >= ENOUGH_DOMAINS && !ignores_zones => {
@@ -108,7 +108,7 @@ fn view_of_placement(state: &ClusterState) -> Result<&ClusterView, Finding> {
         let message = "no majority of the brokers responds; see condition BrokersConnected";
         return Err(Finding::unknown(SPREAD, Reason::NoAnswer, message));
     };
-    if let Some(refusal) = &state.outcomes.zone_refusal {
+    if let Some(refusal) = &state.outcomes.location_refusal {
         let message = format!(
             "the brokers have not stored their zones or nodes: {}",
             refusal.message

@@ -15,7 +15,7 @@ use k8s_openapi::api::{
 use kube::ResourceExt;
 
 use crate::{
-    cluster::{admin::zones, validated::ValidatedCluster},
+    cluster::{admin::locations, validated::ValidatedCluster},
     k8s::nodes::ZONE_LABEL,
 };
 
@@ -84,7 +84,7 @@ pub(super) fn exists(
             *by_zone.entry(zone).or_insert(0) += brokers_on(node);
         }
     }
-    let fewest = if by_zone.len() >= zones::ENOUGH_DOMAINS {
+    let fewest = if by_zone.len() >= locations::ENOUGH_DOMAINS {
         by_zone.values().min()
     } else {
         Some(&0)

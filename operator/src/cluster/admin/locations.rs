@@ -43,7 +43,7 @@ pub(crate) enum UnknownZone {
 
 /// What the catalogue should learn about where its members run.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum ZoneChange {
+pub(crate) enum LocationChange {
     /// The nodes of several members.
     Nodes(PatchNodes),
     /// The zone of the member with this broker ID.
@@ -52,7 +52,7 @@ pub(crate) enum ZoneChange {
 
 /// Why the brokers have not stored a zone or a node.
 #[derive(Clone, Debug)]
-pub(crate) struct ZoneRefusal {
+pub(crate) struct LocationRefusal {
     pub(crate) message: String,
     /// Whether it lasts until the hold of the formats is raised.
     pub(crate) awaits_upgrade: bool,
@@ -86,11 +86,11 @@ impl Locations {
 
     /// The zones that the catalogue lacks. A zone that is not known stays as it is stored. So does that of a member that is down,
     /// because its pod may have another volume by now.
-    pub(crate) fn zones_not_stored(&self, view: &ClusterView) -> Vec<ZoneChange> {
+    pub(crate) fn zones_not_stored(&self, view: &ClusterView) -> Vec<LocationChange> {
         let members = view.brokers.iter().filter(|member| member.up);
         let changes = members.filter_map(|member| {
             let zone = self.zones.get(&member.name)?;
-            (member.zone.as_ref() != Some(zone)).then(|| ZoneChange::Zone {
+            (member.zone.as_ref() != Some(zone)).then(|| LocationChange::Zone {
                 id: member.id.clone(),
                 zone: zone.clone(),
             })
@@ -110,7 +110,7 @@ impl Locations {
 
     /// The nodes to send, if the brokers can store them. Three brokers need none, because each has every replica. A changed node
     /// waits for the end of a restart, or replicas would move after each pod.
-    pub(crate) fn nodes_due(&self, cluster: &ValidatedCluster, view: &ClusterView) -> Option<ZoneChange> {
+    pub(crate) fn nodes_due(&self, cluster: &ValidatedCluster, view: &ClusterView) -> Option<LocationChange> {
         let has_stored_nodes = view.brokers.iter().any(|member| member.node.is_some());
         if !view.stores_nodes() || (cluster.replicas <= SMALLEST_CLUSTER && !has_stored_nodes) {
             return None;
@@ -120,7 +120,7 @@ impl Locations {
             .filter(|(member, _)| member.node.is_none() || !self.is_in_flux)
             .map(|(member, node)| (member.id.clone(), Some(node.clone())))
             .collect();
-        (!nodes.is_empty()).then_some(ZoneChange::Nodes(PatchNodes { nodes }))
+        (!nodes.is_empty()).then_some(LocationChange::Nodes(PatchNodes { nodes }))
     }
 }
 
@@ -175,7 +175,7 @@ async fn zone_of(client: &Client, node: &str) -> Result<String, UnknownZone> {
 
 /// The nodes and zones to send. No zone is sent where it could change no placement: three
 /// brokers each have every replica, and one zone leaves no choice. None is sent either if the spec says `zones: None`.
-pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Views) -> Vec<ZoneChange> {
+pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Views) -> Vec<LocationChange> {
     let Some((_, view)) = views.of_majority() else {
         return Vec::new();
     };
@@ -190,13 +190,13 @@ pub(crate) fn due(cluster: &ValidatedCluster, locations: &Locations, views: &Vie
 }
 
 /// Sends changes until one is refused.
-pub(crate) async fn send(broker: &BrokerApi, changes: &[ZoneChange]) -> Result<(), ZoneRefusal> {
+pub(crate) async fn send(broker: &BrokerApi, changes: &[LocationChange]) -> Result<(), LocationRefusal> {
     for change in changes {
         let response = match change {
-            ZoneChange::Nodes(nodes) => broker.set_nodes(nodes).await,
-            ZoneChange::Zone { id, zone } => broker.set_zone(id, zone).await,
+            LocationChange::Nodes(nodes) => broker.set_nodes(nodes).await,
+            LocationChange::Zone { id, zone } => broker.set_zone(id, zone).await,
         };
-        response.map_err(|error| ZoneRefusal {
+        response.map_err(|error| LocationRefusal {
             message: error.to_string(),
             awaits_upgrade: error.code() == Some("UpgradeInProgress"),
         })?;
