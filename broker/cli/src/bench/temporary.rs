@@ -1,13 +1,14 @@
 //! Creates and deletes the stream of one run, and deletes those that killed runs have left.
 
 use felix_admin::{Client, PutStream, Stream, StreamSpec};
+use felix_fields::{benchmark_stream, is_benchmark_stream};
 use jiff::{SignedDuration, Timestamp};
+use uuid::Uuid;
 
 use crate::{exit::Failure, output};
 
 /// The owner of temporary streams in the catalogue.
 const OWNER: &str = "felix-bench";
-const PREFIX: &str = "felix-bench-";
 
 /// No run takes this long.
 const ABANDONED_AFTER: SignedDuration = SignedDuration::from_hours(1);
@@ -54,14 +55,13 @@ pub(super) async fn remove_abandoned(api: &Client) -> Result<(), Failure> {
 /// `None` for a stream that this command has not created.
 fn is_abandoned(stream: &Stream, now: Timestamp) -> Option<bool> {
     let created: Timestamp = stream.created_at.parse().ok()?;
-    let is_temporary = stream.owner.as_deref() == Some(OWNER) && stream.name.starts_with(PREFIX);
+    let is_temporary = stream.owner.as_deref() == Some(OWNER) && is_benchmark_stream(&stream.name);
     is_temporary.then(|| now.duration_since(created) > ABANDONED_AFTER)
 }
 
 /// It has the form of a FelixBenchmark's stream, which backups leave out.
 fn new_name() -> String {
-    let (first, [a, b, c, d], last) = rand::random::<(u32, [u16; 4], u32)>();
-    format!("{PREFIX}{first:08x}-{a:04x}-{b:04x}-{c:04x}-{d:04x}{last:08x}")
+    benchmark_stream(&Uuid::new_v4().to_string())
 }
 
 async fn delete(api: &Client, name: &str) -> Result<(), Failure> {
