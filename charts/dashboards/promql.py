@@ -51,11 +51,13 @@ def events_in_last_hour(series: str, *labels: str) -> str:
     The head of the chart's alerts.yaml explains how a new counter is told from one that Prometheus has only begun to scrape.
     """
     uptime, ignoring = of_brokers("felix_uptime_seconds"), f"ignoring ({', '.join(labels)})"
-    of_new_broker = f"{recent(series)} and {ignoring} {recent(uptime)} < 3600"
-    has_fewer_samples = f"count_over_time({series}[1h]) < {ignoring} group_left () count_over_time({uptime}[1h])"
-    of_new_series = f"{recent(series)} and ({has_fewer_samples}) unless count_over_time({series}[5m] offset 1h)"
-    # The increase is the larger figure if it includes the time before a restart.
-    return f"increase({series}[1h]) > {recent(series)} or {of_new_broker} or {of_new_series} or increase({series}[1h])"
+    samples, increased = f"count_over_time({series}[1h])", f"increase({series}[1h])"
+    has_fewer_samples = f"{samples} < {ignoring} group_left () count_over_time({uptime}[1h])"
+    had_only_new_brokers = f"{samples} and {ignoring} max_over_time({uptime}[1h]) < 3600"
+    is_new = f"({has_fewer_samples} or {had_only_new_brokers}) unless count_over_time({series}[5m] offset 1h)"
+    whole = f"(max_over_time({series}[1h]) and {is_new} or {recent(series)} and {ignoring} {recent(uptime)} < 3600)"
+    # The increase is extrapolated, so it replaces the whole counter only if it includes the time before a restart.
+    return f"{increased} > {whole} and resets({series}[1h]) > 0 or {whole} or {increased}"
 
 
 def in_last_hour(series: str, *labels: str) -> str:

@@ -6,7 +6,8 @@
 #
 # increase() misses what a counter has in its first sample. So an alert about single events also takes the whole counter if its broker
 # has started within the window, or if a stream's series is new: then it has fewer samples than the broker's uptime. Neither holds for an
-# old counter that a new Prometheus sees for the first time.
+# old counter that a new Prometheus sees for the first time. A series that has begun within the window counts with its highest value, so
+# that its events outlast the end of its pod or stream.
 #
 # A stream felix-bench-UUID belongs to one run of a benchmark, and raises no alert about its readers or its size.
 groups:
@@ -105,8 +106,10 @@ groups:
           sum by (namespace, felix_cluster, stream, policy) (label_replace(
             increase(felix_subscribe_dropped_total[10m]) > 0
             or felix_subscribe_dropped_total > 0 and ignoring (stream, policy) felix_uptime_seconds < 600
-            or felix_subscribe_dropped_total > 0 unless felix_subscribe_dropped_total offset 10m
-              and count_over_time(felix_subscribe_dropped_total[10m]) < ignoring (stream, policy) group_left count_over_time(felix_uptime_seconds[10m]),
+            or max_over_time(felix_subscribe_dropped_total[10m]) > 0 unless felix_subscribe_dropped_total offset 10m and (
+              count_over_time(felix_subscribe_dropped_total[10m]) < ignoring (stream, policy) group_left count_over_time(felix_uptime_seconds[10m])
+              or count_over_time(felix_subscribe_dropped_total[10m]) and ignoring (stream, policy) max_over_time(felix_uptime_seconds[10m]) < 600
+            ),
             "felix_cluster", "$1", "pod", "(.+)-broker-[0-9]+"
           ))
           * on (namespace, stream) group_left (team) (
@@ -123,6 +126,7 @@ groups:
           description: >-
             This command names their pods, and how many records each has missed, also after they have gone:
             `kubectl felix clients --lost --stream {{ $labels.stream }} -n {{ $labels.namespace }}{{ with $labels.felix_cluster }} --cluster {{ . }}{{ end }}`.
+            {{- with $labels.team }} Without rights in that namespace, the team uses `kubectl felix clients --lost --stream {{ $labels.stream }} -n {{ . }}`.{{ end }}
             They read more slowly than the publishers write, or they have vanished without closing their connections. Let them read
             faster, raise slowSubscriber.windowBytes of the FelixStream, or choose the policy block.
       # Each broker reports its own shards. The series _others sums groups, so it says nothing about one of them.
@@ -248,13 +252,19 @@ groups:
           sum by (namespace, pod, reason) (
             increase(felix_kafka_gaps_total[10m]) > 0
             or felix_kafka_gaps_total > 0 and ignoring (reason) felix_uptime_seconds < 600
+            or max_over_time(felix_kafka_gaps_total[10m]) > 0 unless felix_kafka_gaps_total offset 10m
+              and ignoring (reason) max_over_time(felix_uptime_seconds[10m]) < 600
           )
         labels:
           severity: warning
         annotations:
           runbook_url: docs/src/alerts.md#felixkafkaconsumersskip
           summary: Kafka consumers of {{ $labels.pod }} in {{ $labels.namespace }} have passed a gap ({{ $labels.reason }})
-          description: They may have missed records, and Kafka's protocol cannot tell them so. The broker's log names the client, the stream and the offsets.
+          description: >-
+            They may have missed records without knowing it. This command names those that were too slow, with their streams and how many
+            records each has missed:
+            `kubectl felix clients --lost -n {{ $labels.namespace }} --cluster {{ reReplaceAll "-broker-[0-9]+$" "" $labels.pod }}`.
+            For the other reasons, the broker's log names the client, the stream and the offsets.
       - alert: FelixKafkaGroupsNearlyFull
         expr: max by (namespace, pod, team) (felix_kafka_groups_used_ratio) > 0.8
         for: 5m
@@ -269,6 +279,8 @@ groups:
           sum by (namespace, pod) (
             increase(felix_kafka_share_records_total{outcome="given_up"}[10m]) > 0
             or felix_kafka_share_records_total{outcome="given_up"} > 0 and ignoring (outcome) felix_uptime_seconds < 600
+            or max_over_time(felix_kafka_share_records_total{outcome="given_up"}[10m]) > 0 unless felix_kafka_share_records_total{outcome="given_up"} offset 10m
+              and ignoring (outcome) max_over_time(felix_uptime_seconds[10m]) < 600
           )
         labels:
           severity: warning
@@ -368,6 +380,8 @@ groups:
           sum by (namespace, pod) (
             increase(felix_connections_evicted_total[10m]) > 0
             or felix_connections_evicted_total > 0 and felix_uptime_seconds < 600
+            or max_over_time(felix_connections_evicted_total[10m]) > 0 unless felix_connections_evicted_total offset 10m
+              and max_over_time(felix_uptime_seconds[10m]) < 600
           )
         labels:
           severity: warning

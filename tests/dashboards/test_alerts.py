@@ -179,6 +179,7 @@ def test_an_alert_about_a_stream_names_its_team_if_that_has_a_budget(prometheus:
 def test_dropped_records_come_with_the_command_that_names_the_pod(prometheus: str) -> None:
     texts = wait_for("the alerts", lambda: descriptions(prometheus, "FelixRecordsDropped"))
     assert "`kubectl felix clients --lost --stream shop.ticks -n felix --cluster demo`" in texts[-1]
+    assert "`kubectl felix clients --lost --stream shop.ticks -n shop`" in texts[-1]
 
 
 def test_a_failed_benchmark_names_its_rows_until_a_run_passes_or_it_is_old(prometheus: str) -> None:

@@ -42,10 +42,15 @@ OF_BROKER = {
     "restart-with-new-address": [Span(0, 79, 0), Span(80, END, 500, started=80, address="second")],
     "restart-to-same-count": [Span(0, 79, 500), Span(80, END, 500, started=80)],
     "new-broker-and-prometheus": [Span(80, END, 500, started=80)],
+    "scraped-briefly": [Span(0, 79, None), Span(79, 80, 0), Span(80, END, 500)],
+    "then-new-pod": [Span(80, 83, 500, started=80), Span(84, END, 0, started=84, address="second")],
+    "then-restart": [Span(80, 83, 500, started=80), Span(83, END, 0, started=83)],
 }
 OF_STREAM = {
     "new-stream": [Span(0, 80, None), Span(80, END, 500)],
     "new-stream-and-prometheus": [Span(79, 80, None), Span(80, END, 500)],
+    "new-stream-then-deleted": [Span(0, 80, None), Span(80, 83, 500), Span(83, END, None)],
+    "new-stream-then-new-pod": [Span(0, 80, None), Span(80, 83, 500), Span(84, END, 0, started=84, address="second")],
 }
 QUIET = {
     "old-count": [Span(0, END, 500)],
@@ -54,6 +59,7 @@ QUIET = {
     "long-gap": [Span(0, 10, 500), Span(80, END, 500)],
     "new-target-labels": [Span(0, 80, 500), Span(80, END, 500, address="second")],
     "stream-deleted-in-gap": [Span(0, 79, 500), Span(80, END, None)],
+    "new-pod": [Span(0, 79, 500), Span(80, END, 0, started=80, address="second")],
     "restart": [Span(0, 79, 500), Span(80, END, 0, started=80)],
 }
 SITUATIONS = OF_BROKER | OF_STREAM | QUIET
