@@ -35,7 +35,7 @@ enum Reported {
 }
 
 pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Result<Exit, Failure> {
-    let (mut child, stdin, stdout, stderr) = start(target)?;
+    let (mut child, mut stdin, stdout, stderr) = start(target)?;
     let writes = matches!(
         request.command,
         Command::Publish(_) | Command::ResetSubscription(_)
@@ -51,6 +51,8 @@ pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Resu
     };
     let mut unreadable = None;
     let sending = async {
+        // Without its request, the command in the pod could not even end in order. If the write fails, it has ended and says why.
+        stdin.write_all(&relay::first_frame(request)).await.ok();
         tokio::select! {
             Err(failure) = send(stdin, request, printed.subscribe(), stop) => unreadable = (failure.exit != Exit::Interrupted).then_some(failure),
             () = unwanted.notified() => {}
@@ -62,7 +64,11 @@ pub(super) async fn run(target: &Target, request: &Request, stop: &Stop) -> Resu
         () = sending => return Err(if writes { cut_off(&request.command) } else { Failure::interrupted() }),
     };
     let Some(received) = copied? else {
-        return Ok(Exit::Done);
+        // The plugin has stopped the command itself, so only a failure of its own counts.
+        return Ok(match reported {
+            Reported::Failure(exit) if exit != Exit::Interrupted => exit,
+            Reported::Failure(_) | Reported::Success(_) | Reported::Nothing => Exit::Done,
+        });
     };
     match (
         outcome(target, request, reported, received, status).await?,
@@ -107,13 +113,26 @@ async fn outcome(
         Reported::Failure(exit) => return Ok(exit),
         Reported::Success(written) => received >= written,
         Reported::Nothing => {
-            kubectl.is_ok_and(|status| status.success()) && succeeds_silently(target, request.options).await
+            kubectl.is_ok_and(|status| status.success())
+                && may_have_ended(&request.command, received)
+                && succeeds_silently(target, request.options).await
         }
     };
     if has_succeeded {
         Ok(Exit::Done)
     } else {
         Err(cut_off(&request.command))
+    }
+}
+
+/// False for a command that never ends by itself, and for a publish without its summary.
+const fn may_have_ended(command: &Command, received: u64) -> bool {
+    if let Command::Tail(tail) = command {
+        tail.exit || tail.count.is_some()
+    } else if let Command::Reply(reply) = command {
+        reply.count.is_some()
+    } else {
+        received > 0 || !matches!(command, Command::Publish(_))
     }
 }
 
@@ -175,7 +194,7 @@ fn cut_off(command: &Command) -> Failure {
     }
 }
 
-/// Sends the request and its input, and then holds `stdin` open: dropping it stops the command.
+/// Sends the request's input, and then holds `stdin` open: dropping it stops the command.
 async fn send(
     mut stdin: ChildStdin,
     request: &Request,
@@ -184,7 +203,6 @@ async fn send(
 ) -> Result<Infallible, Failure> {
     // If a write fails, the command has ended and says why.
     let mut write = async |frame: Vec<u8>| stdin.write_all(&frame).await.map_err(|_| Failure::interrupted());
-    write(relay::first_frame(request)).await?;
     stop.guard(async {
         if request.command.reads_input() {
             let mut input = Input::stdin();
@@ -258,6 +276,13 @@ async fn copy_notes(stderr: ChildStderr) -> Reported {
                 .filter(|code| *code != 0)
                 .and_then(Exit::from_code);
             reported = exit.map_or(Reported::Nothing, Reported::Failure);
+            continue;
+        }
+        // 0.7.0 would advise its own plugin, which lacks these options too.
+        if line.contains("unknown variant `FilteredClients`") {
+            output::note(
+                "--lost and --stream need brokers of 0.8.0; leave them out, and look at the column LAG",
+            );
             continue;
         }
         if line.contains("cannot create resource \"pods/exec\"") {

@@ -33,6 +33,9 @@ async fn a_pod_of_the_last_release_succeeds_without_saying_so() {
     let line = "publish orders one --context cut-result";
     broker.plugin(line).ends(4).await;
     broker.plugin(&format!("{line}-0.7.0")).ends(0).await;
+    let mut publish = broker.plugin("publish orders --context cut-input-0.7.0");
+    publish.write("one\nhal").await;
+    publish.ends(4).await;
 }
 
 #[tokio::test]
@@ -41,6 +44,10 @@ async fn a_command_whose_output_has_no_reader_still_gives_its_result() {
     let mut command = broker.plugin("streams nowhere");
     command.0.stdout = None;
     command.ends(1).await.noted("there is no stream nowhere");
+    // It is stopped, but only after it has got its request.
+    let mut tail = broker.plugin("tail orders");
+    tail.0.stdout = None;
+    tail.ends(0).await.without("cannot read the command");
 }
 
 #[tokio::test]
