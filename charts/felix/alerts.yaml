@@ -89,7 +89,7 @@ groups:
       # Left out are the conditions that other alerts cover, and the reasons that are intended or pass by themselves.
       - alert: FelixConditionFalse
         expr: |-
-          count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"Expired|Unlimited|Moving|WaitingForClients"})
+          count by (namespace, felix_cluster, kind, condition) (felix_resource_condition{status="False",kind!="FelixBenchmark",condition!~"Ready|Available|Progressing|BrokersConnected|ShardsReplicated|ReplicatesOverTcp|StorageWritable|LogsIntact|RecordsKept|AuthenticationApplied|CaReplaced|BackedUp|Recovered",reason!~"AwaitingApproval|Expired|Unlimited|Moving|WaitingForClients"})
           * on (namespace, felix_cluster) group_left (team) (
             label_replace(group by (felix_cluster, team) (last_over_time(felix_team_streams{team!=""}[5m])), "namespace", "$1", "team", "(.+)")
             or ignoring (team) group by (namespace, felix_cluster) (felix_resource_condition)
