@@ -169,7 +169,7 @@ pub struct ClientList {
     pub missing_brokers: Option<usize>,
 }
 
-/// The records of one stream that a subscriber has lost for one reason, on all its connections. Escape its texts before printing.
+/// The records of one stream that a subscriber, on all its connections, or a group has lost for one reason. Escape its texts before printing.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Loss {
@@ -177,10 +177,16 @@ pub struct Loss {
     pub pod: Option<String>,
     /// The identity in its token.
     pub who: Option<String>,
-    /// Its address at its last loss. `None` in the sum of the subscribers for which a broker had no more room.
+    /// Its address at its last loss. `None` for a group, and in the sum of those for which a broker had no more room.
     pub address: Option<SocketAddr>,
     /// Its user agent.
     pub agent: String,
+    /// The name of the group or of the named subscription.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub group: Option<String>,
+    /// The pods of some of the group's members at its last loss, or their IP addresses. `who` is then the identity of one of them.
+    #[serde(skip_serializing_if = "BTreeSet::is_empty")]
+    pub members: BTreeSet<String>,
     /// The name of the stream. Such a sum may also have `_others`.
     pub stream: String,
     /// `drop_new`, `drop_old`, `not_kept` or `damaged`.
@@ -191,7 +197,7 @@ pub struct Loss {
     pub first_seconds_ago: u64,
     /// Seconds since the last one was.
     pub last_seconds_ago: u64,
-    /// Whether the subscriber has a connection now.
+    /// Whether the subscriber has a connection now, or the group a member.
     pub connected: bool,
 }
 

@@ -11,7 +11,7 @@ use alloc::collections::BTreeMap;
 use alloc::vec::Vec;
 use core::cmp::Ordering;
 
-use felix_wire::{Gap, SlowPolicy};
+use felix_wire::{Gap, GapReason, Lost, SlowPolicy};
 
 use crate::cursor::{Cursor, CursorId, Delivery};
 use crate::history::History;
@@ -49,6 +49,15 @@ impl Dropped {
             SlowPolicy::DropNew => self.drop_new += records,
             SlowPolicy::DropOld => self.drop_old += records,
         }
+    }
+}
+
+/// The records of a gap that count as [`Dropped`].
+pub const fn dropped_in(gap: Gap) -> u64 {
+    if let (GapReason::DropNew | GapReason::DropOld, Lost::Exactly(records)) = (gap.reason, gap.lost) {
+        records
+    } else {
+        0
     }
 }
 

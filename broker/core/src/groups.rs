@@ -29,6 +29,7 @@ mod load;
 mod losses;
 mod member;
 mod membership;
+mod missed;
 mod order;
 mod output;
 mod poll;
@@ -61,6 +62,7 @@ pub(crate) use group::{Context, Group};
 pub use hosted::{Choice, Demand, Taken, TakenJobs};
 pub use key_order::StuckKeyReport;
 pub use member::{Consumer, ConsumerId};
+pub use missed::Missed;
 pub use output::{MemberOutput, MemberProgress, MemoryPressure};
 pub use redrive::{NotRedriven, Redrive};
 pub use stall::StallLimit;
@@ -230,6 +232,8 @@ pub struct Groups {
     deleted: u64,
     /// Deleted groups that the log still has.
     tombstones: Vec<SubscriptionName>,
+    /// What deleted groups had missed, until the caller takes it.
+    missed_by_deleted: Vec<Missed>,
     /// The offset after the last control batch with groups.
     written_to: Offset,
     /// Set once a leader has used the table. From then on, control batches are written from the table, and no longer applied to it.
@@ -431,6 +435,7 @@ impl Groups {
         }
         let mut group = self.groups.remove(name)?;
         group.close(context);
+        group.take_missed(name, context, &mut self.missed_by_deleted);
         self.is_live = true;
         self.deleted = self.deleted.max(group.config.generation.0);
         if group.has_log() {

@@ -92,7 +92,7 @@ pub use compaction::{
     split_into_runs,
 };
 pub use cursor::{CursorId, Delivery};
-pub use cursors::Dropped;
+pub use cursors::{Dropped, dropped_in};
 pub use deletion::{Deleted, DeletionStep};
 pub use effect::{Answer, Effect, PublisherId, sync_at_once};
 pub use fence::FenceStep;
@@ -101,8 +101,8 @@ pub use groups::{
     Choice, Consumer, ConsumerId, Demand, FailedJobs, FailedRecords, GROUP_ENTRY_BYTES, GROUPS_SPLIT_BYTES,
     GroupConfig, GroupLogLimits, GroupLookup, GroupRefusal, GroupReport, Groups, JobRun, MAX_GROUPS,
     MAX_MEMBERS, MAX_PENDING_REQUESTS, MAX_POSTPONED, MAX_UNACKNOWLEDGED, MemberOutput, MemberProgress,
-    MemoryPressure, NotRedriven, PartlyFailedBatch, Redrive, ScheduledJobs, StallLimit, StuckKeyReport,
-    Taken, TakenJobs, UnfinishedJobs, Users,
+    MemoryPressure, Missed, NotRedriven, PartlyFailedBatch, Redrive, ScheduledJobs, StallLimit,
+    StuckKeyReport, Taken, TakenJobs, UnfinishedJobs, Users,
 };
 pub use id_table::ID_BYTES;
 pub use key_lists::list_keys;

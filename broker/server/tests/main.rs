@@ -25,6 +25,7 @@ mod durable_streams;
 mod full_links;
 mod groups;
 mod groups_are_administered;
+mod groups_that_lose_records;
 mod hostile_clients;
 mod idle_publishers;
 mod kafka;

@@ -17,6 +17,8 @@ use crate::{
 
 /// A longer cell is cut, so that one client cannot make the whole table unreadable.
 const MAX_CELL_CHARS: usize = 64;
+/// The place of the column that the table of losses has only if it lists a group.
+const GROUP_COLUMN: usize = 4;
 /// The name under which metrics and alerts count the streams beyond their limit.
 const OTHERS: &str = "_others";
 
@@ -33,9 +35,9 @@ const OPTIONAL_COLUMNS: [(&str, &str); 6] = [
 #[derive(Args, Debug, Default, PartialEq, Eq, Deserialize, Serialize)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct Filter {
-    /// List only the subscribers that have lost records in the last day, also those that have gone
+    /// List only the subscribers and groups that have lost records in the last day, also those that have gone
     #[arg(long)]
-    lost: bool,
+    pub(crate) lost: bool,
     /// List only the clients of this stream
     #[arg(long, value_name = "NAME")]
     stream: Option<String>,
@@ -61,7 +63,12 @@ impl Filter {
 
 pub(crate) async fn list(connection: &Connection, filter: &Filter, options: Options) -> Result<(), Failure> {
     let response: Value = connection.admin(options)?.get(paths::CLIENTS).await?;
-    let (printed, notes) = report(&response, filter, options.json)?;
+    print(&response, filter, options).await
+}
+
+/// Prints the broker's `response`.
+pub(crate) async fn print(response: &Value, filter: &Filter, options: Options) -> Result<(), Failure> {
+    let (printed, notes) = report(response, filter, options.json)?;
     output::write(printed).await?;
     for note in notes {
         output::note(&note);
@@ -111,7 +118,7 @@ fn report(response: &Value, filter: &Filter, as_json: bool) -> Result<(String, V
         ));
     }
     if filter.lost && losses.is_empty() {
-        notes.push("no loss is known; a broker forgets them when it restarts, so also search the brokers' logs for `has lost records`".to_owned());
+        notes.push("no loss is known; a broker that has crashed forgets its latest ones, so search its former log (`kubectl logs --previous`) for `has lost records`".to_owned());
     }
     Ok((printed, notes))
 }
@@ -137,7 +144,7 @@ fn notes_on_clients(response: &Value, filter: &Filter) -> Vec<String> {
 }
 
 fn render_losses(losses: &[Value]) -> String {
-    let headings = [
+    let mut headings = vec![
         "POD",
         "WHO",
         "ADDRESS",
@@ -149,18 +156,26 @@ fn render_losses(losses: &[Value]) -> String {
         "CONNECTED",
         "AGENT",
     ];
+    let has_groups = losses.iter().any(|loss| !loss["group"].is_null());
+    if has_groups {
+        headings.insert(GROUP_COLUMN, "GROUP");
+    }
     let rows = losses.iter().map(|loss| {
         let number = |field: &str| loss[field].as_u64().unwrap_or(0);
-        let is_sum = loss["address"].is_null();
+        let is_sum = ["address", "group", "who"]
+            .iter()
+            .all(|field| loss[field].is_null());
         let is_exact = matches!(text(&loss["reason"]), "drop_new" | "drop_old");
         let connected = match loss["connected"].as_bool() {
             _ if is_sum => "-",
             Some(true) => "yes",
             Some(false) | None => "no",
         };
-        vec![
+        let mut row = vec![
             if is_sum {
                 "(others)".to_owned()
+            } else if loss["members"].is_array() {
+                short_cell(&loss["members"])
             } else {
                 cell(&loss["pod"])
             },
@@ -177,7 +192,11 @@ fn render_losses(losses: &[Value]) -> String {
             table::age(number("lastSecondsAgo")),
             connected.to_owned(),
             short_cell(&loss["agent"]),
-        ]
+        ];
+        if has_groups {
+            row.insert(GROUP_COLUMN, short_cell(&loss["group"]));
+        }
+        row
     });
     table::render(&headings, rows)
 }

@@ -248,7 +248,7 @@ async fn advice_without_rights(kubectl: &Kubectl) -> String {
 /// `owner` is the cluster's namespace.
 pub(super) fn advice_for_team(owner: &str) -> String {
     format!(
-        "a team can use publish, tail, table, request, reply, status, report and the list of groups. For other commands, ask the \
+        "a team can use publish, tail, table, request, reply, status, report, clients --lost and the list of groups. For other commands, ask the \
          cluster's owner, or use --namespace {owner} if you have rights there"
     )
 }

@@ -80,6 +80,13 @@ impl Team {
                 Err(failure) => not_started(request, failure).await,
             };
         }
+        if let Command::FilteredClients(filter) = &request.command
+            && filter.lost
+        {
+            stop.guard(groups::list_losses(&self.copy, filter, request.options))
+                .await?;
+            return Ok(Exit::Done);
+        }
         let stream = if let Command::Groups(stream) = &request.command {
             Some(stream.as_str())
         } else if matches!(request.command, Command::AllGroups) {

@@ -81,3 +81,19 @@ async fn a_team_sees_the_lag_that_the_operator_has_reported() {
     let partial = plugin(&broker, "groups").ends(3).await.noted("may lack groups");
     assert_eq!(partial.text, all.text);
 }
+
+#[tokio::test]
+async fn a_team_sees_who_loses_its_records() {
+    let loss = |stream: &str| json!({ "who": "shop/default", "group": "billing", "members": ["a", "b"], "stream": stream, "reason": "drop_new", "lostRecords": 7 });
+    let broker = team(Some(json!({ "losses": [loss("shop.carts"), loss("prices")] }))).await;
+    let printed = plugin(&broker, "clients --lost --stream shop.carts")
+        .ends(0)
+        .await;
+    assert_eq!(
+        printed.rows(7),
+        [
+            "POD WHO ADDRESS STREAM GROUP REASON LOST",
+            "a,b shop/default - shop.carts billing drop_new 7"
+        ]
+    );
+}

@@ -10,6 +10,7 @@ use super::{
     deliver_at::Search,
     handover::Handover,
     member::Member,
+    missed::MissedCounts,
     order::AncestorWait,
     postponed::AtLimit,
     records::Records,
@@ -110,6 +111,7 @@ pub(crate) struct Group {
     pub(super) control_pressure: MemoryPressure,
     pub(super) postponed_pressure: MemoryPressure,
     pub(super) redeliveries: u64,
+    pub(super) missed: MissedCounts,
     /// The time of the latest operation. `None` for a group that was read from the log and not used since: its delays end at
     /// wall times.
     now: Option<Duration>,
@@ -170,6 +172,7 @@ impl Group {
             control_pressure: MemoryPressure::Low,
             postponed_pressure: MemoryPressure::Low,
             redeliveries: 0,
+            missed: MissedCounts::default(),
             now: None,
             wall: Duration::ZERO,
             timer: Duration::ZERO,

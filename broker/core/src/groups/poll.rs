@@ -104,6 +104,9 @@ impl Group {
         });
         let takes_gap = !is_leaving && self.connection(consumer)?.claims.is_none() && former_gap.is_none();
         let orphaned_gap = takes_gap.then(|| self.orphaned_gap.take()).flatten();
+        if let Some(gap) = outbox.gap {
+            self.missed.add(gap);
+        }
         let connection = self.connection(consumer)?;
         for gap in [orphaned_gap, outbox.gap].into_iter().flatten() {
             connection.unconfirmed_gap.add(gap);

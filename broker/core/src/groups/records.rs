@@ -19,6 +19,7 @@ use super::{
 use crate::{
     attach::not_kept,
     cursor::{CursorId, Delivery},
+    cursors::dropped_in,
     ring::cost,
 };
 
@@ -50,6 +51,8 @@ pub(super) struct Records {
     /// The member's task that is reading it.
     reader: Option<ConsumerId>,
     stall: Stall,
+    /// The records that its cursors have dropped, without a gap that the present one has not returned yet.
+    dropped: u64,
 }
 
 impl Records {
@@ -65,11 +68,21 @@ impl Records {
         self.cursor = Some((cursor, at));
     }
 
+    /// All records that its cursors have dropped.
+    pub(super) fn dropped(&self, context: &Context<'_>) -> u64 {
+        let pending = self
+            .cursor
+            .and_then(|(cursor, _)| context.cursors.pending_gap(cursor, context.history));
+        self.dropped + pending.map_or(0, dropped_in)
+    }
+
     /// Drops the cursor and all that is kept.
     pub(super) fn detach(&mut self, context: &mut Context<'_>) {
+        let dropped = self.dropped(context);
         if let Some((cursor, _)) = core::mem::take(self).cursor {
             context.has_unblocked |= context.cursors.detach(cursor, context.history);
         }
+        self.dropped = dropped;
     }
 
     /// Whether a group with the policy `block` has held memory for too long. `limit` is `None` unless publishers wait for memory.
@@ -135,6 +148,9 @@ impl Records {
         for delivery in deliveries {
             let end = offsets(&delivery).end;
             self.cursor = Some((cursor, end));
+            if let Delivery::Gap(gap) = delivery {
+                self.dropped += dropped_in(gap);
+            }
             if end > from {
                 self.keep(delivery);
             }

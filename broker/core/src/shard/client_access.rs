@@ -10,7 +10,7 @@ use felix_wire::{
 };
 
 use super::{Admission, GroupAccess, Shard, UnreadBatch};
-use crate::{Attach, AttachError, CursorId, Delivery, Effect, FilterId, NameRefusal, PublisherId};
+use crate::{Attach, AttachError, CursorId, Delivery, Effect, FilterId, Missed, NameRefusal, PublisherId};
 
 /// Mutable access to a shard that cannot append a batch, truncate the log or move the tail. A replica hands out only this, so nothing
 /// changes its log past Raft. Each method calls the one of the same name on [`Shard`].
@@ -24,6 +24,12 @@ impl<'a> ClientAccess<'a> {
     /// What the shard asks for is added to `effects`.
     pub const fn new(shard: &'a mut Shard, effects: &'a mut Vec<Effect>) -> Self {
         Self { shard, effects }
+    }
+
+    /// What the groups have missed since the last call.
+    pub fn take_missed_by_groups(self) -> Vec<Missed> {
+        self.shard
+            .with_groups(self.effects, |groups, context| groups.take_missed(context))
     }
 
     /// See [`Shard::admit`].

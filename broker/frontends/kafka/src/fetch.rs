@@ -2,6 +2,7 @@
 
 mod caught_up;
 mod order;
+mod overtaken;
 mod reading;
 
 use std::{future::poll_fn, pin::pin, sync::atomic::AtomicBool, task::Poll, time::Duration};
@@ -23,6 +24,7 @@ use crate::partition::Partition;
 use reading::{Reading, Room};
 
 pub(super) use caught_up::CaughtUpPartitions;
+pub(super) use overtaken::OvertakenPartitions;
 
 /// The longest wait for records, whatever the client asks for.
 const MAX_WAIT: Duration = Duration::from_secs(30);

@@ -25,6 +25,7 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const NONE: i64 = -1;
 
 pub(super) async fn list_offsets(client: &Client, request: ListOffsetsRequest) -> ListOffsetsResponse {
+    client.overtaken.note_search();
     let deadline = Instant::now() + TIMEOUT;
     let mut topics = Vec::new();
     for Topic {

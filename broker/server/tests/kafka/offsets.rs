@@ -127,6 +127,37 @@ async fn offsets_that_retention_or_the_ring_has_removed_are_out_of_range() {
 }
 
 #[tokio::test]
+async fn a_slow_consumer_that_jumps_to_the_end_has_missed_all_and_raises_the_alert_but_a_seek_does_not() {
+    let memory = json!({"ringBytes": 1 << 20, "slowSubscriber": {"windowBytes": 4096}});
+    let (broker, mut searching) = broker_with(memory).await;
+    let first = searching.offset(EARLIEST).await.unwrap();
+    for number in 0..15 {
+        searching
+            .produce(&batch(number..number + 1, 100_000))
+            .await
+            .unwrap();
+    }
+    let mut slow = Kafka::of(&broker).await;
+    for _ in 0..2 {
+        assert_eq!(slow.fetch(first).await, Err(ResponseError::OffsetOutOfRange));
+    }
+    let end = slow.offset(LATEST).await.unwrap();
+    slow.fetch(end - 1).await.unwrap();
+    assert_eq!(
+        (not_kept(&broker), gaps(&broker, "not_kept")),
+        (Some(14), Some(1))
+    );
+
+    let kept = slow.offset(EARLIEST).await.unwrap();
+    for offset in [kept, end - 1] {
+        slow.fetch(offset).await.unwrap();
+    }
+    assert_eq!(not_kept(&broker), Some(14));
+    assert_eq!(searching.fetch(first).await, Err(ResponseError::OffsetOutOfRange));
+    assert_eq!(gaps(&broker, "not_kept"), Some(1));
+}
+
+#[tokio::test]
 async fn an_offset_jump_leaves_no_lag_and_is_counted_when_a_consumer_passes_it() {
     let directory = tempfile::tempdir().unwrap();
     let (broker, mut kafka) = broker_in(directory.path(), None).await;

@@ -15,7 +15,7 @@ use felix_catalogue::ReaderCost;
 use felix_wire::{Offset, StreamName, SubscriptionName};
 
 use super::{
-    losses::{self, Identified},
+    losses::{self, Identified, Members},
     policy::Action,
 };
 use crate::{
@@ -81,8 +81,9 @@ impl Progress {
 pub(crate) async fn list_clients(sessions: &Sessions, cluster: Option<&Cluster>) -> ClientList {
     let mut all = ClientList::default();
     let mut connected = HashSet::new();
+    let mut members = Members::new();
     for session in sessions.all() {
-        session.collect_drops();
+        session.collect_losses(&mut members);
         let mut client = session.report();
         let ip = client.address.map(|address| address.ip());
         connected.insert((client.pod.clone(), client.who.clone(), ip, client.agent.clone()));
@@ -92,10 +93,20 @@ pub(crate) async fn list_clients(sessions: &Sessions, cluster: Option<&Cluster>)
         insert(&mut all, client);
         tokio::task::consume_budget().await;
     }
+    losses::collect_of_groups(sessions, &members);
+    let groups: HashSet<_> = members
+        .keys()
+        .map(|(stream, group)| (stream.as_str(), group.as_str()))
+        .collect();
     let mut losses = sessions.losses.lock().list(Instant::now());
     for loss in &mut losses {
         let ip = loss.address.map(|address| address.ip());
-        loss.connected = connected.contains(&(loss.pod.clone(), loss.who.clone(), ip, loss.agent.clone()));
+        loss.connected = match &loss.group {
+            Some(group) if ip.is_none() => groups.contains(&(loss.stream.as_str(), group.as_str())),
+            Some(_) | None => {
+                connected.contains(&(loss.pod.clone(), loss.who.clone(), ip, loss.agent.clone()))
+            }
+        };
     }
     all.losses = Some(losses);
     all

@@ -2,6 +2,7 @@
 
 use std::{
     collections::HashMap,
+    path::PathBuf,
     sync::{Arc, Weak},
     time::Duration,
 };
@@ -12,8 +13,13 @@ use parking_lot::Mutex;
 use tokio::{sync::watch, task, time};
 
 use super::{
-    audit::Audit, identities::ConnectionsByIdentity, losses::LossTable, policy::Policies, providers,
-    providers::UnknownKeys, session::Session,
+    audit::Audit,
+    identities::ConnectionsByIdentity,
+    losses::{self, LossTable},
+    policy::Policies,
+    providers,
+    providers::UnknownKeys,
+    session::Session,
 };
 use crate::{
     auth::metrics::AccessMetrics,
@@ -37,6 +43,10 @@ pub struct Sessions {
     pub(super) memory: ConnectionShare,
     pub(super) by_identity: Arc<ConnectionsByIdentity>,
     pub(super) losses: Mutex<LossTable>,
+    /// Keeps that table across a restart.
+    pub(super) losses_file: PathBuf,
+    /// Its streams have the losses of the groups. Weak, because a session must not keep the logs open.
+    pub(super) catalogue: Weak<CatalogueService>,
     /// By the ID of the connection.
     by_connection: Mutex<HashMap<usize, Weak<Session>>>,
 }
@@ -44,18 +54,22 @@ pub struct Sessions {
 impl Sessions {
     pub(crate) fn new(
         settings: &Settings,
-        catalogue: watch::Receiver<Arc<Catalogue>>,
+        newest: watch::Receiver<Arc<Catalogue>>,
+        catalogue: &Arc<CatalogueService>,
+        losses_file: PathBuf,
         memory: ConnectionShare,
         metrics: AccessMetrics,
     ) -> Arc<Self> {
         Arc::new(Self {
-            policies: Policies::new(catalogue),
+            policies: Policies::new(newest),
             allows_anonymous: settings.allow_anonymous == Some(true),
             audit: Audit::new(metrics),
             unknown_keys: UnknownKeys::default(),
             memory,
             by_identity: Arc::default(),
-            losses: Mutex::default(),
+            losses: Mutex::new(losses::file::read(&losses_file)),
+            losses_file,
+            catalogue: Arc::downgrade(catalogue),
             by_connection: Mutex::default(),
         })
     }

@@ -26,6 +26,7 @@ const TOKEN: &str = "token";
 pub(crate) const CATALOGUE: &str = "catalogue.json";
 const TLS: &str = "tls";
 const RESET_TABLE: &str = "peers";
+const LOSSES: &str = "losses.json";
 /// The folder with the logs of durable streams.
 pub(crate) const LOGS: &str = "logs";
 /// The folder with the files of a broker with peers.
@@ -33,7 +34,7 @@ pub(crate) const CLUSTER: &str = "cluster";
 /// The file in that folder with the Raft state of the catalogue.
 pub(crate) const GROUP: &str = "group";
 /// The entries that the broker itself creates at the top of the directory.
-const KNOWN: [&str; 13] = [
+const KNOWN: [&str; 14] = [
     offset_jumps::FILE,
     REMOVED,
     CLUSTER,
@@ -43,6 +44,7 @@ const KNOWN: [&str; 13] = [
     ADMIN,
     TLS,
     RESET_TABLE,
+    LOSSES,
     LOGS,
     felix_catalogue::RESERVE_FILE,
     CATALOGUE,
@@ -196,6 +198,11 @@ impl DataDir {
     /// The file of the stateless-reset table, which lists the connected clients.
     pub fn reset_table_file(&self) -> PathBuf {
         self.path.join(RESET_TABLE)
+    }
+
+    /// The file that keeps the list of those who have lost records across a restart.
+    pub(crate) fn losses_file(&self) -> PathBuf {
+        self.path.join(LOSSES)
     }
 
     /// The directory of the broker's own CA. Blocks.

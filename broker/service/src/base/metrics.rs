@@ -87,7 +87,7 @@ impl Metrics {
     }
 
     /// A reader with such a cursor has met a gap.
-    pub fn observe_gap(&self, gap: Gap) {
+    pub(crate) fn observe_gap(&self, gap: Gap) {
         self.log.observe_read(&Read::Gap(gap));
     }
 

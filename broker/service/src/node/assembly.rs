@@ -227,6 +227,15 @@ impl Node {
 
         let connection_share = ConnectionShare::new(budget.connections, settings.kafka_bind.is_some());
         let access = AccessMetrics::default();
+        let losses_file = prepared.data_dir.losses_file();
+        let sessions = Sessions::new(
+            settings,
+            newest,
+            &catalogue,
+            losses_file,
+            connection_share.clone(),
+            access.clone(),
+        );
         let context = BrokerContext {
             restored_at: prepared.is_restored.then(|| clock.now()),
             identity: prepared.data_dir.identity().clone(),
@@ -234,7 +243,7 @@ impl Node {
             has_found_older_catalogue,
             catalogue,
             cluster,
-            sessions: Sessions::new(settings, newest, connection_share.clone(), access.clone()),
+            sessions,
             disk_reads,
             unpacker,
             key_searches: KeySearches::new(&memory, metrics.key_search_bytes.clone(), clock),

@@ -4,19 +4,19 @@ use std::{ops::Range, sync::Arc};
 
 use felix_core::{Delivery, Isolation, Shard};
 use felix_log::OFFSET_JUMP;
-use felix_wire::{Batch, ErrorCode, Nanos, Offset, ShardId, SlowPolicy, Start, Subscribe};
+use felix_wire::{Batch, ErrorCode, Gap, Nanos, Offset, ShardId, SlowPolicy, Start, Subscribe};
 use tokio::sync::futures::Notified;
 
 use crate::{
     auth::session::Session,
-    base::request_error::RequestError,
+    base::{metrics::log::skipped_in, request_error::RequestError},
     context::BrokerContext,
     service::local_shard::LocalShard,
     shards::{
         shard::{ControlStateError, Ended, ShardHandle},
         streams::Stream,
     },
-    subscriptions::cursor::{Cursor, ReadCredit},
+    subscriptions::cursor::{Cursor, ReadCredit, reason_of_skip},
 };
 
 /// The search for a record reads this much at a time.
@@ -132,6 +132,14 @@ impl ShardReader {
         context.count_delivered(&self.stream.counters().of_lane(lane), records, bytes, oldest);
     }
 
+    /// Counts the records of a gap as lost by a consumer, unless they were dropped.
+    pub fn count_gap(&self, context: &BrokerContext, consumer: &Session, gap: Gap) {
+        if let Some(reason) = reason_of_skip(gap) {
+            context.metrics.observe_gap(gap);
+            consumer.record_loss(self.stream.name(), None, reason, skipped_in(gap));
+        }
+    }
+
     /// Whether the shard has no log.
     pub fn is_in_memory(&self) -> bool {
         self.shard.disk_log().is_none()
@@ -218,9 +226,9 @@ impl ShardReader {
         Ok(None)
     }
 
-    /// A cursor for one request, and its first offset. It never makes publishers wait. Its gaps are losses of the `consumer`; a
-    /// search has none. The metrics count no gaps of a log, because it cannot know what its consumer has read before. It also reads open
-    /// and aborted transactions.
+    /// A cursor for one request, and its first offset. It never makes publishers wait. What it drops is lost by the `consumer`; a
+    /// search has none. Its other gaps need [`Self::count_gap`], because it cannot know what its consumer has read before. It also reads
+    /// open and aborted transactions.
     pub async fn cursor<'a>(
         &'a self,
         context: &'a BrokerContext,
@@ -234,7 +242,7 @@ impl ShardReader {
         };
         let (mut cursor, started) = Cursor::open(context, &self.stream, &self.shard, &request, None).await?;
         if let Some(session) = consumer {
-            cursor.read_for(context, session, self.stream.name());
+            cursor.drop_for(session, self.stream.name());
         }
         if let Some(cursor) = cursor.in_log() {
             cursor.stop_counting();

@@ -49,7 +49,7 @@ pub struct ShardSubscription<'a> {
 impl<'a> ShardSubscription<'a> {
     /// Lets the list of clients show its lag and its losses under the client that has this grant.
     pub fn show(&mut self, grant: &Grant) {
-        self.cursor.read_for(self.context, &grant.session, &grant.stream);
+        self.cursor.read_for(self.context, grant);
         grant.show(Detail::Subscription(Arc::clone(&self.progress)));
     }
 

@@ -8,11 +8,13 @@ use std::sync::{Arc, Weak};
 use felix_catalogue::{MIN_WINDOW_BYTES, SlowSubscriberPolicy, StreamSpec};
 use felix_core::{Attach, Delivery, Isolation, Source};
 use felix_log::Conversion;
-use felix_wire::{ErrorCode, Gap, GapReason, Offset, SlowPolicy, Snapshot, StreamName, Subscribe};
+use felix_wire::{
+    ErrorCode, Gap, GapReason, Offset, SlowPolicy, Snapshot, StreamName, Subscribe, SubscriptionName,
+};
 use tokio::sync::futures::Notified;
 
 use crate::{
-    auth::session::Session,
+    auth::session::{Grant, Session},
     base::{
         metrics::{Metrics, log::skipped_in},
         request_error::RequestError,
@@ -38,7 +40,9 @@ pub struct Cursor<'a> {
 struct Client<'a> {
     session: Arc<Session>,
     stream: StreamName,
-    metrics: &'a Metrics,
+    name: Option<SubscriptionName>,
+    /// `None` if the cursor's owner counts the gaps itself.
+    metrics: Option<&'a Metrics>,
 }
 
 enum Kind<'a> {
@@ -161,36 +165,38 @@ impl<'a> Cursor<'a> {
         Ok(source)
     }
 
-    /// From now on, the records that the cursor does not deliver count as lost by this client.
-    pub(crate) fn read_for(
-        &mut self,
-        context: &'a BrokerContext,
-        session: &Arc<Session>,
-        stream: &StreamName,
-    ) {
+    /// From now on, the records that the cursor does not deliver count as lost by the client that has this grant.
+    pub(crate) fn read_for(&mut self, context: &'a BrokerContext, grant: &Grant) {
+        self.client = Some(Client {
+            session: Arc::clone(&grant.session),
+            stream: grant.stream.clone(),
+            name: grant.group(),
+            metrics: Some(&context.metrics),
+        });
+    }
+
+    /// Like [`Self::read_for`], but only for the records that it drops.
+    pub(crate) fn drop_for(&mut self, session: &Arc<Session>, stream: &StreamName) {
         self.client = Some(Client {
             session: Arc::clone(session),
             stream: stream.clone(),
-            metrics: &context.metrics,
+            name: None,
+            metrics: None,
         });
     }
 
     /// Dropped records are left out here, because they count before their gap is polled.
     fn record_skipped(&self, gap: Gap) {
         let Some(client) = &self.client else { return };
-        let reason = if gap.reason == GapReason::NotKept {
-            "not_kept"
-        } else if gap.reason == GapReason::Damaged {
-            "damaged"
-        } else {
+        let (Some(metrics), Some(reason)) = (client.metrics, reason_of_skip(gap)) else {
             return;
         };
         client
             .session
-            .record_loss(&client.stream, reason, skipped_in(gap));
+            .record_loss(&client.stream, client.name.as_ref(), reason, skipped_in(gap));
         // The reads of a log count their gaps themselves.
         if self.attached().is_some() {
-            client.metrics.observe_gap(gap);
+            metrics.observe_gap(gap);
         }
     }
 
@@ -279,8 +285,17 @@ impl Drop for Cursor<'_> {
         if let (Some(client), Some(attached)) = (&self.client, self.attached()) {
             client
                 .session
-                .record_loss(&client.stream, attached.policy.as_str(), attached.detach());
+                .record_loss(&client.stream, None, attached.policy.as_str(), attached.detach());
         }
+    }
+}
+
+/// The name under which the records of a gap are listed as lost. `None` if they were dropped, or are those of a former incarnation.
+pub(crate) fn reason_of_skip(gap: Gap) -> Option<&'static str> {
+    if gap.reason == GapReason::NotKept {
+        Some("not_kept")
+    } else {
+        (gap.reason == GapReason::Damaged).then_some("damaged")
     }
 }
 

@@ -1,9 +1,10 @@
-//! `kubectl felix groups` in a team's namespace. It prints what the operator has last read from the brokers.
+//! `kubectl felix groups` and `clients --lost` in a team's namespace. They print what the operator has last read from the brokers.
 
 use jiff::Timestamp;
 use serde_json::Value;
 
 use crate::{
+    admin::clients::{self, Filter},
     command::Options,
     escape,
     exit::Failure,
@@ -30,11 +31,27 @@ const COLUMNS: [(&str, &str); 8] = [
 ];
 
 /// `copy` is the team's ConfigMap.
-pub(super) async fn list(copy: &Value, stream: Option<&str>, options: Options) -> Result<(), Failure> {
-    let report = annotation(copy, GROUPS).and_then(|report| serde_json::from_str::<Value>(report).ok());
-    let report = report.ok_or_else(|| {
+fn report(copy: &Value) -> Result<Value, Failure> {
+    let report = annotation(copy, GROUPS).and_then(|report| serde_json::from_str(report).ok());
+    report.ok_or_else(|| {
         Failure::retry("the operator has not reported this team's groups yet; try again in a minute")
-    })?;
+    })
+}
+
+pub(super) async fn list_losses(copy: &Value, filter: &Filter, options: Options) -> Result<(), Failure> {
+    let report = report(copy)?;
+    if report["losses"].is_null() {
+        return Err(Failure::retry(
+            "the operator has not reported who loses records, because no broker has responded, or they are older than 0.8.0; try again in a minute",
+        ));
+    }
+    clients::print(&report, filter, options).await?;
+    output::note("the operator reports the largest recent losses of a team every 30 s");
+    Ok(())
+}
+
+pub(super) async fn list(copy: &Value, stream: Option<&str>, options: Options) -> Result<(), Failure> {
+    let report = report(copy)?;
     output::write(render(&report, stream, options.json)).await?;
     for note in notes(&report, annotation(copy, CHANGED_AT), Timestamp::now()) {
         output::note(&note);

@@ -17,7 +17,7 @@ use felix_kafka_protocol::{
     },
 };
 use felix_log::{Conversion, Unpacks, is_offset_jump};
-use felix_wire::{Batch, GapReason, Nanos, Offset, PlainBatch, Start};
+use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset, PlainBatch, Start};
 use tokio::sync::futures::Notified;
 
 use super::{Key, order::Outcome};
@@ -157,6 +157,7 @@ impl<'a> Reading<'a> {
     async fn try_read(&mut self, partition: &Partition, room: Room) -> Result<(), Refusal> {
         let context = &self.client.broker;
         let offsets = self.look_up_offsets(partition)?;
+        self.count_jump(partition, offsets.end);
         let Some(start) = self.start(partition, offsets.end)? else {
             self.end_here();
             return Ok(());
@@ -224,16 +225,14 @@ impl<'a> Reading<'a> {
                     }
                     Delivery::Gap(skipped) if skipped.reason == GapReason::Damaged => {
                         gap = Some(skipped.reason);
-                        context.metrics().observe_gap(skipped);
+                        partition.reader.count_gap(context, &self.client.session, skipped);
                     }
                     // A deletion has expired. Each fetch has a new cursor, so nobody can tell whether this consumer had its key.
                     Delivery::Gap(skipped)
                         if skipped.reason == GapReason::NotKept
                             && partition.reader.stream().is_compacted() => {}
                     Delivery::Gap(skipped) => {
-                        if !partition.reader.is_in_memory() {
-                            context.metrics().observe_gap(skipped);
-                        }
+                        self.count_refusal(partition, skipped);
                         return Err(out_of_range());
                     }
                 }
@@ -251,6 +250,47 @@ impl<'a> Reading<'a> {
         }
         self.end_here();
         Ok(())
+    }
+
+    /// The consumer is out of range because of this gap. That raises the alert, unless it has chosen the offset itself.
+    fn count_refusal(&self, partition: &Partition, gap: Gap) {
+        let Some((asked, to)) = partition.to_felix(self.asked.offset).zip(gap.to) else {
+            return;
+        };
+        let client = self.client;
+        let from = client.overtaken.refuse(partition.key(), asked..to);
+        let uncounted = Gap {
+            from: from.max(gap.from),
+            ..gap
+        };
+        partition
+            .reader
+            .count_gap(&client.broker, &client.session, uncounted);
+        let is_seek = !self.has_caught_up && (self.asked.offset == 0 || client.overtaken.is_searching());
+        if from == asked && !is_seek {
+            let context = &client.context;
+            context
+                .metrics()
+                .gaps
+                .get_or_create(&[("reason", "not_kept")])
+                .inc();
+        }
+    }
+
+    /// Counts the records up to `end` that the consumer has jumped over after it was out of range.
+    fn count_jump(&self, partition: &Partition, end: Offset) {
+        let client = self.client;
+        let asked = partition.to_felix(self.asked.offset);
+        if let Some(jumped) = asked.and_then(|asked| client.overtaken.resume(partition.key(), asked)) {
+            let to = jumped.end.min(end).max(jumped.start);
+            let gap = Gap {
+                from: jumped.start,
+                to: Some(to),
+                reason: GapReason::NotKept,
+                lost: Lost::AtMost(jumped.start.distance_to(to)),
+            };
+            partition.reader.count_gap(&client.broker, &client.session, gap);
+        }
     }
 
     /// Returns the offsets that this consumer may read.
@@ -425,6 +465,9 @@ impl<'a> Reading<'a> {
     }
 
     pub(super) fn finish(mut self) -> Fetched {
+        if self.partition.is_ok() && (self.has_caught_up || self.has_advanced()) {
+            self.client.overtaken.note_read();
+        }
         if let Ok(partition) = self.partition
             && self.has_caught_up
         {

@@ -1,8 +1,8 @@
-//! The bounded table of the subscribers that have lost records lately. It has no IO and no clock.
+//! The bounded table of the subscribers and groups that have lost records lately. It has no IO and no clock.
 
 use std::{
     cmp::Reverse,
-    collections::BTreeMap,
+    collections::{BTreeMap, BTreeSet},
     net::{IpAddr, SocketAddr},
     time::{Duration, Instant},
 };
@@ -21,6 +21,9 @@ const PROTECTED_FOR: Duration = Duration::from_secs(3600);
 const RECENT: Duration = Duration::from_secs(15 * 60);
 /// Minimum time between two lines of the log for one row.
 const LOG_INTERVAL: Duration = Duration::from_secs(60);
+/// Maximum number of members that the row of a group names.
+pub(in crate::auth) const MAX_MEMBERS: usize = 8;
+const REASONS: [&str; 4] = ["drop_new", "drop_old", "not_kept", "damaged"];
 
 /// A client as lists and the log name it.
 #[derive(Clone)]
@@ -33,7 +36,7 @@ pub(in crate::auth) struct Identified {
 
 impl Identified {
     /// The port is left out, so that a client which reconnects keeps its row.
-    fn key(&self) -> (IpAddr, &Option<String>, &Option<String>, &str) {
+    pub(in crate::auth) fn key(&self) -> (IpAddr, &Option<String>, &Option<String>, &str) {
         (self.address.ip(), &self.pod, &self.who, &self.agent)
     }
 }
@@ -42,27 +45,47 @@ impl Identified {
 pub(in crate::auth) struct Event<'a> {
     pub(in crate::auth) client: Identified,
     pub(in crate::auth) stream: &'a str,
+    /// The name of its subscription.
+    pub(in crate::auth) name: Option<&'a str>,
     pub(in crate::auth) reason: &'static str,
     pub(in crate::auth) records: u64,
     /// All that its connection has lost.
     pub(in crate::auth) records_of_connection: u64,
 }
 
+/// A group has lost further records, or is overtaken.
+pub(super) struct GroupEvent<'a> {
+    pub(super) stream: String,
+    pub(super) group: String,
+    pub(super) members: &'a [Identified],
+    pub(super) reason: &'static str,
+    pub(super) records: u64,
+    /// See [`Row::overtaken`].
+    pub(super) overtaken: u64,
+}
+
 /// Each lost record is in exactly one row, until that expires.
 #[derive(Default)]
 pub(in crate::auth) struct LossTable {
-    /// Sorted by [`Row::group`].
+    /// Sorted by [`Row::cause`].
     rows: Vec<Row>,
     /// The sums of the rows that had to make way.
     sums: Vec<Row>,
 }
 
 struct Row {
-    /// `None` in a sum.
+    /// `None` for a group, and in a sum.
     client: Option<Identified>,
+    group: Option<String>,
+    /// See [`Loss::members`].
+    members: BTreeSet<String>,
+    who_of_members: Option<String>,
     stream: String,
     reason: &'static str,
     records: u64,
+    /// The records that are gone ahead of a group, and whose gap no member has got yet. They are found anew each time instead of being
+    /// added up, because each later leader of the shard finds them too.
+    overtaken: u64,
     /// With this, a client that has had to make way comes back with its whole weight.
     records_of_connection: u64,
     first: Instant,
@@ -72,7 +95,51 @@ struct Row {
 }
 
 impl Row {
-    fn group(&self) -> (&str, &'static str) {
+    fn new(stream: &str, reason: &'static str, now: Instant) -> Self {
+        Self {
+            client: None,
+            group: None,
+            members: BTreeSet::new(),
+            who_of_members: None,
+            stream: stream.to_owned(),
+            reason,
+            records: 0,
+            overtaken: 0,
+            records_of_connection: 0,
+            first: now,
+            last: now,
+            logged_at: None,
+            logged_records: 0,
+        }
+    }
+
+    /// `None` if the loss has expired in the `age` of its list, or has an unknown reason.
+    fn restored(loss: Loss, age: Duration, now: Instant) -> Option<Self> {
+        let reason = REASONS.into_iter().find(|reason| *reason == loss.reason)?;
+        let time = |seconds| now.checked_sub(age.checked_add(Duration::from_secs(seconds))?);
+        let last = time(loss.last_seconds_ago).filter(|last| now - *last < KEPT_FOR)?;
+        Some(Self {
+            client: loss.address.map(|address| Identified {
+                pod: loss.pod,
+                who: loss.who.clone(),
+                address,
+                agent: loss.agent,
+            }),
+            group: loss.group,
+            members: loss.members,
+            who_of_members: loss.who,
+            records: loss.lost_records,
+            logged_records: loss.lost_records,
+            first: time(loss.first_seconds_ago).unwrap_or(last),
+            ..Self::new(&loss.stream, reason, last)
+        })
+    }
+
+    const fn total(&self) -> u64 {
+        self.records + self.overtaken
+    }
+
+    fn cause(&self) -> (&str, &'static str) {
         (&self.stream, self.reason)
     }
 
@@ -80,12 +147,14 @@ impl Row {
         let client = self.client.as_ref();
         Loss {
             pod: client.and_then(|client| client.pod.clone()),
-            who: client.and_then(|client| client.who.clone()),
+            who: client.map_or(&self.who_of_members, |client| &client.who).clone(),
             address: client.map(|client| client.address),
             agent: client.map(|client| client.agent.clone()).unwrap_or_default(),
+            group: self.group.clone(),
+            members: self.members.clone(),
             stream: self.stream.clone(),
             reason: self.reason.to_owned(),
-            lost_records: self.records,
+            lost_records: self.total(),
             first_seconds_ago: (now - self.first).as_secs(),
             last_seconds_ago: (now - self.last).as_secs(),
             connected: false,
@@ -94,45 +163,99 @@ impl Row {
 }
 
 impl LossTable {
+    /// The table that [`Self::to_keep`] has described `age` ago.
+    pub(super) fn restored(losses: Vec<Loss>, age: Duration, now: Instant) -> Self {
+        let all = losses
+            .into_iter()
+            .filter_map(|loss| Row::restored(loss, age, now));
+        let (mut rows, mut sums): (Vec<_>, Vec<_>) =
+            all.partition(|row| row.client.is_some() || row.group.is_some());
+        rows.truncate(MAX_ROWS);
+        sums.truncate(MAX_ROWS + REASONS.len());
+        rows.sort_by(|one, other| one.cause().cmp(&other.cause()));
+        Self { rows, sums }
+    }
+
     pub(in crate::auth) fn record(&mut self, event: Event<'_>, now: Instant) {
-        let group = (event.stream, event.reason);
-        let key = Some(event.client.key());
-        let is_own = |row: &&mut Row| row.client.as_ref().map(Identified::key) == key && row.group() == group;
-        if let Some(row) = self.rows.iter_mut().find(is_own) {
-            row.client = Some(event.client);
+        let row = self.row(Some(&event.client), event.name, (event.stream, event.reason), now);
+        row.client = Some(event.client);
+        row.records += event.records;
+        row.records_of_connection = event.records_of_connection;
+        row.last = now;
+    }
+
+    /// The groups that the `events` do not show as overtaken no longer are.
+    pub(super) fn record_groups(&mut self, events: &[GroupEvent<'_>], now: Instant) {
+        for row in self.rows.iter_mut().filter(|row| row.overtaken > 0) {
+            let is_own = |event: &GroupEvent<'_>| {
+                row.stream == event.stream && row.group.as_ref() == Some(&event.group)
+            };
+            if !events.iter().any(|event| event.overtaken > 0 && is_own(event)) {
+                row.overtaken = 0;
+            }
+        }
+        for event in events {
+            let row = self.row(None, Some(&event.group), (&event.stream, event.reason), now);
+            if event.records > 0 || event.overtaken > row.overtaken {
+                row.last = now;
+            }
             row.records += event.records;
-            row.records_of_connection = event.records_of_connection;
-            row.last = now;
-            return;
+            if event.overtaken > 0 {
+                row.overtaken = event.overtaken;
+            }
+            if let Some(member) = event.members.first() {
+                row.who_of_members.clone_from(&member.who);
+                let name = |member: &Identified| {
+                    member
+                        .pod
+                        .clone()
+                        .unwrap_or_else(|| member.address.ip().to_string())
+                };
+                row.members = event.members.iter().map(name).collect();
+            }
+        }
+        self.rows.retain(|row| row.total() > 0);
+    }
+
+    /// Adds the row if it is missing.
+    fn row(
+        &mut self,
+        client: Option<&Identified>,
+        group: Option<&str>,
+        cause: (&str, &'static str),
+        now: Instant,
+    ) -> &mut Row {
+        let key = client.map(Identified::key);
+        let is_own = |row: &Row| {
+            row.client.as_ref().map(Identified::key) == key
+                && row.group.as_deref() == group
+                && row.cause() == cause
+        };
+        if let Some(index) = self.rows.iter().position(is_own) {
+            return &mut self.rows[index];
         }
         if self.rows.len() >= MAX_ROWS {
             self.make_room(now);
         }
         let row = Row {
-            client: Some(event.client),
-            stream: event.stream.to_owned(),
-            reason: event.reason,
-            records: event.records,
-            records_of_connection: event.records_of_connection,
-            first: now,
-            last: now,
-            logged_at: None,
-            logged_records: 0,
+            group: group.map(str::to_owned),
+            ..Row::new(cause.0, cause.1, now)
         };
-        let index = self.rows.partition_point(|row| row.group() < group);
+        let index = self.rows.partition_point(|row| row.cause() < cause);
         self.rows.insert(index, row);
+        &mut self.rows[index]
     }
 
     /// Adds one row to its sum: an old one, or else the smallest of the stream with the most rows. So a crowd displaces only itself.
     fn make_room(&mut self, now: Instant) {
-        let groups = self.rows.chunk_by(|one, other| one.group() == other.group());
-        let ranks = groups.flat_map(|group| {
-            group.iter().map(|row| {
+        let chunks = self.rows.chunk_by(|one, other| one.cause() == other.cause());
+        let ranks = chunks.flat_map(|chunk| {
+            chunk.iter().map(|row| {
                 let is_protected = now - row.last < PROTECTED_FOR;
                 (
                     is_protected,
-                    Reverse(group.len()),
-                    row.records.max(row.records_of_connection),
+                    Reverse(chunk.len()),
+                    row.total().max(row.records_of_connection),
                 )
             })
         });
@@ -140,15 +263,21 @@ impl LossTable {
             return;
         };
         let mut row = self.rows.remove(index);
-        if self.sums.len() >= MAX_ROWS && self.sums.iter().all(|sum| sum.group() != row.group()) {
+        if self.sums.len() >= MAX_ROWS && self.sums.iter().all(|sum| sum.cause() != row.cause()) {
             OTHERS.clone_into(&mut row.stream);
         }
-        if let Some(sum) = self.sums.iter_mut().find(|sum| sum.group() == row.group()) {
+        if let Some(sum) = self.sums.iter_mut().find(|sum| sum.cause() == row.cause()) {
             sum.records += row.records;
             sum.first = sum.first.min(row.first);
             sum.last = sum.last.max(row.last);
-        } else {
-            self.sums.push(Row { client: None, ..row });
+        } else if row.records > 0 {
+            self.sums.push(Row {
+                records: row.records,
+                first: row.first,
+                logged_at: row.logged_at,
+                logged_records: row.logged_records.min(row.records),
+                ..Row::new(&row.stream, row.reason, row.last)
+            });
         }
     }
 
@@ -161,10 +290,20 @@ impl LossTable {
             .collect()
     }
 
+    /// What the next process needs. It finds the overtaken groups itself.
+    pub(super) fn to_keep(&self, now: Instant) -> Vec<Loss> {
+        let rows = self.rows.iter().chain(&self.sums).filter(|row| row.records > 0);
+        let kept = |row: &Row| Loss {
+            lost_records: row.records,
+            ..row.loss(now)
+        };
+        rows.map(kept).collect()
+    }
+
     /// Removes the rows that have expired, and returns those that the log should show now.
     pub(in crate::auth) fn take_due(&mut self, now: Instant, most: usize) -> Vec<Loss> {
         for rows in [&mut self.rows, &mut self.sums] {
-            rows.retain(|row| now - row.last < KEPT_FOR);
+            rows.retain(|row| now - row.last < KEPT_FOR || row.overtaken > 0);
         }
         self.take(now, most, LOG_INTERVAL)
     }
@@ -177,14 +316,14 @@ impl LossTable {
     /// Those with the most records that the log has not shown come first.
     fn take(&mut self, now: Instant, most: usize, interval: Duration) -> Vec<Loss> {
         let is_due = |row: &&mut Row| {
-            row.records > row.logged_records && row.logged_at.is_none_or(|time| now - time >= interval)
+            row.total() > row.logged_records && row.logged_at.is_none_or(|time| now - time >= interval)
         };
         let mut due = Vec::from_iter(self.rows.iter_mut().chain(&mut self.sums).filter(is_due));
-        due.sort_by_key(|row| Reverse(row.records - row.logged_records));
+        due.sort_by_key(|row| Reverse(row.total() - row.logged_records));
         let mut losses = Vec::new();
         for row in due.into_iter().take(most) {
             row.logged_at = Some(now);
-            row.logged_records = row.records;
+            row.logged_records = row.total();
             losses.push(row.loss(now));
         }
         losses
@@ -196,13 +335,25 @@ pub(in crate::auth) fn merge(losses: impl IntoIterator<Item = Loss>) -> Vec<Loss
     let mut merged = BTreeMap::new();
     for loss in losses {
         let ip = loss.address.map(|address| address.ip());
-        let client = (loss.pod.clone(), loss.who.clone(), ip, loss.agent.clone());
-        let key = (loss.stream.clone(), loss.reason.clone(), client);
+        let client = ip.map(|ip| (loss.pod.clone(), loss.who.clone(), ip, loss.agent.clone()));
+        let key = (
+            loss.stream.clone(),
+            loss.reason.clone(),
+            loss.group.clone(),
+            client,
+        );
         let add = |sum: &mut Loss| {
             sum.lost_records += loss.lost_records;
             sum.first_seconds_ago = sum.first_seconds_ago.max(loss.first_seconds_ago);
             sum.last_seconds_ago = sum.last_seconds_ago.min(loss.last_seconds_ago);
             sum.connected |= loss.connected;
+            sum.who = sum.who.take().or_else(|| loss.who.clone());
+            sum.members = sum
+                .members
+                .union(&loss.members)
+                .take(MAX_MEMBERS)
+                .cloned()
+                .collect();
         };
         merged.entry(key).and_modify(add).or_insert(loss);
     }
@@ -217,95 +368,4 @@ pub(in crate::auth) fn merge(losses: impl IntoIterator<Item = Loss>) -> Vec<Loss
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn event<'a>(pod: &str, port: u16, stream: &'a str, records: u64) -> Event<'a> {
-        Event {
-            client: Identified {
-                pod: Some(pod.to_owned()),
-                who: Some("shop/default".to_owned()),
-                address: ([10, 0, 0, 1], port).into(),
-                agent: String::new(),
-            },
-            stream,
-            reason: "drop_new",
-            records,
-            records_of_connection: records,
-        }
-    }
-
-    fn pods(losses: &[Loss]) -> Vec<(&str, u64)> {
-        let named = losses
-            .iter()
-            .filter_map(|loss| Some((loss.pod.as_deref()?, loss.lost_records)));
-        named.collect()
-    }
-
-    #[test]
-    fn a_pod_has_one_row_across_reconnects_and_brokers_and_recent_losers_come_first() {
-        let start = Instant::now();
-        let now = start + 2 * RECENT;
-        let (mut one, mut other) = (LossTable::default(), LossTable::default());
-        one.record(event("earlier", 1, "prices", 900), start);
-        one.record(event("b", 1, "prices", 6), now);
-        for port in 1..=5 {
-            one.record(event("a", port, "prices", 1), now);
-        }
-        other.record(event("a", 9, "prices", 2), start);
-        assert_eq!(one.rows.len(), 3);
-        let merged = merge([one.list(now), other.list(now)].concat());
-        assert_eq!(pods(&merged), [("a", 7), ("b", 6), ("earlier", 900)]);
-        assert_eq!(
-            (merged[0].first_seconds_ago, merged[0].last_seconds_ago),
-            (1800, 0)
-        );
-        one.take_due(start + KEPT_FOR, 0);
-        assert_eq!(one.rows.len(), 2);
-    }
-
-    #[test]
-    fn a_crowd_displaces_neither_the_worst_loser_nor_that_of_another_stream_and_the_sum_stays() {
-        let now = Instant::now();
-        let mut table = LossTable::default();
-        table.record(event("worst", 1, "prices", 50), now);
-        table.record(event("elsewhere", 1, "alarms", 1), now);
-        for number in 0..700 {
-            table.record(event(&number.to_string(), 1, "prices", 10), now);
-        }
-        let losses = table.list(now);
-        assert_eq!(losses.len(), MAX_ROWS + 1);
-        assert!(pods(&losses).contains(&("worst", 50)) && pods(&losses).contains(&("elsewhere", 1)));
-        assert_eq!(losses.iter().map(|loss| loss.lost_records).sum::<u64>(), 7051);
-    }
-
-    #[test]
-    fn the_sums_of_many_streams_are_bounded_too() {
-        let now = Instant::now();
-        let mut table = LossTable::default();
-        for number in 0..2 * MAX_ROWS + 3 {
-            table.record(event("a", 1, &number.to_string(), 1), now);
-        }
-        let losses = merge(table.list(now));
-        assert_eq!(losses.len(), 2 * MAX_ROWS + 1);
-        assert_eq!((losses[0].stream.as_str(), losses[0].lost_records), (OTHERS, 3));
-    }
-
-    #[test]
-    fn the_log_gets_the_largest_loss_first_and_each_row_once_a_minute_until_it_has_the_total() {
-        let start = Instant::now();
-        let mut table = LossTable::default();
-        table.record(event("small", 1, "prices", 1), start);
-        table.record(event("large", 1, "prices", 5), start);
-        assert_eq!(pods(&table.take_due(start, 1)), [("large", 5)]);
-        table.record(event("large", 2, "prices", 5), start);
-        assert_eq!(pods(&table.take_due(start, 9)), [("small", 1)]);
-        assert_eq!(pods(&table.take_due(start + LOG_INTERVAL, 9)), [("large", 10)]);
-        table.record(event("large", 3, "prices", 1), start + LOG_INTERVAL);
-        assert_eq!(
-            pods(&table.take_unlogged(start + LOG_INTERVAL, 9)),
-            [("large", 11)]
-        );
-        assert_eq!(table.take_due(start + 3 * LOG_INTERVAL, 9), []);
-    }
-}
+mod tests;

@@ -215,7 +215,7 @@ metrics! {
     "counter" "felix_kafka_requests_total" ["api"] "Requests of Kafka's clients";
     "counter" "felix_kafka_errors_total" ["api, error"] "Errors for partitions in the responses";
     "counter" "felix_kafka_gaps_total" ["reason"]
-        "Gaps that Kafka's consumers have passed without being told: damaged, former_incarnation, or not_kept for the unfinished records of a share group";
+        "Gaps that Kafka's consumers have passed without being told: damaged, former_incarnation, or not_kept for a consumer or a share group that was too slow";
     "counter" "felix_kafka_decompressed_batches_total" ["reason"]
         "Batches that Kafka's producers have compressed and that are stored uncompressed: compression_none if the stream lacks the field compression, compacted, scheduled or irregular";
     "gauge" "felix_kafka_groups_used_ratio" ["team"]

@@ -5,8 +5,8 @@ use std::sync::{
     atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
 };
 
-use felix_core::{Attach, AttachError, CursorId, Delivery, Shard};
-use felix_wire::{Gap, GapReason, Lost, Offset, SlowPolicy};
+use felix_core::{Attach, AttachError, CursorId, Delivery, Shard, dropped_in};
+use felix_wire::{Offset, SlowPolicy};
 
 use super::{Ended, ShardHandle};
 
@@ -106,13 +106,5 @@ impl Attached {
 impl Drop for Attached {
     fn drop(&mut self) {
         self.detach();
-    }
-}
-
-const fn dropped_in(gap: Gap) -> u64 {
-    if let (GapReason::DropNew | GapReason::DropOld, Lost::Exactly(records)) = (gap.reason, gap.lost) {
-        records
-    } else {
-        0
     }
 }
