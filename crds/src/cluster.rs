@@ -350,11 +350,12 @@ impl FelixClusterSpec {
         self.config.memory_budget_bytes.or(limit.map(|limit| limit / 2))
     }
 
-    /// A budget that does not fit into the default memory limit raises that to twice the budget.
+    /// With `resources`, the default memory limit rises to twice the budget. Without, a rule keeps the budget below it.
     fn default_resources(&self) -> ResourceSpec {
         let mut defaults = ResourceSpec::default();
         if let Some(budget) = self.config.memory_budget_bytes
-            && defaults.memory_limit(&defaults) <= Some(budget)
+            && self.resources.is_some()
+            && defaults.memory_limit(&defaults) < Some(budget.saturating_mul(2))
         {
             let limit = ByteQuantity::new(budget.saturating_mul(2).to_string());
             defaults.limits.get_or_insert_default().memory = Some(limit);

@@ -270,6 +270,8 @@ fn additions_to_pods_that_collide_or_reach_the_node_are_refused() {
     for (pointer, value, message) in [
         ("/env", env("FELIX_ALLOW_ANONYMOUS"), "without FELIX_"),
         ("/env", env("OPTIONAL_FELIX_ALLOW_ANONYMOUS"), "without FELIX_"),
+        ("/volumeMounts", mount("extra", "/lib64"), "its libraries"),
+        ("/volumeMounts", mount("extra", "/usr/lib/extra"), "its libraries"),
         ("/env", env("POD_IP"), "the operator sets"),
         ("/env", json!([{ "name": "A", "valueFrom": {} }]), "exactly one"),
         (
@@ -324,11 +326,16 @@ fn additions_to_pods_that_collide_or_reach_the_node_are_refused() {
 fn the_default_memory_limit_has_room_for_the_budget() {
     let spec = with(small(), "/resources", json!({ "requests": { "cpu": 1 } }));
     assert_eq!(cluster(&spec).spec.memory_budget(), Some(512 << 20));
-    let large = cluster(&with(spec, "/config", json!({ "memoryBudgetBytes": "3Gi" })));
-    assert_eq!(
-        json!(large.spec.broker_resources().unwrap())["limits"]["memory"],
-        "6Gi"
-    );
+    for (spec, budget, limit) in [
+        (spec.clone(), "3Gi", "6Gi"),
+        (spec.clone(), "1000Mi", "2000Mi"),
+        (spec, "256Mi", "1Gi"),
+        (small(), "1000Mi", "1Gi"),
+    ] {
+        let sized = cluster(&with(spec, "/config", json!({ "memoryBudgetBytes": budget })));
+        let resources = json!(sized.spec.broker_resources().unwrap());
+        assert_eq!(resources["limits"]["memory"], limit, "{budget}");
+    }
 }
 
 #[test]
@@ -1155,5 +1162,24 @@ fn too_many_bytes_for_a_team_are_named_and_leave_the_cluster_valid() {
             object.spec.teams[0].check_ranges().unwrap_err(),
             "budget.disk: write bytes from 0 to 1Pi"
         );
+    }
+}
+
+#[test]
+fn a_stored_cluster_with_additions_is_read_whole() {
+    let stored: Value = serde_yaml::from_str(include_str!("samples/cluster-with-additions.yaml")).unwrap();
+    let read: FelixCluster = serde_json::from_value(stored.clone()).unwrap();
+    check_update(&read, &read).unwrap();
+    assert_eq!(json!(read.status), stored["status"]);
+    for field in [
+        "env",
+        "volumes",
+        "volumeMounts",
+        "scheduling",
+        "resources",
+        "restartApproval",
+        "udpBuffers",
+    ] {
+        assert_eq!(json!(read.spec)[field], stored["spec"][field], "{field}");
     }
 }

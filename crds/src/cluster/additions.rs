@@ -220,15 +220,15 @@ pub struct VolumeMountSpec {
     /// Name of an entry of volumes.
     #[schemars(length(min = 1, max = 63))]
     pub name: String,
-    /// An absolute path. It may not be in or above /etc/felix, /var/lib/felix or /usr/local/bin, nor in /dev, /proc or /sys.
+    /// An absolute path. It may not be in or above /etc/felix, /var/lib/felix, /usr/local/bin or /usr/lib, nor in /lib, /lib64, /dev, /proc or /sys.
     #[schemars(length(min = 1, max = 253))]
     #[x_kube(validation = Rule::new("self.matches('^(/[^/:]+)+/?$') && !self.matches('/[.][.]?(/|$)')").message(
         "mountPath: write an absolute path such as /mnt/extra, without '.', '..' or empty parts"
     ))]
     #[x_kube(validation = Rule::new(
-        "!self.matches('^/(etc/felix|var/lib/felix|usr/local/bin|dev|proc|sys)(/|$)') && !self.matches('^/(etc|var|var/lib|usr|usr/local)/?$')"
+        "!self.matches('^/(etc/felix|var/lib/felix|usr/local/bin|(usr/)?lib(64)?|dev|proc|sys)(/|$)') && !self.matches('^/(etc|var|var/lib|usr|usr/local)/?$')"
     ).message(
-        "mountPath: choose a path such as /mnt/extra; the broker needs /etc/felix, /var/lib/felix, /usr/local/bin, /dev, /proc and /sys"
+        "mountPath: choose a path such as /mnt/extra; the broker needs /etc/felix, /var/lib/felix, /usr/local/bin, its libraries, /dev, /proc and /sys"
     ))]
     pub mount_path: String,
     /// The file or directory of the volume to mount. By default all of it.
