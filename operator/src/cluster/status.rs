@@ -122,10 +122,12 @@ fn findings(
     let ready = ready.unwrap_or_else(|| readiness(cluster, state, &health));
     let ready = membership::readiness(ready, connected.as_ref(), observed, cluster);
     let ready = shards::readiness(ready, cluster, state);
+    let pending = pending(cluster, &state.workload);
+    let ready = authentication::readiness(ready, applied.as_ref(), state, pending.is_some());
     let progressing = progress(observed, state, &health, change);
     let progressing = shards::progress(progressing, observed, cluster, state);
     let mut findings = vec![
-        with_open_services(authentication::readiness(ready, applied.as_ref(), state), cluster),
+        with_open_services(ready, cluster),
         storage::progress(progressing, &storage),
         health.available(),
         storage,
@@ -170,7 +172,7 @@ fn findings(
     let is_restart_held = matches!(state.outcomes.restart, RestartStep::Wait(_))
         && state.workload.pods.iter().all(restart::is_ready);
     let borrows_reason = summary::name_worst_problem(&mut findings, health.is_planned(), is_restart_held);
-    if let Some(pending) = pending(cluster, &state.workload) {
+    if let Some(pending) = pending {
         approval::report(&mut findings, cluster, &pending);
     }
     (findings, borrows_reason)

@@ -22,7 +22,7 @@ use crate::{
 
 /// Parts of a pod that are compared as a whole, each with the field of the spec that users know it by.
 const PARTS: [(&str, &str); 7] = [
-    ("resources", "/spec/containers/0/resources"),
+    ("resources.limits", "/spec/containers/0/resources/limits"),
     ("variables", "/spec/containers/0/env"),
     ("ports", "/spec/containers/0/ports"),
     ("peers", "/spec/containers/0/args"),
@@ -31,7 +31,8 @@ const PARTS: [(&str, &str); 7] = [
     ("nodeSelector", "/spec/nodeSelector"),
 ];
 /// Parts to which Kubernetes adds, so only what the template has is compared.
-const EXTENDED_PARTS: [(&str, &str); 5] = [
+const EXTENDED_PARTS: [(&str, &str); 6] = [
+    ("resources.requests", "/spec/containers/0/resources/requests"),
     ("volumes", "/spec/volumes"),
     ("labels", "/metadata/labels"),
     ("podSecurityContext", "/spec/securityContext"),
@@ -91,7 +92,9 @@ impl Pending<'_> {
         }
         for (name, pointer) in EXTENDED_PARTS {
             let [old, new] = both(pointer);
-            changes.extend((!new.is_null() && difference(old, new).is_some()).then(|| name.to_owned()));
+            // The name of a list says by which key its entries are matched.
+            let differs = difference(&json!({ name: old }), &json!({ name: new })).is_some();
+            changes.extend((!new.is_null() && differs).then(|| name.to_owned()));
         }
         let annotations = self
             .template

@@ -1,11 +1,11 @@
-//! Lets Ready and Progressing say that a restart waits for its approval. Pure.
+//! Lets the conditions say that a restart waits for its approval. Pure.
 //!
 //! A cluster that serves stays ready meanwhile. The wait is intended and may take days, so neither Helm, Flux nor an alert should
 //! take it for a failure.
 
 use felix_crds::{ConditionStatus, Finding, Reason, StallPolicy};
 
-use super::{PROGRESSING, READY};
+use super::{PROGRESSING, READY, health::AVAILABLE};
 use crate::{
     cluster::{build::has_peers, restarts::approval::Pending, validated::ValidatedCluster},
     k8s::names::APPROVED_REVISION,
@@ -28,6 +28,12 @@ pub(super) fn report(findings: &mut [Finding], cluster: &ValidatedCluster, pendi
             (READY, Reason::Serving) | (PROGRESSING, Reason::Settled | Reason::PendingRestart) => true,
             (READY | PROGRESSING, reason) if holds_scaling => reason.stall_policy() == StallPolicy::Passing,
             (PROGRESSING, _) => false,
+            (READY | AVAILABLE, _) => continue,
+            (_, Reason::Restarting) => {
+                finding.reason = Reason::AwaitingApproval;
+                finding.message += ". That restart waits for your approval; see condition Progressing";
+                continue;
+            }
             _ => continue,
         };
         if is_replaced {

@@ -79,20 +79,24 @@ pub(super) fn finding(
     })
 }
 
-/// A cluster is ready only once its broker has confirmed the rules, so that a user can wait for a revocation.
-pub(super) fn readiness(ready: Finding, applied: Option<&Finding>, state: &ClusterState) -> Finding {
+/// A cluster is ready only once its broker has confirmed the rules, so that a user can wait for a revocation. Brokers that await the
+/// approval of their restart for the type None already admit everybody.
+pub(super) fn readiness(
+    ready: Finding,
+    applied: Option<&Finding>,
+    state: &ClusterState,
+    awaits_approval: bool,
+) -> Finding {
     let trouble = state
         .outcomes
         .authentication
         .as_ref()
         .and_then(|applied| applied.trouble.as_ref());
-    let is_harmless = matches!(
-        trouble,
-        Some(Trouble::KeysUnreadable {
-            refuses_all_pods: false,
-            ..
-        })
-    );
+    let is_harmless = match trouble {
+        Some(Trouble::KeysUnreadable { refuses_all_pods, .. }) => !refuses_all_pods,
+        Some(Trouble::AwaitsRestart) => awaits_approval,
+        _ => false,
+    };
     let holds = |finding: &Finding| finding.status == ConditionStatus::True;
     match applied {
         Some(applied) if holds(&ready) && !holds(applied) && !is_harmless => {
@@ -117,7 +121,7 @@ fn explain(trouble: &Trouble, names: &ClusterNames) -> (Reason, String) {
         ),
         Trouble::AwaitsRestart => (
             Reason::Restarting,
-            "the brokers restart for the type None. Until then they have the type Audit, which admits everybody too".to_owned(),
+            "the brokers have the type Audit, which admits everybody too, and get the type None with their restart".to_owned(),
         ),
         Trouble::KeysUnreadable { failure, refuses_all_pods } => {
             let effect = if *refuses_all_pods { "no pod can authenticate" } else { "the broker gets no new keys" };

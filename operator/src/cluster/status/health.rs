@@ -125,7 +125,7 @@ impl Health {
         if (was_starting || scales_up) && !(health.away.is_empty() && health.has_majority) {
             health.planned = Some(PlannedAbsence::Start);
         } else if !scales_up && health.is_restarting(before, state, observed.cluster.spec.paused) {
-            health.planned = Some(PlannedAbsence::Restart(health.restart_progress(state)));
+            health.planned = Some(PlannedAbsence::Restart(health.restart_progress(cluster, state)));
         }
         health
     }
@@ -182,9 +182,14 @@ impl Health {
         is_due && is_explained && !is_held && !pods.iter().any(workload::is_stuck)
     }
 
-    fn restart_progress(&self, state: &ClusterState) -> String {
-        let starting = self.away.iter().filter(|pod| !self.outdated.contains(pod));
-        let restarted = self.wanted - self.outdated.len() - starting.count();
+    fn restart_progress(&self, cluster: &ValidatedCluster, state: &ClusterState) -> String {
+        // Unlike `self.outdated`, these include the pods that wait for an approval.
+        let outdated: Vec<String> = restart::outdated(&state.workload)
+            .map(ResourceExt::name_any)
+            .collect();
+        let is_restarted =
+            |pod: &String| cluster.keeps(pod) && !outdated.contains(pod) && !self.away.contains(pod);
+        let restarted = cluster.pods().filter(is_restarted).count();
         let step = match (self.away.first(), &state.outcomes.restart) {
             (Some(pod), _) => format!("pod {pod} is restarting"),
             (None, RestartStep::Restart(pod)) => format!("pod {} is restarting", pod.name_any()),

@@ -178,6 +178,8 @@ fn each_size_that_is_asked_for_is_compared_with_every_broker() {
         let found = condition(&status, "UdpBuffersGranted");
         assert_eq!((found.status, found.reason.as_str()), expected, "{asked}");
         assert_eq!(status.granted_udp_buffers.as_deref(), Some("4Mi/8Mi"));
+        let names_sending = found.reason == "Clamped" && asked.get("sendBytes").is_some();
+        assert_eq!(found.message.contains("wmem_max"), names_sending, "{asked}");
     }
 }
 

@@ -80,8 +80,18 @@ const fn buffers(broker: &BrokerStatus) -> [BufferStatus; 2] {
 }
 
 fn clamped(cluster: &ValidatedCluster, broker: &BrokerStatus) -> Finding {
+    let sizes = ["rmem_max", "wmem_max"].into_iter().zip(buffers(broker));
+    let wanted: Vec<_> = sizes
+        .zip(cluster.udp_buffers.asked())
+        .filter_map(|((limit, buffer), asked)| asked.map(|_| (limit, buffer.asked_bytes)))
+        .collect();
+    let limits = Vec::from_iter(
+        wanted
+            .iter()
+            .map(|(limit, bytes)| format!("net.core.{limit} to {bytes}")),
+    );
+    let asked = wanted.iter().map(|(_, bytes)| *bytes).max().unwrap_or_default();
     let buffers = &broker.udp_buffers;
-    let asked = buffers.receive.asked_bytes.max(buffers.send.asked_bytes);
     let tuner = match cluster.tuner_max_bytes.filter(|max| *max < asked) {
         Some(max) => {
             format!("the node tuner stops at {max}: raise the chart's nodeTuner.maxBytes, or ask for less")
@@ -90,15 +100,13 @@ fn clamped(cluster: &ValidatedCluster, broker: &BrokerStatus) -> Finding {
     };
     let message = format!(
         "pod {} asked for {} bytes to receive and was granted {}. It asked for {} bytes to send and was granted {}. Raise \
-         net.core.rmem_max to {} and net.core.wmem_max to {} on its node ({tuner}). The brokers then get the larger buffers without \
-         a restart",
+         {} on its node ({tuner}). The brokers then get the larger buffers without a restart",
         broker.pod,
         buffers.receive.asked_bytes,
         buffers.receive.granted_bytes,
         buffers.send.asked_bytes,
         buffers.send.granted_bytes,
-        buffers.receive.asked_bytes,
-        buffers.send.asked_bytes,
+        limits.join(" and "),
     );
     Finding::no(UDP_BUFFERS_GRANTED, Reason::Clamped, message)
 }

@@ -17,8 +17,9 @@ const TRANSIENT: [Reason; 8] = [
     Reason::WaitingForBrokers,
 ];
 /// Reasons that result from a user's request.
-const REQUESTED: [Reason; 10] = [
+const REQUESTED: [Reason; 11] = [
     Reason::AddingShards,
+    Reason::AwaitingApproval,
     Reason::CorrectingStorage,
     Reason::Recovering,
     Reason::Restarting,

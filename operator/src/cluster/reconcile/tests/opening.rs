@@ -56,6 +56,20 @@ async fn a_closed_cluster_admits_everybody_while_it_restarts_to_open() {
 }
 
 #[tokio::test]
+async fn a_cluster_is_ready_while_its_restart_to_open_awaits_approval() {
+    let served = closed("0.8.0").await;
+    served
+        .write(json!({ "authentication": { "type": "None" }, "restartApproval": "Manual" }))
+        .await;
+    assert_eq!(served.document()["type"], "audit");
+    assert_eq!(served.lab.state("Ready"), "True AwaitingApproval");
+    assert_eq!(
+        served.lab.state("AuthenticationApplied"),
+        "False AwaitingApproval"
+    );
+}
+
+#[tokio::test]
 async fn closing_restarts_nothing() {
     let served = served_by("0.8.0").await;
     let template = || served.lab.api.get(STATEFUL_SET).unwrap()["spec"].clone();
