@@ -82,6 +82,20 @@ async fn unknown_class(
     })
 }
 
+/// Whether Kubernetes has reported that a claim gets its volume only once a pod uses it.
+pub(crate) async fn has_awaited_consumer(
+    context: &Context,
+    claim: &PersistentVolumeClaim,
+) -> Result<bool, kube::Error> {
+    let about = About {
+        kind: "PersistentVolumeClaim",
+        uid: claim.uid(),
+        only: Some("WaitForFirstConsumer"),
+    };
+    let namespace = claim.namespace().unwrap_or_default();
+    Ok(last_event(context, &namespace, &about).await?.is_some())
+}
+
 /// A filter for events.
 struct About<'a> {
     kind: &'a str,

@@ -65,7 +65,9 @@ pub(super) async fn apply_all(
     let live = observed.workload.stateful_set.as_ref();
     let wanted = template::choose(live, cluster);
     let refusal = Box::pin(refusal(context, observed, cluster, &wanted)).await;
-    let kept = live.filter(|_| refusal.is_some()).and_then(template::keep);
+    let kept = live
+        .filter(|_| refusal.is_some())
+        .and_then(|live| template::keep(live, &wanted));
     // Further pods from the template of a single broker would each be a cluster of their own.
     let may_scale = kept
         .as_ref()
@@ -141,7 +143,11 @@ async fn refusal(
         .pods
         .iter()
         .find(|pod| restart::is_running(pod) && !restart::is_terminating(pod))?;
-    match admission::check(context, &observed.names, set, &wanted.pod, old).await {
+    let mut found = admission::check(context, &observed.names, set, &wanted.pod, old).await;
+    if matches!(found, Ok(Some(Objection::Unchecked(_)) | None)) {
+        found = admission::check_room(context, cluster, &observed.workload, &wanted.pod).await;
+    }
+    match found {
         Ok(Some(objection @ Objection::Refused(_))) => Some(objection.obstacle()),
         Ok(Some(Objection::Unchecked(_)) | None) => None,
         Err(error) => Some(Obstacle::from(&ReconcileError::from(error))),

@@ -5,4 +5,5 @@ pub(super) mod approval;
 pub(super) mod budget;
 pub(super) mod disruption;
 pub(super) mod restart;
+mod scheduling;
 pub(super) mod template;

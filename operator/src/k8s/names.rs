@@ -37,6 +37,7 @@ pub(crate) const SPEC_HASH: &str = "felix.dev/spec-hash";
 /// The Jobs of backups have that of their own template.
 pub(crate) const TEMPLATE_HASH: &str = "felix.dev/template-hash";
 /// On a FelixCluster: any new value restarts its brokers. On their pods: the value that they were created with.
+/// On its StatefulSet: a value that came while the template was refused.
 pub(crate) const RESTARTED_AT: &str = "felix.dev/restarted-at";
 /// On a FelixCluster: the revision of the pods whose restart is approved. On its StatefulSet: the one that came with a request for a restart.
 pub(crate) const APPROVED_REVISION: &str = "felix.dev/approved-revision";

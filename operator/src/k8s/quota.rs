@@ -1,6 +1,6 @@
-//! Decides whether a ResourceQuota has room for a pod once the pod that it replaces has gone. Pure.
+//! Decides whether a ResourceQuota has room for new pods once the pods that they replace have gone. Pure.
 //!
-//! A dry run cannot tell, because the old pod still counts then.
+//! A dry run cannot tell, because it tries one pod, and the old one still counts then.
 
 use k8s_openapi::{
     api::core::v1::{Container, PodSpec, ResourceQuota},
@@ -24,33 +24,53 @@ const UNITS: [(&str, f64); 12] = [
     ("Pi", 1_125_899_906_842_624e3),
 ];
 
-/// What the quota lacks if `new` takes the place of `old`. `new` has not been admitted, so it is assumed to get the same sidecars
-/// and defaults as `old`.
-pub(crate) fn shortage(quota: &ResourceQuota, old: &PodSpec, new: &PodSpec) -> Option<String> {
+/// What the quota lacks if `new` takes the place of each pod of `old`, in any order, and of `missing` pods that do not exist yet.
+pub(crate) fn shortage(
+    quota: &ResourceQuota,
+    old: &[&PodSpec],
+    missing: u32,
+    new: &PodSpec,
+) -> Option<String> {
     let status = quota.status.as_ref().filter(|_| covers(quota, new))?;
     status.hard.iter().flatten().find_map(|(resource, hard)| {
         let used = status.used.as_ref()?.get(resource)?;
-        let mut needed = 0.0;
-        let mut freed = 0.0;
-        if ["pods", "count/pods"].contains(&resource.as_str()) {
-            (needed, freed) = (1e3, 1e3);
-        }
-        for container in &new.containers {
-            let before = old.containers.iter().find(|old| old.name == container.name);
-            let before = before.and_then(|before| share(before, resource));
-            needed += share(container, resource).or(before).unwrap_or_default();
-            freed += before.unwrap_or_default();
-        }
-        let freed = if covers(quota, old) { freed } else { 0.0 };
-        (needed > 0.0 && thousandths(used)? - freed + needed > thousandths(hard)?).then(|| {
+        let needed = successor_share(old.first()?, new, resource);
+        let growths = old.iter().map(|old| {
+            let freed = if covers(quota, old) { successor_share(old, old, resource) } else { 0.0 };
+            successor_share(old, new, resource) - freed
+        });
+        let largest = growths.clone().reduce(f64::max)?;
+        // Missing pods matter only if they could take the room that a larger pod needs.
+        let growth = if largest > 0.0 {
+            growths.map(|growth| growth.max(0.0)).sum::<f64>() + needed * f64::from(missing)
+        } else {
+            largest
+        };
+        (needed > 0.0 && thousandths(used)? + growth > thousandths(hard)?).then(|| {
             format!(
-                "exceeded quota: {}, even without the old pod: {resource} is limited to {}, and {} are used",
+                "exceeded quota: {}, even without the old pods: {resource} is limited to {}, {} are used, and the new pods need more \
+                 than the rest",
                 quota.name_any(),
                 hard.0,
                 used.0
             )
         })
     })
+}
+
+/// What `new` would count towards an entry of a quota, in thousandths. It has not been admitted, so it is assumed to get the same
+/// sidecars and defaults as `old`.
+fn successor_share(old: &PodSpec, new: &PodSpec, entry: &str) -> f64 {
+    if ["pods", "count/pods"].contains(&entry) {
+        return 1e3;
+    }
+    let shares = old.containers.iter().filter_map(|before| {
+        let after = new.containers.iter().find(|after| after.name == before.name);
+        after
+            .and_then(|after| share(after, entry))
+            .or_else(|| share(before, entry))
+    });
+    shares.sum()
 }
 
 /// What a container counts towards an entry of a quota, in thousandths.
@@ -119,7 +139,8 @@ fn avoids_other_namespaces(pod: &PodSpec) -> bool {
     terms.any(|term| term.namespaces.is_some() || term.namespace_selector.is_some())
 }
 
-fn thousandths(quantity: &Quantity) -> Option<f64> {
+/// The value of a quantity in thousandths.
+pub(crate) fn thousandths(quantity: &Quantity) -> Option<f64> {
     let number = quantity.0.trim_end_matches(char::is_alphabetic);
     let (_, unit) = UNITS
         .iter()
@@ -155,10 +176,28 @@ mod tests {
         ] {
             let found = shortage(
                 &quota(&json!({}), entry, used, hard),
-                &pod("250m", None),
+                &[&pod("250m", None)],
+                0,
                 &pod(cpu, None),
             );
             assert_eq!(found.is_none(), fits, "{entry} {hard} {cpu}");
+        }
+    }
+
+    #[test]
+    fn there_must_be_room_for_all_pods_in_any_order() {
+        for (old, missing, new, hard, fits) in [
+            (["1", "1", "1"], 0, "2", "5", false),
+            (["1", "1", "1"], 0, "2", "6", true),
+            (["1", "1", "1"], 1, "2", "7", false),
+            (["1", "1", "1"], 1, "2", "8", true),
+            (["1", "1", "1"], 1, "500m", "3", true),
+            (["2", "500m", "500m"], 0, "1", "3", false),
+        ] {
+            let pods = old.map(|cpu| pod(cpu, None));
+            let quota = quota(&json!({}), "cpu", "3", hard);
+            let found = shortage(&quota, &pods.each_ref(), missing, &pod(new, None));
+            assert_eq!(found.is_none(), fits, "{old:?} {missing} {new} {hard}");
         }
     }
 
@@ -177,7 +216,7 @@ mod tests {
             (None, None, true),
         ] {
             assert_eq!(
-                shortage(&full, &pod("1", old), &pod("1", new)).is_none(),
+                shortage(&full, &[&pod("1", old)], 0, &pod("1", new)).is_none(),
                 fits,
                 "{old:?} {new:?}"
             );

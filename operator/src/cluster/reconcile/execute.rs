@@ -67,6 +67,9 @@ pub(super) async fn execute(
         Step::SyncTeams => {
             state.outcomes.teams = teams::sync(context, &observed.cluster, cluster, state).await
         }
+        Step::TrySuccessor(pod) => {
+            may_replace(context, observed, pod, state).await?;
+        }
         Step::ApplyBudget { wanted, fallback } => {
             state.outcomes.evictions = wanted.clone();
             state.outcomes.budget = budget::sync(context, observed, cluster, wanted, fallback).await?;

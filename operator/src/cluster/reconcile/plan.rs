@@ -38,6 +38,7 @@ use crate::cluster::{
         claim_annotations, expansion,
         lost_volumes::{self, Deletion},
         replacement::{self, Phase},
+        storage::is_lost,
     },
 };
 
@@ -62,7 +63,7 @@ pub(super) struct Inputs<'a> {
 /// The plan has two stages, because a restart and the disruption budget depend on the outcomes of the first.
 #[derive(Clone, Copy, Debug)]
 pub(super) enum Stage {
-    /// Membership and authentication, through the admin API. Then the external Service.
+    /// Membership and authentication, through the admin API. Then the external Service, and the dry run of the next pod.
     Brokers,
     /// The disruption budget, volumes and pods.
     Kubernetes,
@@ -85,6 +86,8 @@ pub(super) enum Step {
     PutLimits(Limits),
     /// Give the brokers the teams that the spec selects, and read what they use.
     SyncTeams,
+    /// Try the successor of this pod in a dry run, so that the disruption budget closes only for a restart that can happen.
+    TrySuccessor(Box<Pod>),
     /// Apply the disruption budget, or `fallback` if an admission policy prevents `wanted`.
     ApplyBudget { wanted: Evictions, fallback: Evictions },
     /// Expand the volume claims to the size in the spec. `refused_before` says whether the API server has already refused that for
@@ -195,6 +198,9 @@ fn broker_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     if cluster.external.is_some() {
         steps.push(Step::SyncExternalService { dry_run: paused });
     }
+    if inputs.applied.has_stateful_set {
+        steps.extend(next_of_roll(cluster, state).map(|pod| Step::TrySuccessor(Box::new(pod.clone()))));
+    }
     steps
 }
 
@@ -202,7 +208,15 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
     let cluster = inputs.cluster;
     let object = &inputs.observed.cluster;
     let replaced = replacement_phase(inputs, state);
-    let restart = next_restart(inputs, state, &replaced);
+    let held = next_of_roll(cluster, state).and_then(|pod| hold(inputs, state, pod));
+    // A restart may be held for days, and node drains must go on meanwhile.
+    let (restart, is_restarting) = if let Some(why) = held {
+        (RestartStep::Wait(why), false)
+    } else {
+        let restart = next_restart(inputs, state, &replaced);
+        let is_restarting = restart != RestartStep::Settled;
+        (restart, is_restarting)
+    };
     let mut steps = Vec::new();
     if !object.spec.paused {
         let risks_volume = cluster
@@ -210,7 +224,7 @@ fn kubernetes_steps(inputs: Inputs<'_>, state: &ClusterState) -> Vec<Step> {
             .any(|pod| replacement::has_deleted_claim(cluster, state, &pod));
         steps.push(Step::ApplyBudget {
             wanted: match replaced {
-                Phase::Idle if !risks_volume => disruption::evictions(cluster, &state.views, &restart),
+                Phase::Idle if !risks_volume => disruption::evictions(cluster, &state.views, is_restarting),
                 Phase::Idle | Phase::Draining { .. } | Phase::Left { .. } => Evictions::Forbidden,
             },
             fallback: disruption::without_zero(cluster, state),
@@ -285,18 +299,38 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
     if let Phase::Left { pod, .. } = replaced {
         return RestartStep::Wait(format!("pod {pod} gets a new claim"));
     }
-    let cluster = inputs.cluster;
-    let step = disruption::restart(cluster, state);
+    let step = disruption::restart(inputs.cluster, state);
     let RestartStep::Restart(pod) = &step else {
         return step;
     };
+    hold(inputs, state, pod).map_or(step, RestartStep::Wait)
+}
+
+/// The pod that a rolling restart of several brokers stops next, while all of them are ready.
+fn next_of_roll<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Pod> {
+    let all_are_ready = cluster
+        .pods()
+        .all(|pod| state.workload.pod(&pod).is_some_and(is_ready));
+    disruption::next_to_restart(cluster, state).filter(|_| cluster.replicas > 1 && all_are_ready)
+}
+
+/// Why a pod must not be restarted, whatever the other brokers say.
+fn hold(inputs: Inputs<'_>, state: &ClusterState, pod: &Pod) -> Option<String> {
+    let cluster = inputs.cluster;
     let external_kafka = cluster.external_kafka();
     let gets_external_port =
         external_kafka.is_some_and(|kafka| !has_external_kafka(pod.spec.as_ref(), &kafka));
-    let pod = pod.name_any();
-    if replacement::has_deleted_claim(cluster, state, &pod) {
-        return RestartStep::Wait(format!(
-            "pod {pod} is drained first, because its claim is already deleted"
+    let name = pod.name_any();
+    if replacement::has_deleted_claim(cluster, state, &name) {
+        return Some(format!(
+            "pod {name} is drained first, because its claim is already deleted"
+        ));
+    }
+    let ordinal = cluster.names.ordinal(&name);
+    let claim = ordinal.and_then(|ordinal| state.workload.claim(&cluster.names.claim(ordinal)));
+    if is_ready(pod) && claim.is_some_and(is_lost) {
+        return Some(format!(
+            "pod {name} would not start again, because its claim has lost its volume"
         ));
     }
     let why = if inputs.observed.cluster.spec.paused {
@@ -306,10 +340,12 @@ fn next_restart(inputs: Inputs<'_>, state: &ClusterState, replaced: &Phase) -> R
     } else if gets_external_port && state.outcomes.external.is_refused {
         // The broker would send its clients to a port that leads nowhere, or to somebody else's Service.
         "the next pod is restarted once the external Service is accepted; see condition ExternalReady"
+    } else if state.outcomes.pod_refusal.is_some() {
+        "the next pod is restarted once Kubernetes would accept its successor"
     } else {
-        return step;
+        return None;
     };
-    RestartStep::Wait(why.to_owned())
+    Some(why.to_owned())
 }
 
 fn polls(inputs: Inputs<'_>, state: &ClusterState) -> impl Iterator<Item = Poll> {
@@ -388,9 +424,11 @@ impl Step {
             }
             // A node drain may be waiting for the budget to open again.
             Self::ApplyBudget { wanted, .. } => (*wanted == Evictions::Forbidden).then_some(FAST),
-            Self::ExpandVolumes { .. } | Self::AnnotateClaims | Self::StartRecovery | Self::DeleteJob(_) => {
-                None
-            }
+            Self::TrySuccessor(_)
+            | Self::ExpandVolumes { .. }
+            | Self::AnnotateClaims
+            | Self::StartRecovery
+            | Self::DeleteJob(_) => None,
             Self::RestartPod(_) | Self::DeferRestart(_) => Some(PENDING),
             Self::SyncExternalService { .. } => {
                 let is_pending = state.outcomes.external.finding.as_ref()?.status != ConditionStatus::True;

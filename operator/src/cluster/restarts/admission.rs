@@ -16,8 +16,9 @@ use kube::{
     api::{ListParams, PostParams},
 };
 
-use super::restart::REVISION_LABEL;
+use super::{restart::REVISION_LABEL, scheduling};
 use crate::{
+    cluster::{observed::Workload, validated::ValidatedCluster},
     k8s::{
         api_error::{is_conflict, is_denied, is_forbidden, message},
         names::{CLAIM_TEMPLATE, ClusterNames, string_map},
@@ -40,8 +41,8 @@ impl Objection {
     pub(crate) fn obstacle(&self) -> Obstacle {
         let message = match self {
             Self::Refused(why) => format!(
-                "no broker is restarted, because Kubernetes would refuse its new pod: {why}. The restart goes on once you have \
-                 corrected that, or the spec"
+                "no broker is restarted, because Kubernetes would refuse its new pod, or could not start it: {why}. The restart \
+                 goes on once you have corrected that, or the spec"
             ),
             Self::Unchecked(why) => format!(
                 "no broker that serves is restarted, because the operator cannot try its new pod in a dry run: {why}. Its role needs \
@@ -91,16 +92,44 @@ pub(crate) async fn check(
     }
     // Quotas are checked after all other policies.
     if why.contains("is forbidden: exceeded quota: ") {
-        return check_quotas(context, namespace, old, &new).await;
+        let old = Vec::from_iter(&old.spec);
+        return check_quotas(context, namespace, &old, 0, template).await;
     }
     Ok(Some(Objection::Refused(why)))
+}
+
+/// Looks for room for the successors of all pods, on their nodes and in the quotas. Room for some would leave the others with a
+/// template from which they cannot return.
+pub(crate) async fn check_room(
+    context: &Context,
+    cluster: &ValidatedCluster,
+    workload: &Workload,
+    template: &PodTemplateSpec,
+) -> Result<Option<Objection>, kube::Error> {
+    let names = &cluster.names;
+    let mut old = Vec::new();
+    let mut missing = 0;
+    for ordinal in 0..cluster.replicas {
+        let Some(pod) = workload.pod(&names.pod(ordinal)) else {
+            missing += 1;
+            continue;
+        };
+        old.extend(&pod.spec);
+        if let Some((claim, new)) = workload.claim(&names.claim(ordinal)).zip(template.spec.as_ref())
+            && let Some(why) = scheduling::too_large(context, claim, new).await?
+        {
+            return Ok(Some(Objection::Refused(why)));
+        }
+    }
+    check_quotas(context, names.namespace(), &old, missing, template).await
 }
 
 async fn check_quotas(
     context: &Context,
     namespace: &str,
-    old: &Pod,
-    new: &Pod,
+    old: &[&PodSpec],
+    missing: u32,
+    template: &PodTemplateSpec,
 ) -> Result<Option<Objection>, kube::Error> {
     let quotas = match context
         .api::<ResourceQuota>(namespace)
@@ -110,7 +139,7 @@ async fn check_quotas(
         Err(error) if is_forbidden(&error) => return Ok(Some(Objection::Unchecked(message(&error)))),
         result => result?,
     };
-    let shortage = |quota| quota::shortage(quota, old.spec.as_ref()?, new.spec.as_ref()?);
+    let shortage = |quota| quota::shortage(quota, old, missing, template.spec.as_ref()?);
     Ok(quotas.iter().find_map(shortage).map(Objection::Refused))
 }
 
@@ -206,7 +235,7 @@ fn references(pod: &PodSpec) -> Vec<Reference<'_>> {
 }
 
 impl Reference<'_> {
-    /// Says what does not exist: the object, or one of its keys.
+    /// Says what does not exist: the object, one of its keys, or the volume of a claim.
     async fn missing(&self, context: &Context, namespace: &str) -> Result<Option<String>, kube::Error> {
         let (kind, name, needed, present): (_, _, &[&String], Option<Vec<String>>) = match self {
             Self::Secret(name, keys) => {
@@ -227,8 +256,10 @@ impl Reference<'_> {
                     .api::<PersistentVolumeClaim>(namespace)
                     .get_opt(name)
                     .await?;
-                let staying = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none());
-                ("PersistentVolumeClaim", name, &[], staying.map(|_| Vec::new()))
+                if let Some(staying) = claim.filter(|claim| claim.metadata.deletion_timestamp.is_none()) {
+                    return scheduling::unusable(context, &staying).await;
+                }
+                ("PersistentVolumeClaim", name, &[], None)
             }
         };
         let Some(present) = present else {

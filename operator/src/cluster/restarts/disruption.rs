@@ -61,7 +61,7 @@ fn with_consent(cluster: &ValidatedCluster, state: &ClusterState) -> RestartStep
 }
 
 /// Any outdated broker will do. While one lags, it is the only one that may stop, and the restart may repair it.
-fn next_to_restart<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Pod> {
+pub(crate) fn next_to_restart<'a>(cluster: &ValidatedCluster, state: &'a ClusterState) -> Option<&'a Pod> {
     if approval::pending(cluster, &state.workload).is_some() {
         return None;
     }
@@ -106,10 +106,10 @@ pub(crate) fn without_zero(cluster: &ValidatedCluster, state: &ClusterState) -> 
     pod.map_or(Evictions::OneAtATime, Evictions::Only)
 }
 
-/// Allows an eviction only while every broker may stop.
-pub(crate) fn evictions(cluster: &ValidatedCluster, views: &Views, step: &RestartStep) -> Evictions {
+/// Allows an eviction only while every broker may stop, and no restart is under way.
+pub(crate) fn evictions(cluster: &ValidatedCluster, views: &Views, is_restarting: bool) -> Evictions {
     let has_majority_to_lose = cluster.replicas > 1 && views.min_replicas(cluster).is_some();
-    let is_calm = *step == RestartStep::Settled && cluster.pods().all(|pod| views.may_stop(&pod));
+    let is_calm = !is_restarting && cluster.pods().all(|pod| views.may_stop(&pod));
     if has_majority_to_lose && !is_calm {
         Evictions::Forbidden
     } else {

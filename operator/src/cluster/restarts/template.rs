@@ -58,23 +58,31 @@ pub(crate) fn choose(live: Option<&StatefulSet>, cluster: &ValidatedCluster) -> 
         && let Some(before) = template_of(set)
     {
         let revision = revision(&chosen.pod, before);
-        if restarted_at(before) != restarted_at(&chosen.pod)
-            || set.annotations().get(APPROVED_REVISION) == Some(&revision)
-        {
+        let request = restarted_at(&chosen.pod);
+        let is_new_request =
+            request != restarted_at(before) && request != set.annotations().get(RESTARTED_AT);
+        if is_new_request || set.annotations().get(APPROVED_REVISION) == Some(&revision) {
             chosen.origin.insert(APPROVED_REVISION.to_owned(), revision);
         }
     }
     chosen
 }
 
-/// The template that a StatefulSet has, with its origin. So a wanted change is still wanted in the next reconcile.
-pub(crate) fn keep(live: &StatefulSet) -> Option<Template> {
+/// The template that a StatefulSet has, with its origin. So a wanted change is still wanted in the next reconcile. A request for a
+/// restart is recorded with the revision that it has approved, since the kept template cannot show that it was seen.
+pub(crate) fn keep(live: &StatefulSet, wanted: &Template) -> Option<Template> {
+    let pod = template_of(live)?.clone();
     let mut origin = live.annotations().clone();
     origin.retain(|key, _| {
         [APPROVED_REVISION, SPEC_GENERATION, SPEC_HASH, TEMPLATE_HASH].contains(&key.as_str())
     });
+    if let Some(request) = restarted_at(&wanted.pod).filter(|request| Some(*request) != restarted_at(&pod)) {
+        origin.insert(RESTARTED_AT.to_owned(), request.clone());
+        let approved = wanted.origin.get(APPROVED_REVISION);
+        origin.extend(approved.map(|revision| (APPROVED_REVISION.to_owned(), revision.clone())));
+    }
     Some(Template {
-        pod: template_of(live)?.clone(),
+        pod,
         origin,
         change: Change::Nothing,
     })

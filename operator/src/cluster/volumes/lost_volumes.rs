@@ -13,10 +13,10 @@ use futures::future::join_all;
 use k8s_openapi::api::core::v1::{PersistentVolumeClaim, Pod};
 use kube::{Client, ResourceExt, api::PropagationPolicy};
 
-use self::facts::{Consent, Location, Vacancy, pinned_host};
+use self::facts::{Consent, Location, Vacancy};
 pub(crate) use self::{
     decision::{Deletion, decide, missing_nodes},
-    facts::VolumeFacts,
+    facts::{VolumeFacts, pinned_host},
 };
 use super::storage::{is_bound, is_terminating};
 use crate::{

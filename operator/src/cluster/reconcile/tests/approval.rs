@@ -63,6 +63,53 @@ async fn a_request_for_a_restart_approves_no_later_change() {
 }
 
 #[tokio::test]
+async fn a_request_for_a_restart_approves_the_refused_change_that_it_meets_and_no_later_one() {
+    for changes_again in [false, true] {
+        let lab = waiting().await;
+        let before = template_of(&lab);
+        lab.api
+            .refuse("POST /api/v1/namespaces/ns/pods", 403, "violates PodSecurity");
+        change(&lab, json!({ "podLabels": { "a": "b" } })).await;
+        annotate(&lab, "felix.dev/restarted-at", "noon");
+        lab.settle().await;
+        if changes_again {
+            change(&lab, json!({ "config": { "maxConnections": 7 } })).await;
+        }
+        lab.api.refuse_no_more();
+        follow(&lab, &before).await;
+        assert_eq!(lab.api.get(POD).is_some(), changes_again);
+    }
+}
+
+#[tokio::test]
+async fn the_message_lists_only_what_changes() {
+    let lab = lab(&spec());
+    lab.serve().await;
+    let mut pod = lab.api.get(POD).unwrap();
+    let data = json!({ "name": "data", "persistentVolumeClaim": { "claimName": "data-demo-broker-0" } });
+    pod["spec"]["volumes"].as_array_mut().unwrap().insert(0, data);
+    pod["spec"]["containers"][0]["resources"]["requests"]["ephemeral-storage"] = json!("1Gi");
+    lab.api.put(POD, pod);
+    change(
+        &lab,
+        json!({ "restartApproval": "Manual", "podLabels": { "a": "b" } }),
+    )
+    .await;
+    let message = lab.condition("Ready").message;
+    assert!(message.contains("It changes: labels. "), "{message}");
+}
+
+#[tokio::test]
+async fn a_condition_that_needs_the_restart_says_that_it_waits() {
+    let lab = waiting().await;
+    lab.take_events("Warning");
+    change(&lab, json!({ "kafka": {} })).await;
+    assert_eq!(lab.state("KafkaReady"), "False AwaitingApproval");
+    assert_eq!(lab.state("Ready"), "True AwaitingApproval");
+    assert_eq!(lab.take_events("Warning"), [""; 0]);
+}
+
+#[tokio::test]
 async fn only_a_broker_that_does_not_run_is_replaced_without_approval() {
     let lab = waiting().await;
     for (state, stays) in [("running", true), ("waiting", false)] {

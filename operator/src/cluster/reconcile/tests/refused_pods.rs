@@ -135,6 +135,112 @@ async fn a_missing_secret_or_key_holds_the_restart() {
 }
 
 #[tokio::test]
+async fn a_quota_must_have_room_for_all_larger_pods_before_the_template_is_written() {
+    let model = Model::of(3).await;
+    let lab = &model.lab;
+    let limit = |hard: &str| {
+        let status = json!({ "hard": { "limits.memory": hard }, "used": { "limits.memory": "3Gi" } });
+        let quota = json!({ "metadata": { "name": "q" }, "status": status });
+        lab.api.put("/api/v1/namespaces/ns/resourcequotas/q", quota);
+    };
+    let before = template_of(lab);
+    limit("5Gi");
+    change(lab, json!({ "resources": { "limits": { "memory": "2Gi" } } })).await;
+    assert_held(lab, "limits.memory is limited to 5Gi");
+    assert_eq!(template_of(lab), before);
+    assert!(model.allows_evictions());
+    limit("6Gi");
+    assert_eq!(model.finish().await, ["restart 0", "restart 1", "restart 2"]);
+}
+
+#[tokio::test]
+async fn a_claim_without_a_volume_holds_the_restart_unless_it_waits_for_the_pod() {
+    const CLASS: &str = "/apis/storage.k8s.io/v1/storageclasses/shared";
+    let lab = serving().await;
+    let before = template_of(&lab);
+    let put_claim = |phase: &str| {
+        let metadata = json!({ "name": "mine", "namespace": "ns" });
+        let claim = json!({ "metadata": metadata, "spec": { "storageClassName": "shared" }, "status": { "phase": phase } });
+        lab.api
+            .put("/api/v1/namespaces/ns/persistentvolumeclaims/mine", claim);
+    };
+    let put_class = |mode: &str| {
+        lab.api.put(
+            CLASS,
+            json!({ "metadata": {}, "provisioner": "disks", "volumeBindingMode": mode }),
+        );
+    };
+    put_claim("Pending");
+    let volume = json!({ "name": "mine", "persistentVolumeClaim": { "claimName": "mine" } });
+    change(&lab, json!({ "volumes": [volume] })).await;
+    assert_held(&lab, "mine is not bound");
+    put_class("Immediate");
+    lab.settle().await;
+    assert_held(&lab, "mine is not bound");
+    put_class("WaitForFirstConsumer");
+    put_claim("Lost");
+    lab.settle().await;
+    assert_held(&lab, "mine has lost its volume");
+    put_claim("Pending");
+    follow(&lab, &before).await;
+    assert!(lab.api.get(POD).is_none());
+}
+
+#[tokio::test]
+async fn a_broker_whose_claim_is_lost_keeps_running() {
+    let lab = serving().await;
+    lab.edit(CLAIM, "/status/phase", json!("Lost"));
+    change(&lab, json!({ "podLabels": { "a": "b" } })).await;
+    assert!(lab.api.get(POD).is_some());
+    assert!(
+        lab.condition("Progressing")
+            .message
+            .contains("would not start again")
+    );
+}
+
+#[tokio::test]
+async fn a_request_beyond_the_node_of_a_local_volume_holds_the_restart() {
+    const VOLUME: &str = "/api/v1/persistentvolumes/local";
+    let lab = serving().await;
+    let before = template_of(&lab);
+    let mut claim = lab.api.get(CLAIM).unwrap();
+    claim["spec"]["volumeName"] = json!("local");
+    let host = json!({ "key": "kubernetes.io/hostname", "operator": "In", "values": ["a"] });
+    let affinity = json!({ "required": { "nodeSelectorTerms": [{ "matchExpressions": [host] }] } });
+    let spec = json!({ "claimRef": { "uid": claim["metadata"]["uid"] }, "nodeAffinity": affinity });
+    lab.api.put(VOLUME, json!({ "metadata": {}, "spec": spec }));
+    lab.api.put(CLAIM, claim);
+    let metadata = json!({ "name": "a", "labels": { "kubernetes.io/hostname": "a" } });
+    lab.api.put(
+        "/api/v1/nodes/a",
+        json!({ "metadata": metadata, "status": { "allocatable": { "cpu": "3900m" } } }),
+    );
+    change(&lab, json!({ "resources": { "requests": { "cpu": 4 } } })).await;
+    assert_held(&lab, "can allocate only 3900m");
+    // An autoscaler may add a larger node for a volume that can move.
+    lab.edit(VOLUME, "/spec/nodeAffinity", Value::Null);
+    follow(&lab, &before).await;
+    assert!(lab.api.get(POD).is_none());
+}
+
+#[tokio::test]
+async fn a_webhook_without_dry_runs_holds_the_restart_but_not_the_template_or_node_drains() {
+    let model = Model::of(3).await;
+    let lab = &model.lab;
+    let before = template_of(lab);
+    lab.api.refuse(
+        CREATE_POD,
+        400,
+        "admission webhook \"mesh.example.com\" does not support dry run",
+    );
+    change(lab, json!({ "podLabels": { "a": "b" } })).await;
+    assert_held(lab, "webhooks must support dry runs");
+    assert_ne!(template_of(lab), before);
+    assert!(model.allows_evictions());
+}
+
+#[tokio::test]
 async fn without_the_right_to_try_only_a_broken_pod_is_replaced() {
     let lab = serving().await;
     lab.api
@@ -159,6 +265,10 @@ async fn a_policy_that_is_newer_than_the_template_stops_the_roll() {
     }
     assert_eq!(model.brokers().history, ["restart 0"]);
     assert_held(&model.lab, "a label is missing");
+    for _ in 0..2 {
+        model.step().await;
+        assert!(model.allows_evictions());
+    }
     model.lab.api.refuse_no_more();
     assert_eq!(model.finish().await, ["restart 0", "restart 1", "restart 2"]);
 }

@@ -269,6 +269,20 @@ async fn the_end_is_the_same_wherever_the_operator_dies() {
 }
 
 #[tokio::test]
+async fn a_marked_claim_stays_while_the_new_pod_would_be_refused() {
+    let model = cluster_of(4).await;
+    let api = &model.lab.api;
+    mark(&model, 0, "true");
+    step_until(&model, |model| model.brokers().members[0].draining).await;
+    api.refuse("POST /api/v1/namespaces/ns/pods", 403, "violates PodSecurity");
+    step_until(&model, |model| model.lab.state("Ready") == "False PodRefused").await;
+    step(&model).await;
+    assert!(!is_terminating(&model, 0) && api.get(&pod(0)).is_some());
+    api.refuse_no_more();
+    assert_eq!(finish(&model).await, FIRST);
+}
+
+#[tokio::test]
 async fn a_mark_that_is_taken_back_keeps_the_volume_until_the_claim_is_deleted() {
     let model = cluster_of(4).await;
     mark(&model, 0, "true");

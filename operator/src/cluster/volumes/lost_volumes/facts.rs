@@ -65,7 +65,7 @@ pub(super) enum Consent {
 }
 
 /// The only host name from which a volume can be used, provided that it is bound to this very claim.
-pub(super) fn pinned_host<'a>(
+pub(crate) fn pinned_host<'a>(
     volume: &'a PersistentVolume,
     claim: &PersistentVolumeClaim,
 ) -> Option<&'a str> {
