@@ -239,7 +239,8 @@ fn a_member_restarts_only_after_an_earlier_reconcile_has_closed_the_budget() {
     let mut case = healthy(json!({ "replicas": 3 }));
     case.outdate_pods();
     let reserved = Evictions::Only("demo-broker-0".to_owned());
-    assert_eq!(case.steps()[1], budget(Evictions::Forbidden, reserved));
+    assert!(matches!(case.steps()[1], Step::TrySuccessor(_)));
+    assert_eq!(case.steps()[2], budget(Evictions::Forbidden, reserved));
     assert!(case.restart().unwrap().ends_with("the others cannot be evicted"));
     case.cluster.evictions = Evictions::Forbidden;
     assert_eq!(case.restart().unwrap(), "demo-broker-0");

@@ -120,7 +120,7 @@ async fn the_cron_jobs_come_and_go_with_the_field_and_restart_nothing() {
         let container = &pod["spec"]["containers"][0];
         assert_eq!(container["args"], json!(arguments));
         assert_eq!(container["envFrom"], json!([{ "secretRef": { "name": "s3" } }]));
-        let requests = json!({ "cpu": "50m", "memory": "128Mi" });
+        let requests = json!({ "cpu": "50m", "memory": "512Mi" });
         assert_eq!(
             container["resources"],
             json!({ "requests": requests, "limits": { "cpu": "1", "memory": "1Gi" } })

@@ -50,6 +50,7 @@ async fn whichever_request_is_refused_the_status_says_so_and_follows_a_dying_bro
     let optional = ["/events", "/status", "/networkpolicies/", "/storageclasses/"];
     requests.retain(|request| !optional.iter().any(|part| request.contains(part)));
     requests.remove("GET /api/v1/namespaces/ns");
+    requests.remove("GET /api/v1/namespaces/ns/resourcequotas");
     requests.remove("GET /api/v1/namespaces/ns/serviceaccounts/demo-backup");
     requests.remove("GET /api/v1/namespaces/ns/serviceaccounts/demo-recovery");
     let writes = requests.iter().filter(|request| !request.starts_with("GET"));
