@@ -2,6 +2,7 @@
 
 pub(super) mod collector;
 pub(super) mod groups;
+mod losses;
 
 use std::collections::BTreeMap;
 

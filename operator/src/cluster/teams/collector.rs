@@ -5,9 +5,11 @@ use std::{
     collections::{BTreeMap, BTreeSet},
 };
 
-use felix_admin::{Group, GroupKind, GroupList, KAFKA_GROUP_PREFIX, Stream};
+use felix_admin::{ClientList, Group, GroupKind, GroupList, KAFKA_GROUP_PREFIX, Loss, Stream};
 use serde::Serialize;
 use serde_json::json;
+
+use super::losses;
 
 /// Maximum number of groups in a team's report. The annotations of an object are limited to 256 KiB.
 const MAX_REPORTED: usize = 100;
@@ -48,6 +50,8 @@ pub(super) struct GroupCollector {
     pub(super) abandoned: AbandonedGroups,
     /// Whether the groups of all streams could be read.
     pub(super) is_complete: bool,
+    /// See [`ClientList::missing_brokers`].
+    missing_brokers: Option<usize>,
 }
 
 #[derive(Default)]
@@ -55,6 +59,8 @@ struct TeamGroups {
     count: usize,
     /// Those that lag most.
     rows: Vec<Row>,
+    /// `None` unless a broker has said who loses records.
+    losses: Option<Vec<Loss>>,
 }
 
 /// What a team learns of a group. `kubectl felix groups` reads these fields.
@@ -79,6 +85,7 @@ impl GroupCollector {
             teams: teams.iter().map(without_groups).collect(),
             abandoned: AbandonedGroups::default(),
             is_complete: true,
+            missing_brokers: None,
         }
     }
 
@@ -119,6 +126,16 @@ impl GroupCollector {
         }
     }
 
+    pub(super) fn add_losses(&mut self, clients: &ClientList, streams: &[Stream]) {
+        self.missing_brokers = clients.missing_brokers;
+        for (name, team) in &mut self.teams {
+            team.losses = clients
+                .losses
+                .as_deref()
+                .map(|all| losses::of_team(name, all, streams));
+        }
+    }
+
     fn is_namespace(&self, stream: &Stream, prefix: &str) -> bool {
         prefix == self.namespaces.home
             || self.teams.contains_key(prefix)
@@ -146,6 +163,8 @@ impl GroupCollector {
             "complete": self.is_complete,
             "count": groups.map_or(0, |groups| groups.count),
             "groups": rows,
+            "losses": groups.map(|groups| &groups.losses),
+            "missingBrokers": self.missing_brokers,
         });
         report.to_string()
     }

@@ -1,4 +1,4 @@
-//! Tells each team how far its consumer groups are, in an annotation of its copy of the CA bundle. A team may not use the admin API.
+//! Tells each team how far its consumer groups are and who loses its records, in an annotation of its copy of the CA bundle. A team may not use the admin API.
 //!
 //! This runs beside the reconciles, because it takes one request for each stream, and a restart or a change of members must not
 //! wait for that.
@@ -74,6 +74,9 @@ pub(crate) async fn report(context: &Context, cluster: &FelixCluster) -> Result<
     {
         collector = GroupCollector::new(namespaces(context, cluster, &list.streams).await?, &teams);
         read_groups(&broker, &list.streams, &mut collector).await;
+        if let Ok(clients) = broker.clients().await {
+            collector.add_losses(&clients, &list.streams);
+        }
         context
             .abandoned_groups
             .lock()

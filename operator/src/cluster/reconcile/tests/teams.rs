@@ -30,6 +30,10 @@ async fn shared() -> Lab {
                 json!({ "streams": [{ "name": "shop.topic", "owner": "kafka", "spec": spec }] }),
             )
         }
+        "/api/v1/clients" => {
+            let loss = |stream| json!({ "pod": "audit-0", "who": "bank/default", "stream": stream });
+            (200, json!({ "losses": [loss("prices"), loss("shop.topic")] }))
+        }
         "/api/v1/streams/shop.topic/groups" => {
             let groups = json!([{ "name": "bank.audit", "lag": 7 }, { "name": "workers", "lag": 2 }]);
             (200, json!({ "groups": groups }))
@@ -133,6 +137,16 @@ async fn a_team_learns_the_image_and_the_lag_of_its_own_groups() {
         assert_eq!(report["count"], 1);
         assert_eq!(report["groups"][0]["name"], name);
         assert_eq!(report["groups"][0]["lag"], lag);
+        let (stream, pod) = if team == "bank" {
+            ("prices", json!("audit-0"))
+        } else {
+            ("shop.topic", Value::Null)
+        };
+        let loss = &report["losses"][0];
+        assert_eq!(
+            json!([loss["stream"], loss["who"], loss["pod"]]),
+            json!([stream, "bank/default", pod])
+        );
     }
     let cluster = lab.cluster().unwrap();
     groups::report(&lab.context, &cluster).await.unwrap();
