@@ -90,6 +90,25 @@ async fn other_users_can_read_neither_a_backup_nor_the_catalogue() {
 }
 
 #[tokio::test]
+async fn a_backup_leaves_out_the_stream_of_a_benchmark_and_no_other() {
+    let broker = Broker::start().await;
+    for name in [
+        "felix-bench-0c9e4f52-7d1b-4a36-9f08-5b2c6d7e8a90",
+        "felix-bench-results",
+    ] {
+        broker.stream(name, json!({ "class": "durable" })).await;
+        run(&broker, &format!("publish {name} one")).await;
+    }
+    let backups = Backups::new();
+    backups.run(&broker, "backup URL", 0).await;
+    assert!(!backups.files("felix-bench-results").is_empty());
+    assert_eq!(
+        backups.files("felix-bench-"),
+        backups.files("felix-bench-results")
+    );
+}
+
+#[tokio::test]
 async fn a_restored_stream_knows_the_ids_of_its_backup_and_no_later_ones() {
     let old = Broker::start().await;
     let new = Broker::start().await;
