@@ -90,12 +90,15 @@ use crate::{
 #[x_kube(validation = Rule::new(
     "has(self.stream) == has(oldSelf.stream) && has(self.streamRef) == has(oldSelf.streamRef) && has(self.schedule) == has(oldSelf.schedule)"
 ).message("stream, streamRef and schedule cannot be added or removed: create another FelixBenchmark instead"))]
+#[x_kube(validation = Rule::new("!has(self.schedule) || !has(self.streamRef)").message(
+    "spec.streamRef: with spec.schedule, name the FelixStream in spec.stream.like"
+))]
 #[x_kube(validation = Rule::new("has(self.schedule) || !has(self.historyLimit)").message(
     "spec.historyLimit: leave it out, or set spec.schedule"
 ))]
 #[x_kube(validation = Rule::new(
-    "!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 3))"
-).message("spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 3"))]
+    "!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 4))"
+).message("spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 4"))]
 pub struct FelixBenchmarkSpec {
     /// The FelixCluster to measure, in the same namespace. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -108,8 +111,8 @@ pub struct FelixBenchmarkSpec {
         "stream cannot change: create another FelixBenchmark instead"
     ))]
     pub stream: Option<BenchmarkStreamSpec>,
-    /// In place of stream, a FelixStream whose class, shards, compression, partitioner and ring are copied. Nothing is written to
-    /// it. It cannot change.
+    /// The older form of stream.like. Prefer that, because the operator of 0.7.0 writes into the stream that this names. It cannot
+    /// change.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[x_kube(validation = Rule::new("self == oldSelf").message(
         "streamRef cannot change: create another FelixBenchmark instead"
@@ -187,6 +190,14 @@ pub struct FelixBenchmarkSpec {
     pub suspend: bool,
 }
 
+impl FelixBenchmarkSpec {
+    /// The name of the FelixStream whose settings are copied.
+    pub fn original(&self) -> Option<&str> {
+        let like = self.stream.as_ref().and_then(|stream| stream.like.as_deref());
+        like.or_else(|| Some(&self.stream_ref.as_ref()?.name))
+    }
+}
+
 impl FelixBenchmark {
     /// The scheduled FelixBenchmark of which this one is a run.
     pub fn scheduled_by(&self) -> Option<&OwnerReference> {
@@ -197,7 +208,14 @@ impl FelixBenchmark {
 
 /// The stream of a run.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[x_kube(validation = Rule::new("!has(self.like) || !(has(self.class) || has(self.shards) || has(self.compression))").message(
+    "stream.like: leave out class, shards and compression, which are copied"
+))]
 pub struct BenchmarkStreamSpec {
+    /// A FelixStream of the same namespace whose class, shards, compression, partitioner and ring are copied. Nothing is written to it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(min = 1, max = 253))]
+    pub like: Option<String>,
     /// By default that of a new FelixStream: quorum with several brokers, and otherwise durable. The sweep requests takes memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StreamClass>,

@@ -19,11 +19,19 @@ fn fields_that_cannot_work_are_refused_with_their_remedy() {
             json!({ "stream": {}, "streamRef": { "name": "s" } }),
             "at most one",
         ),
+        (
+            json!({ "schedule": "@daily", "streamRef": { "name": "s" } }),
+            "spec.stream.like",
+        ),
+        (
+            json!({ "stream": { "like": "s", "shards": 2 } }),
+            "which are copied",
+        ),
         (json!({ "historyLimit": 5 }), "set spec.schedule"),
         (json!({ "thresholds": regression }), "set spec.schedule"),
         (
-            json!({ "thresholds": regression, "schedule": "@daily", "historyLimit": 2 }),
-            "at least 3",
+            json!({ "thresholds": regression, "schedule": "@daily", "historyLimit": 3 }),
+            "at least 4",
         ),
         (
             json!({ "thresholds": { "rows": [{ "batch": 1 }] } }),

@@ -32,12 +32,6 @@ pub struct BrokerInfo {
     /// The health of its logs, as numbers of shards. `None` until it has a durable stream.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub storage: Option<Storage<u64>>,
-    /// The bytes that records can still take on its volume. `None` from a broker of 0.7.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub free_disk_bytes: Option<u64>,
-    /// The bytes by which rings can grow before others lose records. `None` from a broker of 0.7.0.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub free_memory_bytes: Option<u64>,
     /// While its volume is full, the stream that takes most of it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub largest_stream: Option<String>,

@@ -19,6 +19,7 @@ mod jobs;
 mod limits;
 pub mod paths;
 mod restore;
+mod room;
 mod routes;
 mod shard;
 mod stream;
@@ -46,6 +47,7 @@ pub use self::{
     jobs::{JobRun, MAX_RESTORED_RANGES, MAX_RUNS_PER_PAGE, ScheduledJobs, UnfinishedJobs},
     limits::{Limits, LimitsResponse, PutLimits},
     restore::{BeginRestore, JobsPiece, Piece, Restore, ShardEnd, Upload},
+    room::Room,
     shard::{
         DeleteRecords, DeletedRecords, FirstOffset, OffsetRange, Placement, PublishedBytes, SHORTEST_JUMP,
         Shard, ShardList, ShardOffset, Subscription, SubscriptionList,

@@ -10,6 +10,8 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 pub const BROKER: &str = "/api/v1/broker";
 /// Its cluster.
 pub const CLUSTER: &str = "/api/v1/cluster";
+/// What its brokers have free.
+pub const ROOM: &str = "/api/v1/room";
 /// All streams.
 pub const STREAMS: &str = "/api/v1/streams";
 /// The connected clients.

@@ -12,8 +12,8 @@ use crate::{
     AbortTransaction, AuthenticationResponse, BeginRestore, BrokerInfo, CatalogueVersion, Client, ClientList,
     ClusterStatus, DeleteRecords, DeletedRecords, Error, GroupList, GroupNames, Growth, LimitsResponse,
     MayStop, PatchNodes, PutLimits, PutOptions, PutStream, PutTeams, PutZone, RedriveGroup, Redriven,
-    ReserveName, ResetGroup, Restore, ShardList, StreamList, StreamResponse, SubscriptionList, TeamsResponse,
-    Transaction, TransactionList, UnfinishedJobs, Upload,
+    ReserveName, ResetGroup, Restore, Room, ShardList, StreamList, StreamResponse, SubscriptionList,
+    TeamsResponse, Transaction, TransactionList, UnfinishedJobs, Upload,
     paths::{self, encode},
 };
 
@@ -21,6 +21,14 @@ impl Client {
     /// The broker's identity, version and health.
     pub async fn broker(&self) -> Result<BrokerInfo, Error> {
         self.get(paths::BROKER).await
+    }
+
+    /// What each broker has free at least. `None` from a broker of 0.7.0.
+    pub async fn room(&self) -> Result<Option<Room>, Error> {
+        match self.get(paths::ROOM).await {
+            Err(error) if error.is_not_found() => Ok(None),
+            result => result.map(Some),
+        }
     }
 
     /// All streams.

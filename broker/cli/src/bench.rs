@@ -5,7 +5,6 @@ mod temporary;
 
 use felix_admin::{Client, StreamClass, StreamSpec};
 use felix_latency::{Target, run_latency};
-use tokio::signal::unix::{SignalKind, signal};
 
 use crate::{
     admin::no_such_stream,
@@ -33,15 +32,11 @@ pub(crate) async fn run(
         return measure(stream, connection, options, stop).await;
     }
     // A terminal that closes must not leave the stream behind.
-    let mut hangups = signal(SignalKind::hangup())
-        .map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;
+    stop.count_hangups()?;
     let api = connection.admin(options)?;
     let spec = stop.guard(plan(&api, flags)).await?;
     temporary::with_stream(&api, spec, async |stream| {
-        tokio::select! {
-            measured = measure(stream, connection, options, stop) => measured,
-            _ = hangups.recv() => Err(Failure::interrupted()),
-        }
+        measure(stream, connection, options, stop).await
     })
     .await
 }
@@ -63,8 +58,12 @@ async fn plan(api: &Client, flags: &Bench) -> Result<StreamSpec, Failure> {
         },
     };
     temporary::remove_abandoned(api).await?;
-    let broker = api.broker().await?;
-    spec::like(model, broker.free_disk_bytes, broker.free_memory_bytes)
+    let room = api.room().await?.ok_or_else(|| {
+        Failure::permanent(
+            "a broker of 0.7.0 does not say what it has free, so a benchmark could evict the records of applications; upgrade the broker first",
+        )
+    })?;
+    spec::like(model, room)
 }
 
 async fn measure(

@@ -20,17 +20,26 @@ impl Stop {
     /// Counts SIGINT and SIGTERM.
     pub(crate) fn on_signals() -> Result<Self, Failure> {
         let stop = Self::default();
-        for kind in [SignalKind::interrupt(), SignalKind::terminate()] {
-            let mut signals = signal(kind)
-                .map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;
-            let stop = stop.clone();
-            tokio::spawn(async move {
-                while signals.recv().await.is_some() {
-                    stop.request();
-                }
-            });
-        }
+        stop.count(SignalKind::interrupt())?;
+        stop.count(SignalKind::terminate())?;
         Ok(stop)
+    }
+
+    /// Also counts SIGHUP, for a command that must clean up when its terminal closes.
+    pub(crate) fn count_hangups(&self) -> Result<(), Failure> {
+        self.count(SignalKind::hangup())
+    }
+
+    fn count(&self, kind: SignalKind) -> Result<(), Failure> {
+        let mut signals =
+            signal(kind).map_err(|error| Failure::retry(format!("signals cannot be received: {error}")))?;
+        let stop = self.clone();
+        tokio::spawn(async move {
+            while signals.recv().await.is_some() {
+                stop.request();
+            }
+        });
+        Ok(())
     }
 
     pub(crate) fn request(&self) {

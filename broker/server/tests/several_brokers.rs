@@ -53,6 +53,7 @@ mod repairs;
 mod replacement;
 mod replicas;
 mod restores;
+mod room;
 mod scaling;
 mod stored_groups;
 mod stored_replicas;

@@ -192,7 +192,6 @@ pub mod wiring {
         net::{lanes, tcp, transport, udp},
         node::{
             ClientPools, FrontEnds, Node,
-            admin::describe_limits,
             allocator::tune_allocator,
             assembly::Startup,
             check::check,

@@ -39,6 +39,7 @@ pub(crate) mod peer_messages;
 pub(crate) mod prepare;
 pub(crate) mod readiness;
 pub mod reference;
+mod room;
 pub(crate) mod start_error;
 pub(crate) mod stream_admin;
 pub(crate) mod tasks;
@@ -78,6 +79,9 @@ pub trait FrontEnds: Send + Sync {
 
     /// Responds to a peer's request about Kafka's groups or transactions.
     fn respond_for_kafka(&self, request: Value) -> BoxFuture<'_, Result<Value, RequestError>>;
+
+    /// How many more connections of Felix's clients fit, whichever transport they use.
+    fn free_connections(&self) -> usize;
 
     /// Closes the connections of Felix's clients.
     fn close_connections(&self, code: VarInt, reason: &str);

@@ -91,7 +91,15 @@ impl BenchmarkReconciler {
                 .await?;
             return Ok(Action::await_change());
         }
+        // A cluster that is being deleted keeps its brokers for a moment. Later the run's stream would stay on their volumes.
+        let is_cut_off = run.stream.is_some()
+            && !run.job.as_ref().is_some_and(has_ended)
+            && observed::is_cluster_leaving(&self.context, benchmark).await?;
         let progress = match &run.job {
+            _ if is_cut_off => Progress::failed(
+                Reason::ClusterMissing,
+                "the FelixCluster was deleted during the run",
+            ),
             // Up to 0.7.0 the Job was suspended. It must not resume, because it writes to the stream of `streamRef`.
             Some(job) if !has_ended(job) && (benchmark.spec.suspend || is_suspended(job)) => {
                 self.suspend(benchmark, &run).await?

@@ -14,7 +14,7 @@ use kube::{ResourceExt, api::ListParams};
 use super::{
     build::{COMPONENT, COMPONENT_LABEL},
     pods,
-    room::Usage,
+    room::{Room, Usage},
     schedule::SCHEDULE_LABEL,
     summary::{SUMMARY_KEY, Summary, SummaryError},
     thresholds::History,
@@ -22,7 +22,7 @@ use super::{
 };
 use crate::{
     brokers::api::BrokerApi,
-    cluster::{admin_credentials, admin_endpoint, any_broker, claim_capacity},
+    cluster::{any_broker, claim_capacity},
     k8s::names::{CLUSTER_LABEL, ClusterNames, selector_text},
     runtime::{context::Context, retry::ReconcileError},
 };
@@ -48,13 +48,8 @@ pub(crate) struct Run {
 /// Reads the cluster and the stream that a benchmark names.
 pub(crate) async fn found(context: &Context, benchmark: &FelixBenchmark) -> Result<Found, kube::Error> {
     let namespace = benchmark.namespace().unwrap_or_default();
-    let stream = match &benchmark.spec.stream_ref {
-        Some(named) => {
-            context
-                .api::<FelixStream>(&namespace)
-                .get_opt(&named.name)
-                .await?
-        }
+    let stream = match benchmark.spec.original() {
+        Some(name) => context.api::<FelixStream>(&namespace).get_opt(name).await?,
         None => None,
     };
     Ok(Found {
@@ -106,16 +101,30 @@ pub(crate) async fn loads(
     Ok((jobs.items, streams.items))
 }
 
-/// Asks the brokers what they have stored. `None` if none of them serves.
-pub(super) async fn usage(
+/// Asks the brokers what is free of their `capacity`. `None` if none of them serves.
+pub(super) async fn room(
     context: &Context,
     benchmark: &FelixBenchmark,
     pods: &[Pod],
-) -> Result<Option<Usage>, ReconcileError> {
+    capacity: Room,
+) -> Result<Option<Room>, ReconcileError> {
     let names = cluster_names(benchmark);
     let Some(broker) = any_broker(context, &names, None).await? else {
         return Ok(None);
     };
+    Ok(Some(match broker.room().await? {
+        Some(free) => capacity.reported(free),
+        None => capacity.less(&usage(context, &names, &broker, pods).await?),
+    }))
+}
+
+/// Asks brokers of 0.7.0 what they have in use.
+async fn usage(
+    context: &Context,
+    names: &ClusterNames,
+    broker: &BrokerApi,
+    pods: &[Pod],
+) -> Result<Usage, ReconcileError> {
     let claims = context.api::<PersistentVolumeClaim>(names.namespace());
     let mut capacities = Vec::new();
     for ordinal in pods.iter().filter_map(|pod| names.ordinal(&pod.name_any())) {
@@ -129,10 +138,9 @@ pub(super) async fn usage(
     }
     let mut usage = Usage {
         volume_bytes: capacities.into_iter().min().map(i64::unsigned_abs),
-        free_disk_bytes: free_disk_bytes(context, &names, pods).await?,
+        connections: broker.clients().await?.total as u64,
         ..Usage::default()
     };
-    let broker = &broker;
     let streams = stream::iter(broker.streams().await?.streams);
     let asked = streams.map(|stream| async move { (broker.shards(&stream.name).await, stream.spec) });
     let mut responses = asked.buffer_unordered(STREAMS_AT_ONCE);
@@ -144,26 +152,16 @@ pub(super) async fn usage(
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(Some(usage))
+    Ok(usage)
 }
 
-/// The least free space that a broker reports.
-async fn free_disk_bytes(
+/// Whether the benchmark's FelixCluster is being deleted.
+pub(super) async fn is_cluster_leaving(
     context: &Context,
-    names: &ClusterNames,
-    pods: &[Pod],
-) -> Result<Option<u64>, ReconcileError> {
-    let Some(credentials) = admin_credentials(context, names).await? else {
-        return Ok(None);
-    };
-    let mut reported = Vec::new();
-    for endpoint in pods
-        .iter()
-        .filter_map(|pod| admin_endpoint(pod, context.admin_port, names, &credentials))
-    {
-        reported.extend(BrokerApi::new(endpoint)?.broker().await?.free_disk_bytes);
-    }
-    Ok(reported.into_iter().min())
+    benchmark: &FelixBenchmark,
+) -> Result<bool, kube::Error> {
+    let cluster = cluster(context, benchmark).await?;
+    Ok(cluster.is_some_and(|cluster| cluster.metadata.deletion_timestamp.is_some()))
 }
 
 /// The versions that the brokers have reported to their FelixCluster.

@@ -1,4 +1,5 @@
-//! Computes what the fullest broker of a cluster has free, from its spec and the sizes of its shards. Pure.
+//! What the fullest broker of a cluster has free. Brokers of 0.7.0 do not report it, so for them it is estimated from the cluster's spec
+//! and the sizes of its shards. Pure.
 
 use std::collections::BTreeMap;
 
@@ -11,13 +12,13 @@ const DEFAULT_BUDGET: u64 = 512 * MIB;
 /// The ring of a stream that names none.
 const DEFAULT_RING: u64 = 64 * MIB;
 
-/// What a cluster has stored.
+/// What a cluster of 0.7.0 has in use.
 #[derive(Default)]
 pub(super) struct Usage {
     /// Capacity of the smallest volume, if a claim reports one.
     pub(super) volume_bytes: Option<u64>,
-    /// The least free space of a volume, which also counts files that are no logs. Brokers of 0.7.0 do not report it.
-    pub(super) free_disk_bytes: Option<u64>,
+    /// The connections of all brokers together.
+    pub(super) connections: u64,
     /// The shards of its durable and quorum streams.
     pub(super) logs: Vec<Shard>,
     /// The shards of its memory streams.
@@ -52,8 +53,8 @@ pub(crate) struct Room {
     pub(super) disk_bytes: u64,
     /// The share for rings.
     pub(super) ring_bytes: u64,
-    /// The part of that which displaces no record of a memory stream. A full broker shrinks the rings of idle streams before the
-    /// caches of busy ones.
+    /// The part of that which surely displaces no record of a memory stream. It is less only in an estimate, which cannot tell how
+    /// much the caches of logs take.
     pub(super) harmless_ring_bytes: u64,
     /// Connections over TCP that it accepts, which are fewer than over UDP.
     pub(super) connections: u64,
@@ -71,20 +72,31 @@ impl Room {
         } else {
             (5, 1622)
         };
+        let by_memory = budget / MIB * connections / (DEFAULT_BUDGET / MIB);
         let ring_bytes = for_clients / 16 * sixteenths;
         Self {
             brokers,
             disk_bytes: for_logs(spec.storage.size.bytes().unwrap_or_default().unsigned_abs()),
             ring_bytes,
             harmless_ring_bytes: ring_bytes,
-            connections: budget / MIB * connections / (DEFAULT_BUDGET / MIB),
+            connections: by_memory.min(spec.config.max_connections.unsigned_abs().into()),
         }
     }
 
-    /// What is free. Caches do not count against `ring_bytes`, because they fill the share of every busy broker.
+    /// What the brokers report as free.
+    pub(super) const fn reported(self, free: felix_admin::Room) -> Self {
+        Self {
+            brokers: self.brokers,
+            disk_bytes: free.disk_bytes,
+            ring_bytes: free.ring_bytes,
+            harmless_ring_bytes: free.ring_bytes,
+            connections: free.connections,
+        }
+    }
+
+    /// Estimates what is free. Caches do not count against `ring_bytes`, because they fill the share of every busy broker.
     pub(super) fn less(self, usage: &Usage) -> Self {
         let disk_bytes = usage.volume_bytes.map_or(self.disk_bytes, for_logs);
-        let beside_logs = disk_bytes.saturating_sub(on_fullest_broker(&usage.logs));
         let in_memory = on_fullest_broker(&usage.rings);
         let ring_bytes = self.ring_bytes.saturating_sub(in_memory);
         let cached = if in_memory > 0 {
@@ -93,9 +105,12 @@ impl Room {
             0
         };
         Self {
-            disk_bytes: beside_logs.min(usage.free_disk_bytes.unwrap_or(u64::MAX)),
+            disk_bytes: disk_bytes.saturating_sub(on_fullest_broker(&usage.logs)),
             ring_bytes,
             harmless_ring_bytes: ring_bytes.saturating_sub(cached),
+            connections: self
+                .connections
+                .saturating_sub(usage.connections.div_ceil(self.brokers)),
             ..self
         }
     }
@@ -129,19 +144,20 @@ fn on_fullest_broker(shards: &[Shard]) -> u64 {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
+    use serde_json::{Value, json};
 
     use super::*;
 
     #[test]
     fn the_fullest_broker_counts_with_each_replica_that_it_has() {
-        let cluster = json!({ "metadata": {}, "spec": { "replicas": 3, "storage": { "size": "9Gi" } } });
+        let mut cluster = json!({ "metadata": {}, "spec": { "replicas": 3, "storage": { "size": "9Gi" } } });
         let shard = |mebibytes: u64, copies: &[&str]| {
             serde_json::from_value(json!({ "bytes": mebibytes * MIB, "leader": copies[0], "copies": copies }))
                 .unwrap()
         };
         let mut usage = Usage {
             volume_bytes: Some(1024 * MIB),
+            connections: 300,
             ..Usage::default()
         };
         let of_class = |class| StreamSpec {
@@ -162,14 +178,11 @@ mod tests {
             disk_bytes: (960 - 150) * MIB,
             ring_bytes: (140 - 40) * MIB,
             harmless_ring_bytes: (140 - 40 - 64) * MIB,
-            connections: 1622,
+            connections: 1622 - 100,
         };
-        let empty = Room::of(&serde_json::from_value(cluster).unwrap());
-        assert_eq!(empty.less(&usage), expected);
-        let reported = Usage {
-            free_disk_bytes: Some(MIB),
-            ..usage
-        };
-        assert_eq!(empty.less(&reported).disk_bytes, MIB);
+        let free = |cluster: &Value| Room::of(&serde_json::from_value(cluster.clone()).unwrap()).less(&usage);
+        assert_eq!(free(&cluster), expected);
+        cluster["spec"]["config"] = json!({ "maxConnections": 120 });
+        assert_eq!(free(&cluster).connections, 20);
     }
 }

@@ -83,8 +83,8 @@ pub(super) fn fit(spec: &FelixBenchmarkSpec, settings: &Settings, room: &Room) -
     let allowed = room.connections / 3 * 2;
     if demand.connections > allowed {
         return Err(format!(
-            "the run needs {} connections, and may take {allowed} of the {} that a broker accepts: lower the fanout, or raise the \
-             brokers' memory limit",
+            "the run needs {} connections, and may take {allowed} of the {} that the fullest broker has free: lower the fanout, or \
+             raise config.maxConnections or the memory limit of the FelixCluster",
             demand.connections, room.connections
         ));
     }

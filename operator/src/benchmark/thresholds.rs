@@ -16,6 +16,8 @@ use super::{
 const STABLE: [Figure; 3] = [Figure::P50, Figure::RecordsPerSecond, Figure::CatchUpPerSecond];
 /// A figure may be worse by this many times the noise, on top of `maxRegressionPercent`.
 const NOISE_ALLOWED: f64 = 3.0;
+/// Noise at most doubles the limit of a latency, and halves that of a rate. Otherwise a noisy history would let any run pass.
+const MAX_NOISE_FACTOR: f64 = 2.0;
 /// Maximum number of misses that a message names.
 const MAX_NAMED: usize = 3;
 
@@ -112,7 +114,7 @@ fn check(
 /// Counts from the better of the two medians, so that neither a slow decline nor the loss of a gain passes.
 fn regression_limit(figure: Figure, baseline: Baseline, percent: i32) -> i64 {
     let regression = f64::from(percent) / 100.0;
-    let noise = 1.0 + NOISE_ALLOWED * baseline.noise;
+    let noise = (1.0 + NOISE_ALLOWED * baseline.noise).min(MAX_NOISE_FACTOR);
     whole(if figure.is_latency() {
         baseline.median.min(baseline.first_median) * (1.0 + regression) * noise
     } else {
@@ -303,6 +305,7 @@ mod tests {
             (medians(&[80, 81, 79]), true),
             (medians(&[80, 90, 70]), false),
             (medians(&[80, 81, 900]), true),
+            (medians(&[20, 40, 60]), true),
             // A slow decline, and a gain that is lost again.
             (medians(&[80, 80, 80, 90, 100, 100, 100, 100, 100]), true),
             (medians(&[110, 110, 110, 80, 80, 80, 80]), true),

@@ -120,8 +120,8 @@ pub(crate) fn validate(
         .controller_owner_ref(&())
         .ok_or_else(|| invalid("the object has no uid"))?;
     let cluster = ready_cluster(&spec.cluster_ref.name, found.cluster.as_ref())?;
-    if let Some(named) = &spec.stream_ref {
-        check_original(benchmark, &named.name, found.stream.as_ref())?;
+    if let Some(name) = spec.original() {
+        check_original(benchmark, name, found.stream.as_ref())?;
     }
     let deadline = spec
         .deadline
@@ -200,12 +200,18 @@ fn check_class(
         }
         _ => return Ok(()),
     };
-    let field = if spec.stream_ref.is_some() {
+    Err(invalid(format!("{}: {problem}", field_of_class(benchmark))))
+}
+
+/// The field that decides the class of the run's stream.
+fn field_of_class(benchmark: &FelixBenchmark) -> &'static str {
+    if benchmark.spec.stream_ref.is_some() {
         "spec.streamRef"
+    } else if benchmark.spec.original().is_some() {
+        "spec.stream.like"
     } else {
         "spec.stream.class"
-    };
-    Err(invalid(format!("{field}: {problem}")))
+    }
 }
 
 /// Checks that the run's own stream is ready. One that needs a person fails the run, which would keep its turn meanwhile.
@@ -239,7 +245,7 @@ fn pending(reason: Reason, message: String) -> Progress {
 }
 
 fn ready_cluster<'a>(name: &str, cluster: Option<&'a FelixCluster>) -> Result<&'a FelixCluster, Progress> {
-    let Some(cluster) = cluster else {
+    let Some(cluster) = cluster.filter(|cluster| cluster.metadata.deletion_timestamp.is_none()) else {
         return Err(pending(
             Reason::ClusterMissing,
             format!("there is no FelixCluster {name} in this namespace: create it"),
@@ -265,6 +271,7 @@ fn check_original(
     name: &str,
     stream: Option<&FelixStream>,
 ) -> Result<(), Progress> {
+    let field = field_of_class(benchmark);
     let Some(stream) = stream else {
         return Err(pending(
             Reason::StreamMissing,
@@ -273,12 +280,12 @@ fn check_original(
     };
     if stream.team().is_some() {
         return Err(invalid(format!(
-            "spec.streamRef: FelixStream {name} is in a FelixCluster of another namespace: name a stream of the cluster that is measured"
+            "{field}: FelixStream {name} is in a FelixCluster of another namespace: name a stream of the cluster that is measured"
         )));
     }
     if stream.spec.cluster_ref.name != benchmark.spec.cluster_ref.name {
         return Err(invalid(format!(
-            "spec.streamRef: FelixStream {name} is in FelixCluster {}, not in {}: name a stream of the cluster that is measured",
+            "{field}: FelixStream {name} is in FelixCluster {}, not in {}: name a stream of the cluster that is measured",
             stream.spec.cluster_ref.name, benchmark.spec.cluster_ref.name
         )));
     }

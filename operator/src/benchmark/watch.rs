@@ -79,9 +79,7 @@ fn controller(context: &Context, target: &WatchTarget) -> Controller<Guarded<Fel
             move |stream| {
                 let owner = of_run(&stream);
                 let mut affected = waiting(&by_stream, stream.namespace(), |b| {
-                    let original = b.spec.stream_ref.as_ref();
-                    original.is_some_and(|original| original.name == stream.name_any())
-                        || (owner.is_some() && turn::is_waiting(b))
+                    b.spec.original() == Some(&stream.name_any()) || (owner.is_some() && turn::is_waiting(b))
                 });
                 affected.extend(owner);
                 affected

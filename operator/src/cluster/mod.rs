@@ -47,7 +47,7 @@ use tokio_util::sync::CancellationToken;
 pub(crate) use self::admin::kept_streams::delete_requested as delete_requested_streams;
 pub(crate) use self::{
     admin::{
-        admin_connection::{any_broker, credentials as admin_credentials, endpoint as admin_endpoint},
+        admin_connection::any_broker,
         kept_streams::{how_to_delete as how_to_delete_streams, refresh as refresh_kept_streams},
         membership::single_broker::recorded_single_broker,
     },

@@ -133,15 +133,10 @@ fn encode_info(benchmarks: &[FelixBenchmark], encoder: &mut DescriptorEncoder<'_
         let environment = environment.unwrap_or_default();
         let or_unknown = |value: Option<String>| label_value(value.as_deref().unwrap_or("unknown"));
         let mut labels = run_labels(run);
-        let original = run.spec.stream_ref.as_ref();
+        let original = run.spec.original();
         labels.extend([
             cluster_label(run),
-            (
-                "stream",
-                original
-                    .map(|stream| label_value(&stream.name))
-                    .unwrap_or_default(),
-            ),
+            ("stream", original.map(label_value).unwrap_or_default()),
             ("class", or_unknown(environment.stream_class)),
             ("transport", or_unknown(environment.transport)),
             ("broker_version", or_unknown(environment.broker_version)),

@@ -38,6 +38,7 @@ pub(super) async fn run(
             "only felix takes --write-into-stream; a FelixBenchmark always measures a stream of its own",
         ));
     }
+    stop.count_hangups()?;
     let stream = stop.guard(stream_settings(kubectl, flags)).await?;
     let name = format!("bench-{:08x}", rand::random::<u32>());
     let object = json!({

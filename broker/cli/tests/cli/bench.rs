@@ -1,6 +1,8 @@
 //! `felix bench` writes only into a stream of its own, and leaves none behind.
 
 use felix_admin::{PutStream, StreamClass, StreamSpec};
+use felix_broker::EmbeddedConfig;
+use felix_client::Record;
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 
@@ -63,4 +65,31 @@ async fn only_a_flag_lets_a_benchmark_write_into_the_named_stream() {
     assert_eq!(tail.ends(0).await.json().len(), 1);
     bench.ctrl_c();
     bench.ends(130).await;
+}
+
+#[tokio::test]
+async fn caches_are_room_for_a_benchmark_unless_a_memory_stream_has_records() {
+    let broker = Broker::start().await;
+    let api = broker.admin_api();
+    let ring_bytes = async || api.room().await.unwrap().unwrap().ring_bytes;
+    let client = in_time(broker.client().connect()).await.unwrap();
+    let publisher = in_time(client.publisher("payments").open()).await.unwrap();
+    for _ in 0..8 {
+        let ack = in_time(publisher.send(Record::new(vec![0; 500_000])))
+            .await
+            .unwrap();
+        in_time(ack).await.unwrap();
+    }
+    let with_caches = ring_bytes().await;
+    broker.felix("publish orders one").ends(0).await;
+    assert!(ring_bytes().await < with_caches - 3_000_000);
+}
+
+#[tokio::test]
+async fn a_benchmark_leaves_applications_their_connections() {
+    let mut config = EmbeddedConfig::default();
+    config.settings.max_connections = 22;
+    let broker = Broker::start_with(config).await;
+    let _application = in_time(broker.client().connect()).await.unwrap();
+    broker.felix("bench").ends(1).await.noted("needs 11 connections");
 }

@@ -29,7 +29,11 @@ use axum::{
     routing::{delete, get, patch, post, put},
 };
 use felix_broker_kafka::Coordinator;
-use felix_broker_service::{BrokerContext, streams::Stream, wiring::Node};
+use felix_broker_service::{
+    BrokerContext,
+    streams::Stream,
+    wiring::{FrontEnds, Node},
+};
 use tokio::sync::Semaphore;
 
 use error::ApiError;
@@ -42,6 +46,7 @@ const MAX_BODY_BYTES: usize = 64 << 10;
 struct Api {
     broker: Arc<BrokerContext>,
     coordinator: Arc<Coordinator>,
+    front_ends: Arc<dyn FrontEnds>,
     node: Arc<Node>,
     uploads: Arc<Semaphore>,
 }
@@ -54,11 +59,16 @@ impl Api {
 }
 
 /// The routes above `route_layer` need a broker that serves. Those below it also work before it has joined its cluster.
-pub(crate) fn router(node: Arc<Node>, coordinator: Arc<Coordinator>) -> Router {
+pub(crate) fn router(
+    node: Arc<Node>,
+    coordinator: Arc<Coordinator>,
+    front_ends: Arc<dyn FrontEnds>,
+) -> Router {
     let uploads = Arc::new(Semaphore::new(restores::MAX_UPLOADS));
     let api = Api {
         broker: Arc::clone(node.context()),
         coordinator,
+        front_ends,
         node,
         uploads,
     };
@@ -70,6 +80,7 @@ pub(crate) fn router(node: Arc<Node>, coordinator: Arc<Coordinator>) -> Router {
                 .layer(DefaultBodyLimit::max(access::MAX_BODY_BYTES)),
         )
         .route("/api/v1/clients", get(access::list_clients))
+        .route("/api/v1/room", get(broker::room))
         .route("/api/v1/limits", get(limits::show).put(limits::put))
         .route(
             "/api/v1/teams",

@@ -2,7 +2,9 @@
 
 use std::{net::SocketAddr, sync::Arc};
 
-use felix_broker_service::{RequestError, metrics::Limit, sockets::Lane, wiring::FrontEnds};
+use felix_broker_service::{
+    RequestError, memory::SocketKind, metrics::Limit, sockets::Lane, wiring::FrontEnds,
+};
 use felix_quic::{Connection, VarInt};
 use felix_wire::ErrorCode;
 use futures::future::BoxFuture;
@@ -42,6 +44,10 @@ impl FrontEnds for Broker {
 
     fn respond_for_kafka(&self, request: Value) -> BoxFuture<'_, Result<Value, RequestError>> {
         Box::pin(self.coordinator.respond(request))
+    }
+
+    fn free_connections(&self) -> usize {
+        self.connections.permits.room_for(SocketKind::Quic)
     }
 
     fn close_connections(&self, code: VarInt, reason: &str) {

@@ -114,7 +114,11 @@ impl Server {
         let kafka_address = kafka.as_ref().map(|kafka| kafka.address);
         let broker = Arc::new(Broker::new(node, &settings));
         let stop_serving = CancellationToken::new();
-        let admin = api::router(Arc::clone(&broker.node), Arc::clone(&broker.coordinator));
+        let admin = api::router(
+            Arc::clone(&broker.node),
+            Arc::clone(&broker.coordinator),
+            broker.clone(),
+        );
         let plain = probes::router(Arc::new(broker.metrics_source()));
         let mut tasks = port.listen(&broker);
         let serve_kafka = kafka.map(|kafka| essential("Kafka listener", kafka.listen(Arc::clone(&broker))));

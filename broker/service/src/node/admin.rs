@@ -49,7 +49,7 @@ impl Node {
         report::merge(lists, context.catalogue.current().members().len())
     }
 
-    /// This broker's identity, version, socket buffers and the health of its logs.
+    /// This broker's identity, version, socket buffers and the health of its logs. The admin API adds the limits.
     pub fn describe(&self) -> BrokerInfo {
         let broker = &self.context;
         let catalogue = broker.catalogue.current();
@@ -61,7 +61,6 @@ impl Node {
         let streams = broker.catalogue.streams();
         let storage = log_health::of_broker(streams);
         let is_full = storage.as_ref().is_some_and(|storage| storage.full);
-        let space = streams.storage().space();
         BrokerInfo {
             cluster_id: broker.identity.cluster_id.clone(),
             broker_id: broker.identity.broker_id.clone(),
@@ -73,14 +72,12 @@ impl Node {
                 Mode::Audit => felix_admin::Mode::Audit,
                 Mode::Token => felix_admin::Mode::Token,
             }),
-            limits: Some(describe_limits(&catalogue)),
+            limits: None,
             udp_buffers: UdpBuffers {
                 receive: buffer(buffers.receive),
                 send: buffer(buffers.send),
             },
             storage,
-            free_disk_bytes: Some(space.free.saturating_sub(streams.storage().kept_bytes(space))),
-            free_memory_bytes: Some(broker.memory.budget().saturating_sub(broker.memory.used())),
             largest_stream: is_full.then(|| log_health::largest_stream(streams)).flatten(),
             finalized_release: catalogue.finalized_release().map(|release| release.to_string()),
             peer_cas: broker.cluster.as_ref().map(|cluster| cluster.port.trusted_cas()),
@@ -137,15 +134,6 @@ impl Node {
             Some(cluster) => cluster::upload::forward(cluster, to, at, upload, chunks).await,
             None => upload::receive(&self.context.catalogue, at, upload, chunks).await,
         }
-    }
-}
-
-/// The limits of clients, as the admin API shows them.
-pub fn describe_limits(catalogue: &Catalogue) -> felix_admin::Limits {
-    let limits = catalogue.limits();
-    felix_admin::Limits {
-        default_retention_bytes: limits.default_retention_bytes,
-        connections_per_identity: limits.connections_per_identity,
     }
 }
 

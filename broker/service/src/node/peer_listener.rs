@@ -30,7 +30,7 @@ use crate::{
             PeerStream, Response, SHORT_TIMEOUT,
         },
         replication::LinkReader,
-        requests::{CountFullyReplicated, PeerRequest, Request},
+        requests::{CountFullyReplicated, PeerRequest, Request, RoomQuery},
     },
     service,
     subscriptions::{groups, name_recovery, named},
@@ -324,6 +324,7 @@ impl Router {
             Request::FullyReplicatedShards => {
                 CountFullyReplicated.encode(own_status(cluster, catalogue).fully_replicated_shards())
             }
+            Request::Room => RoomQuery.encode(self.node.own_room(&*self.front_ends)),
             Request::Claim(request) => request.encode(named::creator_for_peer(context, &request).await?),
             Request::Traces(request) => request.encode(name_recovery::traces(context, &request)),
             Request::Group(request) => request.encode(groups::lookup::for_peer(context, &request).await?),

@@ -5,7 +5,8 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use felix_admin::{
-    ClientList, FirstOffset, Group, RedriveGroup, Redriven, ShardList, Storage, Subscription, UnfinishedJobs,
+    ClientList, FirstOffset, Group, RedriveGroup, Redriven, Room, ShardList, Storage, Subscription,
+    UnfinishedJobs,
 };
 use felix_catalogue::{BrokerStatus, PlannedGrowth, ReaderLoad};
 use felix_wire::{Nanos, Start};
@@ -105,6 +106,8 @@ pub(crate) enum Request {
     /// Asks how many of the quorum shards that a broker leads have all their replicas.
     #[serde(rename = "WholeShards")]
     FullyReplicatedShards,
+    /// Asks what a broker has free. One of 0.7.0 does not respond.
+    Room,
 }
 
 request!(pub(crate) Ping -> (), Request::Ping);
@@ -118,6 +121,7 @@ request!(pub(crate) CutQuery { stream: String, incarnation: String, shard: u32, 
 request!(pub(crate) IdPageQuery { stream: String, incarnation: String, child: u32, from: (u32, u64) } -> Option<String>, Request::IdPage);
 request!(pub(crate) StatusQuery { version: u64 } -> BrokerStatus, Request::BrokerStatus);
 request!(pub(crate) CountFullyReplicated -> usize, Request::FullyReplicatedShards);
+request!(pub(crate) RoomQuery -> Room, Request::Room);
 
 #[derive(Clone, Serialize, Deserialize)]
 pub(crate) struct ExpectedShards {

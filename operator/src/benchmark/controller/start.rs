@@ -81,11 +81,11 @@ impl BenchmarkReconciler {
         if let Some(waiting) = turn::wait(benchmark, &all, &jobs, &streams) {
             return Ok(waiting);
         }
-        let Some(usage) = observed::usage(&self.context, benchmark, &live.brokers).await? else {
+        let Some(room) = observed::room(&self.context, benchmark, &live.brokers, run.capacity).await? else {
             let message = format!("no broker of FelixCluster {} serves at present", run.cluster);
             return Ok(pending(Reason::ClusterNotReady, message));
         };
-        let sizes = match fit(&benchmark.spec, &run.settings, &run.capacity.less(&usage)) {
+        let sizes = match fit(&benchmark.spec, &run.settings, &room) {
             Ok(sizes) => sizes,
             Err(message) => return Ok(Progress::failed(Reason::DoesNotFit, message)),
         };

@@ -9,7 +9,7 @@ use crate::{
     testing::{
         self,
         fake_api::FakeApi,
-        fake_broker::{FakeBroker, broker_info, in_secret},
+        fake_broker::{FakeBroker, in_secret},
         states::let_pass,
     },
 };
@@ -60,11 +60,17 @@ pub(super) fn put_what_it_names(api: &FakeApi) {
     }
 }
 
-/// Starts a broker on which the stream s has so many MiB.
+/// Starts a broker of 0.7.0 on which the stream s has so many MiB.
 pub(super) async fn start_broker(api: &FakeApi, mebibytes: u64) {
+    start_broker_with(api, mebibytes, (404, json!({}))).await;
+}
+
+/// `room` is its response to the question what is free.
+async fn start_broker_with(api: &FakeApi, mebibytes: u64, room: (u16, Value)) {
     testing::clock::hold();
     let broker = FakeBroker::start(move |asked| match asked.path {
-        "/api/v1/broker" => (200, broker_info(&json!("none"))),
+        "/api/v1/room" => room.clone(),
+        "/api/v1/clients" => (200, json!({ "total": 0, "wouldBeRefused": 0, "clients": [] })),
         "/api/v1/streams" => (
             200,
             json!({ "catalogueVersion": 1, "streams": [{ "name": "s", "spec": { "class": "durable" } }] }),
@@ -249,12 +255,72 @@ async fn a_run_writes_only_to_its_own_stream_and_deletes_it_however_it_ends() {
 }
 
 #[tokio::test]
+async fn a_run_copies_the_stream_that_it_is_to_be_like() {
+    let api = lab().await;
+    edit(&api, ORIGINAL, |stream| stream["spec"]["shards"] = json!(2));
+    edit(&api, PATH, |run| {
+        run["spec"]["streamRef"] = Value::Null;
+        run["spec"]["stream"] = json!({ "like": "s" });
+    });
+    step(&api, PATH).await;
+    assert_eq!(api.get(OWN_STREAM).unwrap()["spec"]["shards"], 2);
+}
+
+#[tokio::test]
 async fn a_run_that_does_not_fit_fails_before_it_has_a_stream() {
     let api = lab().await;
     start_broker(&api, 930).await;
     let status = step(&api, PATH).await;
     assert!(has(&status, "DoesNotFit", "a quarter of the 30 MiB"), "{status}");
     assert_eq!((&status["phase"], api.get(OWN_STREAM)), (&json!("Failed"), None));
+}
+
+#[tokio::test]
+async fn a_run_takes_only_a_part_of_what_the_brokers_report_as_free() {
+    for (field, free, words) in [
+        ("diskBytes", 30 << 20, "the 30 MiB that the fullest volume"),
+        ("ringBytes", 0, "free for rings"),
+        ("connections", 15, "may take 10 of the 15"),
+    ] {
+        let api = lab().await;
+        let mut room = json!({ "diskBytes": 1 << 30, "ringBytes": 1 << 30, "connections": 1000 });
+        room[field] = json!(free);
+        start_broker_with(&api, 0, (200, room)).await;
+        let status = step(&api, PATH).await;
+        assert!(has(&status, "DoesNotFit", words), "{status}");
+    }
+}
+
+#[tokio::test]
+async fn a_run_waits_while_a_broker_does_not_say_what_it_has_free() {
+    let api = lab().await;
+    let refusal = json!({ "code": "NotLeader", "message": "broker b does not say", "retry": "retry" });
+    start_broker_with(&api, 0, (503, refusal)).await;
+    reconcile(&api, api.get(PATH).unwrap()).await.unwrap_err();
+    let status = api.get(PATH).unwrap()["status"].take();
+    assert!(has(&status, "Failed", "broker b does not say"), "{status}");
+    assert_eq!((&status["phase"], api.get(OWN_STREAM)), (&json!("Pending"), None));
+}
+
+#[tokio::test]
+async fn a_cluster_that_is_being_deleted_is_left_no_stream_of_a_run() {
+    for (steps, phase) in [(0, "Pending"), (1, "Failed"), (2, "Failed")] {
+        let api = lab().await;
+        for _ in 0..steps {
+            step(&api, PATH).await;
+            make_streams_ready(&api);
+        }
+        edit(
+            &api,
+            "/apis/felix.dev/v1alpha1/namespaces/ns/felixclusters/demo",
+            |cluster| {
+                cluster["metadata"]["deletionTimestamp"] = json!(clock::now());
+            },
+        );
+        let status = step(&api, PATH).await;
+        assert_eq!([&status["phase"], &status["reason"]], [phase, "ClusterMissing"]);
+        assert_eq!((api.get(OWN_STREAM), api.get(JOB)), (None, None));
+    }
 }
 
 #[tokio::test]
@@ -437,6 +503,8 @@ async fn a_run_that_is_resumed_finds_nothing_of_the_attempt_before() {
 async fn scheduled() -> FakeApi {
     let api = lab().await;
     edit(&api, PATH, |benchmark| {
+        benchmark["spec"]["streamRef"] = Value::Null;
+        benchmark["spec"]["stream"] = json!({ "like": "s" });
         benchmark["spec"]["schedule"] = json!("* * * * *");
         benchmark["spec"]["historyLimit"] = json!(4);
         benchmark["spec"]["thresholds"] = json!({ "maxRegressionPercent": 20 });

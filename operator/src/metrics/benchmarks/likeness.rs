@@ -44,7 +44,7 @@ pub(super) fn previous_run<'a>(
     };
     let runs = || earlier.iter().copied();
     let on_same_stream = runs()
-        .filter(|other| other.spec.stream_ref == run.spec.stream_ref)
+        .filter(|other| other.spec.original() == run.spec.original())
         .rfind(fits);
     on_same_stream.or_else(|| runs().rfind(fits))
 }
@@ -53,7 +53,7 @@ pub(super) fn previous_run<'a>(
 /// what a comparison is for.
 fn are_alike(one: &FelixBenchmark, other: &FelixBenchmark) -> bool {
     // Older releases report less. What a run has not reported is taken as unchanged only on the same stream.
-    let is_same_stream = one.spec.stream_ref.is_some() && one.spec.stream_ref == other.spec.stream_ref;
+    let is_same_stream = one.spec.original().is_some() && one.spec.original() == other.spec.original();
     let agree = |(one, other): (Option<String>, Option<String>)| {
         one == other || (is_same_stream && (one.is_none() || other.is_none()))
     };

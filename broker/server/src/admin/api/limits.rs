@@ -2,7 +2,6 @@
 
 use axum::{Json, extract::State};
 use felix_admin::LimitsResponse;
-use felix_broker_service::wiring::describe_limits;
 use felix_catalogue::{Catalogue, Limits};
 use serde::Deserialize;
 
@@ -15,10 +14,19 @@ pub(super) struct PutBody {
     spec: Limits,
 }
 
+/// The limits of clients, as the admin API shows them.
+pub(super) fn describe(catalogue: &Catalogue) -> felix_admin::Limits {
+    let limits = catalogue.limits();
+    felix_admin::Limits {
+        default_retention_bytes: limits.default_retention_bytes,
+        connections_per_identity: limits.connections_per_identity,
+    }
+}
+
 fn response(catalogue: &Catalogue) -> Json<LimitsResponse> {
     Json(LimitsResponse {
         catalogue_version: catalogue.version(),
-        spec: describe_limits(catalogue),
+        spec: describe(catalogue),
     })
 }
 
