@@ -95,8 +95,8 @@ fn settings_and_resources_arrive_and_labels_restart_nothing() -> Result<()> {
             "the broker was stopped for a pod that is refused"
         );
 
-        // The old pod fills the quota, and frees it for the new one.
-        allow_pods(space, "1").await?;
+        // The operator and the old pod fill the quota, and the old pod frees its part for the new one.
+        allow_pods(space, "2").await?;
         let fitting = json!({ "spec": {
             "resources": { "limits": { "cpu": "1", "memory": "320Mi", "ephemeral-storage": "64Mi" } },
             "env": [{ "name": "NODE", "valueFrom": { "fieldRef": { "fieldPath": "spec.nodeName" } } }],
