@@ -719,6 +719,11 @@ spec:
                     - zstd
                     - lz4
                     type: string
+                  like:
+                    description: A FelixStream of the same namespace whose class, shards, compression, partitioner and ring are copied. Nothing is written to it.
+                    maxLength: 253
+                    minLength: 1
+                    type: string
                   shards:
                     description: Number of shards. 1 by default, and 12 in the sweeps open-messaging and backlog.
                     format: int32
@@ -727,12 +732,14 @@ spec:
                     type: integer
                 type: object
                 x-kubernetes-validations:
+                - message: 'stream.like: leave out class, shards and compression, which are copied'
+                  rule: '!has(self.like) || !(has(self.class) || has(self.shards) || has(self.compression))'
                 - message: 'stream cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               streamRef:
                 description: |-
-                  In place of stream, a FelixStream whose class, shards, compression, partitioner and ring are copied. Nothing is written to
-                  it. It cannot change.
+                  The older form of stream.like. Prefer that, because the operator of 0.7.0 writes into the stream that this names. It cannot
+                  change.
                 properties:
                   name:
                     description: metadata.name of the FelixStream.
@@ -927,10 +934,12 @@ spec:
               rule: '!has(self.stream) || !has(self.streamRef)'
             - message: 'stream, streamRef and schedule cannot be added or removed: create another FelixBenchmark instead'
               rule: has(self.stream) == has(oldSelf.stream) && has(self.streamRef) == has(oldSelf.streamRef) && has(self.schedule) == has(oldSelf.schedule)
+            - message: 'spec.streamRef: with spec.schedule, name the FelixStream in spec.stream.like'
+              rule: '!has(self.schedule) || !has(self.streamRef)'
             - message: 'spec.historyLimit: leave it out, or set spec.schedule'
               rule: has(self.schedule) || !has(self.historyLimit)
-            - message: 'spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 3'
-              rule: '!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 3))'
+            - message: 'spec.thresholds.maxRegressionPercent compares with earlier runs: set spec.schedule, and keep a historyLimit of at least 4'
+              rule: '!has(self.thresholds) || !has(self.thresholds.maxRegressionPercent) || (has(self.schedule) && (!has(self.historyLimit) || self.historyLimit >= 4))'
           status:
             default:
               message: no operator has taken this FelixBenchmark yet. It runs only in the namespace of its FelixCluster, so a team has to ask the cluster's owner. Otherwise check that the operator runs and watches this namespace

@@ -2219,15 +2219,15 @@ spec:
                   description: Where a volume appears, as in a container.
                   properties:
                     mountPath:
-                      description: An absolute path. It may not be in or above /etc/felix, /var/lib/felix or /usr/local/bin, nor in /dev, /proc or /sys.
+                      description: An absolute path. It may not be in or above /etc/felix, /var/lib/felix, /usr/local/bin or /usr/lib, nor in /lib, /lib64, /dev, /proc or /sys.
                       maxLength: 253
                       minLength: 1
                       type: string
                       x-kubernetes-validations:
                       - message: 'mountPath: write an absolute path such as /mnt/extra, without ''.'', ''..'' or empty parts'
                         rule: self.matches('^(/[^/:]+)+/?$') && !self.matches('/[.][.]?(/|$)')
-                      - message: 'mountPath: choose a path such as /mnt/extra; the broker needs /etc/felix, /var/lib/felix, /usr/local/bin, /dev, /proc and /sys'
-                        rule: '!self.matches(''^/(etc/felix|var/lib/felix|usr/local/bin|dev|proc|sys)(/|$)'') && !self.matches(''^/(etc|var|var/lib|usr|usr/local)/?$'')'
+                      - message: 'mountPath: choose a path such as /mnt/extra; the broker needs /etc/felix, /var/lib/felix, /usr/local/bin, its libraries, /dev, /proc and /sys'
+                        rule: '!self.matches(''^/(etc/felix|var/lib/felix|usr/local/bin|(usr/)?lib(64)?|dev|proc|sys)(/|$)'') && !self.matches(''^/(etc|var|var/lib|usr|usr/local)/?$'')'
                     name:
                       description: Name of an entry of volumes.
                       maxLength: 63
