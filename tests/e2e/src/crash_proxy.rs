@@ -225,10 +225,11 @@ fn called(request: &Request<Incoming>) -> String {
     format!("{} {}", request.method(), &path[..end])
 }
 
-/// Access reviews and Lease renewals change nothing of a cluster.
+/// Dry runs, access reviews and Lease renewals change nothing of a cluster.
 fn changes_something(request: &Request<Incoming>) -> bool {
     let path = request.uri().path();
     [Method::POST, Method::PUT, Method::PATCH, Method::DELETE].contains(request.method())
+        && !request.uri().query().unwrap_or_default().contains("dryRun=All")
         && !path.contains("/leases")
         && !path.contains("reviews")
 }
