@@ -25,7 +25,6 @@ const TIMEOUT: Duration = Duration::from_secs(20);
 const NONE: i64 = -1;
 
 pub(super) async fn list_offsets(client: &Client, request: ListOffsetsRequest) -> ListOffsetsResponse {
-    client.overtaken.note_search();
     let deadline = Instant::now() + TIMEOUT;
     let mut topics = Vec::new();
     for Topic {
@@ -81,7 +80,11 @@ async fn find(
         offsets.end = partition.reader.stable_end(&offsets);
     }
     match (query.timestamp, u64::try_from(query.timestamp)) {
-        (EARLIEST, _) => Ok((partition.to_kafka(offsets.start), NONE)),
+        (EARLIEST, _) => {
+            let earliest = partition.to_kafka(offsets.start);
+            client.overtaken.note_earliest(partition.key(), earliest);
+            Ok((earliest, NONE))
+        }
         (LATEST, _) => Ok((
             partition.to_kafka(partition.reader.end_of_records(context, offsets).await?),
             NONE,

@@ -138,6 +138,7 @@ async fn a_slow_consumer_that_jumps_to_the_end_has_missed_all_and_raises_the_ale
             .unwrap();
     }
     let mut slow = Kafka::of(&broker).await;
+    slow.offset(LATEST).await.unwrap();
     for _ in 0..2 {
         assert_eq!(slow.fetch(first).await, Err(ResponseError::OffsetOutOfRange));
     }
@@ -153,8 +154,12 @@ async fn a_slow_consumer_that_jumps_to_the_end_has_missed_all_and_raises_the_ale
         slow.fetch(offset).await.unwrap();
     }
     assert_eq!(not_kept(&broker), Some(14));
+    searching.fetch(end - 1).await.unwrap();
     assert_eq!(searching.fetch(first).await, Err(ResponseError::OffsetOutOfRange));
-    assert_eq!(gaps(&broker, "not_kept"), Some(1));
+    assert_eq!(
+        (not_kept(&broker), gaps(&broker, "not_kept")),
+        (Some(14), Some(1))
+    );
 }
 
 #[tokio::test]

@@ -8,7 +8,7 @@ use parking_lot::Mutex;
 
 use super::Key;
 
-/// Maximum number of partitions that one connection remembers, each until its next Fetch.
+/// Maximum number of partitions that one connection remembers in each of its tables.
 const MAX_PARTITIONS: usize = 256;
 
 #[derive(Default)]
@@ -16,35 +16,24 @@ pub(crate) struct OvertakenPartitions(Mutex<State>);
 
 #[derive(Default)]
 struct State {
-    phase: Phase,
+    /// The last response to a ListOffsets for the earliest offset.
+    earliest: HashMap<Key, i64>,
     /// From the offset that was refused to the end of what has been counted as lost.
     refused: HashMap<Key, Range<Offset>>,
 }
 
-#[derive(Clone, Copy, Default, PartialEq, Eq)]
-enum Phase {
-    #[default]
-    New,
-    /// It has asked for offsets before it has read any.
-    Searching,
-    Reading,
-}
-
 impl OvertakenPartitions {
-    pub(crate) fn note_search(&self) {
-        let phase = &mut self.0.lock().phase;
-        if *phase == Phase::New {
-            *phase = Phase::Searching;
+    /// The consumer has been told that the partition begins at this offset of Kafka.
+    pub(crate) fn note_earliest(&self, partition: Key, offset: i64) {
+        let earliest = &mut self.0.lock().earliest;
+        if earliest.len() < MAX_PARTITIONS || earliest.contains_key(&partition) {
+            earliest.insert(partition, offset);
         }
     }
 
-    pub(super) fn note_read(&self) {
-        self.0.lock().phase = Phase::Reading;
-    }
-
-    /// Whether the consumer still looks for its start, as `kcat -o -1000` does.
-    pub(super) fn is_searching(&self) -> bool {
-        self.0.lock().phase == Phase::Searching
+    /// Whether the consumer only wants to begin at the oldest record. A busy partition removes that one before the Fetch arrives.
+    pub(super) fn was_earliest(&self, partition: Key, offset: i64) -> bool {
+        self.0.lock().earliest.get(&partition) == Some(&offset)
     }
 
     /// The consumer lacks these offsets. Returns where the part begins that was not counted before, because it may ask again.

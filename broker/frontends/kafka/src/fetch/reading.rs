@@ -258,6 +258,9 @@ impl<'a> Reading<'a> {
             return;
         };
         let client = self.client;
+        if !self.has_caught_up && client.overtaken.was_earliest(partition.key(), self.asked.offset) {
+            return;
+        }
         let from = client.overtaken.refuse(partition.key(), asked..to);
         let uncounted = Gap {
             from: from.max(gap.from),
@@ -266,7 +269,7 @@ impl<'a> Reading<'a> {
         partition
             .reader
             .count_gap(&client.broker, &client.session, uncounted);
-        let is_seek = !self.has_caught_up && (self.asked.offset == 0 || client.overtaken.is_searching());
+        let is_seek = !self.has_caught_up && self.asked.offset == 0;
         if from == asked && !is_seek {
             let context = &client.context;
             context
@@ -465,9 +468,6 @@ impl<'a> Reading<'a> {
     }
 
     pub(super) fn finish(mut self) -> Fetched {
-        if self.partition.is_ok() && (self.has_caught_up || self.has_advanced()) {
-            self.client.overtaken.note_read();
-        }
         if let Ok(partition) = self.partition
             && self.has_caught_up
         {
