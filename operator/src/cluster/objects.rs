@@ -138,11 +138,16 @@ async fn refusal(
         return None;
     }
     let set = observed.workload.stateful_set.as_ref()?;
-    let old = observed
-        .workload
-        .pods
-        .iter()
-        .find(|pod| restart::is_running(pod) && !restart::is_terminating(pod))?;
+    // The pod of a single broker may just be away, and has to come back as it was.
+    let absent = Pod {
+        metadata: ObjectMeta {
+            name: Some(observed.names.pod(0)),
+            ..ObjectMeta::default()
+        },
+        spec: template::template_of(set)?.spec.clone(),
+        status: None,
+    };
+    let old = observed.workload.pods.first().unwrap_or(&absent);
     let mut found = admission::check(context, &observed.names, set, &wanted.pod, old).await;
     if matches!(found, Ok(Some(Objection::Unchecked(_)) | None)) {
         found = admission::check_room(context, cluster, &observed.workload, &wanted.pod).await;

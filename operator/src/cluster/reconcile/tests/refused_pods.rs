@@ -50,6 +50,16 @@ fn assert_held(lab: &Lab, words: &str) {
 }
 
 #[tokio::test]
+async fn a_refused_template_is_not_written_while_the_only_pod_is_away() {
+    let lab = serving().await;
+    let before = template_of(&lab);
+    lab.api.refuse(CREATE_POD, 403, "violates PodSecurity");
+    lab.api.remove(POD);
+    change(&lab, json!({ "config": { "maxConnections": 7 } })).await;
+    assert_eq!(template_of(&lab), before);
+}
+
+#[tokio::test]
 async fn a_refused_template_is_not_written_until_the_policy_allows_it() {
     let lab = serving().await;
     let written = || (template_of(&lab), lab.api.get(CONFIG).unwrap());
