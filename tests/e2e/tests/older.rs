@@ -9,7 +9,7 @@ use felix_e2e::{
 };
 use serde_json::{Value, json};
 
-/// The first example of the last release's manual.
+/// The first example of the last release's manual, with the class that a new stream needs for `slowSubscriber`.
 const FIRST_BENCHMARK: &str = "
 apiVersion: felix.dev/v1alpha1
 kind: FelixStream
