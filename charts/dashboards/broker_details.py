@@ -235,7 +235,7 @@ def kafka() -> list[Panel]:
         graph(
             "Kafka transactions",
             "Transactions that end, by their outcome. Those that time out have held up their readers until then.",
-            {"{{outcome}}": total("felix_kafka_transactions_total", "outcome")},
+            {"{{outcome}}": f"sum by (outcome) ({rate(of_brokers('felix_kafka_transactions_total'))})"},
             units.CountsPerSecond,
         ),
     ]

@@ -104,7 +104,6 @@ fn has_data_here(query: &str) -> bool {
         "felix_backup_",
         "felix_kafka_requests_total",
         "felix_kafka_errors_total",
-        "felix_kafka_transactions_total",
         "felix_kafka_closed_connections_total",
         "felix_stream_oldest_id_age_seconds",
         "felix_stream_open_transaction_age_seconds",
