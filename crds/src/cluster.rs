@@ -347,7 +347,9 @@ impl FelixClusterSpec {
     pub fn memory_budget(&self) -> Option<i64> {
         let resources = self.resources.clone().unwrap_or_default();
         let limit = resources.memory_limit(&self.default_resources());
-        self.config.memory_budget_bytes.or(limit.map(|limit| limit / 2))
+        self.config
+            .memory_budget_bytes
+            .or_else(|| limit.map(|limit| limit / 2))
     }
 
     /// With `resources`, the default memory limit rises to twice the budget. Without, a rule keeps the budget below it.

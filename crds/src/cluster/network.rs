@@ -46,7 +46,7 @@ impl UdpBufferSpec {
     /// The sizes that a broker requests from the kernel, to receive and to send, in bytes.
     pub fn requested(&self) -> [i64; 2] {
         self.asked()
-            .map(|size| size.unwrap_or(DEFAULT_BUFFER_BYTES.into()))
+            .map(|size| size.unwrap_or_else(|| DEFAULT_BUFFER_BYTES.into()))
     }
 
     /// Whether it is spelled like the default that the API server has stored in the objects of releases before 0.8.0.

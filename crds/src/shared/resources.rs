@@ -123,7 +123,7 @@ impl ResourceSpec {
         }
         let most = limit.unwrap_or(i64::MAX);
         Ok((
-            request.or(default_request.map(|default| default.min(most))),
+            request.or_else(|| default_request.map(|default| default.min(most))),
             limit,
         ))
     }

@@ -133,7 +133,8 @@ async fn reconcile_valid(
     if let Some(held) = &state.reports.streams {
         failures.record(kept_streams::list(context, &observed.names, held, &mut kept).await)?;
     }
-    state.obstacle = failures.obstacle(applied.obstacle.or(state.outcomes.pod_refusal.take()));
+    let pod_refusal = state.outcomes.pod_refusal.take();
+    state.obstacle = failures.obstacle(applied.obstacle.or(pod_refusal));
     if state.obstacle.is_some() {
         requeue = requeue.min(requeue_when_blocked(cluster));
     }

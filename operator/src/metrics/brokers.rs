@@ -59,7 +59,7 @@ impl Brokers {
         for (name, pod) in pods {
             let last = known.entry(name).or_default();
             last.is_ready = pod.is_ready;
-            last.node = pod.node.or(last.node.take());
+            last.node = pod.node.or_else(|| last.node.take());
         }
     }
 

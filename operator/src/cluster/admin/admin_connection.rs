@@ -96,7 +96,11 @@ pub(crate) fn explain(error: &BrokerApiError, names: &ClusterNames) -> String {
              running pod a new one; if this lasts, delete the pod",
             names.admin_token()
         ),
-        _ => error.to_string(),
+        BrokerApiError::Config { .. }
+        | BrokerApiError::BadRequest { .. }
+        | BrokerApiError::Tls { .. }
+        | BrokerApiError::BadResponse { .. }
+        | BrokerApiError::Rejected { .. } => error.to_string(),
     }
 }
 

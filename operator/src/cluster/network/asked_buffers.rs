@@ -15,7 +15,7 @@ pub(crate) fn is_defaulted(cluster: &FelixCluster) -> bool {
         // Only an older operator writes a cluster's ID without this field.
         status
             .udp_buffers_defaulted
-            .unwrap_or(status.cluster_id.is_some())
+            .unwrap_or_else(|| status.cluster_id.is_some())
     });
     was_defaulted
         && cluster

@@ -32,12 +32,9 @@ pub(super) fn name_worst_problem(findings: &mut [Finding], is_planned: bool, is_
     let is_mild = MILDEST.contains(&worst.kind);
     let mut has_borrowed = false;
     for finding in findings {
-        let gives_way = match finding.reason {
-            Reason::Serving => true,
-            Reason::Updating | Reason::ScalingDown => !is_mild,
-            Reason::Starting => is_restart_held && !is_mild,
-            _ => false,
-        };
+        let is_held_up = matches!(finding.reason, Reason::Updating | Reason::ScalingDown)
+            || (finding.reason == Reason::Starting && is_restart_held);
+        let gives_way = finding.reason == Reason::Serving || (is_held_up && !is_mild);
         if finding.kind == READY && gives_way {
             has_borrowed = true;
             finding.reason = reason_with_subject(&worst);

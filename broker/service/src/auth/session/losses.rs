@@ -80,7 +80,7 @@ impl Session {
             pod: token
                 .checked
                 .pod()
-                .or(named.map(|(_, pod)| pod))
+                .or_else(|| named.map(|(_, pod)| pod))
                 .map(str::to_owned),
             who: subject.who,
             address: subject.address,
