@@ -29,7 +29,7 @@ async fn a_benchmark_measures_on_a_stream_that_it_deletes_again() {
 async fn a_named_stream_only_lends_its_settings() {
     let broker = Broker::start().await;
     let api = broker.admin_api();
-    let left = "felix-bench-of-a-killed-run";
+    let left = "felix-bench-00000000-0000-4000-8000-000000000000";
     let request = PutStream {
         owner: "felix-bench".to_owned(),
         catalogue_version: None,
