@@ -13,3 +13,4 @@ pub(crate) mod paths;
 pub(crate) mod scanner;
 pub(crate) mod segment_format;
 pub(crate) mod segment_header;
+pub(crate) mod shared;

@@ -7,7 +7,5 @@ pub(crate) mod retention;
 pub(crate) mod segments;
 pub(crate) mod shard_log;
 
-mod commit_order;
-mod commit_size;
 mod seek;
 mod segment_age;

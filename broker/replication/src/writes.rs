@@ -152,13 +152,13 @@ impl Writes {
                 Write::Append(batch) => {
                     let reserved = match self
                         .log
-                        .reserve_for(batch, crate::batch_kind(batch.control_key()))
+                        .reserve(batch.len(), crate::batch_kind(batch.control_key()))
                     {
                         // The batch can no longer be refused, and all later acks wait for it.
                         Err(ReserveError::Full) if batch.only_deletes() && self.log.is_compacted() => {
-                            self.log.reserve_for(batch, BatchKind::Snapshot)
+                            self.log.reserve(batch.len(), BatchKind::Snapshot)
                         }
-                        Err(ReserveError::Full) => self.log.reserve_for(batch, BatchKind::Replicated),
+                        Err(ReserveError::Full) => self.log.reserve(batch.len(), BatchKind::Replicated),
                         reserved => reserved,
                     };
                     let Ok(reservation) = reserved else {
@@ -193,7 +193,7 @@ impl Writes {
             self.in_flight.shrink_to(4);
         } else {
             self.waited = self.waited.saturating_add(1);
-            // A truncation waits for the journal to be emptied, which takes many syncs.
+            // A truncation waits for its slices to be settled, which takes many syncs.
             self.ticks_without_progress = if progress == self.progress && !self.is_truncating() {
                 self.ticks_without_progress.saturating_add(1)
             } else {
@@ -217,7 +217,7 @@ impl Writes {
             // Only a sync can show that the volume works again.
             self.push(Write::HardState(self.last_hard_state));
         }
-        let is_delayed = self.waited >= HANG_TICKS || self.log.write_slot_time() >= HANG_TIME;
+        let is_delayed = self.waited >= HANG_TICKS || self.log.commit_time() >= HANG_TIME;
         volume_hangs
             || self.commit_ticks >= HANG_TICKS
             || (is_delayed && self.log.longest_operation() >= HANG_TIME)

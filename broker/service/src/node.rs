@@ -2,7 +2,7 @@
 
 pub(crate) mod check;
 pub(crate) mod cluster_tasks;
-pub(crate) mod direct_segments;
+pub(crate) mod journal;
 use std::{
     net::SocketAddr,
     sync::{Arc, Weak},

@@ -46,15 +46,24 @@ pub trait Machine: Debug + Send + Sync {
     fn random(&self) -> u64;
 }
 
-/// An open file. Its bytes and its length are durable once it is synced.
-pub trait File: Debug + Send + Sync {
-    /// Reads `length` bytes, or fewer where the file ends.
+/// Bytes that can be read at any position: a file, or a segment that lies in several files.
+pub trait ReadAt: Debug + Send + Sync {
+    /// Reads `length` bytes, or fewer where they end.
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes>;
+}
+
+/// An open file. Its bytes and its length are durable once it is synced.
+pub trait File: ReadAt {
+    /// Begins to read these bytes into the page cache, and does not wait for them.
+    fn prefetch(&self, position: u64, length: u64);
     /// Writes all parts, one after the other.
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()>;
     /// Allocates space for later writes (`fallocate`). The length of the file does not change.
     fn reserve(&self, position: u64, length: u64) -> io::Result<()>;
-    /// Truncates the file, and frees the space that was reserved beyond `length`.
+    /// Replaces these bytes with zeros, and frees the whole blocks among them. If the file system cannot do that, the call fails
+    /// with [`io::ErrorKind::Unsupported`].
+    fn punch(&self, position: u64, length: u64) -> io::Result<()>;
+    /// Sets the length of the file, and frees the space that was reserved beyond it.
     fn truncate(&self, length: u64) -> io::Result<()>;
     /// Sets the modification time.
     fn set_modified(&self, time: Nanos) -> io::Result<()>;
@@ -71,6 +80,8 @@ pub enum Access {
     Write,
     /// Creates the file or truncates an existing one, for reading and writing.
     Create,
+    /// Reads and writes a file, which is created if it is missing.
+    CreateIfMissing,
     /// Writes an existing file with `O_DIRECT`: positions, lengths and addresses must be multiples of 4,096. If the file system
     /// refuses that, the open or a write fails with [`io::ErrorKind::InvalidInput`].
     Direct,

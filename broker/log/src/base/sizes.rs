@@ -1,53 +1,61 @@
-//! The sizes of segments, reservations and the journal, which are derived from the size of the volume.
+//! The sizes of segments, commits and shared files, which are derived from the size of the volume and from the memory.
 
-use rustix::process::{Resource, getrlimit};
+/// The memory that a slice takes in the index, with the room that its lists have for growing.
+pub(crate) const BYTES_PER_SLICE: u64 = 224;
+/// The same for an entry of a file without a footer. Up to three files have none.
+const BYTES_PER_ENTRY: u64 = 3 * 32;
 
-const MAX_OPEN_SEGMENTS: u64 = 480;
-
-/// Sizes in bytes, except for `open_segments`. Tests choose tiny ones.
+/// Sizes in bytes, except for `entries` and `slices`. Tests choose tiny ones.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Sizes {
     /// A segment of a small log is closed at this size.
     pub smallest_segment: u64,
     /// A segment of a large log is closed at this size. It bounds how much is read at startup, and in a search for an offset.
     pub largest_segment: u64,
-    /// The space that a quiet shard reserves ahead.
-    pub smallest_reservation: u64,
-    /// The space that a busy shard reserves ahead.
-    pub largest_reservation: u64,
+    /// The space that the open shared file reserves ahead.
+    pub reservation: u64,
     /// The free space that records may not use. It is kept for state files, control batches and the catalogue.
     pub margin: u64,
-    /// The length of each of the journal's two files. One file at a time is read into memory. Batches of up to half this length
-    /// may also wait in memory to be written to their segments.
-    pub journal_file: u64,
-    /// Commits up to this size go through the journal, unless the volume is busy; `docs/internals/decisions.md` has the measurement.
+    /// A shared file is closed at this size. As much stays free beside the margin, for settling.
+    pub shared_file: u64,
+    /// The same while formats are held. Release 0.7.0 reads such a file into memory.
+    pub held_file: u64,
+    /// Commits up to this size go through the page cache, and larger ones are written with `O_DIRECT`.
     pub small_commit: u64,
-    /// Maximum number of segments that stay open between commits. Each thread that reads or writes may have one more open.
-    pub open_segments: usize,
+    /// A commit takes no further batch from this size on.
+    pub largest_commit: u64,
+    /// A slice is settled if its extents are smaller than this on average.
+    pub smallest_extent: u64,
+    /// A shared file is also closed when it has this many batches.
+    pub entries: usize,
+    /// While the shared files have more slices than this, the newest are settled.
+    pub slices: usize,
 }
 
 impl Sizes {
-    /// The sizes for a volume of `volume` bytes, if the journal may use `memory` bytes while it is emptied. `open_segments` is
-    /// derived from the process's limit of open files.
+    /// The sizes for a volume of `volume` bytes, whose buffers and index may take `memory` bytes.
     pub fn new(volume: u64, memory: u64) -> Self {
         let smallest_segment = 1 << 20;
-        let smallest_reservation = 16 << 10;
+        let memory = memory.max(1 << 20);
+        let of_small_volume = (volume / 32).min(32 << 20);
+        // Settling reads a file through the page cache, which counts towards the memory of a pod.
+        let shared_file = (volume / 256).clamp(of_small_volume, 256 << 20).min(8 * memory);
         Self {
             smallest_segment,
             largest_segment: (volume / 16).clamp(smallest_segment, 64 << 20),
-            smallest_reservation,
-            largest_reservation: (volume / 256).clamp(smallest_reservation, 16 << 20),
+            reservation: (volume / 256).clamp(16 << 10, 16 << 20),
             margin: (volume / 32).min(64 << 20),
-            journal_file: (volume / 32).min(memory).min(16 << 20),
+            shared_file,
+            held_file: shared_file.min(memory).min(16 << 20),
             small_commit: 64 << 10,
-            open_segments: open_segments(getrlimit(Resource::Nofile).current),
+            largest_commit: (memory / 4).min(shared_file / 2).min(4 << 20),
+            // Such an extent keeps 1.3 times its size when its neighbours are punched. Kafka's default batch is just larger.
+            smallest_extent: 14 << 10,
+            entries: (memory / 4 / BYTES_PER_ENTRY).min(128 << 10) as usize,
+            // Commits wait for settling only at twice this number.
+            slices: ((memory / 4).min(64 << 20) / BYTES_PER_SLICE) as usize,
         }
     }
-}
-
-/// Half of the process's limit of open files is left for reads, moves and sockets.
-fn open_segments(limit: Option<u64>) -> usize {
-    limit.map_or(MAX_OPEN_SEGMENTS, |limit| (limit / 2).clamp(1, MAX_OPEN_SEGMENTS)) as usize
 }
 
 #[cfg(test)]
@@ -55,8 +63,20 @@ mod tests {
     use super::*;
 
     #[test]
-    fn open_segments_take_at_most_half_of_the_limit() {
-        let limits = [Some(0), Some(256), Some(1 << 20), None];
-        assert_eq!(limits.map(open_segments), [1, 128, 480, 480]);
+    fn buffers_and_index_stay_within_the_memory_on_any_volume() {
+        for memory in [1 << 20, 12 << 20, 1 << 30] {
+            let sizes = Sizes::new(2 << 40, memory);
+            let index = 2 * sizes.slices as u64 * BYTES_PER_SLICE + sizes.entries as u64 * BYTES_PER_ENTRY;
+            assert!(index + sizes.largest_commit <= memory, "{sizes:?}");
+        }
+    }
+
+    #[test]
+    fn shared_files_grow_with_the_volume() {
+        let mebibytes = |volume: u64| Sizes::new(volume << 20, 1 << 30).shared_file >> 20;
+        assert_eq!(
+            [128, 1024, 8192, 16_384, 1 << 21].map(mebibytes),
+            [4, 32, 32, 64, 256]
+        );
     }
 }

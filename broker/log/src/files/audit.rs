@@ -1,21 +1,55 @@
 //! Finds damage in the files that all logs share: the journal and the hard states. It only reads. Startup and the offline
 //! [`check`](crate::check()) both use it.
 
-use std::{io, path::Path};
+use std::{io, mem, path::Path};
 
 use crate::{
-    base::machine::{Machine, if_found},
+    base::machine::{Access, Machine, if_found},
+    files::index::SharedFile,
     formats::{
         damage::{Fault, FileDamage, PossibleLoss},
         hard_state::{self, HardStateEntry},
         journal::{
-            FILES, is_journal,
+            FILES, is_replayed,
             read::{Contents, LastUse, last_use, read},
         },
-        markers::marked_file,
+        markers::{self, marked_file},
         paths::ShardKey,
+        shared::{
+            footer::Footer,
+            name::FileName,
+            scan::{Scanned, scan},
+        },
     },
 };
+
+/// What a shared file holds.
+pub(crate) enum Found {
+    Footer(Footer),
+    Scanned(Scanned),
+}
+
+impl Found {
+    /// The file for the index, as a closed one.
+    pub(crate) fn into_file(self, name: FileName, smallest_extent: u64) -> SharedFile {
+        match self {
+            Self::Footer(mut footer) => {
+                let mut file = SharedFile::new(name, mem::take(&mut footer.slices));
+                file.close(footer.at, smallest_extent);
+                file.has_unlisted = footer.has_unerased;
+                file.take_footer(footer);
+                file
+            }
+            Self::Scanned(Scanned { entries, fault, .. }) => {
+                let mut file = SharedFile::new(name, entries.slices);
+                file.close(entries.last_commit.end, smallest_extent);
+                file.has_unlisted = fault.is_some();
+                file.note_hard_states(&entries.hard_states);
+                file
+            }
+        }
+    }
+}
 
 pub(crate) struct Audit<'a> {
     machine: &'a dyn Machine,
@@ -23,8 +57,8 @@ pub(crate) struct Audit<'a> {
     names: Vec<String>,
     /// Whether the last process kept all markers up to date. Release 0.2.0 removes files without their markers.
     pub(crate) trusts_markers: bool,
-    /// Whether the last process stopped cleanly, with an empty journal. This is never stale, because every start rewrites the
-    /// headers of both journal files before its first commit.
+    /// Whether a release up to 0.7.0 stopped cleanly, with an empty journal. This is never stale, because each of its starts rewrites
+    /// the headers of both journal files before its first commit.
     has_stopped: bool,
     pub(crate) damage: Vec<FileDamage>,
 }
@@ -44,7 +78,7 @@ impl<'a> Audit<'a> {
             root,
             names,
             trusts_markers: !uses.contains(&LastUse::OldRelease)
-                && uses.iter().any(|last| *last != LastUse::Unknown),
+                && (uses.is_empty() || uses.iter().any(|last| *last != LastUse::Unknown)),
             has_stopped: uses.contains(&LastUse::Stopped),
             damage: Vec::new(),
         };
@@ -67,13 +101,46 @@ impl<'a> Audit<'a> {
             .collect()
     }
 
-    /// The names of the journal's files.
-    pub(crate) fn journals(&self) -> Vec<String> {
+    /// The names of the journal's files that a release up to 0.7.0 has written.
+    pub(crate) fn replayed_files(&self) -> Vec<String> {
         self.names
             .iter()
-            .filter(|name| is_journal(name))
+            .filter(|name| is_replayed(name))
             .cloned()
             .collect()
+    }
+
+    pub(crate) fn shared_files(&self) -> Vec<FileName> {
+        self.names
+            .iter()
+            .filter_map(|name| FileName::parse(name))
+            .collect()
+    }
+
+    pub(crate) fn is_marked(&self, name: FileName) -> bool {
+        let marker = markers::of(Path::new(&name.to_string()));
+        self.names.binary_search(&marker.display().to_string()).is_ok()
+    }
+
+    /// Reads the footer of a shared file, or else all of it.
+    pub(crate) fn read_shared(&mut self, name: FileName) -> io::Result<Found> {
+        let path = name.path(self.root);
+        let length = self.machine.info(&path)?.length;
+        let file = self.machine.open(&path, Access::Read)?;
+        if let Some(footer) = Footer::read(&*file, length, name.salt)? {
+            return Ok(Found::Footer(footer));
+        }
+        let scanned = scan(&*file, length, name.salt)?;
+        if let Some(fault) = scanned.fault {
+            // A file loses its marker when all its logs have saved how far they are synced, and `notes` has that.
+            let possible_loss = if self.is_marked(name) {
+                PossibleLoss::Records
+            } else {
+                PossibleLoss::OlderRecords
+            };
+            self.report(&name.to_string(), fault, possible_loss);
+        }
+        Ok(Found::Scanned(scanned))
     }
 
     /// The logs that have a folder.
@@ -125,4 +192,9 @@ impl<'a> Audit<'a> {
 /// Whether this is the name of a file that all logs share.
 pub(crate) fn is_shared(name: &str) -> bool {
     is_journal(name) || name == hard_state::FILE
+}
+
+/// Whether this is the name of one of the journal's files.
+pub(crate) fn is_journal(name: &str) -> bool {
+    is_replayed(name) || FileName::parse(name).is_some()
 }

@@ -1,14 +1,10 @@
-//! [`Disk`]: the folder that holds all logs, with the cache of open segments and the file operations that the other modules
-//! share.
+//! [`Disk`]: the folder that holds all logs, with the state and the file operations that the other modules share.
 
-pub(crate) mod direct;
 pub(crate) mod hard_states;
 mod marking;
 
 use std::{
-    collections::BTreeMap,
     io::{self, IoSlice},
-    mem,
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
@@ -22,45 +18,27 @@ use felix_wire::Offset;
 use crate::{
     base::{
         lock,
-        machine::{Access, File, Instrumented, Machine, is_out_of_files},
+        machine::{Access, File, Instrumented, Machine, ReadAt, Space, if_found, is_resource_exhausted},
         sizes::Sizes,
     },
-    files::{kept_space::KeptSpace, trails::Trails},
+    files::{
+        capacity::Capacity,
+        journal::{GroupCommit, Journal},
+        kept_space::KeptSpace,
+        settling::Settling,
+        store::Store,
+        trails::Trails,
+    },
     formats::{
         frame::{FramedBatch, SegmentKey},
         paths::ShardKey,
+        segment_format::FormatMarker,
     },
 };
-use direct::DirectSegments;
 use hard_states::HardStates;
 
-/// A group commit: batches that were made durable with one sync. It is reported to the observer of the volume, for metrics.
-#[derive(Clone, Copy, Debug)]
-pub struct GroupCommit {
-    /// The file that was synced.
-    pub file: CommitFile,
-    /// The number of batches.
-    pub batches: u64,
-    /// Their length in bytes.
-    pub bytes: u64,
-    /// How long the sync took.
-    pub sync_time: Duration,
-}
-
-/// The kind of file that a group commit syncs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum CommitFile {
-    /// The journal, for small commits of any number of shards.
-    Journal,
-    /// A segment, for a large commit of one shard.
-    Segment,
-}
-
-/// Minimum time between two warnings about exhausted resources. Exhaustion hits many logs at every tick.
-const EXHAUSTION_LOG_INTERVAL: Duration = Duration::from_secs(30);
-
-/// How long expired records may stay in the journal. Retention removes segments all the time, so this bounds the extra writes.
-pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(10);
+/// Minimum time between two warnings about work that is tried again. Exhaustion hits many logs at every tick.
+const RETRY_LOG_INTERVAL: Duration = Duration::from_secs(30);
 
 pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
@@ -70,95 +48,100 @@ pub(crate) struct Disk {
     pub(crate) instrumented: Instrumented,
     pub(crate) root: PathBuf,
     pub(crate) sizes: Sizes,
-    /// The memory of all batches that are in the journal and not yet written to their segments.
-    pub(crate) unwritten_bytes: Arc<AtomicU64>,
+    pub(crate) store: Arc<Store>,
+    pub(crate) journal: Journal,
+    pub(crate) settling: Settling,
+    pub(crate) capacity: Capacity,
     pub(crate) hard_states: HardStates,
-    pub(crate) direct: DirectSegments,
     pub(crate) trails: Trails,
-    /// When the journal has to be erased, by the monotonic clock.
-    pub(crate) erasure_due: Mutex<Option<Duration>>,
-    /// Counts the syncs of group commits and of folders.
+    /// Counts the syncs of group commits, of settling and of folders.
     pub(crate) progress: AtomicU64,
     pub(crate) kept: KeptSpace,
     /// Counts the times that a log has found no space for a batch.
     pub(crate) refusals: AtomicU64,
     observer: Observer,
-    /// A bounded cache of open files: the last segment of each of some shards.
-    open: Mutex<BTreeMap<ShardKey, Arc<dyn File>>>,
-    exhaustion_logged_at: Mutex<Option<Duration>>,
+    retry_logged_at: Mutex<Option<Duration>>,
 }
 
 impl Disk {
     pub(crate) fn new(instrumented: Instrumented, root: PathBuf, sizes: Sizes, observer: Observer) -> Self {
+        let machine: Arc<dyn Machine> = Arc::new(instrumented.clone());
         Self {
-            machine: Arc::new(instrumented.clone()),
+            store: Store::new(Arc::clone(&machine), root.clone()),
+            machine,
             instrumented,
             root,
             sizes,
-            unwritten_bytes: Arc::default(),
+            journal: Journal::default(),
+            settling: Settling::default(),
+            capacity: Capacity::new(sizes.shared_file),
             hard_states: HardStates::default(),
-            direct: DirectSegments::default(),
             trails: Trails::default(),
-            erasure_due: Mutex::default(),
             progress: AtomicU64::new(1),
             kept: KeptSpace::default(),
             refusals: AtomicU64::new(0),
             observer,
-            open: Mutex::default(),
-            exhaustion_logged_at: Mutex::default(),
+            retry_logged_at: Mutex::default(),
         }
     }
 
+    /// Opens a whole segment for reading, with its slices.
+    pub(crate) fn read_segment(&self, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn ReadAt>> {
+        self.store.open((shard, base))
+    }
+
+    /// Opens only the segment's own file.
     pub(crate) fn open_segment(
         &self,
         shard: ShardKey,
         base: Offset,
         access: Access,
     ) -> io::Result<Arc<dyn File>> {
-        self.machine
-            .open(&shard.segment(&self.root, base), access)
-            .inspect_err(|error| self.close_segments_if_out_of_files(error))
+        self.machine.open(&shard.segment(&self.root, base), access)
     }
 
-    /// Logs an error for which [`crate::is_resource_exhausted`] holds, and frees what a retry may need.
-    pub(crate) fn report_exhaustion(&self, error: &io::Error) {
-        self.close_segments_if_out_of_files(error);
+    /// Makes sure that a segment of format 1 has a durable file and format marker.
+    pub(crate) fn create_segment(&self, shard: ShardKey, base: Offset) -> io::Result<()> {
+        let is_new = if_found(self.machine.info(&shard.segment(&self.root, base)))?.is_none();
+        self.open_segment(shard, base, Access::CreateIfMissing)?;
+        let formats = self.formats(shard);
+        let marker = FormatMarker { base, key: None };
+        if if_found(self.machine.info(&formats.path(marker)))?.is_none() {
+            // The folder of a long log takes time to list, so that is done only if the segment may have another marker.
+            let found = if is_new {
+                Vec::new()
+            } else {
+                formats.markers(|found| found == base)?
+            };
+            self.mark_format(shard, marker, &found)?;
+        }
+        self.sync_folder(shard)
+    }
+
+    /// Removes the file of a segment, and then its marker of format 1. Returns whether it had a file.
+    pub(crate) fn remove_segment(&self, shard: ShardKey, base: Offset) -> io::Result<bool> {
+        let had_file = if_found(self.machine.remove(&shard.segment(&self.root, base)))?.is_some();
+        if had_file {
+            // For release 0.7.0, a segment that a crash brings back without the next one would look like damage.
+            self.sync_folder(shard)?;
+            self.unmark_formats(shard, &[FormatMarker { base, key: None }])?;
+        }
+        Ok(had_file)
+    }
+
+    /// Logs the error of work that is tried again after the next tick.
+    pub(crate) fn report_retry(&self, error: &io::Error) {
         let now = self.machine.monotonic_time();
-        let mut logged_at = lock(&self.exhaustion_logged_at);
-        if logged_at.is_none_or(|then| now >= then + EXHAUSTION_LOG_INTERVAL) {
-            *logged_at = Some(now);
+        let mut logged_at = lock(&self.retry_logged_at);
+        if logged_at.is_some_and(|then| now < then + RETRY_LOG_INTERVAL) {
+            return;
+        }
+        *logged_at = Some(now);
+        if is_resource_exhausted(error) {
             tracing::warn!(%error, "disk space, open files or memory ran out; the logs try again each second");
+        } else {
+            tracing::error!(%error, "a shared file cannot be settled or erased; the broker tries again each second");
         }
-    }
-
-    /// Empties the cache of open segments if `error` says that the process has run out of file descriptors.
-    fn close_segments_if_out_of_files(&self, error: &io::Error) {
-        if is_out_of_files(error) {
-            let _closed_after_the_lock = mem::take(&mut *lock(&self.open));
-        }
-    }
-
-    /// Opens the segment that a shard appends to. The file may stay cached until [`Self::close_last_segment`].
-    pub(crate) fn last_segment(&self, shard: ShardKey, base: Offset) -> io::Result<Arc<dyn File>> {
-        if let Some(file) = lock(&self.open).get(&shard) {
-            return Ok(Arc::clone(file));
-        }
-        let file = self.open_segment(shard, base, Access::Write)?;
-        let mut open = lock(&self.open);
-        // Evict a random file. With LRU, shards that write in rotation would never find their file open.
-        let closed = (open.len() >= self.sizes.open_segments).then(|| {
-            let any = self.machine.random() as usize % open.len().max(1);
-            let key = *open.keys().nth(any)?;
-            open.remove(&key)
-        });
-        open.insert(shard, Arc::clone(&file));
-        drop(open);
-        drop(closed);
-        Ok(file)
-    }
-
-    pub(crate) fn close_last_segment(&self, shard: ShardKey) {
-        let _closed_after_the_lock = lock(&self.open).remove(&shard);
     }
 
     /// Syncs a shard's folder, which makes the creation, renaming and removal of its files durable.
@@ -168,42 +151,27 @@ impl Disk {
             .map(|()| self.count_sync())
     }
 
-    /// Syncs a file to which `batches` were written, and reports the group commit to the observer. `waited` is the time for which
-    /// the write has waited for the device already.
-    pub(crate) fn commit(
-        &self,
-        file: &dyn File,
-        kind: CommitFile,
-        batches: &[FramedBatch],
-        waited: Duration,
-    ) -> io::Result<()> {
-        let began = self.machine.monotonic_time();
-        file.sync()?;
+    pub(super) fn report_commit(&self, commit: GroupCommit) {
         self.count_sync();
-        (self.observer)(GroupCommit {
-            file: kind,
-            batches: batches.len() as u64,
-            bytes: batches.iter().map(|framed| framed.batch.len() as u64).sum(),
-            sync_time: waited + self.machine.monotonic_time().saturating_sub(began),
-        });
-        Ok(())
+        (self.observer)(commit);
     }
 
-    /// Requests that the first tick after `delay` erases the journal.
-    pub(crate) fn erase_journal_after(&self, delay: Duration) {
-        let time = self.machine.monotonic_time() + delay;
-        let mut due = lock(&self.erasure_due);
-        *due = Some(due.map_or(time, |earlier| earlier.min(time)));
-    }
-
-    fn count_sync(&self) {
+    pub(super) fn count_sync(&self) {
         self.progress.fetch_add(1, Relaxed);
     }
 
-    /// Whether `bytes` more can be used while the margin and the space for compaction stay free.
-    pub(crate) fn has_space_for(&self, bytes: u64) -> io::Result<bool> {
-        let space = self.machine.space(&self.root)?;
-        Ok(space.free >= bytes + self.sizes.margin + self.kept.bytes(space.size))
+    /// Asks the file system, and returns the size of the volume and the space that further batches could take.
+    pub(crate) fn space(&self) -> io::Result<Space> {
+        self.capacity.set_file_system(self.machine.space(&self.root)?);
+        Ok(self.capacity.figures().space())
+    }
+
+    /// The bytes that records may still use. The margin and the space for compaction stay free.
+    pub(crate) fn spare_bytes(&self) -> io::Result<u64> {
+        let space = self.space()?;
+        Ok(space
+            .free
+            .saturating_sub(self.sizes.margin + self.kept.bytes(space.size)))
     }
 
     /// Creates or replaces a file atomically (write, sync, rename, sync of the folder), and then creates its marker.

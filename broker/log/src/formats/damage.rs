@@ -31,6 +31,8 @@ pub enum Fault {
 pub enum PossibleLoss {
     /// Nothing.
     Nothing,
+    /// The records in the damaged part of a closed shared file. Each log finds out by itself which of its own those are.
+    OlderRecords,
     /// The hard state of any log, including the vote of every replica.
     HardStates,
     /// The newest records of any log.
@@ -48,6 +50,8 @@ impl fmt::Display for FileDamage {
         }?;
         f.write_str(match self.possible_loss {
             PossibleLoss::Nothing => "; nothing is lost, and the broker creates the file again when it starts",
+            PossibleLoss::OlderRecords => "; its intact records are kept, each durable shard gets a gap for the others, and \
+                replicas fetch them from their peers",
             PossibleLoss::HardStates => "; no record is lost, but when the broker starts, every replica on this volume is rebuilt \
                 from its peers",
             PossibleLoss::Records => {

@@ -44,7 +44,7 @@ impl ShardKey {
         self.folder(root).join(segment_name(base))
     }
 
-    /// The file of a removed segment that is kept for recycling, or of a direct segment that is being created.
+    /// A file that a release up to 0.7.0 has kept for recycling.
     pub(crate) fn spare(self, root: &Path, base: Offset) -> PathBuf {
         self.folder(root).join(format!("{SPARE}{}", base.0))
     }

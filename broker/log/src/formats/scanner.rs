@@ -7,7 +7,7 @@ use felix_wire::{Batch, BatchHeader, Offset};
 use memchr::memmem;
 
 use crate::{
-    base::machine::File,
+    base::machine::ReadAt,
     formats::{
         frame::{self, CHECKED_LEN, FRAME_LEN, FramedBatch, Location, SegmentKey},
         hints::Hint,
@@ -25,7 +25,7 @@ const BATCH_MAGIC: &[u8] = b"FLXB";
 
 #[derive(Clone, Debug)]
 pub(crate) struct Scanner {
-    file: Arc<dyn File>,
+    file: Arc<dyn ReadAt>,
     shard: ShardKey,
     key: Option<SegmentKey>,
     location: Location,
@@ -38,7 +38,7 @@ pub(crate) struct Scanner {
 
 impl Scanner {
     pub(crate) fn with_key(
-        file: Arc<dyn File>,
+        file: Arc<dyn ReadAt>,
         shard: ShardKey,
         key: Option<SegmentKey>,
         mut from: Location,

@@ -1,4 +1,4 @@
-//! The header of a direct segment, which holds its key. A segment of format 1 has no header.
+//! The header of a direct segment, which holds its key. Releases up to 0.7.0 have written such segments. A segment of format 1 has no header.
 //!
 //! The header takes two blocks. Each begins with a copy of the key, so one damaged sector does not cost the whole segment. In
 //! format 1 a record can imitate the second copy, so that copy alone does not prove the format.
@@ -8,7 +8,7 @@ use std::io::{self, IoSlice};
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::File,
+    base::machine::{File, ReadAt},
     formats::frame::{self, CHECKED_LEN, FRAME_LEN, Location, SegmentKey},
 };
 
@@ -44,7 +44,7 @@ pub(crate) fn write(file: &dyn File, base: Offset, key: SegmentKey) -> io::Resul
 }
 
 /// The key in copy 0 or 1 of the header, if that copy is intact.
-pub(crate) fn read_copy(file: &dyn File, base: Offset, number: usize) -> io::Result<Option<SegmentKey>> {
+pub(crate) fn read_copy(file: &dyn ReadAt, base: Offset, number: usize) -> io::Result<Option<SegmentKey>> {
     let location = copies(base)[number];
     Ok(decode_copy(
         location,

@@ -9,7 +9,7 @@ use felix_wire::{Batch, Gap, GapReason, Lost, Nanos, Offset};
 
 use crate::{
     formats::{
-        frame::{FramedBatch, Location},
+        frame::Location,
         hints::Hint,
         offset_epoch::{is_offset_jump, lost_between},
     },
@@ -18,7 +18,6 @@ use crate::{
         shard_log::ShardLog,
     },
 };
-use conversion::BATCH_OVERHEAD_BYTES;
 pub use conversion::{Conversion, Unpacks};
 
 /// Maximum number of bytes that a search by time reads at once.
@@ -77,18 +76,7 @@ impl Reader {
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
         let mut missing_to = from;
         let known = self.known_before(from);
-        let (span, in_memory) = self.log.contents(|segments, unwritten| {
-            (
-                segments
-                    .find(from, known)
-                    .map(|span| before_unwritten(span, unwritten)),
-                read_unwritten(unwritten, from, bytes, self.conversion),
-            )
-        });
-        if !in_memory.is_empty() {
-            return Ok(Read::Batches(in_memory));
-        }
-        if let Some(span) = span {
+        if let Some(span) = self.log.segments(|segments| segments.find(from, known)) {
             match self.read_span(span, from, bytes)? {
                 Ok(batches) => return Ok(Read::Batches(batches)),
                 Err(next_good) => missing_to = next_good,
@@ -102,7 +90,7 @@ impl Reader {
         let (to, reason) = if from < first {
             (first, GapReason::NotKept)
         } else if from < missing_to {
-            self.log.record_damage(from..missing_to)?;
+            self.log.record_damage(from..missing_to);
             (missing_to, GapReason::Damaged)
         } else {
             return Ok(Read::Batches(Vec::new()));
@@ -206,16 +194,10 @@ impl Reader {
         })
     }
 
-    /// The bytes of the log from `next` on, where the last read has ended. `None` if that read has to be repeated, because it was
-    /// served from memory and its batches have been written since. This does not block.
+    /// The bytes of the log from `next` on. `None` unless the last read has ended there. This does not block.
     pub fn bytes_from(&self, next: Offset) -> Option<u64> {
-        self.log.contents(|segments, unwritten| {
-            let in_memory = unwritten.iter().map(|it| (it.batch.next_offset(), it.after()));
-            let (_, at) = self
-                .known
-                .into_iter()
-                .chain(in_memory)
-                .find(|(end, _)| *end == next)?;
+        let (_, at) = self.known.filter(|(end, _)| *end == next)?;
+        self.log.segments(|segments| {
             let later = segments.starting_at(at.segment).map(|segment| segment.bytes);
             Some(later.sum::<u64>().saturating_sub(at.position))
         })
@@ -273,43 +255,4 @@ impl Reader {
         }
         Ok(found)
     }
-}
-
-/// Shortens `span` to the part that is written to the segment's file.
-pub(crate) fn before_unwritten(span: SegmentRange, unwritten: &[FramedBatch]) -> SegmentRange {
-    let first = unwritten
-        .first()
-        .filter(|first| first.location.segment == span.from.segment);
-    first.map_or(span, |first| SegmentRange {
-        end_position: first.location.position,
-        end_offset: first.batch.base_offset(),
-        ..span
-    })
-}
-
-/// Reads from the batches that are not yet written to their segment, if one of them holds `from`: at most `bytes`, but at least
-/// one batch.
-fn read_unwritten(
-    unwritten: &[FramedBatch],
-    from: Offset,
-    bytes: usize,
-    conversion: Conversion,
-) -> Vec<Batch> {
-    if unwritten
-        .first()
-        .is_none_or(|first| from < first.batch.base_offset())
-    {
-        return Vec::new();
-    }
-    let mut taken = 0;
-    let fits = |batch: &&Batch| {
-        taken += conversion.length_of(batch.len(), &batch.header()) + BATCH_OVERHEAD_BYTES;
-        taken <= bytes || batch.base_offset() <= from
-    };
-    let batches = unwritten.iter().map(|framed| &framed.batch);
-    batches
-        .skip_while(|batch| batch.next_offset() <= from)
-        .take_while(fits)
-        .cloned()
-        .collect()
 }

@@ -2,11 +2,12 @@
 
 mod beginning;
 mod earlier_jumps;
+pub(crate) mod folder;
 mod formats;
 mod offset_jump;
-pub(crate) mod scan;
+mod scan;
 
-use std::io;
+use std::{io, ops::Range, time::Duration};
 
 use felix_wire::Offset;
 
@@ -29,17 +30,16 @@ use crate::{
     },
 };
 use earlier_jumps::find_jumps;
+use folder::LogFolder;
 use formats::{rewrite_headers, update_markers};
 use offset_jump::{add_segment, jump_offsets, replace_first_segment};
-use scan::{LogFolder, Scan};
+use scan::Scan;
 
 /// A log that is synced up to its end.
 pub(crate) struct Recovered {
     pub(crate) segments: Segments,
-    /// The key of the last segment, if that is a direct one.
-    pub(crate) key: Option<SegmentKey>,
-    /// Whether the last segment has its format marker.
-    pub(crate) is_marked: bool,
+    /// Whether the last segment is a direct one.
+    pub(crate) is_direct: bool,
     /// Whether the state file is up to date.
     pub(crate) is_saved: bool,
     pub(crate) saved_to: Offset,
@@ -53,7 +53,7 @@ pub(crate) fn recover(
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
     // Folders are created before their stream, so a missing folder means a lost log and not a new one.
-    let Some(mut folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, shard))? else {
+    let Some(mut folder) = if_found(LogFolder::list(&disk.store, shard))? else {
         if !listener.is_replicated() {
             return Err(io::Error::other(format!(
                 "the folder {shard} is missing; put it back and restart the broker, or delete the stream"
@@ -62,19 +62,18 @@ pub(crate) fn recover(
         listener.replay(Replayed::Hole);
         return Ok(Recovered {
             segments: Segments::default(),
-            key: None,
-            is_marked: false,
+            is_direct: false,
             is_saved: true,
             saved_to: Offset::ZERO,
         });
     };
-    for base in &folder.spares {
-        if_found(disk.machine.remove(&shard.spare(&disk.root, *base)))?;
-    }
     let mut state = load_state(disk, shard)?;
     if state.location == Location::NOWHERE {
+        disk.discard(shard)?;
+        folder = LogFolder::list_with(&disk.store, shard, false)?;
         reset_segments(disk, shard, &mut folder, &mut state)?;
     }
+    finish_removals(disk, shard, &folder)?;
     let hard_state = disk.hard_states.of(shard);
     folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
     let mut scan = replay(&folder, &mut state, hard_state.synced_to, listener, stops)?;
@@ -97,10 +96,18 @@ pub(crate) fn recover(
     scan.damaged
         .extend(replace_first_segment(disk, shard, &mut folder)?);
     sync_names(disk, shard, &folder)?;
-    let is_marked = update_markers(disk, shard, &folder)?;
+    update_markers(disk, shard, &folder)?;
     rewrite_headers(disk, shard, &folder, &scan.damaged_headers)?;
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
     segments.take_recovered(state.hints, state.control_runs);
+    // Nobody reads the old records of a follower, so it would never notice that it has to repair these.
+    let is_new = |hole: &Range<Offset>| {
+        !state
+            .damaged
+            .iter()
+            .any(|known| known.start <= hole.start && hole.end <= known.end)
+    };
+    scan.damaged.extend(folder.holes.into_iter().filter(is_new));
     find_jumps(disk, shard, &mut segments)?;
     let is_saved = scan.end == state.end && scan.damaged.is_empty();
     for range in state.damaged.into_iter().chain(scan.damaged) {
@@ -108,19 +115,43 @@ pub(crate) fn recover(
         segments.record_damage(range);
     }
     Ok(Recovered {
-        key: key_of_last(disk, shard, &segments)?,
+        is_direct: key_of_last(disk, shard, &segments)?.is_some(),
         segments,
-        is_marked,
         is_saved,
         saved_to: state.end.offset,
     })
+}
+
+/// Removes what retention has left of the segments before the first, and the spare files of an older release.
+fn finish_removals(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<()> {
+    for base in &folder.spares {
+        if_found(disk.machine.remove(&shard.spare(&disk.root, *base)))?;
+    }
+    let first = folder.marked_first.unwrap_or_default();
+    if !folder.removed.is_empty()
+        || disk
+            .store
+            .index()
+            .slices(shard, Offset::ZERO..first)
+            .next()
+            .is_some()
+    {
+        // A killed process may have moved the marker without syncing the folder.
+        disk.sync_folder(shard)?;
+        disk.store.index().kill_below(shard, first, Duration::ZERO);
+        // Settling may have created further files since the folder was listed.
+        for base in LogFolder::list(&disk.store, shard)?.removed {
+            disk.remove_segment(shard, base)?;
+        }
+    }
+    Ok(())
 }
 
 fn key_of_last(disk: &Disk, shard: ShardKey, segments: &Segments) -> io::Result<Option<SegmentKey>> {
     let Some(last) = segments.last() else {
         return Ok(None);
     };
-    let file = disk.open_segment(shard, last.base, Access::Read)?;
+    let file = disk.read_segment(shard, last.base)?;
     Ok(disk.formats(shard).of(&file, last.base)?.key())
 }
 
@@ -130,10 +161,13 @@ fn truncate_torn_write(
     folder: &mut LogFolder<'_>,
     scan: &Scan,
 ) -> io::Result<()> {
-    let Some((_, last)) = folder.segments.last_mut() else {
+    let Some((base, last)) = folder.segments.last_mut() else {
         return Ok(());
     };
-    rewrite_tail(disk, shard, scan)?;
+    // Only the segment's own file can have a torn write.
+    if let Some(&length) = folder.files.get(base) {
+        rewrite_tail(disk, shard, scan, length)?;
+    }
     let torn_bytes = scan.torn_bytes(last.length);
     if torn_bytes > 0 {
         tracing::info!(%shard, offset = scan.end.offset.0, torn_bytes, "an incomplete write was truncated from the log");
@@ -153,7 +187,7 @@ fn truncate_old_contents(
     let Some((base, last)) = folder.segments.last_mut() else {
         return Ok(());
     };
-    let file = disk.open_segment(shard, *base, Access::Read)?;
+    let file = disk.read_segment(shard, *base)?;
     let mut scanner = disk.formats(shard).scanner(file, from, last.length)?;
     if scanner.key().is_none() {
         return Ok(());
@@ -194,7 +228,7 @@ fn reset_segments(
     // A killed process may have replaced the state file without syncing the folder.
     disk.sync_folder(shard)?;
     disk.unmark_first(shard)?;
-    folder.marked_first = None;
+    folder.files = [(state.end.offset, 0)].into();
     for (base, _) in folder.segments.drain(..) {
         disk.machine.remove(&shard.segment(&disk.root, base))?;
     }
@@ -262,12 +296,13 @@ fn replay(
 /// Rewrites the batches above the watermark, truncates the segment after them, and syncs. A sync alone would prove nothing: after
 /// a failed sync, the kernel marks pages as clean that never reached the disk. A direct segment without batches loses its
 /// header here, and becomes an empty one of format 1.
-fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
+fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan, length: u64) -> io::Result<()> {
     let file = disk.open_segment(shard, scan.location.segment, Access::Write)?;
+    let segment = disk.read_segment(shard, scan.location.segment)?;
     let from = scan.unsynced().next().unwrap_or(scan.location);
     let mut scanner = disk
         .formats(shard)
-        .scanner(file.clone(), from, scan.location.position)?;
+        .scanner(segment, from, scan.location.position)?;
     for location in scan.unsynced() {
         // The kernel may have dropped such pages since the scan read them.
         let framed = scanner.next()?.filter(|framed| framed.location == location);
@@ -275,7 +310,9 @@ fn rewrite_tail(disk: &Disk, shard: ShardKey, scan: &Scan) -> io::Result<()> {
             framed.ok_or_else(|| io::Error::other("the end of the log changed while it was read"))?;
         write_at_locations(&*file, scanner.key(), &[framed])?;
     }
-    file.truncate(scan.location.position)?;
+    if length >= scan.location.position {
+        file.truncate(scan.location.position)?;
+    }
     file.sync()
 }
 
@@ -305,7 +342,7 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
             has_exact_age: false,
         });
     }
-    let file = disk.open_segment(shard, last, Access::Read)?;
+    let file = disk.read_segment(shard, last)?;
     let mut scanner = disk
         .formats(shard)
         .scanner(file, Location::start_of(last), last_info.length)?;

@@ -5,15 +5,15 @@ use std::io;
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::{Access, if_found},
+    base::machine::if_found,
     formats::{hints::Hints, scanner::Scanner},
     log::{segments::SegmentRange, shard_log::ShardLog},
 };
 
 impl ShardLog {
-    /// A scanner that stands at the batch which holds `offset`, or else before it. `None` if the segment's file is missing. Blocks.
+    /// A scanner that stands at the batch which holds `offset`, or else before it. `None` if the segment is missing. Blocks.
     pub(crate) fn scanner_at(&self, span: SegmentRange, offset: Offset) -> io::Result<Option<Scanner>> {
-        let Some(file) = if_found(self.disk.open_segment(self.key, span.from.segment, Access::Read))? else {
+        let Some(file) = if_found(self.disk.read_segment(self.key, span.from.segment))? else {
             return Ok(None);
         };
         let formats = self.disk.formats(self.key);

@@ -4,7 +4,7 @@
 use std::{io, time::Duration};
 
 use crate::{
-    base::machine::{Access, is_resource_exhausted},
+    base::machine::is_resource_exhausted,
     files::disk::Disk,
     formats::{frame::Location, offset_epoch::start_of_offset_epoch, paths::ShardKey},
     log::{
@@ -50,7 +50,7 @@ impl AgeProbe<'_> {
     /// the last batch before a new offset epoch. `None` if that batch is missing or its time lies in the future.
     fn age_in(&self, segment: Segment, before: Option<Segment>) -> io::Result<Option<Age>> {
         let search = || {
-            let file = self.disk.open_segment(self.shard, segment.base, Access::Read)?;
+            let file = self.disk.read_segment(self.shard, segment.base)?;
             let from = Location::start_of(segment.base);
             let mut scanner = self.disk.formats(self.shard).scanner(file, from, segment.bytes)?;
             if before.is_none() {

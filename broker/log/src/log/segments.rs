@@ -201,7 +201,7 @@ impl Segments {
         }
         last.age = age;
         last.has_exact_age = true;
-        self.bytes += newest.after().position - last.bytes;
+        self.bytes = self.bytes - last.bytes + newest.after().position;
         last.bytes = newest.after().position;
         self.end = End::after(&newest.batch, newest.index);
         for framed in batches {

@@ -3,21 +3,20 @@
 
 mod commit;
 mod damage;
+mod failure;
 mod inbox;
 mod maintenance;
 mod queues;
+mod removal;
+mod requests;
 mod seal;
 mod space;
-mod spares;
 mod stall;
 mod truncate;
 mod unfinished;
-mod unwritten;
-mod write_slot;
-mod writer;
 
 use std::{
-    fmt, io,
+    fmt,
     ops::Range,
     sync::{Arc, Mutex, MutexGuard, Weak, atomic::Ordering::Relaxed},
     time::Duration,
@@ -28,36 +27,24 @@ use felix_wire::{Batch, Nanos, Offset};
 use crate::{
     base::lock,
     files::{
+        capacity::cost,
         disk::Disk,
         state_file::{StateFile, put_control_runs},
         trails::Layout,
     },
-    formats::{
-        control_runs::ControlRuns, frame::FramedBatch, hard_state::HardState, hints::Hint, paths::ShardKey,
-    },
-    log::{
-        commit_order::MAX_IN_FLIGHT,
-        commit_size::{CommitSize, QUIET_AFTER},
-        listener::LogListener,
-        retention::Retention,
-        segments::Segments,
-    },
+    formats::{control_runs::ControlRuns, hard_state::HardState, hints::Hint, paths::ShardKey},
+    log::{listener::LogListener, retention::Retention, segments::Segments},
 };
-use inbox::{Inbox, Tasks};
+use inbox::Inbox;
 use space::NextSnapshot;
-use spares::Spares;
 use stall::Stall;
 use truncate::PendingTruncation;
-use unwritten::Unwritten;
-use writer::Writer;
 
-pub use commit::PendingCommit;
-pub(crate) use commit::SegmentCommit;
+pub(crate) use commit::commit_queued;
 pub use inbox::{BatchKind, ReserveError};
-pub(crate) use queues::{HardStateQueue, Job, Queues, Waiting};
+pub(crate) use queues::{Done, Job, Queues, Removed};
 pub use space::{LogSize, SnapshotSpace, SpaceHold};
 pub use truncate::Truncation;
-pub(crate) use write_slot::WriteSlot;
 
 /// The log of one shard.
 pub struct ShardLog {
@@ -67,39 +54,43 @@ pub struct ShardLog {
     listener: Weak<dyn LogListener>,
     /// Held briefly, and never during a file operation or a call of the listener.
     shared: Mutex<Shared>,
-    /// The thread that holds this lock has the log's [`WriteSlot`]. `None` unless the log is open.
-    writer: Mutex<Option<Writer>>,
-    /// Held by the thread that does the maintenance. It is locked before `writer`.
+    /// Held while the end of the log moves and the listener learns of it. So its holder gets a summary that matches the end.
+    confirming: Mutex<()>,
+    /// Held by the thread that does the maintenance. It is locked before [`Queues::committing`], and that before `confirming`.
     maintenance: Mutex<()>,
 }
 
 struct Shared {
     /// Never `Full`: that state is derived from `inbox` and `stall`.
     state: ShardState,
+    /// Whether commits are confirmed. That holds from the recovery on, until the log fails, is closed or is truncated.
+    is_writable: bool,
     failure: Option<String>,
     stall: Option<Stall>,
     /// The truncation to carry out before the next recovery.
     truncation: Option<PendingTruncation>,
-    /// A segment that retention has dropped from `segments`, until the removal of its file is synced.
+    /// A segment that retention has dropped from `segments`, until its removal is synced.
     removing: Option<Offset>,
     inbox: Inbox,
     /// The offset after the last accepted batch, synced or not.
     accepted_to: Offset,
     segments: Segments,
-    spares: Spares,
-    unwritten: Unwritten,
     retention: Retention,
     retention_changed_at: Nanos,
     is_sealed: bool,
     is_learner: bool,
     next_snapshot: NextSnapshot,
-    /// When the log was queued for its write slot. `None` if it is not queued, and no thread works on that request.
-    write_slot_requested_at: Option<Duration>,
-    /// When the last commit was confirmed.
-    confirmed_at: Option<Duration>,
+    /// When the log was queued for a commit. `None` if it is not queued, and no commit works on that request.
+    commit_requested_at: Option<Duration>,
     is_maintenance_queued: bool,
+    /// Whether a batch waits for the log's first segment.
+    wants_first_segment: bool,
     /// The number of ticks since the last change that the state file lacks. `None` if the state file is up to date.
     unsaved_for: Option<u32>,
+    /// The bytes of the batches that the state file lacks.
+    unsaved_bytes: u64,
+    /// Whether the next maintenance brings the state file up to date.
+    is_save_due: bool,
     /// The size of the last summary for the state file.
     summary_bytes: usize,
     /// What the next maintenance writes to the state file.
@@ -158,8 +149,6 @@ pub struct Status {
     pub offsets: Range<Offset>,
     /// The length of its segments in bytes.
     pub bytes: u64,
-    /// The number of its spare files, which `bytes` leaves out.
-    pub spare_files: usize,
     /// The offsets that recovery or a reader has found damaged.
     pub damaged: Vec<Range<Offset>>,
 }
@@ -190,8 +179,21 @@ impl AppendPermit<'_> {
         if self.kind == BatchKind::Snapshot && batch.is_control() {
             self.log.count_part(&mut self.shared, batch.len() as u64);
         }
-        self.shared.inbox.push(batch);
-        self.log.request_write_slot(self.shared);
+        let ShardLog { disk, .. } = &**self.log;
+        disk.capacity.promise(cost(batch.len()));
+        let Shared {
+            inbox,
+            segments,
+            retention,
+            ..
+        } = &mut *self.shared;
+        let closed_bytes = segments.bytes() - segments.end_location().position;
+        inbox.push(
+            batch,
+            retention.segment_bytes(closed_bytes, &disk.sizes),
+            |span| retention.closes(span),
+        );
+        self.log.request_commit(self.shared);
     }
 }
 
@@ -205,6 +207,7 @@ impl ShardLog {
     ) -> Self {
         let shared = Shared {
             state: ShardState::Opening,
+            is_writable: false,
             failure: None,
             stall: None,
             truncation: None,
@@ -212,17 +215,17 @@ impl ShardLog {
             inbox: Inbox::default(),
             accepted_to: Offset::ZERO,
             segments: Segments::default(),
-            spares: Spares::default(),
-            unwritten: Unwritten::new(Arc::clone(&disk.unwritten_bytes)),
             retention,
             retention_changed_at: Nanos(0),
             is_sealed: false,
             is_learner: false,
             next_snapshot: NextSnapshot::default(),
-            write_slot_requested_at: None,
-            confirmed_at: None,
+            commit_requested_at: None,
             is_maintenance_queued: false,
+            wants_first_segment: false,
             unsaved_for: None,
+            unsaved_bytes: 0,
+            is_save_due: false,
             summary_bytes: 0,
             to_save: None,
             saved_to: Offset::ZERO,
@@ -233,7 +236,7 @@ impl ShardLog {
             queues,
             listener,
             shared: Mutex::new(shared),
-            writer: Mutex::default(),
+            confirming: Mutex::default(),
             maintenance: Mutex::default(),
         }
     }
@@ -253,35 +256,20 @@ impl ShardLog {
             ShardState::Opening => return Err(ReserveError::Pending),
             ShardState::Failed | ShardState::Unreadable => return Err(ReserveError::Failed),
         }
-        if let Err(error) = shared.inbox.request_capacity(length, kind) {
-            self.request_write_slot(shared);
-            return Err(error);
+        if shared.inbox.is_refused(kind) {
+            return Err(ReserveError::Full);
         }
-        Ok(AppendPermit {
-            log: self,
-            shared,
-            kind,
-        })
-    }
-
-    /// Like [`Self::reserve`], for a batch that already has its append time. This begins a new segment if the current one would
-    /// span too much time. A replica that catches up gets the batches of many days at once, and retention could not remove the
-    /// old ones if they shared a segment with new ones.
-    pub fn reserve_for(
-        self: &Arc<Self>,
-        batch: &Batch,
-        kind: BatchKind,
-    ) -> Result<AppendPermit<'_>, ReserveError> {
-        let AppendPermit { mut shared, .. } = self.reserve(batch.len(), kind)?;
-        let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
-        if shared
-            .inbox
-            .first_time
-            .is_some_and(|first| shared.retention.closes(span(first)))
-        {
-            shared.inbox.tasks.close_segment = true;
-            shared.inbox.tasks.reserve = true;
-            self.request_write_slot(shared);
+        if shared.segments.last().is_none() {
+            shared.wants_first_segment = true;
+            drop(shared);
+            self.request_maintenance();
+            return Err(ReserveError::Pending);
+        }
+        // Other logs may take the same space until this batch is appended. The commit then reserves the rest, from the margin.
+        let (figures, bytes) = (self.disk.capacity.figures(), cost(length));
+        if bytes > figures.unpromised() || !self.may_take(&shared, figures.space(), bytes, kind) {
+            shared.inbox.request(bytes, kind);
+            self.request_commit(shared);
             return Err(ReserveError::Pending);
         }
         Ok(AppendPermit {
@@ -296,7 +284,7 @@ impl ShardLog {
     pub fn save_hard_state(self: &Arc<Self>, hard_state: HardState) -> u64 {
         let (serial, is_first) = self.queues.hard_states.push(self, hard_state);
         if is_first {
-            self.queues.journal.push(None);
+            self.queues.commits.push(None);
         }
         serial
     }
@@ -306,19 +294,19 @@ impl ShardLog {
         self.disk.hard_states.of(self.key)
     }
 
-    /// A counter that rises while the volume finishes syncs, however long this log waits for its write slot. It is never 0.
+    /// A counter that rises while the volume finishes syncs, however long this log waits for its commit. It is never 0.
     pub fn volume_progress(&self) -> u64 {
         self.disk.progress.load(Relaxed)
     }
 
     /// Whether a thread is writing or syncing batches of this log.
     pub fn is_committing(&self) -> bool {
-        self.shared().inbox.commits_in_flight > 0
+        self.shared().inbox.is_committing
     }
 
-    /// How long ago the log requested its write slot, if a thread has yet to finish the work that needs it.
-    pub fn write_slot_time(&self) -> Duration {
-        let asked_at = self.shared().write_slot_requested_at;
+    /// How long ago the log requested a commit, if that has yet to finish.
+    pub fn commit_time(&self) -> Duration {
+        let asked_at = self.shared().commit_requested_at;
         asked_at.map_or(Duration::ZERO, |then| {
             self.disk.machine.monotonic_time().saturating_sub(then)
         })
@@ -393,15 +381,8 @@ impl ShardLog {
             stall_reason: shared.stall.as_ref().map(|stall| stall.error.to_string()),
             offsets: shared.segments.first_offset()..shared.segments.end().offset,
             bytes: shared.segments.bytes(),
-            spare_files: shared.spares.count(),
             damaged: shared.segments.damaged().to_vec(),
         }
-    }
-
-    /// Calls `inspect` with the segments, and with the synced batches that are not yet written to the last segment's file.
-    pub(crate) fn contents<T>(&self, inspect: impl FnOnce(&Segments, &[FramedBatch]) -> T) -> T {
-        let shared = self.shared();
-        inspect(&shared.segments, shared.unwritten.batches())
     }
 
     pub(crate) fn segments<T>(&self, inspect: impl FnOnce(&Segments) -> T) -> T {
@@ -416,68 +397,25 @@ impl ShardLog {
         }
     }
 
-    /// Records damage that a reader has found. In a failed or stalled log new damage is an error instead, so that no reader skips
-    /// those records: the kernel may have dropped pages that the journal will write again.
-    pub(crate) fn record_damage(&self, range: Range<Offset>) -> io::Result<()> {
+    /// Records damage that a reader has found.
+    pub(crate) fn record_damage(&self, range: Range<Offset>) {
         let mut shared = self.shared();
-        if let Some(failure) = &shared.failure
-            && !shared.segments.is_damaged(&range)
-        {
-            return Err(io::Error::other(format!(
-                "records are missing since the log has failed ({failure}); restart the broker"
-            )));
-        }
-        if !shared.segments.is_damaged(&range) {
-            shared.check_not_waiting()?;
-        }
         if shared.segments.record_damage(range.clone()) {
             shared.unsaved_for.get_or_insert(0);
             drop(shared);
             tracing::error!(shard = %self.key, from = range.start.0, to = range.end.0, "records of the log are damaged");
         }
-        Ok(())
     }
 
-    /// Queues the log for the thread that can do its pending work, unless it is already queued or being written.
-    fn request_write_slot(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
-        let bytes = shared.inbox.journal_bytes();
-        let has_tasks = shared.inbox.tasks != Tasks::default();
+    /// Queues the log for a commit if it has work for one, unless it is already queued or being written.
+    fn request_commit(self: &Arc<Self>, mut shared: MutexGuard<'_, Shared>) {
+        let has_work = shared.inbox.has_batches() || shared.inbox.needs_space;
         let may_work = shared.state == ShardState::Open && !shared.waits_for_retry();
-        let is_large = bytes > self.disk.sizes.small_commit;
-        // A further commit must be large by itself. Otherwise commits would shrink, and each batch would cost more syncs.
-        let may_commit = match shared.inbox.commits_in_flight {
-            0 => bytes > 0,
-            commits => is_large && commits < MAX_IN_FLIGHT,
-        };
-        if shared.write_slot_requested_at.is_some() || !may_work || !(may_commit || has_tasks) {
-            return;
+        if has_work && may_work && shared.commit_requested_at.is_none() {
+            shared.commit_requested_at = Some(self.disk.machine.monotonic_time());
+            drop(shared);
+            self.queues.commits.push(Some(Arc::clone(self)));
         }
-        let now = self.disk.machine.monotonic_time();
-        shared.write_slot_requested_at = Some(now);
-        let is_quiet = shared.confirmed_at.is_none_or(|then| now > then + QUIET_AFTER);
-        // A large last commit alone must not send a small one of an idle volume through the other queue.
-        let expected = bytes.max(shared.inbox.expected_bytes.min(self.disk.sizes.small_commit));
-        let needs_space = shared.inbox.tasks.reserve;
-        drop(shared);
-        if needs_space {
-            // A batch that waits for space holds up all later batches of its Kafka connection, also those for other shards.
-            self.queues.segments.push_urgent(Arc::clone(self));
-        } else if has_tasks || is_large || (!is_quiet && self.commit_size(expected) != CommitSize::Small) {
-            self.queues.segments.push(Arc::clone(self));
-        } else {
-            self.queues.journal.push(Some(Arc::clone(self)));
-        }
-    }
-
-    fn commit_size(&self, bytes: u64) -> CommitSize {
-        CommitSize::of(bytes, &self.disk.sizes, || self.queues.segments.has_backlog())
-    }
-
-    /// Called when a thread is done with a log that it took from a queue. Queues the log again if more work is pending.
-    pub(crate) fn release_write_slot(self: &Arc<Self>) {
-        let mut shared = self.shared();
-        shared.write_slot_requested_at = None;
-        self.request_write_slot(shared);
     }
 
     pub(crate) fn notify(&self, callback: impl FnOnce(&dyn LogListener)) {

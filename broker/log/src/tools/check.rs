@@ -1,19 +1,20 @@
 //! The offline check behind `felix-broker check`: reads every batch of logs that no broker has open, and reports damage. It only
 //! reads.
 
-use std::{collections::BTreeMap, io, ops::Range, path::Path};
+use std::{collections::BTreeMap, io, ops::Range, path::Path, sync::Arc};
 
 use felix_wire::Offset;
 
 use crate::{
     base::machine::Machine,
     files::{
-        audit::Audit,
+        audit::{Audit, Found},
         disk::hard_states::HardStates,
         state_file::{Loaded, StateFile},
+        store::Store,
     },
     formats::{damage::FileDamage, hard_state::HardState, paths::ShardKey},
-    log::recovery::scan::LogFolder,
+    log::recovery::folder::LogFolder,
 };
 
 /// The result of checking one log.
@@ -47,7 +48,7 @@ pub enum Finding {
     IncompleteWrite(u64),
 }
 
-/// The batches of one log that are in the journal.
+/// The batches of one log that are in the journal of a release up to 0.7.0.
 #[derive(Default)]
 struct InJournal {
     offsets: Vec<Range<Offset>>,
@@ -59,23 +60,27 @@ struct InJournal {
 pub fn check_shared_files(machine: &dyn Machine, root: &Path) -> io::Result<Vec<FileDamage>> {
     let mut audit = Audit::begin(machine, root)?;
     audit.read_hard_states()?;
-    for name in audit.journals() {
+    for name in audit.replayed_files() {
         audit.read_journal(&name)?;
+    }
+    for name in audit.shared_files() {
+        audit.read_shared(name)?;
     }
     Ok(audit.damage)
 }
 
 /// Checks the logs of `shards` in the folder `root`. The iterator is lazy: each log is read when its item is requested.
 pub fn check<'a>(
-    machine: &'a dyn Machine,
+    machine: Arc<dyn Machine>,
     root: &'a Path,
     shards: impl IntoIterator<Item = ShardKey> + 'a,
 ) -> io::Result<impl Iterator<Item = io::Result<Checked>> + 'a> {
     let mut in_journal: BTreeMap<ShardKey, InJournal> = BTreeMap::new();
-    let mut audit = Audit::begin(machine, root)?;
+    let store = Store::new(machine, root.to_owned());
+    let mut audit = Audit::begin(&*store.machine, root)?;
     let hard_states = HardStates::default();
     hard_states.merge(audit.read_hard_states()?);
-    for name in audit.journals() {
+    for name in audit.replayed_files() {
         let contents = audit.read_journal(&name)?;
         hard_states.merge(contents.hard_states);
         for entry in contents.batches {
@@ -85,16 +90,20 @@ pub fn check<'a>(
             own.synced = own.synced.max(entry.batch.stamp().synced);
         }
     }
+    for name in audit.shared_files() {
+        let found = audit.read_shared(name)?;
+        if let Found::Scanned(scanned) = &found {
+            hard_states.merge(scanned.entries.hard_states.iter().copied());
+        }
+        store.index().insert(found.into_file(name, 0));
+    }
+    let trusts_markers = audit.trusts_markers;
     Ok(shards.into_iter().map(move |shard| {
         let mut in_journal = in_journal.remove(&shard).unwrap_or_default();
         in_journal.offsets.sort_by_key(|offsets| offsets.start);
-        let mut folder = LogFolder::list(machine, root, shard)?;
-        if !audit.trusts_markers {
-            folder.marked_first = None;
-        }
         check_log(
-            folder,
-            StateFile::load(machine, root, shard)?,
+            LogFolder::list_with(&store, shard, trusts_markers)?,
+            StateFile::load(&*store.machine, root, shard)?,
             hard_states.of(shard),
             &in_journal,
         )

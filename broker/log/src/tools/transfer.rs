@@ -1,8 +1,8 @@
 //! Copies a log to another volume while it is being written, when a durable shard moves. An [`Export`] produces pieces, and an
 //! [`Import`] consumes them in the same order.
 //!
-//! Each batch keeps its location, and damage stays damage. It is therefore harmless if a log returns to a volume whose journal
-//! still has entries of it: those entries match the segments. A direct segment arrives in format 1, with zeros in place of its
+//! Each batch keeps its location, and damage stays damage. Each segment arrives as a file of its own. A direct segment
+//! arrives in format 1, with zeros in place of its
 //! header, its padding and its damage.
 
 mod export;

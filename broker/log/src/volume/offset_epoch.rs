@@ -9,15 +9,15 @@ use crate::{
     base::machine::{Access, if_found},
     files::state_file::{Loaded, StateFile},
     formats::{offset_epoch::offset_after_losses, paths::ShardKey},
-    log::recovery::scan::LogFolder,
+    log::recovery::folder::LogFolder,
 };
 
 impl Volume {
     /// A lower bound for the end of a log that is not open, found without reading its segments; `None` if its folder is missing.
     /// After a crash the log may be up to a segment longer. Blocks.
     pub fn known_end(&self, key: ShardKey) -> io::Result<Option<Offset>> {
-        let disk = self.disk();
-        let Some(folder) = if_found(LogFolder::list(&*disk.machine, &disk.root, key))? else {
+        let disk = self.started_disk()?;
+        let Some(folder) = if_found(LogFolder::list(&disk.store, key))? else {
             return Ok(None);
         };
         let last_segment = folder.segments.last().map_or(Offset::ZERO, |(base, _)| *base);
@@ -30,9 +30,9 @@ impl Volume {
     /// Makes a log that is not open continue in the epoch after `losses` losses, unless it is there already. Its records stay.
     /// Blocks.
     pub fn begin_offset_epoch(&self, key: ShardKey, losses: u32) -> io::Result<()> {
-        let disk = self.disk();
+        let disk = self.started_disk()?;
         let start = offset_after_losses(losses)?;
-        let folder = LogFolder::list(&*disk.machine, &disk.root, key)?;
+        let folder = LogFolder::list(&disk.store, key)?;
         if folder.segments.last().is_none_or(|(base, _)| *base < start) {
             disk.open_segment(key, start, Access::Create)?;
         }

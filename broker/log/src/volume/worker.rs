@@ -1,30 +1,13 @@
-//! The jobs that concern the whole volume: emptying the journal, and opening, truncating and removing logs. One thread does them
-//! in the order of their requests, so no log is opened before the journal has been emptied.
+//! The jobs that concern the whole volume: the start, the work on closed shared files, and opening, truncating and removing logs. One
+//! thread does them in the order of their requests. Long work is split into steps, so that it holds up no tick.
 
-mod erase;
-mod retry;
-
-use std::{
-    cmp::Reverse,
-    collections::{BTreeMap, BTreeSet},
-    io,
-    path::PathBuf,
-    sync::Arc,
-    time::Duration,
-};
-
-use felix_wire::Incarnation;
+use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use crate::{
-    base::machine::{if_found, is_resource_exhausted},
-    files::{
-        disk::Disk,
-        journal_file::JournalFile,
-        replay::{self, Failures},
-    },
-    formats::{journal::FILES, paths::ShardKey},
-    log::shard_log::{Job, ShardLog, Truncation},
-    volume::journal::Journal,
+    base::machine::{clone_error, if_found, is_resource_exhausted},
+    files::{disk::Disk, replay::Failures, start::start},
+    formats::paths::ShardKey,
+    log::shard_log::{Done, Job, Queues, Removed, ShardLog},
 };
 
 /// Maximum number of state files that one tick requests. Each costs two syncs, so thousands of slow shards would otherwise delay
@@ -33,193 +16,86 @@ const SAVES_PER_TICK: usize = 32;
 
 pub(super) struct VolumeWorker {
     disk: Arc<Disk>,
-    journal: Arc<Journal>,
+    queues: Arc<Queues>,
     logs: BTreeMap<ShardKey, Arc<ShardLog>>,
-    /// Why the journal of the previous process could not be emptied.
-    journal_failure: Option<io::Error>,
-    /// Set if emptying that journal failed because a resource ran out. The next tick tries again.
-    start_exhaustion: Option<io::Error>,
-    /// The truncations that wait for the journal to be emptied. A log has at most one.
-    truncations: Vec<(Arc<ShardLog>, Truncation)>,
-    /// The shards of which the journal still holds entries of the previous process.
+    /// The result of taking over the files of the previous process. If a resource ran out, the next tick tries again.
+    started: Option<io::Result<()>>,
+    /// The shards of which the journal of an older release still holds entries.
     unreplayed: Failures,
-    /// The journal files that could not be created yet, because there was no space.
-    missing_files: Vec<&'static str>,
-    /// Whether a journal file could not be emptied, so that the next start writes its entries again.
-    has_left_file: bool,
-    /// The journal files that are erased as soon as they are empty.
-    unerased: BTreeSet<PathBuf>,
-    /// The journal files whose last erasure has failed.
-    failed_erasures: BTreeSet<PathBuf>,
 }
 
 impl VolumeWorker {
-    pub(super) fn new(disk: Arc<Disk>, journal: Arc<Journal>) -> Self {
+    pub(super) const fn new(disk: Arc<Disk>, queues: Arc<Queues>) -> Self {
         Self {
             disk,
-            journal,
+            queues,
             logs: BTreeMap::new(),
-            journal_failure: None,
-            start_exhaustion: None,
-            truncations: Vec::new(),
+            started: None,
             unreplayed: Failures::new(),
-            missing_files: Vec::new(),
-            has_left_file: false,
-            unerased: BTreeSet::new(),
-            failed_erasures: BTreeSet::new(),
         }
     }
 
     pub(super) fn work(&mut self, job: Job) {
         match job {
-            Job::Start => self.start(),
+            Job::Start => drop(self.check_started()),
             Job::Open(log) => self.open(log),
-            Job::EmptyJournal => drop(self.empty_journal()),
-            Job::Truncation(log, truncation) => self.truncate(log, truncation),
-            Job::RemoveShard(key, done) => done(self.remove_shard(key)),
+            Job::Settle => {
+                if self.disk.settle_next(self.disk.machine.monotonic_time()) {
+                    self.queues.request_settling();
+                }
+            }
             Job::Tick => self.tick(),
-            Job::Remove(incarnation, done) => done(self.remove(incarnation)),
+            Job::Truncation(log, truncation) => log.begin_truncation(truncation),
+            Job::Remove(removed, done) => match self.remove(removed) {
+                Ok(last) => self.queues.jobs.push(Job::Purge(removed, last, done)),
+                Err(error) => done(Err(error)),
+            },
+            Job::Purge(removed, last, done) => self.purge(removed, last, done),
         }
     }
 
-    fn start(&mut self) {
-        match replay::empty_all(&self.disk, &mut self.unreplayed) {
-            Ok(files) => {
-                let is_missing = |name: &&str| !files.iter().any(|file| file.path.ends_with(name));
-                self.missing_files = FILES.into_iter().filter(is_missing).collect();
-                for file in files {
-                    // The previous process may have removed records, and ended before it erased them.
-                    self.disk.erase_journal_after(Duration::ZERO);
-                    self.journal.add_empty(&self.disk, file);
+    /// Takes over the files of the previous process, unless that was tried before. Fails unless it has succeeded.
+    pub(super) fn check_started(&mut self) -> io::Result<()> {
+        let started = self.started.get_or_insert_with(|| {
+            self.queues.request_settling();
+            start(&self.disk, &mut self.unreplayed).map_err(|error| {
+                if !is_resource_exhausted(&error) {
+                    return io::Error::other(format!("the journal cannot be read: {error}"));
                 }
-                self.create_journal();
-            }
-            Err(error) if is_resource_exhausted(&error) => {
-                self.disk.report_exhaustion(&error);
-                self.start_exhaustion = Some(error);
-            }
-            Err(error) => {
-                self.journal_failure = Some(io::Error::other(format!(
-                    "the journal cannot be replayed: {error}"
-                )))
-            }
-        }
+                self.disk.report_retry(&error);
+                error
+            })
+        });
+        started.as_ref().copied().map_err(clone_error)
     }
 
-    fn create_journal(&mut self) {
-        let disk = &self.disk;
-        while let Some(name) = self.missing_files.last()
-            && disk.has_space_for(disk.sizes.journal_file).unwrap_or(false)
-        {
-            match JournalFile::create(disk, disk.root.join(name)) {
-                Ok(file) => self.journal.add_empty(disk, file),
-                Err(error) if is_resource_exhausted(&error) => return,
-                Err(error) => {
-                    tracing::error!(name, %error, "a journal file cannot be created, so small commits are slower")
-                }
-            }
-            self.missing_files.pop();
-        }
-    }
-
-    /// Why a log cannot be opened before the next start.
-    pub(super) fn open_error(&self, key: ShardKey) -> Option<&io::Error> {
-        self.journal_failure
-            .as_ref()
-            .or(self.start_exhaustion.as_ref())
-            .or_else(|| self.unreplayed.get(&key))
+    /// Fails if the log cannot be opened.
+    pub(super) fn check_can_open(&mut self, key: ShardKey) -> io::Result<()> {
+        self.check_started()?;
+        self.unreplayed.get(&key).map(clone_error).map_or(Ok(()), Err)
     }
 
     fn open(&mut self, log: Arc<ShardLog>) {
-        match self.open_error(log.key) {
-            Some(error) => log.fail(error),
-            None => log.request_maintenance(),
+        match self.check_can_open(log.key) {
+            Ok(()) => log.request_maintenance(),
+            Err(error) => log.fail(&error),
         }
         self.logs.insert(log.key, log);
     }
 
-    /// Empties the full journal files. Fails only if a resource ran out, and the next tick then tries again.
-    fn empty_journal(&mut self) -> io::Result<()> {
-        while let Some(path) = self.journal.take_full() {
-            let failure = |log: &Arc<ShardLog>| Some((log.key, io::Error::other(log.status().failure?)));
-            let mut failures: Failures = self.logs.values().filter_map(failure).collect();
-            let mut exhaustion = None;
-            match replay::empty(&self.disk, path.clone(), &mut failures) {
-                Ok(file) => self.reuse(file),
-                Err(error) if is_resource_exhausted(&error) => exhaustion = Some(error),
-                Err(error) => {
-                    self.has_left_file = true;
-                    tracing::error!(%error, "a journal file cannot be emptied, and is left for the next start")
-                }
-            }
-            for (shard, error) in &failures {
-                if let Some(log) = self.logs.get(shard) {
-                    log.fail(error);
-                }
-            }
-            if let Some(error) = exhaustion {
-                self.disk.report_exhaustion(&error);
-                self.journal.keep_full(path);
-                return Err(error);
-            }
-        }
-        Ok(())
-    }
-
-    /// Empties the journal of a shard's batches, so that none is ever replayed. If `with_hard_states` is set, this includes its
-    /// hard states.
-    fn take_out_of_journal(&mut self, key: ShardKey, with_hard_states: bool) -> io::Result<()> {
-        self.check_started()?;
-        if self.journal.holds(key, with_hard_states) {
-            self.journal.close();
-        }
-        self.empty_journal()?;
-        let has_failed = self
-            .logs
-            .get(&key)
-            .is_some_and(|log| log.status().failure.is_some());
-        if has_failed
-            || self.has_left_file
-            || self.journal_failure.is_some()
-            || self.unreplayed.contains_key(&key)
-        {
-            return Err(io::Error::other(
-                "the journal cannot be emptied; restart the broker",
-            ));
-        }
-        Ok(())
-    }
-
-    fn remove_shard(&mut self, key: ShardKey) -> io::Result<()> {
-        if let Some(log) = self.logs.get(&key) {
-            log.close(false);
-        }
-        // Remove the folder first, because the following steps may need its space.
-        let Disk { machine, root, .. } = &*self.disk;
-        if_found(machine.remove_folder(&key.folder(root)))?;
-        machine.sync_folder(root)?;
-        self.disk.erase_journal_after(Duration::ZERO);
-        match self.take_out_of_journal(key, true) {
-            // Report success, so that a broker with a failed log can still be drained. If the replica returns, its log cannot be
-            // opened before the next start.
-            Err(error) if !is_resource_exhausted(&error) && self.disk.hard_states.of(key).replica > 0 => {
-                self.unreplayed.insert(key, error);
-                return Ok(());
-            }
-            taken => taken?,
-        }
-        self.logs.remove(&key);
-        self.disk.hard_states.forget(&self.disk, |shard| shard == key)
-    }
-
     fn tick(&mut self) {
-        self.retry();
-        if self.start_exhaustion.is_some() {
+        let is_exhausted = |started: &mut io::Result<()>| started.as_ref().is_err_and(is_resource_exhausted);
+        if self.started.take_if(is_exhausted).is_some() {
+            self.unreplayed.retain(|_, error| !is_resource_exhausted(error));
+            for log in self.logs.clone().into_values() {
+                self.open(log);
+            }
+        }
+        if self.check_started().is_err() {
             return;
         }
-        self.create_journal();
-        // The error was logged where it occurred, and the next tick tries again.
-        self.erase_journal(self.disk.machine.monotonic_time()).ok();
+        self.disk.store.index().resume();
+        self.queues.request_settling();
         let ticked = self.logs.values().map(|log| (log.tick(), log));
         let mut quiet: Vec<_> = ticked.filter(|(quiet_for, _)| *quiet_for > 0).collect();
         quiet.sort_by_key(|(quiet_for, _)| Reverse(*quiet_for));
@@ -229,39 +105,36 @@ impl VolumeWorker {
             .for_each(|(_, log)| log.save_soon());
     }
 
-    fn remove(&mut self, incarnation: Incarnation) -> io::Result<()> {
-        let logs = self.logs.extract_if(.., |key, _| key.incarnation == incarnation);
+    /// Closes logs and removes their folders. Returns the number of the last shared file that may have anything of them.
+    fn remove(&mut self, removed: Removed) -> io::Result<u64> {
+        let logs = self.logs.extract_if(.., |key, _| removed.has(*key));
         logs.for_each(|(_, log)| log.close(false));
-        let machine = &self.disk.machine;
-        let root = &self.disk.root;
+        let last = self.disk.kill_logs(|key| removed.has(key));
+        // Remove the folders even if the start has failed, because it may need their space.
+        let Disk { machine, root, .. } = &*self.disk;
         let names = machine.list(root)?;
         let shards = names.iter().filter_map(|name| ShardKey::of_folder(name));
-        for shard in shards.filter(|shard| shard.incarnation == incarnation) {
+        for shard in shards.filter(|shard| removed.has(*shard)) {
             if_found(machine.remove_folder(&shard.folder(root)))?;
         }
         machine.sync_folder(root)?;
-        self.disk.erase_journal_after(Duration::ZERO);
-        self.check_started()?;
-        if self.disk.hard_states.are_used() {
-            self.journal.close();
-            self.empty_journal()?;
-        }
-        self.disk
-            .hard_states
-            .forget(&self.disk, |shard| shard.incarnation == incarnation)
+        self.check_started().map(|()| last)
     }
 
-    /// Closes all logs. While `has_time` returns true, it also writes state files and empties the journal, which shortens the
-    /// next start.
-    pub(super) fn stop(&mut self, has_time: impl Fn() -> bool) {
-        self.logs.values().for_each(|log| log.close(has_time()));
-        if has_time() {
-            self.journal.close();
-            self.empty_journal().ok();
-            if has_time() {
-                self.erase_journal(Duration::MAX).ok();
-            }
-            self.journal.stop();
+    fn purge(&self, removed: Removed, last: u64, done: Done) {
+        match self.disk.purge_next(last, |key| removed.has(key), false) {
+            Ok(true) => self.queues.jobs.push(Job::Purge(removed, last, done)),
+            Ok(false) => done(self.disk.hard_states.forget(&self.disk, |key| removed.has(key))),
+            Err(error) => done(Err(error)),
         }
+    }
+
+    /// Closes all logs. While `has_time` returns true, it also writes state files and finishes the work on the shared files, which
+    /// shortens the next start.
+    pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
+        self.logs.values().for_each(|log| log.close(has_time()));
+        self.disk.close_open_file();
+        self.disk.store.index().resume();
+        while has_time() && self.disk.settle_next(Duration::MAX) {}
     }
 }

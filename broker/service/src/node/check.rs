@@ -98,7 +98,7 @@ fn own_shards<'a>(data_dir: &Path, placement: &'a Placement) -> io::Result<Vec<S
 /// Returns the number of logs that are damaged or unreadable.
 fn check_logs(data_dir: &Path, shards: &[Shard<'_>], out: &mut impl Write) -> anyhow::Result<usize> {
     let root = data_dir.join(LOGS);
-    let results = felix_log::check(&RealMachine, &root, shards.iter().map(|(.., key)| *key))
+    let results = felix_log::check(Arc::new(RealMachine), &root, shards.iter().map(|(.., key)| *key))
         .context("reading the journal")?;
     let mut damaged = 0;
     for ((name, class, key), result) in shards.iter().zip(results) {

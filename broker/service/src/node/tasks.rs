@@ -20,7 +20,7 @@ use crate::{
     cluster::upgrade,
     compaction,
     net::udp_buffers,
-    node::direct_segments,
+    node::journal,
     service::{group_names, growth, volume_size},
     shards::{memory_report, space_warning::SpaceWarning},
     subscriptions::{committed_offsets, groups},
@@ -53,7 +53,7 @@ pub const NODE_TASKS: &[(&str, Task)] = &[
     ("failed batches",     |node| trim_failed_batches(node).boxed()),
     // Upgrades
     ("upgrade",            |node| finalize_upgrade(node).boxed()),
-    ("direct segments",    |node| direct_segments::manage(&node.context).boxed()),
+    ("journal",            |node| journal::manage(&node.context).boxed()),
     // Connections
     ("UDP buffers",        |node| request_udp_buffers(node).boxed()),
     ("lost records",       |node| losses::watch(&node.context.sessions).boxed()),

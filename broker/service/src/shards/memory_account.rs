@@ -179,7 +179,7 @@ impl MemoryAccount {
         holders.push(holder);
     }
 
-    /// Bytes that the log's buffers for direct I/O take.
+    /// Bytes that the journal's index and write buffer take.
     pub(crate) fn log_buffers(&self) -> u64 {
         self.0.in_log_buffers.load(Relaxed)
     }

@@ -31,8 +31,10 @@ pub(crate) use arrival::Arrival;
 
 pub(crate) struct Storage {
     data_dir: PathBuf,
-    /// Bytes that the journal may take while it is emptied.
+    /// Bytes that the journal may take in memory.
     journal_memory: u64,
+    /// See [`Volume::finalize`].
+    is_finalized: Mutex<bool>,
     metrics: Arc<LogMetrics>,
     credit_signals: Arc<CreditSignals>,
     volume: OnceLock<(Volume, Sizes)>,
@@ -47,6 +49,7 @@ impl Storage {
         Self {
             data_dir: data_dir.to_owned(),
             journal_memory,
+            is_finalized: Mutex::default(),
             credit_signals: Arc::new(CreditSignals {
                 low: Notify::new(),
                 used_up: metrics.compaction.throttled.clone(),
@@ -69,6 +72,12 @@ impl Storage {
     /// `None` as long as no durable stream has needed it.
     pub(crate) fn volume(&self) -> Option<&Volume> {
         self.volume.get().map(|(volume, _)| volume)
+    }
+
+    /// See [`Volume::finalize`]. It also holds for a volume that is opened later.
+    pub(crate) fn finalize(&self) {
+        *self.is_finalized.lock() = true;
+        self.volume().inspect(|volume| volume.finalize());
     }
 
     /// The signals that all compacted shards on the volume share.
@@ -103,6 +112,9 @@ impl Storage {
     pub(crate) async fn start(self: &Arc<Self>, catalogue: &Catalogue) -> io::Result<()> {
         let this = Arc::clone(self);
         let has_logs = catalogue.has_logs();
+        if catalogue.is_finalized() {
+            self.finalize();
+        }
         spawn_blocking(move || {
             if has_logs || this.data_dir.join(LOGS).is_dir() {
                 this.open()?;
@@ -134,11 +146,15 @@ impl Storage {
                 .iter()
                 .map(|incarnation| (incarnation, usize::MAX));
             let shards: HashMap<&String, usize> = live.chain(deleted).collect();
-            let mut unknown = this.open()?.unknown_names(|key| {
+            let is_known = |key: ShardKey| {
                 shards
                     .get(&key.incarnation.to_string())
                     .is_some_and(|shards| (key.shard.0 as usize) < *shards)
-            })?;
+            };
+            if let Err(error) = this.open()?.remove_orphans(is_known) {
+                tracing::warn!(%error, "the journal may keep records of streams that no longer exist, until the next start");
+            }
+            let mut unknown = this.open()?.unknown_names(is_known)?;
             if !unknown.is_empty() {
                 let count = unknown.len();
                 unknown.truncate(NAMES_LOGGED);
@@ -236,6 +252,10 @@ impl Storage {
             observer: Box::new(move |commit| metrics.observe_commit(commit)),
         })?;
         volume.start_threads()?;
+        let is_finalized = self.is_finalized.lock();
+        if *is_finalized {
+            volume.finalize();
+        }
         Ok(&self.volume.get_or_init(|| (volume, sizes)).0)
     }
 }

@@ -2,7 +2,7 @@
 
 use std::cmp::Reverse;
 
-use felix_log::{ShardState, Space, Volume};
+use felix_log::{JournalStatus, ShardState, Space, Volume};
 
 use crate::shards::streams::{LiveStreams, MAX_SERIES, OTHERS};
 
@@ -14,10 +14,7 @@ pub(crate) struct StorageReport {
     /// Whether some shard refuses records for lack of space, or would do so.
     pub(crate) is_full: bool,
     pub(crate) damaged_shards: u64,
-    /// Those in new files, and those in recycled ones.
-    pub(crate) direct_segments_begun: (u64, u64),
-    pub(crate) is_direct_io_refused: bool,
-    pub(crate) spare_files: u64,
+    pub(crate) journal: JournalStatus,
     /// The bytes of the largest streams, and of all others together.
     pub(crate) bytes: Vec<(String, u64)>,
     shards: [u64; ShardState::ALL.len()],
@@ -30,15 +27,13 @@ impl StorageReport {
         let mut report = Self {
             space,
             kept_bytes: streams.storage().kept_bytes(space),
-            direct_segments_begun: volume.map_or((0, 0), Volume::direct_segments_begun),
-            is_direct_io_refused: volume.is_some_and(Volume::is_direct_io_refused),
+            journal: volume.map(Volume::journal_status).unwrap_or_default(),
             ..Self::default()
         };
         for stream in streams.durable() {
             let mut bytes = 0;
             for (_, status) in stream.stored() {
                 bytes += status.bytes;
-                report.spare_files += status.spare_files as u64;
                 report.shards[status.state as usize] += 1;
                 report.damaged_shards += u64::from(!status.damaged.is_empty());
             }

@@ -1,10 +1,9 @@
-//! A wrapper around a [`Machine`] that adds the file's name to each error, times each file operation, and knows which
-//! files are open.
+//! A wrapper around a [`Machine`] that adds the file's name to each error, and times each file operation.
 
 use std::{
-    collections::{BTreeMap, HashMap},
+    collections::BTreeMap,
     io::{self, ErrorKind, IoSlice},
-    path::Path,
+    path::{Path, PathBuf},
     sync::{Arc, Mutex},
     time::Duration,
 };
@@ -12,15 +11,13 @@ use std::{
 use bytes::Bytes;
 use felix_wire::Nanos;
 
-use super::{Access, File, FileInfo, Machine, OUT_OF_FILES, Space, is_out_of_files};
+use super::{Access, File, FileInfo, Machine, OUT_OF_FILES, ReadAt, Space, is_out_of_files};
 use crate::base::lock;
 
 #[derive(Clone, Debug)]
 pub(crate) struct Instrumented {
     machine: Arc<dyn Machine>,
     running: Arc<Mutex<Running>>,
-    /// How often each path is open, or being opened.
-    open: Arc<Mutex<HashMap<Arc<Path>, usize>>>,
 }
 
 /// The operations in progress. Each thread has at most one.
@@ -35,7 +32,6 @@ impl Instrumented {
         Self {
             machine,
             running: Arc::default(),
-            open: Arc::default(),
         }
     }
 
@@ -45,11 +41,6 @@ impl Instrumented {
         oldest.map_or(Duration::ZERO, |began| {
             self.monotonic_time().saturating_sub(began)
         })
-    }
-
-    /// Whether a file that was opened under this path is still open, or an open of the path is in progress.
-    pub(crate) fn is_open(&self, path: &Path) -> bool {
-        lock(&self.open).contains_key(path)
     }
 
     fn run<T>(&self, verb: &str, path: &Path, operation: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
@@ -76,10 +67,10 @@ fn name(error: &io::Error, verb: &str, path: &Path) -> io::Error {
 
 impl Machine for Instrumented {
     fn open(&self, path: &Path, access: Access) -> io::Result<Arc<dyn File>> {
-        let open = OpenPath::new(self, path);
         Ok(Arc::new(InstrumentedFile {
             file: self.run("open", path, || self.machine.open(path, access))?,
-            open,
+            path: path.to_owned(),
+            machine: self.clone(),
         }))
     }
 
@@ -128,49 +119,28 @@ impl Machine for Instrumented {
     }
 }
 
-/// Counts a path as open until it is dropped.
-#[derive(Debug)]
-struct OpenPath {
-    path: Arc<Path>,
-    machine: Instrumented,
-}
-
-impl OpenPath {
-    fn new(machine: &Instrumented, path: &Path) -> Self {
-        let path = Arc::from(path);
-        let machine = machine.clone();
-        *lock(&machine.open).entry(Arc::clone(&path)).or_default() += 1;
-        Self { path, machine }
-    }
-}
-
-impl Drop for OpenPath {
-    fn drop(&mut self) {
-        let mut open = lock(&self.machine.open);
-        match open.get_mut(&self.path) {
-            Some(count) if *count > 1 => *count -= 1,
-            _ => drop(open.remove(&self.path)),
-        }
-    }
-}
-
 #[derive(Debug)]
 struct InstrumentedFile {
     file: Arc<dyn File>,
-    open: OpenPath,
+    path: PathBuf,
+    machine: Instrumented,
 }
 
 impl InstrumentedFile {
     fn run<T>(&self, verb: &str, operation: impl FnOnce(&dyn File) -> io::Result<T>) -> io::Result<T> {
-        self.open
-            .machine
-            .run(verb, &self.open.path, || operation(&*self.file))
+        self.machine.run(verb, &self.path, || operation(&*self.file))
+    }
+}
+
+impl ReadAt for InstrumentedFile {
+    fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
+        self.run("read", |file| file.read_at(position, length))
     }
 }
 
 impl File for InstrumentedFile {
-    fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
-        self.run("read", |file| file.read_at(position, length))
+    fn prefetch(&self, position: u64, length: u64) {
+        self.file.prefetch(position, length);
     }
 
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
@@ -179,6 +149,10 @@ impl File for InstrumentedFile {
 
     fn reserve(&self, position: u64, length: u64) -> io::Result<()> {
         self.run("reserve space in", |file| file.reserve(position, length))
+    }
+
+    fn punch(&self, position: u64, length: u64) -> io::Result<()> {
+        self.run("punch a hole into", |file| file.punch(position, length))
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use felix_wire::Nanos;
 use rustix::{buffer::spare_capacity, io::retry_on_intr};
 
-use super::{Access, File, FileInfo, Machine, Space};
+use super::{Access, File, FileInfo, Machine, ReadAt, Space};
 
 /// The real file system and the system's clocks.
 #[derive(Clone, Copy, Debug)]
@@ -31,7 +31,7 @@ impl Machine for RealMachine {
         let file = options
             .read(true)
             .write(access != Access::Read)
-            .create(access == Access::Create)
+            .create(matches!(access, Access::Create | Access::CreateIfMissing))
             .truncate(access == Access::Create)
             .mode(0o600)
             .open(path)?;
@@ -113,7 +113,7 @@ fn since_1970(time: SystemTime) -> Nanos {
     Nanos(u64::try_from(since.as_nanos()).unwrap_or(u64::MAX))
 }
 
-impl File for fs::File {
+impl ReadAt for fs::File {
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
         let mut bytes = Vec::with_capacity(length);
         while bytes.len() < length {
@@ -124,6 +124,23 @@ impl File for fs::File {
         }
         bytes.truncate(length);
         Ok(bytes.into())
+    }
+}
+
+impl File for fs::File {
+    /// An error is ignored: reads are then only slower.
+    fn prefetch(&self, position: u64, length: u64) {
+        #[cfg(target_os = "linux")]
+        {
+            // The kernel takes no more than its read-ahead for one call.
+            const PIECE: u64 = 128 << 10;
+            for skipped in (0..length).step_by(PIECE as usize) {
+                let piece = std::num::NonZero::new(PIECE.min(length - skipped));
+                rustix::fs::fadvise(self, position + skipped, piece, rustix::fs::Advice::WillNeed).ok();
+            }
+        }
+        #[cfg(not(target_os = "linux"))]
+        let _ = (position, length);
     }
 
     fn write_at(&self, mut position: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
@@ -150,6 +167,20 @@ impl File for fs::File {
         #[cfg(not(target_os = "linux"))]
         let _ = (position, length);
         Ok(())
+    }
+
+    fn punch(&self, position: u64, length: u64) -> io::Result<()> {
+        #[cfg(target_os = "linux")]
+        {
+            let flags = rustix::fs::FallocateFlags::PUNCH_HOLE | rustix::fs::FallocateFlags::KEEP_SIZE;
+            match retry_on_intr(|| rustix::fs::fallocate(self, flags, position, length)) {
+                Err(rustix::io::Errno::OPNOTSUPP) => {}
+                punched => return Ok(punched?),
+            }
+        }
+        #[cfg(not(target_os = "linux"))]
+        let _ = (position, length);
+        Err(io::ErrorKind::Unsupported.into())
     }
 
     fn truncate(&self, length: u64) -> io::Result<()> {

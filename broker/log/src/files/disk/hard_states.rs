@@ -1,6 +1,6 @@
 //! The hard states of all logs on a volume: how far each log was synced and, for a replica, Raft's term and vote.
 //!
-//! A hard state is written to the journal, where it shares the sync of the small group commits. Before the journal is emptied,
+//! A hard state is written to the journal, where it shares the sync of a commit. Before its shared file gets a footer or is removed,
 //! the newest hard state of every log is written to one file, which is named `notes`.
 
 use std::{
@@ -37,11 +37,6 @@ struct State {
 }
 
 impl HardStates {
-    /// Whether any hard state was loaded or saved since the start.
-    pub(crate) fn are_used(&self) -> bool {
-        lock(&self.state).serial > 0
-    }
-
     pub(crate) fn are_none_synced(&self) -> bool {
         lock(&self.state).synced.is_empty()
     }
@@ -76,7 +71,7 @@ impl HardStates {
         }
     }
 
-    /// Removes the hard states of the shards for which `is_gone` holds. The journal must hold no hard state of these shards.
+    /// Removes the hard states of the shards for which `is_gone` holds. No file without a footer may have one of theirs.
     pub(crate) fn forget(&self, disk: &Disk, is_gone: impl Fn(ShardKey) -> bool) -> io::Result<()> {
         let forgotten: Vec<_> = lock(&self.state)
             .synced

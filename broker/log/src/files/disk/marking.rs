@@ -6,12 +6,13 @@ use felix_wire::Offset;
 
 use super::Disk;
 use crate::{
-    base::machine::{Access, File, if_found, is_out_of_space},
+    base::machine::{Access, File, ReadAt, if_found, is_out_of_space},
+    files::formats::Formats,
     formats::{
         frame::SegmentKey,
         markers::{first_offsets, of, of_first},
         paths::ShardKey,
-        segment_format::{FormatMarker, Formats},
+        segment_format::FormatMarker,
     },
 };
 
@@ -23,9 +24,14 @@ impl Disk {
 
     /// Removes a file in the volume's folder. Its marker is removed first.
     pub(crate) fn remove_marked(&self, path: &Path) -> io::Result<()> {
-        if_found(self.machine.remove(&of(path)))?;
-        self.machine.sync_folder(&self.root)?;
+        self.unmark(path)?;
         if_found(self.machine.remove(path)).map(drop)
+    }
+
+    /// Removes the marker of a file in the volume's folder.
+    pub(crate) fn unmark(&self, path: &Path) -> io::Result<()> {
+        if_found(self.machine.remove(&of(path)))?;
+        self.machine.sync_folder(&self.root)
     }
 
     /// Creates the marker of a log's first segment. The folder must have been synced since the segment was created.
@@ -34,13 +40,21 @@ impl Disk {
         self.sync_folder(shard)
     }
 
-    /// Moves the marker of the first segment to the next one. Call this before the first segment is removed.
+    /// Moves the marker of the first segment to the next one. From then on, no start takes the segments before it.
     pub(crate) fn move_first_marker(&self, shard: ShardKey, from: Offset, to: Offset) -> io::Result<()> {
-        let old = of_first(&self.root, shard, from);
-        match if_found(self.machine.rename(&old, &of_first(&self.root, shard, to))) {
-            Err(error) if is_out_of_space(&error) => if_found(self.machine.remove(&old))?,
-            renamed => renamed?,
-        };
+        let [old, new] = [from, to].map(|base| of_first(&self.root, shard, base));
+        match if_found(self.machine.rename(&old, &new)) {
+            Ok(Some(())) => {}
+            Err(error) if !is_out_of_space(&error) => return Err(error),
+            // The new marker can take the place of the old one in the folder.
+            Ok(None) | Err(_) => {
+                if !self.make_marker(&new)? && if_found(self.machine.info(&new))?.is_none() {
+                    if_found(self.machine.remove(&old))?;
+                    self.make_marker(&new)?;
+                }
+                if_found(self.machine.remove(&old))?;
+            }
+        }
         self.sync_folder(shard)
     }
 
@@ -74,8 +88,7 @@ impl Disk {
 
     pub(crate) fn formats(&self, shard: ShardKey) -> Formats<'_> {
         Formats {
-            machine: &*self.machine,
-            root: &self.root,
+            store: &self.store,
             shard,
         }
     }
@@ -109,7 +122,7 @@ impl Disk {
     ) -> io::Result<Option<SegmentKey>> {
         let formats = self.formats(shard);
         if self.machine.info(&shard.segment(&self.root, base))?.length > 0 {
-            return Ok(formats.of(file, base)?.key());
+            return Ok(formats.of(&(Arc::clone(file) as Arc<dyn ReadAt>), base)?.key());
         }
         let found = formats.markers(|found| found == base)?;
         if !found.is_empty() {

@@ -3,12 +3,15 @@
 //! A checksum before each entry binds the entry to its salt. Without it, a write that is torn right after its salt would make the
 //! stale entry at that position valid again, although its log may have been truncated since.
 
-use bytes::BufMut;
+use std::io;
+
+use bytes::{Buf, BufMut, Bytes};
+use felix_wire::Batch;
 
 use super::header::{SALT_LEN, Salt};
 use crate::formats::{
     frame::{self, FRAME_LEN, FramedBatch, Location},
-    hard_state::HARD_STATE_LEN,
+    hard_state::{HARD_STATE_LEN, HardStateEntry},
 };
 
 pub(crate) const ENTRY_CHECKSUM_LEN: usize = 4;
@@ -40,4 +43,48 @@ pub(crate) fn has_valid_checksum(entry: &[u8]) -> bool {
     entry
         .get(ENTRY_CHECKSUM_LEN..ENTRY_HEADER_LEN)
         .is_some_and(|covered| entry.starts_with(&frame::checksum(covered).to_le_bytes()))
+}
+
+/// The entry of a hard state.
+pub(crate) fn of_hard_state(salt: Salt, hard_state: HardStateEntry) -> Vec<u8> {
+    let mut body = [0; HARD_STATE_LEN];
+    hard_state.encode(&mut &mut body[..]);
+    let header = entry_header(salt, Location::default(), frame::of_hard_state(&body));
+    [&header[..], &body].concat()
+}
+
+/// The length of the entry at the beginning of `bytes`, if its header is intact and has this salt.
+pub(crate) fn entry_length(bytes: &[u8], salt: Salt) -> Option<usize> {
+    let header = bytes.get(..ENTRY_HEADER_LEN)?;
+    let mut after_kind = &header[ENTRY_HEADER_LEN - FRAME_LEN + 4..];
+    (header[ENTRY_CHECKSUM_LEN..].starts_with(&salt) && has_valid_checksum(header))
+        .then(|| ENTRY_HEADER_LEN + after_kind.get_u32_le() as usize)
+}
+
+/// Decodes the bytes after a salt, if they are a hard state.
+pub(crate) fn decode_hard_state(mut rest: &[u8]) -> Option<HardStateEntry> {
+    if Location::decode(&mut rest)? != Location::default() {
+        return None;
+    }
+    let (frame, rest) = rest.split_first_chunk()?;
+    let body = rest.first_chunk::<HARD_STATE_LEN>()?;
+    if *frame != frame::of_hard_state(body) {
+        return None;
+    }
+    HardStateEntry::decode(body)
+}
+
+/// Decodes the bytes after a salt as a batch. `rest` must be a slice of `file`.
+pub(crate) fn decode_entry(file: &Bytes, mut rest: &[u8]) -> io::Result<Option<FramedBatch>> {
+    let Some(location) = Location::decode(&mut rest) else {
+        return Ok(None);
+    };
+    Ok(frame::decode(location, None, rest)?.and_then(|(index, length)| {
+        let batch = Batch::check(file.slice_ref(rest.get(FRAME_LEN..FRAME_LEN + length)?)).ok()?;
+        Some(FramedBatch {
+            location,
+            index,
+            batch,
+        })
+    }))
 }

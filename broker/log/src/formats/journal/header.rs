@@ -11,11 +11,12 @@ pub(crate) const HEADER_LEN: usize = 1024;
 /// The length of one copy of the header: salt, tag, length of the file, and checksum. The file ends with a spare copy.
 pub(crate) const COPY_LEN: usize = SALT_LEN + ENTRY_CHECKSUMS_TAG.len() + 8 + 4;
 pub(crate) const PROGRESS_AT: usize = 256;
-/// This value of the synced position means that the broker stopped with both files empty.
+/// This value of the synced position means that a shared file has its footer. In `journal-0` and `journal-1`, it means that the
+/// broker stopped with both files empty.
 pub(crate) const STOPPED: u64 = u64::MAX;
 /// The header is stored in two sectors, so that a torn write leaves one copy intact.
 const COPIES_AT: [usize; 2] = [0, SECOND_COPY_AT];
-pub(crate) const SECOND_COPY_AT: usize = 512;
+const SECOND_COPY_AT: usize = 512;
 /// This tag follows the salt if the entries of the file have checksums of their own.
 const ENTRY_CHECKSUMS_TAG: &[u8] = b"SEAL";
 
@@ -62,16 +63,16 @@ impl Header {
                 length,
             })
     }
+}
 
-    /// The position up to which the file was synced under this salt, or [`STOPPED`]; 0 if none is recorded.
-    pub(crate) fn progress(&self, file: &[u8]) -> u64 {
-        let stored = file.get(PROGRESS_AT..).unwrap_or_default();
-        let position = { stored }.try_get_u64_le().unwrap_or(0);
-        if stored.starts_with(&encode_progress(self.salt, position)) {
-            position
-        } else {
-            0
-        }
+/// The position up to which the file was synced under this salt, or [`STOPPED`]; 0 if none is recorded.
+pub(crate) fn progress(salt: Salt, file: &[u8]) -> u64 {
+    let stored = file.get(PROGRESS_AT..).unwrap_or_default();
+    let position = { stored }.try_get_u64_le().unwrap_or(0);
+    if stored.starts_with(&encode_progress(salt, position)) {
+        position
+    } else {
+        0
     }
 }
 

@@ -1,21 +1,24 @@
-//! Reads a journal file, and distinguishes a torn last commit from damage. It only reads.
+//! Reads a journal file of a release up to 0.7.0, and distinguishes a torn last commit from damage. It only reads.
 
 use std::{io, path::Path};
 
 use bytes::Bytes;
-use felix_wire::Batch;
 use memchr::memmem;
 
 use crate::{
     base::machine::{Access, Machine},
     formats::{
         damage::Fault,
-        frame::{self, FRAME_LEN, FramedBatch, Location},
+        frame::FramedBatch,
         hard_state::{HARD_STATE_LEN, HardStateEntry},
         journal::{
             MAX_LEN,
-            entry::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, has_valid_checksum},
-            header::{HEADER_LEN, Header, SALT_LEN, STOPPED, commit_marker, has_lost_second_copy, is_torn},
+            entry::{
+                ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, decode_entry, decode_hard_state, has_valid_checksum,
+            },
+            header::{
+                HEADER_LEN, Header, SALT_LEN, STOPPED, commit_marker, has_lost_second_copy, is_torn, progress,
+            },
         },
         paths::ShardKey,
     },
@@ -48,7 +51,7 @@ pub(crate) fn last_use(machine: &dyn Machine, path: &Path) -> io::Result<LastUse
     Ok(match &Header::decode_all(&bytes)[..] {
         [] => LastUse::Unknown,
         headers if headers.iter().any(|header| header.length.is_none()) => LastUse::OldRelease,
-        [header] if header.progress(&bytes) == STOPPED => LastUse::Stopped,
+        [header] if progress(header.salt, &bytes) == STOPPED => LastUse::Stopped,
         _ => LastUse::Interrupted,
     })
 }
@@ -137,7 +140,8 @@ impl Contents {
         let rest = &file[intact_to..];
         let marker = commit_marker(header.salt);
         let has_later_commit = memmem::rfind(rest, &marker).is_some_and(|at| at > 0);
-        let has_hole = has_later_commit || (intact_to as u64 + 1..STOPPED).contains(&header.progress(file));
+        let has_hole =
+            has_later_commit || (intact_to as u64 + 1..STOPPED).contains(&progress(header.salt, file));
         if (file.len() as u64) < length {
             let next_salt = rest.get(ENTRY_CHECKSUM_LEN..ENTRY_CHECKSUM_LEN + SALT_LEN);
             let goes_on = rest.starts_with(&marker) || next_salt.is_none_or(|salt| salt == header.salt);
@@ -148,32 +152,4 @@ impl Contents {
             self.record_fault(Fault::DamagedAt(intact_to as u64), true);
         }
     }
-}
-
-/// Decodes the bytes after a salt, if they are a hard state.
-fn decode_hard_state(mut rest: &[u8]) -> Option<HardStateEntry> {
-    if Location::decode(&mut rest)? != Location::default() {
-        return None;
-    }
-    let (frame, rest) = rest.split_first_chunk()?;
-    let body = rest.first_chunk::<HARD_STATE_LEN>()?;
-    if *frame != frame::of_hard_state(body) {
-        return None;
-    }
-    HardStateEntry::decode(body)
-}
-
-/// Decodes the bytes after a salt as a batch. `rest` must be a slice of `file`.
-fn decode_entry(file: &Bytes, mut rest: &[u8]) -> io::Result<Option<FramedBatch>> {
-    let Some(location) = Location::decode(&mut rest) else {
-        return Ok(None);
-    };
-    Ok(frame::decode(location, None, rest)?.and_then(|(index, length)| {
-        let batch = Batch::check(file.slice_ref(rest.get(FRAME_LEN..FRAME_LEN + length)?)).ok()?;
-        Some(FramedBatch {
-            location,
-            index,
-            batch,
-        })
-    }))
 }

@@ -4,7 +4,7 @@ use std::io;
 
 use felix_wire::{Batch, Offset};
 
-use super::{Read, Reader, before_unwritten};
+use super::{Read, Reader};
 use crate::{
     formats::{end::End, frame::FramedBatch},
     log::segments::Segments,
@@ -38,19 +38,9 @@ impl Reader {
 
     /// Returns the offset after the last intact batch before `index`, and the end before the next intact batch.
     fn find_index(&mut self, index: u64) -> io::Result<(Offset, End)> {
-        let (end, bases, hint, in_memory) = self.log.contents(|segments, unwritten| {
-            let in_memory = unwritten
-                .iter()
-                .find(|framed| framed.index >= index)
-                .map(end_before);
-            (
-                segments.end(),
-                segments.bases(),
-                segments.hint_for(index),
-                in_memory,
-            )
-        });
-        let end = in_memory.unwrap_or(end);
+        let (end, bases, hint) = self
+            .log
+            .segments(|segments| (segments.end(), segments.bases(), segments.hint_for(index)));
         if end.index < index {
             return Ok((end.offset, end));
         }
@@ -87,15 +77,13 @@ impl Reader {
         Ok((good_to, end))
     }
 
-    /// The first intact batch for which `is_wanted` holds. The search goes from about `from` to the end of that segment's file.
+    /// The first intact batch for which `is_wanted` holds. The search goes from about `from` to the end of that segment.
     fn scan(
         &self,
         from: Offset,
         mut is_wanted: impl FnMut(&FramedBatch) -> bool,
     ) -> io::Result<Option<FramedBatch>> {
-        let span = self
-            .log
-            .contents(|segments, unwritten| Some(before_unwritten(segments.find(from, None)?, unwritten)));
+        let span = self.log.segments(|segments| segments.find(from, None));
         let Some(span) = span else { return Ok(None) };
         let Some(mut scanner) = self.log.scanner_at(span, from)? else {
             return Ok(None);

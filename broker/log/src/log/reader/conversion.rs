@@ -3,7 +3,7 @@
 use felix_wire::{BatchHeader, Codec};
 
 /// Bytes that are added to each batch when the size of a read is counted, for the header that the caller puts before it.
-pub(super) const BATCH_OVERHEAD_BYTES: usize = 32;
+const BATCH_OVERHEAD_BYTES: usize = 32;
 
 /// Describes a caller that converts the batches into another format, and has to drop those that do not fit afterwards. With it, such
 /// batches are not read from the disk.
@@ -41,7 +41,7 @@ impl Conversion {
     }
 
     /// The length of such a batch once the caller has unpacked it, if it does.
-    pub(super) fn length_of(self, length: usize, header: &BatchHeader) -> usize {
+    fn length_of(self, length: usize, header: &BatchHeader) -> usize {
         if self.stays_compressed(header) {
             length
         } else {

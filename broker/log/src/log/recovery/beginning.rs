@@ -6,7 +6,7 @@ use std::{io, sync::Arc};
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::{File, is_resource_exhausted},
+    base::machine::{ReadAt, is_resource_exhausted},
     formats::{
         frame::{Location, SegmentKey},
         paths::ShardKey,
@@ -18,7 +18,7 @@ use crate::{
 
 /// A segment that recovery scans.
 pub(super) struct ScannedSegment {
-    pub(super) file: Arc<dyn File>,
+    pub(super) file: Arc<dyn ReadAt>,
     pub(super) shard: ShardKey,
     pub(super) base: Offset,
     pub(super) length: u64,

@@ -6,7 +6,7 @@ use std::{io, ops::Range};
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::{Access, is_resource_exhausted},
+    base::machine::is_resource_exhausted,
     files::disk::Disk,
     formats::{offset_epoch::is_offset_jump, paths::ShardKey},
     log::segments::Segments,
@@ -45,7 +45,7 @@ fn read_up_to_jump(
     let Some(span) = segments.find(unread.start, None) else {
         return Ok(());
     };
-    let file = disk.open_segment(shard, span.from.segment, Access::Read)?;
+    let file = disk.read_segment(shard, span.from.segment)?;
     let mut scanner = disk.formats(shard).scanner(file, span.from, span.end_position)?;
     let mut position = span.from.position;
     while is_offset_jump(unread.start, unread.end) {

@@ -4,18 +4,18 @@ use std::{collections::BTreeMap, io};
 
 use felix_wire::Offset;
 
-use super::scan::LogFolder;
+use super::folder::LogFolder;
 use crate::{
     base::machine::{Access, is_out_of_space, is_resource_exhausted},
     files::disk::Disk,
     formats::{frame::Location, paths::ShardKey, segment_format::FormatMarker, segment_header},
 };
 
-/// Makes the format markers match the segments, and returns whether the last segment has its marker. A full disk must not keep a
+/// Makes the format markers match the segments. A full disk must not keep a
 /// log from opening, so markers that find no space are left for later.
 ///
 /// Call this only after damage is recorded, because a marker turns a guess into the known format.
-pub(super) fn update_markers(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<bool> {
+pub(super) fn update_markers(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_>) -> io::Result<()> {
     let mut found: BTreeMap<Offset, Vec<FormatMarker>> = BTreeMap::new();
     for marker in &folder.format_markers {
         found.entry(marker.base).or_default().push(*marker);
@@ -23,16 +23,15 @@ pub(super) fn update_markers(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_
     // An older release may have replaced a segment under the same name, and left its marker. Either that is the last segment, or the
     // release has also added segments without markers.
     let has_marker = |base| found.get(base).is_some_and(|markers| markers.len() == 1);
-    let are_all_marked = folder.segments.iter().all(|(base, _)| has_marker(base));
-    let mut is_last_marked = true;
+    let are_all_marked = folder.files.keys().all(has_marker);
     let mut has_changed = false;
     for (from_end, &(base, _)) in folder.segments.iter().rev().enumerate() {
         let own = found.remove(&base).unwrap_or_default();
         let is_last = from_end == 0;
-        if are_all_marked && !is_last {
+        if (are_all_marked && !is_last) || !folder.files.contains_key(&base) {
             continue;
         }
-        let file = disk.open_segment(shard, base, Access::Read);
+        let file = disk.read_segment(shard, base);
         let key = match file.and_then(|file| disk.formats(shard).of(&file, base)) {
             // Only the readers of a closed segment need it to be readable.
             Err(error) if !is_last && !is_resource_exhausted(&error) => continue,
@@ -41,7 +40,7 @@ pub(super) fn update_markers(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_
         let marker = FormatMarker { base, key };
         if own != [marker] {
             match disk.mark_format(shard, marker, &own) {
-                Err(error) if is_out_of_space(&error) => is_last_marked &= !is_last,
+                Err(error) if is_out_of_space(&error) => {}
                 marked => marked?,
             }
             has_changed = true;
@@ -52,7 +51,7 @@ pub(super) fn update_markers(disk: &Disk, shard: ShardKey, folder: &LogFolder<'_
     if has_changed || !orphans.is_empty() {
         disk.sync_folder(shard)?;
     }
-    Ok(is_last_marked)
+    Ok(())
 }
 
 /// Writes the damaged headers of these segments again, for releases that know no format markers.

@@ -4,7 +4,7 @@ use std::{io, ops::Range};
 
 use felix_wire::Offset;
 
-use super::scan::{LogFolder, Scan};
+use super::{folder::LogFolder, scan::Scan};
 use crate::{
     base::machine::Access,
     files::disk::Disk,
@@ -26,6 +26,7 @@ pub(super) fn replace_first_segment(
         .set_modified(next_info.modified)?;
     let info = disk.machine.info(&shard.segment(&disk.root, base))?;
     folder.segments.insert(0, (base, info));
+    folder.files.insert(base, 0);
     Ok(Some(base..next))
 }
 
@@ -61,6 +62,7 @@ pub(super) fn add_segment(
         disk.open_segment(shard, base, Access::Create)?;
         let info = disk.machine.info(&shard.segment(&disk.root, base))?;
         folder.segments.insert(at, (base, info));
+        folder.files.insert(base, 0);
     }
     Ok(())
 }

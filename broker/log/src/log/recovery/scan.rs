@@ -1,43 +1,26 @@
 //! Scans the segments of a log to find its end and its damage. It only reads.
 //!
 //! The *watermark* is the highest offset below which the log is known to have been synced. The state file, the hard state, the
-//! name of the last segment and each batch's field `synced` all give a lower bound for it. A missing batch below the watermark is
+//! slices, the name of the last segment and each batch's field `synced` all give a lower bound for it. A missing batch below the watermark is
 //! damage. The first missing batch at or above the watermark is a torn write, and ends the log. The exception is a last
 //! segment that has lost its [beginning](super::beginning).
 
-use std::{collections::VecDeque, io, ops::Range, path::Path};
+use std::{collections::VecDeque, io, ops::Range};
 
 use felix_wire::Offset;
 
-use super::beginning::ScannedSegment;
+use super::{beginning::ScannedSegment, folder::LogFolder};
 use crate::{
-    base::machine::{Access, FileInfo, Machine},
+    base::machine::FileInfo,
     files::state_file::StateFile,
     formats::{
         end::End,
         frame::{FramedBatch, Location},
-        markers,
         offset_epoch::start_of_offset_epoch,
-        paths::{ShardKey, segment_base, spare_base},
         scanner::Scanner,
-        segment_format::{FormatMarker, Formats},
         segment_header::first_position,
     },
 };
-
-/// The segments that are found in the folder of a log.
-pub(crate) struct LogFolder<'a> {
-    formats: Formats<'a>,
-    /// Oldest first, each with its first offset.
-    pub(crate) segments: Vec<(Offset, FileInfo)>,
-    pub(crate) spares: Vec<Offset>,
-    pub(crate) format_markers: Vec<FormatMarker>,
-    /// The first segment, according to its marker.
-    pub(crate) marked_first: Option<Offset>,
-    /// The watermark from the hard state, if the log is a replica. The field `synced` of its batches is then ignored, because
-    /// they may be older than this replica.
-    pub(crate) replica_watermark: Option<Offset>,
-}
 
 /// What a scan has found so far.
 pub(crate) struct Scan {
@@ -57,41 +40,7 @@ pub(crate) struct Scan {
     unsynced: VecDeque<(Offset, Location)>,
 }
 
-impl<'a> LogFolder<'a> {
-    pub(crate) fn list(machine: &'a dyn Machine, root: &'a Path, shard: ShardKey) -> io::Result<Self> {
-        let names = machine.list(&shard.folder(root))?;
-        let mut bases: Vec<Offset> = names.iter().filter_map(|name| segment_base(name)).collect();
-        bases.sort_unstable();
-        let with_info = |base| Ok((base, machine.info(&shard.segment(root, base))?));
-        let segments = bases.into_iter().map(with_info).collect::<io::Result<_>>()?;
-        Ok(Self {
-            formats: Formats { machine, root, shard },
-            segments,
-            format_markers: names
-                .iter()
-                .filter_map(|name| FormatMarker::parse(name))
-                .collect(),
-            spares: names.iter().filter_map(|name| spare_base(name)).collect(),
-            marked_first: markers::first_offset(&names),
-            replica_watermark: None,
-        })
-    }
-
-    /// The first offset of the first segment, if its marker exists and the segment does not.
-    pub(crate) fn missing_first(&self) -> Option<Offset> {
-        self.marked_first
-            .filter(|first| self.segments.first().is_none_or(|(base, _)| first < base))
-    }
-
-    /// The first offset of a missing segment that is known to have followed all existing ones. This proves a loss only for a log
-    /// without replicas, because a replica may have truncated the segment.
-    pub(crate) fn missing_last(&self, state: &StateFile) -> Option<Offset> {
-        let saved = (state.end.offset > Offset::ZERO).then_some(state.location.segment);
-        saved
-            .max(self.marked_first)
-            .filter(|known| self.segments.last().is_none_or(|(base, _)| base < known))
-    }
-
+impl LogFolder<'_> {
     /// The beginning of the segment that holds `offset`, or else of the first one.
     pub(crate) fn start_for(&self, offset: Offset) -> (End, Location) {
         let holder = self.segments.iter().rfind(|(base, _)| *base <= offset);
@@ -158,7 +107,9 @@ impl<'a> LogFolder<'a> {
             damaged_headers: Vec::new(),
             is_end_unknown: false,
             first_position: 0,
-            watermark: watermark.max(self.replica_watermark.unwrap_or_default()),
+            watermark: watermark
+                .max(self.shared_to)
+                .max(self.replica_watermark.unwrap_or_default()),
             trusts_batches: self.replica_watermark.is_none(),
             unsynced: VecDeque::new(),
         };
@@ -196,8 +147,8 @@ impl<'a> LogFolder<'a> {
     }
 
     fn open(&self, base: Offset, info: FileInfo) -> io::Result<ScannedSegment> {
-        let Formats { machine, root, shard } = self.formats;
-        let file = machine.open(&shard.segment(root, base), Access::Read)?;
+        let shard = self.formats.shard;
+        let file = self.formats.store.open((shard, base))?;
         Ok(ScannedSegment {
             format: self.formats.of(&file, base)?,
             file,

@@ -1,234 +1,209 @@
-//! Commits to a log's segment. A commit gets its locations under the write slot, is written and synced outside it, and is
-//! confirmed under it again. So a second commit can be written while the first waits for its sync.
+//! The group commit: the queued batches of all logs and their hard states are written to the journal, and share one sync.
 
 use std::{
-    io,
-    sync::{Arc, OnceLock},
+    io, mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use felix_wire::Batch;
-
-use super::{ShardLog, WriteSlot};
+use super::{Queues, ShardLog, ShardState, queues::Waiting, requests::serve_requests};
 use crate::{
-    base::machine::{Access, File, clone_error, is_resource_exhausted},
-    files::disk::{CommitFile, write_at_locations},
-    formats::frame::{FramedBatch, SegmentKey},
-    log::{
-        commit_order::{Decision, Progress},
-        commit_size::CommitSize,
+    base::{
+        lock,
+        machine::{is_out_of_space, is_resource_exhausted},
     },
+    files::{capacity::cost, disk::Disk},
+    formats::{end::End, frame::FramedBatch},
+    log::retention::{Age, ClockReading},
 };
 
-/// The file operations of one commit. Each runs once, on the first thread that needs its result. Other threads wait for that one.
-#[derive(Debug)]
-pub(crate) struct SegmentCommit {
-    /// Never empty.
-    batches: Vec<FramedBatch>,
-    key: Option<SegmentKey>,
-    /// Whether the commit has its blocks to itself, and is written with `O_DIRECT`.
-    is_direct: bool,
-    written: OnceLock<io::Result<Arc<dyn File>>>,
-    synced: OnceLock<io::Result<()>>,
+/// Logs with the batches that a commit has taken from them.
+type Taken = Vec<(Arc<ShardLog>, Vec<FramedBatch>)>;
+
+/// Commits the logs that have waited longest, up to the size of the largest commit. Returns whether anything was queued.
+pub(crate) fn commit_queued(disk: &Disk, queues: &Queues) -> bool {
+    let Some(first) = queues.commits.pop() else {
+        return false;
+    };
+    let _alone = lock(&queues.committing);
+    let mut budget = disk.sizes.largest_commit;
+    let mut taken = Taken::new();
+    let mut next = Some(first);
+    while let Some(queued) = next {
+        taken.extend(queued.map(|log| log.take_batches(&mut budget)));
+        next = (budget > 0).then(|| queues.commits.pop()).flatten();
+    }
+    let logs = Vec::from_iter(taken.iter().map(|(log, _)| Arc::clone(log)));
+    commit(disk, queues, taken);
+    for log in logs {
+        let mut shared = log.shared();
+        shared.commit_requested_at = None;
+        log.request_commit(shared);
+    }
+    true
 }
 
-impl SegmentCommit {
-    /// Each commit opens the file for itself, because Linux reports a failed write-back once for each open file. With a shared
-    /// one, the sync of one commit could take the error that is meant for the other.
-    fn open_and_write(&self, log: &ShardLog) -> io::Result<Arc<dyn File>> {
-        let base = self.batches[0].location.segment;
-        if self.is_direct {
-            return log.disk.write_direct(log.key, base, self.key, &self.batches);
-        }
-        let file = log.disk.open_segment(log.key, base, Access::Write)?;
-        write_at_locations(&*file, self.key, &self.batches)?;
-        Ok(file)
+/// Returns whether the batches are synced.
+fn commit(disk: &Disk, queues: &Queues, mut taken: Taken) -> bool {
+    // This comes after the batches are taken, so a held file never gets those that were taken for a finalized volume.
+    if disk.tend_open_file() {
+        queues.request_settling();
+        disk.catch_up();
     }
-
-    fn write(&self, log: &ShardLog) -> io::Result<&dyn File> {
-        let written = self.written.get_or_init(|| self.open_and_write(log));
-        written.as_deref().map_err(clone_error)
-    }
-
-    fn sync(&self, log: &ShardLog) {
-        self.synced.get_or_init(|| {
-            let began = log.disk.machine.monotonic_time();
-            let written = self.write(log);
-            // A slow device delays a direct write, not the sync after it.
-            let ended = if self.is_direct {
-                log.disk.machine.monotonic_time()
-            } else {
-                began
-            };
-            let waited = ended.saturating_sub(began);
-            written
-                .and_then(|file| log.disk.commit(file, CommitFile::Segment, &self.batches, waited))
-                // Do not wait for the write slot with this: readers must know at once that the kernel may have dropped pages.
-                .inspect_err(|error| log.stall_or_record_failure(error))
-        });
-    }
-
-    /// Waits for the operation that is running, and prevents further ones.
-    pub(super) fn cancel(&self, reason: &io::Error) {
-        self.synced.get_or_init(|| Err(clone_error(reason)));
-        self.written.get_or_init(|| Err(clone_error(reason)));
-    }
-
-    fn error(&self) -> Option<&io::Error> {
-        self.synced.get()?.as_ref().err()
-    }
-
-    fn progress(&self) -> Progress {
-        match self.synced.get() {
-            None => Progress::Running,
-            Some(Ok(())) => Progress::Synced,
-            Some(Err(_)) => Progress::Failed,
+    let hard_states = queues.hard_states.take_all();
+    // The shards of a stream are mostly removed together, and then leave few and large holes.
+    taken.sort_by_key(|(log, _)| log.key);
+    let batches = Vec::from_iter(taken.iter().flat_map(|(_, own)| own).cloned());
+    let has_work = !batches.is_empty() || !hard_states.is_empty();
+    serve_requests(disk, taken.iter().map(|(log, _)| log), has_work);
+    let written = write(disk, hard_states, &batches);
+    for (log, own) in &taken {
+        match &written {
+            Err(error) if !own.is_empty() => log.put_back(own, error),
+            Ok(()) | Err(_) => log.confirm(own),
         }
     }
-}
-
-/// A large commit that has begun. See [`Volume::begin_commit`](crate::Volume::begin_commit).
-#[derive(Debug)]
-pub struct PendingCommit {
-    log: Arc<ShardLog>,
-    commit: Arc<SegmentCommit>,
-}
-
-impl PendingCommit {
-    /// The log that the commit belongs to.
-    pub const fn log(&self) -> &Arc<ShardLog> {
-        &self.log
+    if written.is_err() {
+        queues.request_settling();
     }
+    written.is_ok()
+}
 
-    /// Does the next of three steps: the write, the sync, and the confirmation. Returns `None` after the last.
-    pub fn step(self) -> Option<Self> {
-        if self.commit.synced.get().is_some() {
-            let mut write_slot = self.log.write_slot();
-            if let Err(error) = write_slot.confirm_synced() {
-                write_slot.fail(&error);
+fn write(disk: &Disk, mut hard_states: Waiting, batches: &[FramedBatch]) -> io::Result<()> {
+    // The very first hard states go to their own file, so that it is created while there is space for it.
+    if !hard_states.is_empty() && disk.hard_states.are_none_synced() {
+        save_beside_journal(disk, &mem::take(&mut hard_states));
+    }
+    if batches.is_empty() && hard_states.is_empty() {
+        return Ok(());
+    }
+    let entries = Vec::from_iter(hard_states.iter().map(|(entry, _)| *entry));
+    let written = disk.commit(&entries, batches);
+    match &written {
+        Err(error) if is_out_of_space(error) && !hard_states.is_empty() => {
+            save_beside_journal(disk, &hard_states)
+        }
+        Ok(()) | Err(_) => report_hard_states(&hard_states, written.as_ref().err()),
+    }
+    written
+}
+
+/// Writes hard states to `notes`, which has reserved space of its own.
+fn save_beside_journal(disk: &Disk, hard_states: &Waiting) {
+    disk.hard_states
+        .merge(hard_states.iter().map(|(entry, _)| *entry));
+    report_hard_states(hard_states, disk.hard_states.save(disk).as_ref().err());
+}
+
+fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
+    for (hard_state, log) in hard_states {
+        match failure {
+            None => log.hard_state_synced(hard_state.serial),
+            // A log without replicas does not wait for its hard state.
+            Some(_) if !log.is_replicated() => {}
+            Some(error) if is_resource_exhausted(error) => log.stall(error, Some(*hard_state)),
+            Some(error) => log.fail(error),
+        }
+    }
+}
+
+impl ShardLog {
+    /// Commits all batches that the log has accepted. Blocks.
+    pub(super) fn commit_accepted(self: &Arc<Self>) -> io::Result<()> {
+        let _alone = lock(&self.queues.committing);
+        while self.shared().inbox.has_batches() {
+            let taken = self.take_batches(&mut { self.disk.sizes.largest_commit });
+            if !commit(&self.disk, &self.queues, vec![taken]) {
+                let status = self.status();
+                return Err(io::Error::other(
+                    status.failure.or(status.stall_reason).unwrap_or_default(),
+                ));
             }
-            return None;
         }
-        // The sync step reports a failed write.
-        if self.commit.written.get().is_some() || self.commit.write(&self.log).is_err() {
-            self.commit.sync(&self.log);
-        }
-        Some(self)
+        Ok(())
     }
 
-    /// Does all remaining steps.
-    pub fn finish(mut self) {
-        while let Some(rest) = self.step() {
-            self = rest;
-        }
+    fn take_batches(self: &Arc<Self>, budget: &mut u64) -> (Arc<Self>, Vec<FramedBatch>) {
+        // See `files::journal::held`.
+        let stops_at_segment = !self.disk.journal.is_finalized.load(Relaxed);
+        (
+            Arc::clone(self),
+            self.shared().inbox.take_batches(budget, stops_at_segment),
+        )
     }
-}
 
-impl WriteSlot<'_> {
-    /// Begins a commit of the queued batches, unless there are none or too many commits are in flight.
-    pub(super) fn begin_commit(&mut self) -> io::Result<Option<PendingCommit>> {
-        self.write_unwritten()?;
-        if self.writer()?.in_flight.is_full() {
-            return Ok(None);
+    /// Queues the batches of a failed commit again, unless the error ends all writing.
+    fn put_back(self: &Arc<Self>, taken: &[FramedBatch], error: &io::Error) {
+        let mut shared = self.shared();
+        shared.inbox.put_back(taken);
+        if !shared.is_writable {
+            self.disk.capacity.release(shared.inbox.drop_batches());
         }
-        let mut shared = self.log.shared();
-        let bytes = shared.inbox.journal_bytes();
-        let batches = shared.inbox.take_batches();
         drop(shared);
-        if batches.is_empty() {
-            return Ok(None);
-        }
-        let is_large = self.log.commit_size(bytes) == CommitSize::Large;
-        let is_direct = is_large && self.align(&batches)?;
-        let writer = self.writer()?;
-        let batches = writer.frame(batches, is_large);
-        if is_direct {
-            writer.skip_padding();
-        }
-        let commit = Arc::new(SegmentCommit {
-            batches,
-            key: writer.key(),
-            is_direct,
-            written: OnceLock::new(),
-            synced: OnceLock::new(),
-        });
-        writer.in_flight.push(Arc::clone(&commit));
-        let log = Arc::clone(self.log);
-        Ok(Some(PendingCommit { log, commit }))
+        self.fail(error);
     }
 
-    /// Reserves the padding of a direct commit, and moves to the block where it begins. Returns false if the commit has to go
-    /// through the page cache instead. That needs no padding, so a full disk never fails an accepted batch.
-    fn align(&mut self, batches: &[Batch]) -> io::Result<bool> {
-        let log = self.log;
-        let writer = self.writer()?;
-        let Some(padding) = writer.padding_for(batches) else {
-            return Ok(false);
+    /// Records that the batches of a commit are synced, and notifies the listener.
+    fn confirm(self: &Arc<Self>, written: &[FramedBatch]) {
+        let Some(last) = written.last() else {
+            return self.end_stall();
         };
-        let is_reserved = log.shared().inbox.take_capacity(padding);
-        let mut align = || {
-            let has_space =
-                is_reserved || (log.disk.has_space_for(padding)? && writer.reserve(&log.disk, padding)?);
-            if has_space {
-                writer.pad(&log.disk)?;
+        self.disk
+            .capacity
+            .release(written.iter().map(|framed| cost(framed.batch.len())).sum());
+        let end = End::after(&last.batch, last.index);
+        let now = ClockReading::now(&*self.disk.machine);
+        let is_replicated = self.is_replicated();
+        let confirming = lock(&self.confirming);
+        let mut shared = self.shared();
+        if !shared.is_writable {
+            return;
+        }
+        assert_eq!(
+            written[0].batch.base_offset(),
+            shared.segments.end().offset,
+            "commits are confirmed in the order of their offsets"
+        );
+        let opened = shared.segments.opened;
+        let age = |framed: &FramedBatch| {
+            if is_replicated {
+                opened.age_of_replicated(framed.batch.append_time(), now)
+            } else {
+                Age::zero(now.monotonic)
             }
-            io::Result::Ok(has_space)
         };
-        // If the disk has failed, the commit notices that itself.
-        Ok(align().unwrap_or(false))
-    }
-
-    /// Writes all accepted batches to the segment. Afterwards they are confirmed, and no commit is in flight.
-    pub(super) fn commit_to_segment(&mut self) -> io::Result<()> {
-        self.finish_commits()?;
-        self.begin_commit()?;
-        self.finish_commits()
-    }
-
-    /// Waits until no commit is in flight.
-    pub(super) fn finish_commits(&mut self) -> io::Result<()> {
-        let log = self.log;
-        while let Some(oldest) = self.writer()?.in_flight.oldest() {
-            oldest.sync(log);
-            self.confirm_synced()?;
-        }
-        Ok(())
-    }
-
-    /// Confirms the commits that are synced, in their order. If one has failed, the batches of all others are put back with its own.
-    fn confirm_synced(&mut self) -> io::Result<()> {
-        while let Some(writer) = &mut *self.writer {
-            match writer.in_flight.decide(|commit| commit.progress()) {
-                Decision::Wait => break,
-                Decision::Confirm(commit) => self.confirm(&commit.batches, CommitFile::Segment),
-                Decision::Fail(commits) => return Err(self.abandon(&commits)),
+        // Update the segments before the listener is notified: readers must find the batches in the log before the ring may drop
+        // them.
+        let mut has_closed = false;
+        for own in written.chunk_by(|one, next| one.location.segment == next.location.segment) {
+            if own[0].location.segment != shared.segments.end_location().segment {
+                shared.segments.begin_segment(now.monotonic);
+                has_closed = true;
             }
+            shared
+                .segments
+                .extend(own, [age(&own[0]), age(&own[own.len() - 1])]);
         }
-        Ok(())
-    }
-
-    /// Returns the worst error of the commits.
-    fn abandon(&mut self, commits: &[Arc<SegmentCommit>]) -> io::Error {
-        let worst_error = || {
-            let errors = commits.iter().filter_map(|commit| commit.error());
-            let worst = errors.min_by_key(|error| is_resource_exhausted(error));
-            worst.map_or_else(|| io::Error::other("a commit has failed"), clone_error)
-        };
-        let reason = worst_error();
-        commits.iter().for_each(|commit| commit.cancel(&reason));
-        let batches = commits.iter().flat_map(|commit| commit.batches.iter().cloned());
-        self.put_back(&batches.collect::<Vec<_>>());
-        // A commit that was still running may have ended with a worse error.
-        worst_error()
-    }
-
-    /// Drops the writer, after which nothing of it reaches the file any more. Returns whether there was one.
-    pub(super) fn close_writer(&mut self) -> bool {
-        let Some(mut writer) = self.writer.take() else {
-            return false;
-        };
-        for commit in writer.in_flight.take_all() {
-            commit.cancel(&io::Error::other("the log is closed"));
+        shared.inbox.is_committing = false;
+        shared.unsaved_for = Some(0);
+        shared.unsaved_bytes += written
+            .iter()
+            .map(|framed| framed.batch.len() as u64)
+            .sum::<u64>();
+        // This bounds what a start has to read.
+        shared.is_save_due |= has_closed && shared.unsaved_bytes >= self.disk.sizes.largest_segment / 4;
+        let is_due = has_closed
+            && shared.state == ShardState::Open
+            && (shared.is_save_due
+                || shared
+                    .segments
+                    .expired(&shared.retention, now.monotonic)
+                    .is_some());
+        drop(shared);
+        self.notify(|listener| listener.synced_to(end.offset));
+        drop(confirming);
+        self.end_stall();
+        if is_due {
+            self.request_maintenance();
         }
-        true
     }
 }

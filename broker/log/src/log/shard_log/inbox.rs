@@ -1,10 +1,12 @@
-//! The pending work of a log, for the next thread that gets its write slot: batches, requests for space, and other tasks.
+//! What a log has accepted and not yet synced, where its next batch goes, and the space that it waits for.
+
+use std::{collections::VecDeque, time::Duration};
 
 use felix_wire::{Batch, Nanos};
 
-use crate::formats::{
-    frame::{FRAME_LEN, FramedBatch},
-    journal::entry::{ENTRY_HEADER_LEN, entry_bytes},
+use crate::{
+    files::capacity::cost,
+    formats::frame::{FRAME_LEN, FramedBatch, Location},
 };
 
 /// The kind of batch that space is reserved for. It decides how much of the margin of free space may be used.
@@ -45,111 +47,106 @@ pub enum ReserveError {
 
 #[derive(Clone, Copy, Debug, Default)]
 struct Request {
-    /// The size of the largest batch that did not fit into the reserved space.
+    /// The cost of the largest batch that did not fit into the reserved space.
     bytes: u64,
     is_refused: bool,
 }
 
-/// What the holder of the write slot has to do besides a small commit.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Tasks {
-    pub(super) reserve: bool,
-    pub(super) close_segment: bool,
-    /// The old contents of a recycled file are due to be removed.
-    pub(super) trim: bool,
-    pub(super) save: bool,
-    /// The journal is full, so the next commit is synced in its segment.
-    pub(super) sync_segment: bool,
-}
-
 #[derive(Debug, Default)]
 pub(super) struct Inbox {
-    batches: Vec<Batch>,
-    /// The space that the batches would need in the journal.
-    journal_bytes: u64,
-    /// The size that the next commit is expected to reach while it waits for a thread: that of the last one.
-    pub(super) expected_bytes: u64,
-    /// Bytes that are reserved in the segment and not yet given to a batch.
-    pub(super) capacity: u64,
-    /// More space is reserved when `capacity` falls below this, so that publishers need not wait for it.
-    pub(super) low_capacity: u64,
-    /// The size in bytes of the last reservation ahead. It doubles while the shard is busy.
-    pub(super) step: u64,
+    batches: VecDeque<FramedBatch>,
+    /// Where the next batch goes. `None` if it has to begin a segment.
+    next: Option<Location>,
+    /// The log index of the last batch.
+    index: u64,
     /// The append time of the first batch that was accepted for the current segment.
-    pub(super) first_time: Option<Nanos>,
-    /// The number of commits that have taken batches from the inbox, and are not yet confirmed.
-    pub(super) commits_in_flight: usize,
+    first_time: Option<Nanos>,
+    /// Whether a commit has taken batches, and is not yet confirmed.
+    pub(super) is_committing: bool,
     requests: [Request; BatchKind::ALL.len()],
-    pub(super) tasks: Tasks,
+    /// Whether a request has come, or a refused one is due to be tried again.
+    pub(super) needs_space: bool,
 }
 
 impl Inbox {
-    /// Checks that a batch of `length` bytes fits into the reserved space, and requests more space if it does not.
-    pub(super) fn request_capacity(&mut self, length: usize, kind: BatchKind) -> Result<(), ReserveError> {
-        let bytes = (FRAME_LEN + length) as u64;
-        let request = &mut self.requests[kind as usize];
-        if request.is_refused {
-            return Err(ReserveError::Full);
+    pub(super) fn new(next: Option<Location>, index: u64) -> Self {
+        Self {
+            next,
+            index,
+            ..Self::default()
         }
-        if bytes <= self.capacity {
-            return Ok(());
-        }
-        request.bytes = request.bytes.max(bytes);
-        self.tasks.reserve = true;
-        Err(ReserveError::Pending)
     }
 
-    pub(super) fn push(&mut self, batch: Batch) {
-        let fits = self.take_capacity((FRAME_LEN + batch.len()) as u64);
-        assert!(fits, "space is reserved before a batch is accepted");
-        self.journal_bytes += (ENTRY_HEADER_LEN + batch.len()) as u64;
-        self.first_time.get_or_insert_with(|| batch.append_time());
-        self.batches.push(batch);
-    }
-
-    /// Takes `bytes` of the reserved space, and returns whether there were that many.
-    pub(super) const fn take_capacity(&mut self, bytes: u64) -> bool {
-        let Some(left) = self.capacity.checked_sub(bytes) else {
-            return false;
+    /// Gives a batch its location, which it keeps if its commit has to be repeated. It begins a segment if the current one would get
+    /// more than `segment_bytes`, or if `closes` holds for the time that it would span. A replica that catches up gets the batches of many
+    /// days at once, and retention could not remove the old ones if they shared a segment with new ones.
+    pub(super) fn push(&mut self, batch: Batch, segment_bytes: u64, closes: impl FnOnce(Duration) -> bool) {
+        let span = |first: Nanos| Duration::from_nanos(batch.append_time().0.saturating_sub(first.0));
+        let is_too_long = self.first_time.is_some_and(|first| closes(span(first)));
+        let fits =
+            |next: &Location| next.plus(FRAME_LEN + batch.len()).position <= segment_bytes && !is_too_long;
+        let location = self
+            .next
+            .filter(fits)
+            .unwrap_or_else(|| Location::start_of(batch.base_offset()));
+        if location.position == 0 || self.first_time.is_none() {
+            self.first_time = Some(batch.append_time());
+        }
+        self.index += 1;
+        let framed = FramedBatch {
+            location,
+            index: self.index,
+            batch,
         };
-        self.capacity = left;
-        if left < self.low_capacity {
-            self.low_capacity = 0;
-            self.tasks.reserve = true;
+        self.next = Some(framed.after());
+        self.batches.push_back(framed);
+    }
+
+    /// Accepts no more batches for the segment at this location, unless a later one has begun.
+    pub(super) fn end_segment(&mut self, location: Location) {
+        self.next.take_if(|next| next.segment == location.segment);
+    }
+
+    pub(super) fn has_batches(&self) -> bool {
+        !self.batches.is_empty()
+    }
+
+    /// Takes batches until they have used up `budget` bytes. With `stops_at_segment`, only the first may begin a segment.
+    pub(super) fn take_batches(&mut self, budget: &mut u64, stops_at_segment: bool) -> Vec<FramedBatch> {
+        let mut taken = Vec::new();
+        while let Some(framed) = self.batches.pop_front_if(|next| {
+            taken.is_empty() || (*budget > 0 && !(stops_at_segment && next.location.position == 0))
+        }) {
+            *budget = budget.saturating_sub(cost(framed.batch.len()));
+            taken.push(framed);
         }
-        true
+        self.batches.shrink_to(4 * (self.batches.len() + taken.len()));
+        self.is_committing = !taken.is_empty();
+        taken
     }
 
-    /// Accepts no more batches for the current segment.
-    pub(super) const fn end_segment(&mut self) {
-        self.capacity = 0;
-        self.first_time = None;
-    }
-
-    pub(super) const fn journal_bytes(&self) -> u64 {
-        self.journal_bytes
-    }
-
-    pub(super) fn take_batches(&mut self) -> Vec<Batch> {
-        self.expected_bytes = std::mem::take(&mut self.journal_bytes);
-        self.commits_in_flight += usize::from(!self.batches.is_empty());
-        std::mem::take(&mut self.batches)
-    }
-
-    /// Puts the batches of all commits in flight back, before those that are queued.
+    /// Puts the batches of a failed commit back, before those that are queued.
     pub(super) fn put_back(&mut self, taken: &[FramedBatch]) {
-        self.journal_bytes += entry_bytes(taken);
-        self.commits_in_flight = 0;
-        self.batches
-            .splice(..0, taken.iter().map(|framed| framed.batch.clone()));
+        self.is_committing = false;
+        taken
+            .iter()
+            .rev()
+            .for_each(|framed| self.batches.push_front(framed.clone()));
     }
 
-    /// Forgets the batches and the reserved space of a log that writes no more.
-    pub(super) fn drop_batches(&mut self) {
-        self.batches = Vec::new();
-        self.capacity = 0;
-        self.journal_bytes = 0;
-        self.commits_in_flight = 0;
+    /// Forgets the batches of a log that writes no more, and returns their cost.
+    pub(super) fn drop_batches(&mut self) -> u64 {
+        self.is_committing = false;
+        self.needs_space = false;
+        let dropped = std::mem::take(&mut self.batches);
+        dropped.iter().map(|framed| cost(framed.batch.len())).sum()
+    }
+
+    /// Asks for space for a batch with this cost.
+    pub(super) fn request(&mut self, bytes: u64, kind: BatchKind) {
+        let request = &mut self.requests[kind as usize];
+        request.bytes = request.bytes.max(bytes);
+        self.needs_space = true;
     }
 
     pub(super) const fn requested(&self, kind: BatchKind) -> u64 {

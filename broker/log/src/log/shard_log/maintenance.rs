@@ -1,19 +1,17 @@
-//! The background work on a log, which no commit should wait for: opening and closing it, writing its state file, and retention.
+//! The background work on a log, which no commit should wait for: opening and closing it, closing a segment that has become
+//! old, and writing its state file.
 
-use std::{io, mem, ops::Range, sync::Arc};
+use std::{io, mem, sync::Arc};
 
 use felix_wire::Offset;
 
-use super::{ShardLog, ShardState, Spares, unfinished::READ_BYTES_PER_RUN};
+use super::{Inbox, ShardLog, ShardState};
 use crate::{
     base::{lock, machine::is_resource_exhausted},
     log::{
-        listener::LogListener,
         recovery::{Recovered, recover},
         retention::ClockReading,
-        segment_age::AgeProbe,
         segments::Segments,
-        shard_log::writer::Writer,
     },
 };
 
@@ -26,6 +24,7 @@ impl ShardLog {
     /// state file, beyond the delay for a large one.
     pub(crate) fn tick(self: &Arc<Self>) -> u32 {
         if self.shared().state == ShardState::Open {
+            self.retry();
             self.tick_snapshot();
             self.notify(|listener| {
                 let deleted_below = listener.deleted_below();
@@ -46,15 +45,13 @@ impl ShardLog {
             .as_mut()
             .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
         let delay = u32::try_from(shared.summary_bytes / SUMMARY_BYTES_PER_TICK).unwrap_or(u32::MAX);
-        let closes = shared.segments.is_close_due(&shared.retention, now);
-        shared.inbox.tasks.close_segment |= closes;
-        shared.inbox.tasks.trim |= shared.spares.is_trim_due(now);
-        shared.inbox.tasks.reserve |= shared.inbox.is_full();
-        let is_due = shared.segments.expired(&shared.retention, now).is_some()
+        shared.inbox.needs_space |= shared.inbox.is_full();
+        let is_due = shared.segments.is_close_due(&shared.retention, now)
+            || shared.segments.expired(&shared.retention, now).is_some()
             || shared.segments.needs_age_probe(&shared.retention, now).is_some();
         let is_unfinished =
-            shared.to_save.is_some() || shared.removing.is_some() || !shared.spares.is_empty();
-        self.request_write_slot(shared);
+            shared.to_save.is_some() || shared.removing.is_some() || shared.wants_first_segment;
+        self.request_commit(shared);
         self.save_end();
         if is_unfinished || is_due {
             self.request_maintenance();
@@ -64,10 +61,8 @@ impl ShardLog {
 
     /// Requests that the state file of an idle log is written.
     pub(crate) fn save_soon(self: &Arc<Self>) {
-        let mut shared = self.shared();
-        shared.inbox.tasks.save = true;
-        shared.inbox.step = 0;
-        self.request_write_slot(shared);
+        self.shared().is_save_due = true;
+        self.request_maintenance();
     }
 
     pub(crate) fn request_maintenance(self: &Arc<Self>) {
@@ -83,8 +78,8 @@ impl ShardLog {
         let done = match state {
             ShardState::Opening => self.open(),
             ShardState::Open | ShardState::Full => self
-                .remove_unused_spares()
-                .and_then(|()| self.write_state_file())
+                .begin_empty_segment()
+                .and_then(|()| self.save_if_due())
                 .and_then(|()| self.remove_expired()),
             ShardState::Failed | ShardState::Unreadable => Ok(()),
         };
@@ -92,7 +87,7 @@ impl ShardLog {
             Ok(()) => {}
             // Commits do not depend on this work, so the log does not stall. The next tick requests the work again.
             Err(error) if is_resource_exhausted(&error) && state != ShardState::Opening => {
-                self.disk.report_exhaustion(&error)
+                self.disk.report_retry(&error)
             }
             Err(error) => self.fail(&error),
         }
@@ -102,12 +97,11 @@ impl ShardLog {
         let Some(listener) = self.listener.upgrade() else {
             return Ok(());
         };
-        let mut write_slot = self.write_slot();
+        let _confirming = lock(&self.confirming);
         self.finish_truncation()?;
         let Recovered {
             mut segments,
-            key,
-            is_marked,
+            is_direct,
             is_saved,
             saved_to,
         } = recover(&self.disk, self.key, &*listener, || {
@@ -115,18 +109,27 @@ impl ShardLog {
         })?;
         segments.opened = ClockReading::now(&*self.disk.machine);
         segments.layout = self.disk.trails.new_layout();
-        *write_slot.writer = Some(Writer::new(self.key, &segments, key, is_marked));
         // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
         self.shared().stall = None;
         listener.opened(segments.end());
         self.follow_snapshot();
         let mut shared = self.shared();
         shared.state = ShardState::Open;
+        shared.is_writable = true;
+        // A direct segment is not continued, because slices have format 1.
+        shared.inbox = Inbox::new(
+            (!is_direct).then(|| segments.end_location()),
+            segments.end().index,
+        );
         shared.accepted_to = segments.end().offset;
         shared.segments = segments;
         shared.saved_to = saved_to;
         shared.removing = None;
-        shared.spares = Spares::default();
+        shared.unsaved_bytes = if is_saved {
+            0
+        } else {
+            self.disk.sizes.largest_segment
+        };
         shared.unsaved_for = (!is_saved).then_some(0);
         drop(shared);
         self.save_end();
@@ -141,32 +144,90 @@ impl ShardLog {
         self.shared().state = ShardState::Failed;
         let _guard = lock(&self.maintenance);
         self.shared().state = ShardState::Failed;
-        let mut write_slot = self.write_slot();
-        if write_slot.writer.is_some() {
-            let closed = write_slot.commit_to_segment().and_then(|()| {
-                if !saves {
-                    return Ok(());
-                }
-                if write_slot.writer()?.key().is_some() {
-                    write_slot.trim()?;
-                }
-                if self.shared().unsaved_for.is_some() {
-                    write_slot.prepare_state_file();
-                }
-                self.write_state_file()
-            });
-            if let Err(error) = closed {
-                tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
-                self.shared().failure = (!is_resource_exhausted(&error)).then(|| error.to_string());
-            }
+        let closed = self.commit_accepted().map(|()| {
+            let shared = self.shared();
+            saves && shared.is_writable && (shared.unsaved_for.is_some() || shared.to_save.is_some())
+        });
+        if let Err(error) = closed.and_then(|saves| if saves { self.save() } else { Ok(()) }) {
+            tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
+            self.shared().failure = (!is_resource_exhausted(&error)).then(|| error.to_string());
         }
-        write_slot.end_writing();
+        self.end_writing();
         self.queues.hard_states.remove(self.key);
         self.disk.kept.set_snapshot(self.key, 0);
         // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());
-        shared.unwritten.clear();
+    }
+
+    /// Begins a segment without a batch: the first one, or one that lets retention remove the last. Only such a segment needs a file at
+    /// once, because nothing else would have its first offset.
+    fn begin_empty_segment(&self) -> io::Result<()> {
+        let now = self.disk.machine.monotonic_time();
+        let mut shared = self.shared();
+        let is_first = shared.wants_first_segment && shared.segments.last().is_none();
+        if !is_first && !shared.segments.is_close_due(&shared.retention, now) {
+            return Ok(());
+        }
+        let (base, location) = (shared.segments.end().offset, shared.segments.end_location());
+        shared.inbox.end_segment(location);
+        // Otherwise the next batch begins the segment, or a later tick does.
+        if shared.accepted_to != base {
+            return Ok(());
+        }
+        drop(shared);
+        let mut created = self.disk.create_segment(self.key, base);
+        if is_first {
+            created = created.and_then(|()| self.disk.mark_first(self.key, base));
+        }
+        match created {
+            Err(error) if is_resource_exhausted(&error) && is_first => self.stall(&error, None),
+            // Retention can still remove the segments before the last.
+            Err(error) if is_resource_exhausted(&error) => self.disk.report_retry(&error),
+            created => {
+                created?;
+                let mut shared = self.shared();
+                if is_first || shared.segments.end().offset == base {
+                    shared.segments.begin_segment(now);
+                    shared.is_save_due |= base > Offset::ZERO;
+                }
+                shared.wants_first_segment = false;
+                drop(shared);
+                self.notify(|listener| listener.capacity_changed());
+            }
+        }
+        Ok(())
+    }
+
+    fn save_if_due(&self) -> io::Result<()> {
+        let is_due = mem::take(&mut self.shared().is_save_due);
+        if is_due {
+            self.save()
+        } else {
+            self.write_state_file()
+        }
+    }
+
+    /// Brings the state file up to date, as far as Raft has committed the log.
+    pub(super) fn save(&self) -> io::Result<()> {
+        // A state that has waited for its Raft commit comes first. Under steady load the newest state is never committed, so replacing
+        // that one would mean that none is ever written.
+        if self.is_replicated() {
+            self.write_state_file()?;
+            if self.shared().to_save.is_some() {
+                return Ok(());
+            }
+        }
+        self.notify(|listener| {
+            let _confirming = lock(&self.confirming);
+            let summary = listener.summary();
+            let mut shared = self.shared();
+            shared.summary_bytes = summary.len();
+            shared.to_save = Some(shared.segments.state(summary));
+            shared.unsaved_for = None;
+            shared.unsaved_bytes = 0;
+        });
+        self.write_state_file()
     }
 
     fn write_state_file(&self) -> io::Result<()> {
@@ -178,100 +239,16 @@ impl ShardLog {
             .upgrade()
             .is_some_and(|listener| listener.is_committed(state.end))
         {
-            let mut shared = self.shared();
-            if shared.to_save.replace(state).is_some() {
-                shared.unsaved_for.get_or_insert(0);
-            }
+            self.shared().to_save = Some(state);
             return Ok(());
         }
         match state.save(&self.disk, self.key) {
             Err(error) if is_resource_exhausted(&error) => {
-                self.disk.report_exhaustion(&error);
+                self.disk.report_retry(&error);
                 self.shared().unsaved_for.get_or_insert(0);
                 Ok(())
             }
             written => written.map(|()| self.shared().saved_to = state.end.offset),
         }
-    }
-
-    /// `budget` is how many bytes it may still read to find unfinished batches.
-    fn find_expired(
-        &self,
-        listener: &dyn LogListener,
-        budget: &mut usize,
-    ) -> io::Result<Option<Range<Offset>>> {
-        let now = self.disk.machine.monotonic_time();
-        let mut retention = self.retention();
-        if let Some(bytes) = retention.bytes
-            && let Some(oldest) = self.segments(|segments| segments.expired(&retention, now))
-        {
-            retention.bytes =
-                Some(bytes.saturating_add(listener.bytes_beside_records(oldest.end, retention)));
-        }
-        let (needs_age_probe, opened) =
-            self.segments(|segments| (segments.needs_age_probe(&retention, now), segments.opened));
-        if let Some((oldest, next)) = needs_age_probe {
-            let probe = AgeProbe {
-                disk: &self.disk,
-                shard: self.key,
-                opened,
-                now,
-            };
-            let probed = probe.probe_age(oldest, next, retention.age)?;
-            self.shared().segments.replace_oldest(probed);
-        }
-        match self.segments(|segments| segments.expired(&retention, now)) {
-            Some(offsets) if self.is_spared(&offsets, retention, listener, budget)? => Ok(None),
-            expired => Ok(expired),
-        }
-    }
-
-    fn remove_expired(&self) -> io::Result<()> {
-        let Some(listener) = self.listener.upgrade() else {
-            return Ok(());
-        };
-        let horizon = self.horizon();
-        let mut last_removed = self.shared().removing;
-        self.finish_removal()?;
-        let mut budget = READ_BYTES_PER_RUN;
-        while let Some(offsets) = self.find_expired(&*listener, &mut budget)?
-            && offsets.end <= listener.removal_limit()
-            && (listener.may_remove_below(offsets.end) || self.shared().is_completely_full())
-        {
-            // A replica removes only what its state file covers. Afterwards only that file knows the Raft members, and it holds
-            // nothing that is uncommitted.
-            if listener.is_replicated() && self.shared().saved_to < offsets.end {
-                break;
-            }
-            // Forget the segment before its file is removed, so that no reader mistakes the missing file for damage.
-            self.shared().segments.remove_oldest();
-            self.shared().removing = Some(offsets.start);
-            listener.removed_below(offsets.end);
-            self.finish_removal()?;
-            last_removed = Some(offsets.start);
-        }
-        if let Some(horizon) = horizon {
-            self.retention_has_run(horizon);
-        }
-        // The folder of a long log takes time to list, so that is done once for all these segments. An error is ignored: the next
-        // removal or start tries again.
-        if let Some(last) = last_removed {
-            let markers = self.disk.formats(self.key).markers(|base| base <= last);
-            markers
-                .and_then(|markers| self.disk.unmark_formats(self.key, &markers))
-                .ok();
-        }
-        Ok(())
-    }
-
-    fn finish_removal(&self) -> io::Result<()> {
-        let Some(base) = self.shared().removing else {
-            return Ok(());
-        };
-        let first = self.segments(Segments::first_offset);
-        self.disk.move_first_marker(self.key, base, first)?;
-        self.remove_or_keep_segment(base)?;
-        self.shared().removing = None;
-        Ok(())
     }
 }

@@ -3,7 +3,10 @@
 use std::{
     collections::BTreeMap,
     io, mem,
-    sync::{Arc, Mutex, Weak},
+    sync::{
+        Arc, Mutex, Weak,
+        atomic::{AtomicBool, Ordering::Relaxed},
+    },
 };
 
 use felix_wire::Incarnation;
@@ -17,29 +20,60 @@ use crate::{
     },
 };
 
-/// The work queues of the volume's threads. A log is in `journal` or in `segments`, never in both.
+/// The work queues of the volume's threads.
 #[derive(Default)]
 pub(crate) struct Queues {
-    /// Logs with a small commit. `None` wakes the thread without a log, for queued hard states.
-    pub(crate) journal: Queue<Option<Arc<ShardLog>>>,
-    /// Logs with a medium or large commit, or with [`Tasks`](super::inbox::Tasks).
-    pub(crate) segments: Queue<Arc<ShardLog>>,
+    /// Logs with batches, or with requests for space. `None` wakes the thread without a log, for queued hard states.
+    pub(crate) commits: Queue<Option<Arc<ShardLog>>>,
+    /// Held during a commit, from taking its batches to their confirmation.
+    pub(super) committing: Mutex<()>,
     /// Logs with work that no commit should wait for: recovery, state files and retention.
     pub(crate) maintenance: Queue<Arc<ShardLog>>,
     /// Jobs that concern the whole volume.
     pub(crate) jobs: Queue<Job>,
-    /// Hard states for the next commit of the journal.
+    /// Whether `jobs` has a [`Job::Settle`].
+    pub(crate) is_settling_queued: AtomicBool,
+    /// Hard states for the next commit.
     pub(crate) hard_states: HardStateQueue,
+}
+
+impl Queues {
+    /// Lets the volume's worker look for work on the shared files.
+    pub(crate) fn request_settling(&self) {
+        if !self.is_settling_queued.swap(true, Relaxed) {
+            self.jobs.push(Job::Settle);
+        }
+    }
+}
+
+pub(crate) type Done = Box<dyn FnOnce(io::Result<()>) + Send>;
+
+/// The logs that a job removes.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Removed {
+    Stream(Incarnation),
+    Shard(ShardKey),
+}
+
+impl Removed {
+    pub(crate) fn has(self, key: ShardKey) -> bool {
+        match self {
+            Self::Stream(incarnation) => key.incarnation == incarnation,
+            Self::Shard(shard) => key == shard,
+        }
+    }
 }
 
 pub(crate) enum Job {
     Start,
     Open(Arc<ShardLog>),
-    EmptyJournal,
+    /// One step of the work on the shared files.
+    Settle,
     Tick,
     Truncation(Arc<ShardLog>, Truncation),
-    RemoveShard(ShardKey, Box<dyn FnOnce(io::Result<()>) + Send>),
-    Remove(Incarnation, Box<dyn FnOnce(io::Result<()>) + Send>),
+    Remove(Removed, Done),
+    /// One step of erasing removed logs from the shared files up to this number.
+    Purge(Removed, u64, Done),
 }
 
 /// Hard states that are not yet synced, each with the log that waits for it.

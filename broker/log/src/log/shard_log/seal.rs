@@ -6,7 +6,7 @@ use std::{io, sync::Arc};
 use felix_wire::Offset;
 
 use super::{ShardLog, ShardState};
-use crate::files::state_file::StateFile;
+use crate::{base::lock, files::state_file::StateFile};
 
 impl ShardLog {
     /// Accepts no more batches: reservations fail with `Pending`. Batches that were already accepted are synced as usual.
@@ -37,18 +37,16 @@ impl ShardLog {
         }
     }
 
-    /// Writes all accepted batches of a sealed log to its segment. Returns the log's first offset, and a state file for its end.
+    /// Syncs all accepted batches of a sealed log. Returns the log's first offset, and a state file for its end.
     /// Blocks.
     pub(crate) fn final_state(self: &Arc<Self>) -> io::Result<(Offset, StateFile)> {
         let listener = self
             .listener
             .upgrade()
             .ok_or_else(|| io::Error::other("the shard has ended"))?;
-        let mut write_slot = self.write_slot();
         self.check_open()?;
-        write_slot
-            .commit_to_segment()
-            .inspect_err(|error| write_slot.fail(error))?;
+        self.commit_accepted()?;
+        let _confirming = lock(&self.confirming);
         let summary = listener.summary();
         Ok(self.segments(|segments| (segments.first_offset(), segments.state(summary))))
     }

@@ -8,13 +8,15 @@
 //! | deletions, and records that a leader has accepted | half of the margin |
 //! | parts of a snapshot | an eighth of the margin. A round plans to leave a quarter, because its followers may have less space |
 //! | other control batches | nothing |
+//!
+//! All but the last also leave the size of a shared file, for settling.
 
 use std::{io, sync::Arc};
 
 use felix_wire::Offset;
 
 use super::{BatchKind, ShardLog, Shared};
-use crate::log::segments::Segments;
+use crate::{base::machine::Space, log::segments::Segments};
 
 /// After this many ticks without a new part, the parts so far no longer count towards the next snapshot, because their round may have
 /// been given up.
@@ -145,7 +147,9 @@ impl ShardLog {
 
     /// How much a round may write. Blocks.
     pub fn snapshot_space(&self) -> io::Result<SnapshotSpace> {
-        let space = self.disk.machine.space(&self.disk.root)?;
+        let mut space = self.disk.space()?;
+        // A batch that needs the space of dead slices gets it.
+        space.free += self.disk.store.index().bytes().dead;
         let margin = self.disk.sizes.margin;
         Ok(SnapshotSpace {
             spare: space
@@ -245,15 +249,13 @@ impl ShardLog {
         }
     }
 
-    /// Whether the volume has space for `bytes` of this kind. Blocks.
-    pub(super) fn has_space_for(&self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
+    /// Whether a batch of this kind may take `bytes` of this space.
+    pub(super) fn may_take(&self, shared: &Shared, space: Space, bytes: u64, kind: BatchKind) -> bool {
         if kind == BatchKind::Control {
-            return Ok(true);
+            return true;
         }
-        let space = self.disk.machine.space(&self.disk.root)?;
         let margin = self.disk.sizes.margin;
         let kept = self.disk.kept.bytes(space.size);
-        let shared = self.shared();
         let own_snapshot = shared
             .next_snapshot
             .max_missing_bytes(&shared.segments, space.free);
@@ -264,7 +266,7 @@ impl ShardLog {
             BatchKind::Snapshot => margin / 8,
             BatchKind::Control => 0,
         };
-        Ok(space.free >= bytes + left_free)
+        space.free >= bytes + left_free
     }
 }
 

@@ -1,8 +1,8 @@
 //! A log *stalls* when an operation fails because disk space, file descriptors or memory ran out. It keeps the batches that it
 //! has accepted, and refuses further ones.
 //!
-//! A failed sync may drop dirty pages, so a second sync alone would prove nothing. At each tick, the volume worker therefore
-//! writes the log's journal entries to the segments again. Only then does the log write its other batches again.
+//! A failed sync may drop dirty pages, so a second sync alone would prove nothing. At each tick, the log therefore writes its batches
+//! again, to a new shared file.
 
 use std::{io, sync::Arc};
 
@@ -15,8 +15,7 @@ use crate::{
 #[derive(Debug)]
 pub(super) struct Stall {
     pub(super) error: io::Error,
-    /// Whether the log waits for the volume worker's retry. Meanwhile it gets no write slot, and its files may lack batches that
-    /// only the journal has.
+    /// Whether the log waits for the next tick. Meanwhile it gets no commit.
     waits: bool,
     /// The newest hard state that could not be written.
     hard_state: Option<HardStateEntry>,
@@ -46,7 +45,7 @@ impl Shared {
 impl ShardLog {
     /// Stalls the log. `hard_state` is written again at the retry.
     pub(crate) fn stall(&self, error: &io::Error, hard_state: Option<HardStateEntry>) {
-        self.disk.report_exhaustion(error);
+        self.disk.report_retry(error);
         let mut shared = self.shared();
         if !matches!(shared.state, ShardState::Opening | ShardState::Open) {
             return;
@@ -64,23 +63,17 @@ impl ShardLog {
         self.notify(|listener| listener.capacity_changed());
     }
 
-    /// Whether the log is open and waits for [`Self::retry`].
-    pub(crate) fn awaits_retry(&self) -> bool {
-        let shared = self.shared();
-        shared.state == ShardState::Open && shared.waits_for_retry()
-    }
-
-    /// Retries the failed work. The journal must hold no batch of the log.
-    pub(crate) fn retry(self: &Arc<Self>) {
+    /// Retries the failed work of an open log, if it is stalled.
+    pub(super) fn retry(self: &Arc<Self>) {
         let mut shared = self.shared();
         let Some(stall) = &mut shared.stall else { return };
         stall.waits = false;
         let hard_state = stall.hard_state;
-        shared.inbox.tasks.reserve = true;
-        shared.inbox.tasks.sync_segment = true;
-        self.request_write_slot(shared);
+        // This queues a log without batches too, whose stall then ends.
+        shared.inbox.needs_space = true;
+        self.request_commit(shared);
         if hard_state.is_some_and(|hard_state| self.queues.hard_states.push_again(self, hard_state)) {
-            self.queues.journal.push(None);
+            self.queues.commits.push(None);
         }
     }
 
@@ -94,16 +87,16 @@ impl ShardLog {
                 .take_if(|hard_state| hard_state.serial <= serial)
                 .is_some()
         }) {
-            // Request a write slot, because the stall ends when the work in one has succeeded.
-            shared.inbox.tasks.reserve = true;
-            self.request_write_slot(shared);
+            // Request a commit, because the stall ends when one has succeeded.
+            shared.inbox.needs_space = true;
+            self.request_commit(shared);
         } else {
             drop(shared);
         }
         self.notify(|listener| listener.hard_state_synced(serial));
     }
 
-    /// Ends the stall if nothing is left to retry. Called whenever the work in a write slot has succeeded.
+    /// Ends the stall if nothing is left to retry. Called whenever a commit has succeeded.
     pub(super) fn end_stall(&self) {
         let is_over = |stall: &mut Stall| !stall.waits && stall.hard_state.is_none();
         if self.shared().stall.take_if(is_over).is_some() {

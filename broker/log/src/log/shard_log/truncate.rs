@@ -1,7 +1,7 @@
 //! Truncates the log of a replica. The files are shortened from their end, so a crash leaves a log without holes. The log is then
 //! recovered as after a start.
 
-use std::{io, sync::Arc};
+use std::{io, mem, sync::Arc};
 
 use felix_wire::Offset;
 
@@ -10,7 +10,7 @@ use crate::{
     base::{lock, machine::Access},
     files::{disk::Disk, state_file::StateFile},
     formats::{end::End, frame::Location},
-    log::recovery::scan::LogFolder,
+    log::recovery::folder::LogFolder,
 };
 
 /// What a truncation removes.
@@ -45,16 +45,14 @@ impl ShardLog {
             .push(Job::Truncation(Arc::clone(self), truncation));
     }
 
-    /// Stops writing and schedules the truncation. The journal must hold no batch of this log, or its replay would overwrite new
-    /// batches with old ones.
+    /// Stops writing and schedules the truncation.
     pub(crate) fn begin_truncation(self: &Arc<Self>, truncation: Truncation) {
         let _guard = lock(&self.maintenance);
-        let mut write_slot = self.write_slot();
-        if !write_slot.close_writer() {
+        let _confirming = lock(&self.confirming);
+        let mut shared = self.shared();
+        if !mem::take(&mut shared.is_writable) {
             return;
         }
-        self.disk.close_last_segment(self.key);
-        let mut shared = self.shared();
         assert_eq!(
             shared.accepted_to,
             shared.segments.end().offset,
@@ -63,7 +61,6 @@ impl ShardLog {
         shared.inbox = Inbox::default();
         shared.to_save = None;
         shared.truncation = Some(PendingTruncation::Requested(truncation));
-        shared.unwritten.clear();
         if shared.state == ShardState::Open {
             shared.state = ShardState::Opening;
         }
@@ -133,10 +130,11 @@ impl ShardLog {
 
     fn truncate_files(&self, location: Location) -> io::Result<()> {
         let Disk { machine, root, .. } = &*self.disk;
+        self.disk.take_out(self.key, location, Offset(u64::MAX))?;
         // An earlier attempt may have removed a segment without syncing the folder.
         self.disk.sync_folder(self.key)?;
         // List the folder, because the log may have created an empty segment and then run out of a resource before it could use it.
-        let found = LogFolder::list(&**machine, root, self.key)?.segments;
+        let found = LogFolder::list(&self.disk.store, self.key)?.segments;
         for (base, _) in found
             .iter()
             .rev()

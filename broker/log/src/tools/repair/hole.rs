@@ -8,13 +8,13 @@ use felix_wire::{Batch, Offset, Term};
 use super::RepairResponse;
 use crate::{
     base::machine::{Access, if_found},
-    files::{disk::write_at_locations, journal_file::batches_of},
+    files::disk::write_at_locations,
     formats::{
         frame::{FRAME_LEN, FramedBatch, Location},
         paths::ShardKey,
         segment_header::first_position,
     },
-    log::{reader::before_unwritten, segments::Segments, shard_log::ShardLog},
+    log::{segments::Segments, shard_log::ShardLog},
 };
 
 /// The point between two batches: the log index of the later one, and the term of the earlier one.
@@ -46,14 +46,17 @@ impl Hole {
             .awaits_repair_from(from)
             .filter(|suspect| *suspect < committed)
         {
-            let mut hole = Self::scan(log, suspect)?;
-            if hole.offsets.contains(&suspect) && hole.fill_from_journal()? {
-                hole = Self::scan(log, suspect)?;
-            }
+            let hole = Self::scan(log, suspect)?;
             log.change_damage(|segments| segments.clear_damage(suspect..hole.offsets.start));
             if hole.offsets.contains(&suspect) {
-                log.record_damage(hole.offsets.clone())?;
-                return Ok(Some(hole).filter(|hole| hole.offsets.end <= committed));
+                log.record_damage(hole.offsets.clone());
+                if hole.offsets.end > committed {
+                    break;
+                }
+                // The repair writes to the segment's own file, which damaged slices would hide.
+                let start = Location::start_of(hole.location.segment);
+                log.disk.take_out(log.key, start, start.segment.plus(1))?;
+                return Ok(Some(hole));
             }
         }
         Ok(None)
@@ -61,38 +64,32 @@ impl Hole {
 
     /// The first hole in the segment of `suspect` that ends after that offset, or else an empty hole at the end of the segment.
     fn scan(log: &Arc<ShardLog>, suspect: Offset) -> io::Result<Self> {
-        let found = log.contents(|segments, unwritten| {
-            let whole = segments
+        let found = log.segments(|segments| {
+            let span = segments
                 .find(suspect, None)
-                .filter(|whole| suspect < whole.end_offset)?;
-            Some((
-                before_unwritten(whole, unwritten),
-                whole.end_offset,
-                segments.end_location().segment,
-            ))
+                .filter(|span| suspect < span.end_offset)?;
+            Some((span, segments.end_location().segment))
         });
-        let (written, end, last) = found.ok_or_else(|| io::Error::other("the log has been truncated"))?;
-        let base = written.from.segment;
+        let (span, last) = found.ok_or_else(|| io::Error::other("the log has been truncated"))?;
+        let base = span.from.segment;
         let mut hole = Self {
             log: Arc::clone(log),
-            offsets: base..written.end_offset,
+            offsets: base..span.end_offset,
             location: Location::start_of(base),
-            end_position: written.end_position,
+            end_position: span.end_position,
             may_grow: base != last,
             before: None,
             after: None,
             measured: None,
         };
-        if suspect >= written.end_offset {
-            hole.offsets = end..end;
-        } else if let Some(file) = if_found(log.disk.open_segment(log.key, base, Access::Read))? {
+        if let Some(file) = if_found(log.disk.read_segment(log.key, base))? {
             let mut scanner = log
                 .disk
                 .formats(log.key)
                 .scanner(file, hole.location, hole.end_position)?;
             hole.location.position = first_position(scanner.key());
             while let Some(good) = scanner.next()?
-                && good.batch.next_offset() <= written.end_offset
+                && good.batch.next_offset() <= span.end_offset
             {
                 if good.batch.base_offset() > suspect.max(hole.offsets.start) {
                     hole.offsets.end = good.batch.base_offset();
@@ -105,18 +102,6 @@ impl Hole {
             }
         }
         Ok(hole)
-    }
-
-    /// Writes the batches of the hole that the journal still has, and returns whether there were any. Their locations must stay
-    /// free of other batches, because the journal writes to them again. This is done in either format: a segment that is missing
-    /// or empty may have been a direct one.
-    fn fill_from_journal(&self) -> io::Result<bool> {
-        let mut batches = batches_of(&self.log.disk, self.log.key, self.location.segment)?;
-        batches.retain(|framed| self.offsets.contains(&framed.batch.base_offset()));
-        if !batches.is_empty() {
-            self.write(&batches).inspect_err(|error| self.log.fail(error))?;
-        }
-        Ok(!batches.is_empty())
     }
 
     /// The offsets to request from the other replicas. The range is empty when the repair is finished.
@@ -230,13 +215,7 @@ impl Hole {
         let key = self.log.key;
         let base = self.location.segment;
         let before = if_found(disk.machine.info(&key.segment(&disk.root, base)))?;
-        // Do not create a missing last segment again: the log would keep appending to the removed file, which it has open.
-        let access = if before.is_none() && self.may_grow {
-            Access::Create
-        } else {
-            Access::Write
-        };
-        let file = disk.open_segment(key, base, access)?;
+        let file = disk.open_segment(key, base, Access::CreateIfMissing)?;
         write_at_locations(&*file, disk.key_for_rewrite(key, &file, base)?, row)?;
         if base != self.log.segments(Segments::end_location).segment {
             // After a restart, the age of a closed segment comes from its modification time. An error is ignored: the segment is

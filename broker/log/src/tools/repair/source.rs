@@ -6,8 +6,8 @@ use felix_wire::Offset;
 
 use super::RepairResponse;
 use crate::{
-    formats::frame::{FramedBatch, Location},
-    log::{reader::before_unwritten, segments::Segments, shard_log::ShardLog},
+    formats::frame::Location,
+    log::{segments::Segments, shard_log::ShardLog},
 };
 
 /// Answers the requests of one repair.
@@ -44,20 +44,18 @@ impl RepairSource {
         } else if from >= end {
             return Ok(RepairResponse::NOTHING);
         }
-        let (span, unwritten) =
-            log.contents(|segments, unwritten| (segments.find(from, self.known), unwritten.to_vec()));
-        let span = match span {
+        let span = match log.segments(|segments| segments.find(from, self.known)) {
             Some(span) if from < committed => span,
             Some(_) | None => return Ok(RepairResponse::Later),
         };
-        let mut scanner = log.scanner_at(before_unwritten(span, &unwritten), from)?;
-        let in_file = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
+        let mut scanner = log.scanner_at(span, from)?;
+        let found = std::iter::from_fn(|| scanner.as_mut()?.next().transpose());
         let mut batches = Vec::new();
         let mut next = from;
         let mut taken = 0;
         let mut next_good = span.end_offset;
-        for framed in in_file.chain(unwritten.into_iter().map(Ok)) {
-            let framed: FramedBatch = framed?;
+        for framed in found {
+            let framed = framed?;
             let base = framed.batch.base_offset();
             if base > next || base >= committed.min(span.end_offset) || taken > bytes {
                 next_good = next_good.min(base);
@@ -73,7 +71,7 @@ impl RepairSource {
             return Ok(RepairResponse::Batches(batches));
         }
         if from >= log.segments(Segments::first_offset) {
-            log.record_damage(from..next_good)?;
+            log.record_damage(from..next_good);
         }
         Ok(RepairResponse::NothingBefore(next_good))
     }

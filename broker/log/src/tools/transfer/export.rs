@@ -6,8 +6,7 @@ use felix_wire::Offset;
 
 use super::{Content, Header};
 use crate::{
-    base::machine::{Access, if_found},
-    files::journal_file::batches_of,
+    base::machine::if_found,
     formats::{
         frame::{FramedBatch, Location},
         scanner::Scanner,
@@ -86,22 +85,15 @@ impl Export {
     }
 
     fn next_part(&mut self) -> io::Result<Option<Vec<u8>>> {
-        let (found, later, unwritten) = self.log.contents(|segments, unwritten| {
+        let (found, later) = self.log.segments(|segments| {
             let mut rest = segments.starting_at(self.next.segment);
-            (
-                rest.next(),
-                rest.next(),
-                unwritten.first().map(|first| first.location.position),
-            )
+            (rest.next(), rest.next())
         });
         let Some(segment) = found else {
             return self.log.check_open().map(|()| None);
         };
         let location = self.next.max(Location::start_of(segment.base));
-        let end = match unwritten {
-            Some(position) if later.is_none() => position,
-            Some(_) | None => segment.bytes,
-        };
+        let end = segment.bytes;
         let bytes = self.read(location, end)?;
         // Check these after the read, so that a file that was removed meanwhile does not arrive as damage.
         let first = self.log.segments(Segments::first_offset);
@@ -134,7 +126,7 @@ impl Export {
     fn read(&mut self, from: Location, end: u64) -> io::Result<Vec<u8>> {
         let disk = Arc::clone(&self.log.disk);
         let key = self.log.key;
-        let file = if_found(disk.open_segment(key, from.segment, Access::Read))?;
+        let file = if_found(disk.read_segment(key, from.segment))?;
         let scanner = file
             .clone()
             .map(|file| disk.formats(key).scanner(file, from, end))
@@ -143,19 +135,7 @@ impl Export {
         if !bytes.is_empty() || from.position == end {
             return Ok(bytes);
         }
-        // The kernel may have dropped pages of batches that are synced only in the journal. Read the journal before the segment:
-        // whatever the journal drops meanwhile is then in the segment.
         let mut end = end.min(from.position + self.piece_bytes);
-        for entry in batches_of(&disk, key, from.segment)? {
-            if entry.location == from.plus(bytes.len()) && entry.location.position < end {
-                append(&mut bytes, &entry);
-            } else if entry.location > from.plus(bytes.len()) {
-                end = end.min(entry.location.position);
-            }
-        }
-        if !bytes.is_empty() {
-            return Ok(bytes);
-        }
         if scanner.as_ref().is_some_and(|scanner| scanner.key().is_some()) {
             // The bytes of a direct segment are not copied as they are, because its frames are valid only under its key.
             (bytes, end) = self.read_intact(scanner, from, end)?;

@@ -37,6 +37,7 @@ impl Import {
         volume.check_can_open(key)?;
         let disk = Arc::clone(volume.disk());
         check_space(&disk, bytes)?;
+        disk.discard(key)?;
         if_found(disk.machine.remove_folder(&key.folder(&disk.root)))?;
         volume.create(key.incarnation, [key.shard.0])?;
         Ok(Self {
@@ -138,13 +139,7 @@ impl Import {
 
 /// Twice the margin must stay free, so that the import never makes the volume's own logs refuse records.
 fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
-    if disk
-        .machine
-        .space(&disk.root)?
-        .free
-        .saturating_sub(2 * disk.sizes.margin)
-        < bytes
-    {
+    if disk.space()?.free.saturating_sub(2 * disk.sizes.margin) < bytes {
         let message = "the volume has no space for the log; enlarge it, or shorten the retention of a stream";
         return Err(io::Error::new(io::ErrorKind::StorageFull, message));
     }

@@ -134,10 +134,8 @@ pub(crate) const AFTER_RECLAIM: Fraction = Fraction(7, 8);
 pub(crate) const AFTER_LOSSY_RECLAIM: Fraction = Fraction(31, 32);
 /// Unsynced batches, so that a slow disk does not stop memory streams.
 pub(crate) const UNSYNCED: Fraction = Fraction(1, 4);
-/// What the journal takes while it is emptied. This limits its size.
+/// The journal's index and write buffer. This also limits the size of its files.
 pub(crate) const JOURNAL: Fraction = Fraction(1, 4);
-/// The buffers for writes past the page cache. They only gain speed, so a smaller broker does without them.
-pub(crate) const DIRECT_BUFFERS: Fraction = Fraction(1, 8);
 /// Followers' unsynced batches, and those cached for slow followers. They never wait: rings shrink, and publishers wait.
 pub(crate) const REPLICATION: Fraction = Fraction(1, 3);
 /// Once waiting writes hold this much, readers take small pieces. It then takes thousands of them to hold up the others.

@@ -1,6 +1,6 @@
 //! The counters of the logs: group commits, reads and gaps.
 
-use felix_log::{CommitFile, GroupCommit, Read};
+use felix_log::{GroupCommit, Read};
 use felix_wire::{Gap, GapReason, Lost};
 use prometheus_client::metrics::{counter::Counter, gauge::Gauge};
 
@@ -10,13 +10,11 @@ use super::LatencyHistogram;
 pub(crate) struct LogMetrics {
     pub(crate) sync_time: LatencyHistogram,
     pub(crate) journal: GroupCommits,
-    pub(crate) segments: GroupCommits,
     pub(crate) read_bytes: Counter,
     pub(crate) not_kept: Counter,
     pub(crate) damaged: Counter,
     pub(crate) compaction: CompactionMetrics,
     pub(crate) deferring_shards: Gauge,
-    pub(crate) direct_segments_withheld: Gauge,
 }
 
 #[derive(Debug, Default)]
@@ -40,18 +38,14 @@ impl LogMetrics {
     pub(crate) fn observe_commit(&self, commit: GroupCommit) {
         self.sync_time
             .observe(u64::try_from(commit.sync_time.as_nanos()).unwrap_or(u64::MAX));
-        let commits = match commit.file {
-            CommitFile::Journal => &self.journal,
-            CommitFile::Segment => &self.segments,
-        };
-        commits.syncs.inc();
-        commits.batches.inc_by(commit.batches);
-        commits.bytes.inc_by(commit.bytes);
+        self.journal.syncs.inc();
+        self.journal.batches.inc_by(commit.batches);
+        self.journal.bytes.inc_by(commit.bytes);
     }
 
     /// How often logs were synced.
     pub(crate) fn syncs(&self) -> u64 {
-        self.journal.syncs.get() + self.segments.syncs.get()
+        self.journal.syncs.get()
     }
 
     /// A subscription has got a gap of a snapshot. Nobody knows how many records it stands for, so it counts as one.

@@ -143,7 +143,7 @@ metrics! {
     REPAIRED = "counter" "felix_repaired_batches_total" [""] "Damaged batches that this broker has fetched from another replica";
     RING_BYTES = "gauge" "felix_ring_bytes" [""] "Bytes of batches kept in the rings of all shards";
     SYNC_TIME = "histogram" "felix_log_sync_seconds" [""] "Time of a sync that acknowledgements wait for";
-    SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for: of the journal or of a segment";
+    SYNCS = "counter" "felix_log_syncs_total" ["file"] "Syncs that acknowledgements waited for. The file is always the journal";
     SYNCED_BATCHES = "counter" "felix_log_synced_batches_total" ["file"] "Batches that these syncs made durable";
     SYNCED_BYTES = "counter" "felix_log_synced_bytes_total" ["file"] "Bytes of batches that these syncs made durable";
     READ_BYTES = "counter" "felix_log_read_bytes_total" [""] "Bytes read from logs for subscriptions";
@@ -168,13 +168,11 @@ metrics! {
     COMPACTION_BACKLOG = "gauge" "felix_compaction_backlog_bytes" [""]
         "Bytes after the snapshots of the compacted shards that this broker leads";
     COMPACTION_SNAPSHOTS = "gauge" "felix_compaction_snapshot_bytes" [""] "Bytes of these snapshots";
-    DIRECT_SEGMENTS = "counter" "felix_log_direct_segments_total" ["file"]
-        "Direct segments begun, in a new or a recycled file";
-    DIRECT_SEGMENTS_WITHHELD = "gauge" "felix_log_direct_segments_withheld" [""]
-        "Whether a small memory budget prevents direct segments that a log wants, 1 or 0";
+    JOURNAL_BYTES = "gauge" "felix_log_journal_bytes" ["state"]
+        "Bytes of batches in the journal's shared files: live, or dead and not yet erased";
+    SETTLED_BYTES = "counter" "felix_log_settled_bytes_total" [""] "Bytes that were copied from the journal to the files of their shards";
     DIRECT_IO_REFUSED = "gauge" "felix_log_direct_io_refused" [""]
         "Whether the file system has refused O_DIRECT, 1 or 0";
-    SPARE_FILES = "gauge" "felix_log_spare_files" [""] "Files of removed segments that wait to be recycled";
     VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
     VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
     VOLUME_KEPT = "gauge" "felix_volume_kept_bytes" [""]

@@ -1,25 +1,23 @@
 //! The metrics of the volume and its logs.
 
-use felix_log::ShardState;
-use prometheus_client::{metrics::counter::Counter, registry::Registry};
+use felix_log::{JournalStatus, ShardState};
+use prometheus_client::{
+    metrics::counter::{ConstCounter, Counter},
+    registry::Registry,
+};
 
 use super::{counters, gauge, gauges, register};
 use crate::{
-    base::metrics::{LogMetrics, log::GroupCommits, table::*},
+    base::metrics::{LogMetrics, table::*},
     shards::storage_report::StorageReport,
 };
 
 pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {
     register(registry, &SYNC_TIME, counted.sync_time.clone());
-    let by_file = |counter: fn(&GroupCommits) -> &Counter| {
-        counters([
-            ([("file", "journal")], counter(&counted.journal).get()),
-            ([("file", "segment")], counter(&counted.segments).get()),
-        ])
-    };
-    register(registry, &SYNCS, by_file(|commits| &commits.syncs));
-    register(registry, &SYNCED_BATCHES, by_file(|commits| &commits.batches));
-    register(registry, &SYNCED_BYTES, by_file(|commits| &commits.bytes));
+    let of_journal = |counter: &Counter| counters([([("file", "journal")], counter.get())]);
+    register(registry, &SYNCS, of_journal(&counted.journal.syncs));
+    register(registry, &SYNCED_BATCHES, of_journal(&counted.journal.batches));
+    register(registry, &SYNCED_BYTES, of_journal(&counted.journal.bytes));
     register(registry, &READ_BYTES, counted.read_bytes.clone());
     let skipped = [("not_kept", &counted.not_kept), ("damaged", &counted.damaged)];
     let skipped = skipped.map(|(reason, counter)| ([("reason", reason)], counter.get()));
@@ -34,7 +32,7 @@ pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, re
     register(registry, &DAMAGED_SHARDS, gauge(report.damaged_shards));
     register(registry, &DEFERRING_SHARDS, counted.deferring_shards.clone());
     register_compaction(registry, counted);
-    register_direct_segments(registry, counted, report);
+    register_journal(registry, report.journal);
     register(registry, &VOLUME_FREE, gauge(report.space.free));
     register(registry, &VOLUME_KEPT, gauge(report.kept_bytes));
     register(registry, &VOLUME_SIZE, gauge(report.space.size));
@@ -50,19 +48,16 @@ fn register_compaction(registry: &mut Registry, LogMetrics { compaction, .. }: &
     register(registry, &COMPACTION_SNAPSHOTS, compaction.snapshot_bytes.clone());
 }
 
-fn register_direct_segments(registry: &mut Registry, counted: &LogMetrics, report: &StorageReport) {
-    let (new, recycled) = report.direct_segments_begun;
-    let begun = [([("file", "new")], new), ([("file", "recycled")], recycled)];
-    register(registry, &DIRECT_SEGMENTS, counters(begun));
-    register(
-        registry,
-        &DIRECT_SEGMENTS_WITHHELD,
-        counted.direct_segments_withheld.clone(),
-    );
+fn register_journal(registry: &mut Registry, journal: JournalStatus) {
+    let bytes = [
+        ([("state", "live")], journal.bytes.live),
+        ([("state", "dead")], journal.bytes.dead),
+    ];
+    register(registry, &JOURNAL_BYTES, gauges(bytes));
+    register(registry, &SETTLED_BYTES, ConstCounter::new(journal.settled_bytes));
     register(
         registry,
         &DIRECT_IO_REFUSED,
-        gauge(u64::from(report.is_direct_io_refused)),
+        gauge(u64::from(journal.is_direct_io_refused)),
     );
-    register(registry, &SPARE_FILES, gauge(report.spare_files));
 }

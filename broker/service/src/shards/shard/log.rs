@@ -70,7 +70,6 @@ impl ShardHandle {
             stall_reason: None,
             offsets,
             bytes,
-            spare_files: 0,
             damaged: Vec::new(),
         }
     }

@@ -1,0 +1,143 @@
+//! Decides what is done next with the shared files.
+
+use std::time::Duration;
+
+use super::{Index, SharedFile, Stage};
+use crate::{base::sizes::Sizes, formats::paths::ShardKey};
+
+/// Commits wait while more closed files than this have no footer, because their tables take memory and a start has to scan them.
+const MAX_WITHOUT_FOOTER: usize = 2;
+
+/// A piece of work on one file.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Step {
+    Close,
+    /// Settles some of the slices that were chosen for it.
+    Settle,
+    /// Chooses all slices for settling.
+    SettleAll,
+    WriteFooter,
+    /// Punches out the dead slices.
+    Erase,
+    Remove,
+    Unmark,
+}
+
+impl SharedFile {
+    /// The next step towards a file from which no start can take dead batches. Small slices need not be settled for that.
+    pub(crate) fn step_to_erase(&self) -> Step {
+        match self.stage {
+            Stage::Open => Step::Close,
+            Stage::Closed | Stage::HasFooter(_) if self.live().next().is_none() => Step::Remove,
+            Stage::Closed | Stage::HasFooter(_) if self.is_indivisible && self.to_settle.is_empty() => {
+                Step::SettleAll
+            }
+            Stage::Closed | Stage::HasFooter(_) if self.is_indivisible => Step::Settle,
+            Stage::Closed => Step::WriteFooter,
+            Stage::HasFooter(_) => Step::Erase,
+        }
+    }
+
+    /// Like [`Self::step_to_erase`], but small slices are settled first. That keeps the footer small, and makes fewer and larger holes.
+    fn step_to_free(&self) -> Option<Step> {
+        match self.step_to_erase() {
+            Step::WriteFooter | Step::Erase if !self.to_settle.is_empty() => Some(Step::Settle),
+            Step::SettleAll => None,
+            step @ (Step::Close
+            | Step::Settle
+            | Step::WriteFooter
+            | Step::Erase
+            | Step::Remove
+            | Step::Unmark) => Some(step),
+        }
+    }
+
+    fn due_step(&self, now: Duration) -> Option<Step> {
+        let is_empty = self.bytes.live == 0 && self.stage != Stage::Open;
+        let is_due = self.erase_at.is_some_and(|time| time <= now);
+        if self.stage == Stage::Closed || is_empty || is_due || !self.to_settle.is_empty() {
+            return self.step_to_free();
+        }
+        self.unmark_at.filter(|time| *time <= now).map(|_| Step::Unmark)
+    }
+}
+
+impl Index {
+    /// The next step in the background, with the number of its file. Records may still use `spare` bytes of the volume.
+    pub(crate) fn plan(&self, now: Duration, spare: u64, sizes: &Sizes) -> Option<(u64, Step)> {
+        let due = || {
+            self.workable()
+                .filter_map(|file| Some((file.name.number, file.due_step(now)?)))
+        };
+        // Removing a file is quick, and frees the most.
+        let removal = due().find(|(_, step)| *step == Step::Remove);
+        let bytes = self.bytes();
+        // Most files die as a whole if their logs are given time, and that is much cheaper than punching.
+        let is_wasteful = bytes.dead > (bytes.live / 8 + sizes.shared_file).min(spare / 4);
+        removal
+            .or_else(|| is_wasteful.then(|| self.plan_freeing()).flatten())
+            .or_else(|| due().next())
+            .or_else(|| self.plan_fewer_slices(sizes.slices))
+    }
+
+    /// The next step that may lead to free space.
+    pub(crate) fn plan_freeing(&self) -> Option<(u64, Step)> {
+        let files = self
+            .workable()
+            .filter(|file| file.erase_at.is_some() || file.stage == Stage::Closed);
+        let steps = files.filter_map(|file| Some((file, file.step_to_free()?)));
+        let (file, step) = steps.max_by_key(|(file, _)| file.bytes.dead)?;
+        Some((file.name.number, step))
+    }
+
+    /// The step that the next commit has to wait for, so that the memory stays bounded.
+    pub(crate) fn plan_catching_up(&self, sizes: &Sizes) -> Option<(u64, Step)> {
+        let closed = self.workable().filter(|file| file.stage == Stage::Closed);
+        let mut steps = closed.map(|file| (file.name.number, file.step_to_erase()));
+        let oldest = steps.clone().find(|(_, step)| *step != Step::SettleAll);
+        let oldest = oldest.filter(|_| steps.nth(MAX_WITHOUT_FOOTER).is_some());
+        oldest.or_else(|| self.plan_fewer_slices(sizes.slices.saturating_mul(2)))
+    }
+
+    /// The next step after which no file up to the number `last` may bring back anything of these logs. If `is_urgent` is not set, small
+    /// slices are settled first.
+    pub(crate) fn plan_purge(
+        &self,
+        last: u64,
+        is_meant: impl Fn(ShardKey) -> bool,
+        is_urgent: bool,
+    ) -> Option<(u64, Step)> {
+        let mut files = self.files().take_while(|file| file.name.number <= last);
+        let file = files.find(|file| file.may_revive(&is_meant))?;
+        let thorough = file.step_to_free().filter(|_| !is_urgent);
+        Some((file.name.number, thorough.unwrap_or_else(|| file.step_to_erase())))
+    }
+
+    /// The newest files give way. If the oldest did, every byte of a long log would be copied.
+    fn plan_fewer_slices(&self, most: usize) -> Option<(u64, Step)> {
+        if self.slice_count() <= most {
+            return None;
+        }
+        let mut files = self
+            .workable()
+            .filter(|file| file.stage != Stage::Open && file.postponed.is_empty());
+        let file = files.next_back()?;
+        let step = match file.step_to_free() {
+            Some(step @ (Step::Settle | Step::Remove)) => step,
+            Some(_) | None => Step::SettleAll,
+        };
+        Some((file.name.number, step))
+    }
+
+    /// Lets the work that has failed be tried again.
+    pub(crate) fn resume(&mut self) {
+        for file in self.files.values_mut() {
+            file.is_paused = false;
+            file.to_settle.append(&mut file.postponed);
+        }
+    }
+
+    fn workable(&self) -> impl DoubleEndedIterator<Item = &SharedFile> + Clone {
+        self.files().filter(|file| !file.is_paused)
+    }
+}

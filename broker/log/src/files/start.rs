@@ -1,0 +1,139 @@
+//! Takes over the files of the previous process.
+
+use std::{
+    io::{self, IoSlice},
+    ops::Range,
+    sync::atomic::Ordering::Relaxed,
+    time::Duration,
+};
+
+use crate::{
+    base::machine::{Access, File, if_found, is_out_of_space, is_resource_exhausted},
+    files::{
+        audit::{Audit, Found, is_journal},
+        disk::Disk,
+        index::SharedFile,
+        journal::MARKED_FOR,
+        replay::{Failures, replay},
+        settling::record_footer,
+    },
+    formats::{
+        damage::PossibleLoss,
+        hard_state::{self, HardStateEntry},
+        segment_header::{BLOCK, ZEROS},
+        shared::{name::FileName, scan::Scanned},
+    },
+};
+
+const REWRITTEN_AT_ONCE: u64 = 1 << 20;
+
+/// Reads the hard states and the shared files, and replays the journal of an older release. After an error no log may be opened.
+pub(crate) fn start(disk: &Disk, failures: &mut Failures) -> io::Result<()> {
+    let mut audit = Audit::begin(&*disk.machine, &disk.root)?;
+    if !audit.trusts_markers {
+        for shard in audit.shards() {
+            match if_found(disk.unmark_first(shard)) {
+                Ok(_) => {}
+                Err(error) if is_resource_exhausted(&error) => return Err(error),
+                Err(error) => drop(failures.insert(shard, error)),
+            }
+        }
+    }
+    let saved_hard_states = audit.read_hard_states()?;
+    if !saved_hard_states.is_empty() {
+        disk.create_marker(&disk.root.join(hard_state::FILE))?;
+        disk.hard_states.merge(saved_hard_states);
+        disk.hard_states.renew_reservation(disk);
+    }
+    let mut replayed_hard_states = Vec::new();
+    for name in audit.replayed_files() {
+        let contents = audit.read_journal(&name)?;
+        replayed_hard_states.extend(contents.hard_states);
+        replay(disk, &contents.batches, failures)?;
+    }
+    disk.hard_states.merge(replayed_hard_states.iter().copied());
+    let files = audit.shared_files().into_iter();
+    let files = files.map(|name| take_over(disk, name, &mut audit));
+    let files = files.collect::<io::Result<Vec<_>>>()?;
+    for damage in &audit.damage {
+        tracing::error!(folder = %disk.root.display(), "{damage}");
+    }
+    // Record a loss in the hard states before its evidence is removed.
+    if audit.possible_loss() >= PossibleLoss::HardStates {
+        disk.hard_states.invalidate(audit.shards(), audit.possible_loss());
+        disk.hard_states.save(disk)?;
+    } else if !replayed_hard_states.is_empty() {
+        save_hard_states(disk, &replayed_hard_states)?;
+    }
+    let absent = audit
+        .marked_but_absent()
+        .into_iter()
+        .filter(|name| is_journal(name));
+    for name in audit.replayed_files().into_iter().chain(absent) {
+        disk.remove_marked(&disk.root.join(name))?;
+    }
+    // This sync also covers files that a killed process created or removed.
+    disk.machine.sync_folder(&disk.root)?;
+    for file in files {
+        disk.journal.last_number.fetch_max(file.name.number, Relaxed);
+        disk.journal.is_finalized.fetch_or(!file.name.is_held, Relaxed);
+        disk.store.index().insert(file);
+    }
+    disk.journal.has_started.store(true, Relaxed);
+    Ok(())
+}
+
+/// Makes sure that the disk has what the file shows, and returns it as a closed file.
+fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<SharedFile> {
+    let found = audit.read_shared(name)?;
+    let path = name.path(&disk.root);
+    let is_marked = audit.is_marked(name);
+    match &found {
+        // The previous process may have ended between the syncs of the footer.
+        Found::Footer(_) if is_marked => record_footer(&*disk.machine.open(&path, Access::Write)?, name)?,
+        Found::Footer(_) => {}
+        Found::Scanned(scanned) => {
+            if !scanned.had_footer {
+                disk.hard_states
+                    .merge(scanned.entries.hard_states.iter().copied());
+                sync_last_commit(&*disk.machine.open(&path, Access::Write)?, scanned)?;
+            }
+        }
+    }
+    let mut file = found.into_file(name, disk.sizes.smallest_extent);
+    file.unmark_at = is_marked.then(|| disk.machine.monotonic_time() + MARKED_FOR);
+    if file.has_unlisted {
+        file.erase_by(Duration::ZERO);
+    }
+    Ok(file)
+}
+
+/// Writes the last commit again and syncs it. A sync alone would prove nothing: after a failed sync, the kernel marks pages as clean
+/// that never reached the disk. The entries after a tear get zeros, because their logs go on with other batches.
+fn sync_last_commit(file: &dyn File, scanned: &Scanned) -> io::Result<()> {
+    let Range { start, end } = scanned.entries.last_commit;
+    for position in (start..end).step_by(REWRITTEN_AT_ONCE as usize) {
+        let bytes = file.read_at(position, REWRITTEN_AT_ONCE.min(end - position) as usize)?;
+        file.write_at(position, &mut [IoSlice::new(&bytes)])?;
+    }
+    let torn_to = if scanned.fault.is_some() {
+        end
+    } else {
+        scanned.torn_to
+    };
+    for position in (end..torn_to).step_by(BLOCK) {
+        let zeros = &ZEROS[..BLOCK.min((torn_to - position) as usize)];
+        file.write_at(position, &mut [IoSlice::new(zeros)])?;
+    }
+    file.sync()
+}
+
+fn save_hard_states(disk: &Disk, replayed: &[HardStateEntry]) -> io::Result<()> {
+    match disk.hard_states.save(disk) {
+        // Logs without replicas must be able to open on a full disk.
+        Err(error) if is_out_of_space(&error) && !replayed.iter().any(HardStateEntry::is_of_replica) => {
+            Ok(())
+        }
+        saved => saved,
+    }
+}

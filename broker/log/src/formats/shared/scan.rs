@@ -1,0 +1,175 @@
+//! Finds the entries of a shared file without its footer, and distinguishes a torn last commit from damage. It only reads.
+
+use std::{io, ops::Range};
+
+use bytes::{Buf, Bytes};
+use memchr::memmem;
+
+use super::slice::{self, Slice};
+use crate::{
+    base::machine::ReadAt,
+    formats::{
+        damage::Fault,
+        hard_state::HardStateEntry,
+        journal::{
+            entry::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, decode_entry, decode_hard_state, entry_length},
+            header::{HEADER_LEN, SALT_LEN, STOPPED, Salt, commit_marker, has_lost_second_copy, progress},
+        },
+        segment_header::{BLOCK, ZEROS, padding_after},
+    },
+};
+
+/// A file is always longer than its entries by this many bytes, also after a crash. That has room for a commit marker and the header
+/// of an entry, so a scan notices a file that was cut short.
+pub(crate) const TAIL: u64 = 64;
+const PIECE: usize = 1 << 20;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Entries {
+    pub(crate) slices: Vec<Slice>,
+    pub(crate) hard_states: Vec<HardStateEntry>,
+    /// The last commit, which was perhaps never synced. The entries end with it.
+    pub(crate) last_commit: Range<u64>,
+}
+
+#[derive(Debug)]
+pub(crate) struct Scanned {
+    pub(crate) entries: Entries,
+    /// Where the remains of a torn commit end.
+    pub(crate) torn_to: u64,
+    /// Whether the file has had a footer. Its holes may then have been punched.
+    pub(crate) had_footer: bool,
+    /// What no crash explains.
+    pub(crate) fault: Option<Fault>,
+}
+
+/// Of a torn commit, only the entries before its first hole count. So each log continues where an entry has ended.
+pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Scanned> {
+    let header = file.read_at(0, HEADER_LEN)?;
+    let start = HEADER_LEN as u64;
+    let mut cursor = Cursor {
+        file,
+        length: length.min(u32::MAX.into()),
+        salt,
+        position: start,
+        ahead: Bytes::new(),
+        claimed_to: start,
+        entries: Entries {
+            last_commit: start..start,
+            ..Entries::default()
+        },
+    };
+    cursor.take_consecutive()?;
+    let consecutive = cursor.entries.clone();
+    let has_later_commit = cursor.take_scattered()?;
+    let end = consecutive.last_commit.end;
+    let synced_to = progress(salt, &header);
+    let fault = if header.len() < HEADER_LEN || length < cursor.claimed_to + TAIL {
+        Some(Fault::CutShort)
+    } else if synced_to == STOPPED {
+        Some(Fault::Damaged)
+    } else {
+        // Damage that runs from the header over all entries would look like an empty file.
+        let has_hole = has_later_commit || synced_to > end || (end == start && has_lost_second_copy(&header));
+        has_hole.then_some(Fault::DamagedAt(end))
+    };
+    Ok(Scanned {
+        entries: if fault.is_some() {
+            cursor.entries
+        } else {
+            consecutive
+        },
+        torn_to: cursor.claimed_to,
+        had_footer: synced_to == STOPPED,
+        fault,
+    })
+}
+
+struct Cursor<'a> {
+    file: &'a dyn ReadAt,
+    length: u64,
+    salt: Salt,
+    position: u64,
+    /// The bytes from `position` on.
+    ahead: Bytes,
+    /// The furthest end of an entry whose header is intact.
+    claimed_to: u64,
+    entries: Entries,
+}
+
+impl Cursor<'_> {
+    /// Takes the entries up to the first hole.
+    fn take_consecutive(&mut self) -> io::Result<()> {
+        let marker = commit_marker(self.salt);
+        loop {
+            self.fill(BLOCK + SALT_LEN)?;
+            let padding = padding_after(self.position);
+            let after_padding = self.ahead.strip_prefix(&ZEROS[..padding]);
+            if after_padding.is_some_and(|rest| rest.starts_with(&marker)) {
+                self.advance(padding);
+            }
+            if self.ahead.starts_with(&marker) {
+                self.entries.last_commit = self.position..self.position;
+                self.advance(SALT_LEN);
+            }
+            if !self.take_entry()? {
+                return Ok(());
+            }
+        }
+    }
+
+    /// Takes all further entries. Returns whether it has met a commit marker, which proves that the hole was synced once.
+    fn take_scattered(&mut self) -> io::Result<bool> {
+        const BEFORE_LOCATION: usize = ENTRY_CHECKSUM_LEN + SALT_LEN;
+        let mut has_marker = false;
+        loop {
+            self.fill(BLOCK)?;
+            if self.ahead.len() < ENTRY_HEADER_LEN {
+                return Ok(has_marker);
+            }
+            let next = memmem::find(&self.ahead[ENTRY_CHECKSUM_LEN + 1..], &self.salt);
+            let skipped = next.map_or(self.ahead.len() - BEFORE_LOCATION, |distance| distance + 1);
+            has_marker |=
+                memmem::find(&self.ahead[..skipped + SALT_LEN], &commit_marker(self.salt)).is_some();
+            self.advance(skipped);
+            while self.take_entry()? {}
+        }
+    }
+
+    /// Takes the entry at the position, and returns whether an intact one is there.
+    fn take_entry(&mut self) -> io::Result<bool> {
+        self.fill(ENTRY_HEADER_LEN)?;
+        let Some(length) = entry_length(&self.ahead, self.salt) else {
+            return Ok(false);
+        };
+        self.claimed_to = self.claimed_to.max(self.position + length as u64);
+        self.fill(length)?;
+        let rest = &self.ahead[ENTRY_CHECKSUM_LEN + SALT_LEN..];
+        if let Some(hard_state) = decode_hard_state(rest) {
+            self.entries.hard_states.push(hard_state);
+        } else if let Some(framed) = decode_entry(&self.ahead, rest)?
+            && framed.location.position <= (u32::MAX / 2).into()
+        {
+            slice::add(&mut self.entries.slices, &framed, self.position);
+        } else {
+            return Ok(false);
+        }
+        self.advance(length);
+        self.entries.last_commit.end = self.position;
+        Ok(true)
+    }
+
+    /// Reads on until the buffer has `needed` bytes, or the rest of the file.
+    fn fill(&mut self, needed: usize) -> io::Result<()> {
+        let left = self.length.saturating_sub(self.position) as usize;
+        if self.ahead.len() < needed.min(left) {
+            self.ahead = self.file.read_at(self.position, needed.max(PIECE).min(left))?;
+        }
+        Ok(())
+    }
+
+    fn advance(&mut self, bytes: usize) {
+        self.ahead.advance(bytes);
+        self.position += bytes as u64;
+    }
+}
