@@ -40,10 +40,15 @@ impl Found {
                 file.take_footer(footer);
                 file
             }
-            Self::Scanned(Scanned { entries, fault, .. }) => {
+            Self::Scanned(Scanned {
+                entries,
+                fault,
+                old_damage,
+                ..
+            }) => {
                 let mut file = SharedFile::new(name, entries.slices);
                 file.close(entries.last_commit.end, smallest_extent);
-                file.has_unlisted = fault.is_some();
+                file.has_unlisted = fault.is_some() || old_damage.is_some();
                 file.note_hard_states(&entries.hard_states);
                 file
             }
@@ -139,6 +144,12 @@ impl<'a> Audit<'a> {
                 PossibleLoss::OlderRecords
             };
             self.report(&name.to_string(), fault, possible_loss);
+        } else if let Some(position) = scanned.old_damage {
+            self.report(
+                &name.to_string(),
+                Fault::DamagedAt(position),
+                PossibleLoss::OlderRecords,
+            );
         }
         Ok(Found::Scanned(scanned))
     }

@@ -32,8 +32,13 @@ pub struct SharedBytes {
     pub dead: u64,
 }
 
+/// After this many ticks, each log has saved an end beyond the batches that it has now. It then notices their loss by itself.
+pub(crate) const TICKS_TO_SAVE_ENDS: u64 = 3;
+
 #[derive(Debug, Default)]
 pub(crate) struct Index {
+    /// The number of ticks so far.
+    pub(crate) ticks: u64,
     files: BTreeMap<u64, SharedFile>,
     /// The live slices of each log in rising order, by their segment and the number of their file.
     logs: BTreeMap<ShardKey, VecDeque<(Offset, u64)>>,
@@ -51,6 +56,11 @@ impl Index {
         if let Some(file) = self.files.remove(&number) {
             file.live().for_each(|slice| self.unlink(slice.id, number));
         }
+    }
+
+    /// The tick by which the logs will have saved their present ends.
+    pub(crate) const fn ends_saved_at(&self) -> u64 {
+        self.ticks + TICKS_TO_SAVE_ENDS
     }
 
     /// Oldest first.

@@ -28,9 +28,6 @@ use direct::DirectWriter;
 use open_file::OpenFile;
 pub(crate) use open_file::TEMPORARY;
 
-/// For this long after its close, a file keeps its marker. By then each of its logs has saved its end, and notices a loss by itself.
-pub(crate) const MARKED_FOR: Duration = Duration::from_secs(3);
-
 /// A group commit: batches that were made durable with one sync. It is reported to the observer of the volume, for metrics.
 #[derive(Clone, Copy, Debug)]
 pub struct GroupCommit {
@@ -119,6 +116,7 @@ impl Disk {
         let Some(file) = &mut *open else { return false };
         if is_progress_due {
             file.record_progress();
+            file.checkpoint(self);
         }
         let is_outdated = file.name.is_held && self.journal.is_finalized.load(Relaxed);
         let closes = is_outdated || file.is_full(&self.sizes);
@@ -146,8 +144,9 @@ impl Disk {
     fn take_file(&self, open: &mut Option<OpenFile>) {
         let Some(file) = open.take() else { return };
         self.capacity.set_room(0);
-        let unmark_at = self.machine.monotonic_time() + MARKED_FOR;
-        self.store.index().change(file.name.number, |closed| {
+        let mut index = self.store.index();
+        let unmark_at = index.ends_saved_at();
+        index.change(file.name.number, |closed| {
             closed.close(file.end(), self.sizes.smallest_extent);
             closed.unmark_at = Some(unmark_at);
         });

@@ -13,7 +13,6 @@ use crate::{
         audit::{Audit, Found, is_journal},
         disk::Disk,
         index::SharedFile,
-        journal::MARKED_FOR,
         replay::{Failures, replay},
         settling::record_footer,
     },
@@ -101,7 +100,7 @@ fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<S
         }
     }
     let mut file = found.into_file(name, disk.sizes.smallest_extent);
-    file.unmark_at = is_marked.then(|| disk.machine.monotonic_time() + MARKED_FOR);
+    file.unmark_at = is_marked.then(|| disk.store.index().ends_saved_at());
     if file.has_unlisted {
         file.erase_by(Duration::ZERO);
     }

@@ -31,7 +31,7 @@ pub enum Fault {
 pub enum PossibleLoss {
     /// Nothing.
     Nothing,
-    /// The records in the damaged part of a closed shared file. Each log finds out by itself which of its own those are.
+    /// The records in the damaged part of a shared file. Each log finds out by itself which of its own those are.
     OlderRecords,
     /// The hard state of any log, including the vote of every replica.
     HardStates,

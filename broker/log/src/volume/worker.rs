@@ -5,7 +5,7 @@ use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc, time::Duration};
 
 use crate::{
     base::machine::{clone_error, if_found, is_resource_exhausted},
-    files::{disk::Disk, replay::Failures, start::start},
+    files::{disk::Disk, index::TICKS_TO_SAVE_ENDS, replay::Failures, start::start},
     formats::paths::ShardKey,
     log::shard_log::{Done, Job, Queues, Removed, ShardLog},
 };
@@ -94,7 +94,7 @@ impl VolumeWorker {
         if self.check_started().is_err() {
             return;
         }
-        self.disk.store.index().resume();
+        self.disk.store.index().tick();
         self.queues.request_settling();
         let ticked = self.logs.values().map(|log| (log.tick(), log));
         let mut quiet: Vec<_> = ticked.filter(|(quiet_for, _)| *quiet_for > 0).collect();
@@ -134,7 +134,8 @@ impl VolumeWorker {
     pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
         self.logs.values().for_each(|log| log.close(has_time()));
         self.disk.close_open_file();
-        self.disk.store.index().resume();
+        // The state files have the ends of the logs now.
+        (0..TICKS_TO_SAVE_ENDS).for_each(|_| self.disk.store.index().tick());
         while has_time() && self.disk.settle_next(Duration::MAX) {}
     }
 }

@@ -2,7 +2,6 @@
 //! machine.
 
 use std::{
-    cell::RefCell,
     collections::{BTreeMap, BTreeSet},
     panic::{self, AssertUnwindSafe},
     sync::{
@@ -18,11 +17,9 @@ use felix_log::{BatchKind, Retention, ShardKey, Sizes, Volume, VolumeConfig, Wor
 use felix_wire::{Incarnation, ShardId};
 
 use crate::{
-    dice::Dice,
     file_system::Loss,
     machine::FakeMachine,
     shard::{Clients, PRODUCERS, Served},
-    threads::Threads,
 };
 
 pub(crate) const ROOT: &str = "logs";
@@ -33,7 +30,7 @@ const MAX_STEPS: usize = 10_000;
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum ProcessExit {
     Stop,
-    /// A stop without time for state files and the journal.
+    /// A stop without time for state files and the shared files.
     HastyStop,
     Kill,
     PowerLoss(Loss),
@@ -47,13 +44,20 @@ pub(crate) struct Broker {
     deleted: Arc<Mutex<BTreeSet<Incarnation>>>,
     last_incarnation: u128,
     sizes: Sizes,
-    pub(crate) allows_direct_segments: bool,
+    /// Whether the volume has to stay readable for release 0.7.0.
+    pub(crate) is_held: bool,
     volume: Option<Volume>,
-    pub(crate) threads: RefCell<Threads>,
 }
 
 impl Broker {
     pub(crate) fn new(machine: FakeMachine, sizes: Sizes) -> Self {
+        let mut broker = Self::held(machine, sizes);
+        broker.finalize();
+        broker
+    }
+
+    /// A broker whose upgrade is not finalized.
+    pub(crate) fn held(machine: FakeMachine, sizes: Sizes) -> Self {
         let mut broker = Self {
             machine,
             shards: Vec::new(),
@@ -61,18 +65,16 @@ impl Broker {
             deleted: Arc::default(),
             last_incarnation: 0,
             sizes,
-            allows_direct_segments: false,
+            is_held: true,
             volume: None,
-            threads: RefCell::default(),
         };
         assert!(broker.start());
         broker
     }
 
-    /// Call this before a stream is created.
-    pub(crate) fn allow_direct_segments(&mut self) {
-        self.allows_direct_segments = true;
-        self.volume().allow_direct_segments();
+    pub(crate) fn finalize(&mut self) {
+        self.is_held = false;
+        self.volume().finalize();
     }
 
     pub(crate) fn volume(&self) -> &Volume {
@@ -85,7 +87,6 @@ impl Broker {
         state.has_crashed = false;
         state.failures = 0;
         state.exhausted_calls = 0;
-        state.has_damaged_journal = false;
         drop(state);
         let config = VolumeConfig {
             machine: Arc::new(self.machine.clone()),
@@ -96,8 +97,8 @@ impl Broker {
         let Ok(volume) = Volume::new(config) else {
             return false;
         };
-        if self.allows_direct_segments {
-            volume.allow_direct_segments();
+        if !self.is_held {
+            volume.finalize();
         }
         self.volume = Some(volume);
         for (key, clients) in self.catalogue.clone() {
@@ -131,7 +132,6 @@ impl Broker {
             ProcessExit::Kill => {}
             ProcessExit::PowerLoss(loss) => self.machine.state().lose_power(loss),
         }
-        self.threads.get_mut().kill();
         self.volume = None;
         self.shards.clear();
     }
@@ -184,11 +184,6 @@ impl Broker {
         self.volume().tick();
     }
 
-    /// See [`Threads::step`].
-    pub(crate) fn step(&self, worker: Worker, dice: &mut Dice) -> bool {
-        self.threads.borrow_mut().step(self.volume(), worker, dice)
-    }
-
     /// Does a step of `worker`, which waits before its file operation number `call` while another thread runs `other`. Returns
     /// whether the step had that many operations.
     pub(crate) fn step_around(&self, worker: Worker, call: u32, other: impl FnOnce() + Send) -> bool {
@@ -212,7 +207,6 @@ impl Broker {
 
     /// Lets the threads work until they have nothing to do.
     pub(crate) fn settle(&self) {
-        self.threads.borrow_mut().finish();
         let step = || Worker::ALL.into_iter().any(|worker| self.volume().step(worker));
         assert!((0..MAX_STEPS).any(|_| !step()), "the threads never come to rest");
         for shard in &self.shards {

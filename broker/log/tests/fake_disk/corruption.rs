@@ -4,7 +4,7 @@ use std::ops::Range;
 
 use memchr::memmem;
 
-use crate::{dice::Dice, file_system::FileSystem};
+use crate::{dice::Dice, file_system::{BLOCK, FileSystem}};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Corruption {
@@ -13,9 +13,29 @@ pub(crate) enum Corruption {
     Missing,
 }
 
+/// Whether a file has an intact copy of a direct segment's header.
+pub(crate) fn is_direct_segment(file: &[u8]) -> bool {
+    let is_copy = |at: usize| file.len() >= at + 28 && file[at..].starts_with(&[3, 0, 0, 0, 8, 0, 0, 0]);
+    is_copy(0) || is_copy(BLOCK)
+}
+
+/// Whether this is the path of one of the journal's files.
+pub(crate) fn is_journal(path: &str) -> bool {
+    path.contains("/journal-") || path.contains("/shared-")
+}
+
 /// Picks a random file. Each kind of file is about equally likely, however many segments there are.
 pub(crate) fn pick_file(files: &FileSystem, dice: &mut Dice) -> Option<String> {
-    let kind = dice.pick(&["/journal-", "/journal-", ".log", ".log", "/state", "/notes", ""]);
+    let kind = dice.pick(&[
+        "/journal-",
+        "/shared-",
+        "/shared-",
+        ".log",
+        ".log",
+        "/state",
+        "/notes",
+        "",
+    ]);
     let is_file =
         |path: &&String| path.matches('/').count() == 2 || !path.starts_with("logs/0") && *path != "logs";
     let paths = files

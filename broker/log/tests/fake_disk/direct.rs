@@ -22,54 +22,6 @@ use crate::{
     scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, fail, publish, read_all},
 };
 
-/// Whether a file has an intact copy of a direct segment's header.
-pub(crate) fn is_direct_segment(file: &[u8]) -> bool {
-    let is_copy = |at: usize| file.len() >= at + 28 && file[at..].starts_with(&[3, 0, 0, 0, 8, 0, 0, 0]);
-    is_copy(0) || is_copy(BLOCK)
-}
-
-impl Broker {
-    /// Appends to each last segment that is a direct one what a client could have left in a recycled file: the next batch of the
-    /// log, with a frame that lacks only the key. Returns the number of these frames.
-    pub(crate) fn forge_old_contents(&self) -> usize {
-        let mut forged = 0;
-        for (key, clients) in &self.catalogue {
-            let folder = format!("{ROOT}/{key}");
-            let files = &mut self.machine.state().files;
-            let names = files.list(&folder);
-            let Some(base) = names.iter().rev().find_map(|name| name.strip_suffix(".log")) else {
-                continue;
-            };
-            let inode = &mut files.inodes[files.names[&format!("{folder}/{base}.log")]];
-            if !is_direct_segment(&inode.cached) || inode.cached.len() < 2 * BLOCK {
-                continue;
-            }
-            let end = clients.lock().unwrap().model.end();
-            let stamp = Stamp {
-                incarnation: key.incarnation,
-                shard: key.shard,
-                base_offset: end,
-                synced: end,
-                ..Stamp::default()
-            };
-            let batch = IncomingBatch::control(Nanos(1), b"forged", b"")
-                .unwrap()
-                .stamp(&stamp);
-            let location = [base.parse().unwrap(), inode.cached.len() as u64].map(u64::to_le_bytes);
-            let fields = [1, batch.len() as u32, 1, 0].map(u32::to_le_bytes);
-            let covered = [
-                location.as_flattened(),
-                fields.as_flattened(),
-                &batch.bytes()[..HEADER_LEN],
-            ];
-            let checksum = crc_fast::checksum(CrcAlgorithm::Crc32Iscsi, &covered.concat()) as u32;
-            let frame = [fields.as_flattened(), &checksum.to_le_bytes(), &batch.bytes()[..]].concat();
-            inode.write(inode.cached.len(), &frame);
-            forged += 1;
-        }
-        forged
-    }
-}
 
 /// The paths and contents of the files whose path contains `part`.
 pub(crate) fn files(broker: &Broker, part: &str) -> Vec<(String, Vec<u8>)> {

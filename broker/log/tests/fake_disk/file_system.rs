@@ -47,8 +47,9 @@ pub(crate) struct Inode {
     pub(crate) direct_blocks: BTreeSet<usize>,
     /// The shortest length that the file was truncated to, until that reaches the disk.
     cut_to: Option<usize>,
-    /// The bytes that are written or reserved.
+    /// The bytes up to this position are written or reserved, apart from `punched_pages`.
     pub(crate) allocated: u64,
+    punched_pages: BTreeSet<usize>,
     pub(crate) modified: Nanos,
     /// The number of write-backs that have failed, and the error of the last.
     pub(crate) failed_write_backs: u64,
@@ -61,10 +62,30 @@ impl Inode {
         lengthen(&mut self.cached, end);
         self.cached[position..end].copy_from_slice(bytes);
         self.dirty_pages.extend(position / PAGE..end.div_ceil(PAGE));
+        let _written_again = self
+            .punched_pages
+            .extract_if(position / PAGE..end.div_ceil(PAGE), |_| true)
+            .count();
+    }
+
+    /// Like a write of zeros, which a power loss may undo in part. The whole pages take no space any more.
+    pub(crate) fn punch(&mut self, position: usize, length: usize) {
+        let end = self.cached.len().min(position + length);
+        if position < end {
+            self.write(position, &vec![0; end - position]);
+            self.punched_pages.extend(position.div_ceil(PAGE)..end / PAGE);
+        }
+    }
+
+    /// The space that the file takes.
+    pub(crate) fn used(&self) -> u64 {
+        self.allocated - (self.punched_pages.len() * PAGE) as u64
     }
 
     pub(crate) fn cut(&mut self, length: usize) {
-        self.cached.resize(length, 0);
+        self.cached.truncate(length);
+        lengthen(&mut self.cached, length);
+        self.punched_pages.retain(|page| (page + 1) * PAGE <= length);
         self.cut_to = Some(self.cut_to.unwrap_or(length).min(length));
         self.allocated = length as u64;
         self.direct_blocks.retain(|block| block * BLOCK < length);
@@ -188,10 +209,7 @@ impl FileSystem {
     }
 
     pub(crate) fn used(&self) -> u64 {
-        self.names
-            .values()
-            .map(|inode| self.inodes[*inode].allocated)
-            .sum()
+        self.names.values().map(|inode| self.inodes[*inode].used()).sum()
     }
 
     pub(crate) fn evict(&mut self) {

@@ -13,7 +13,7 @@ use std::{
 };
 
 use bytes::Bytes;
-use felix_log::{Access, File, FileInfo, Machine, Space};
+use felix_log::{Access, File, FileInfo, Machine, ReadAt, Space};
 use felix_wire::Nanos;
 
 use crate::{
@@ -111,9 +111,6 @@ pub(crate) struct State {
     pub(crate) failures: u64,
     /// The number of operations that have failed because a resource was exhausted.
     pub(crate) exhausted_calls: u64,
-    /// A damaged journal cannot be emptied before the next start, and a stalled log needs that to resume. So while this is set,
-    /// an exhausted resource counts as a failure.
-    pub(crate) has_damaged_journal: bool,
     pub(crate) has_crashed: bool,
     /// The space that other programs' files leave for the logs, in bytes.
     pub(crate) capacity: u64,
@@ -123,10 +120,11 @@ pub(crate) struct State {
     pub(crate) direct_io: DirectIo,
     pub(crate) direct_writes: usize,
     pub(crate) direct_refusals: usize,
-    /// How often a spare file was opened to be overwritten.
-    pub(crate) recycled_files: usize,
+    /// Whether the file system can punch holes, and how many it has punched.
+    pub(crate) can_punch: bool,
+    pub(crate) punched_holes: usize,
+    pub(crate) written_bytes: usize,
     pub(crate) syncs: u64,
-    /// The bytes that were read from other files than the journal's.
     pub(crate) read_bytes: usize,
     pub(crate) most_open_files: usize,
     pub(crate) open_files: usize,
@@ -176,7 +174,6 @@ impl State {
             fault.kind = FaultKind::Exhausted(resource, calls - 1);
             self.fault.take_if(|_| calls == 1);
             self.exhausted_calls += 1;
-            self.failures += u64::from(self.has_damaged_journal);
             return Err(resource.error());
         }
         self.failures += 1;
@@ -252,7 +249,6 @@ impl FakeMachine {
             fault: None,
             failures: 0,
             exhausted_calls: 0,
-            has_damaged_journal: false,
             has_crashed: false,
             capacity: VOLUME,
             wall_time: Nanos(1 << 60),
@@ -261,7 +257,9 @@ impl FakeMachine {
             direct_io: DirectIo::Works,
             direct_writes: 0,
             direct_refusals: 0,
-            recycled_files: 0,
+            can_punch: true,
+            punched_holes: 0,
+            written_bytes: 0,
             syncs: 0,
             read_bytes: 0,
             most_open_files: 0,
@@ -314,8 +312,7 @@ impl Machine for FakeMachine {
         if access == Access::Direct {
             state.refuse_direct_io_if(DirectIo::RefusedAtOpen)?;
         }
-        state.recycled_files += usize::from(access == Access::Write && path.contains("/spare-"));
-        if access == Access::Create {
+        if access == Access::Create || (access == Access::CreateIfMissing && !state.files.has(&path)) {
             state.find(parent(&path))?;
             let inode = state.files.create(&path);
             state.cut(inode, 0);
@@ -423,7 +420,7 @@ fn copy_of(error: &io::Error) -> io::Error {
         .map_or_else(|| error.kind().into(), io::Error::from_raw_os_error)
 }
 
-impl File for FakeFile {
+impl ReadAt for FakeFile {
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
         let mut state = self.machine.begin("read", &self.path)?;
         let rest = state.files.inodes[self.inode]
@@ -431,10 +428,22 @@ impl File for FakeFile {
             .get(position as usize..)
             .unwrap_or_default();
         let bytes = Bytes::copy_from_slice(&rest[..length.min(rest.len())]);
-        if !self.path.contains("/journal-") {
-            state.read_bytes += bytes.len();
-        }
+        state.read_bytes += bytes.len();
         Ok(bytes)
+    }
+}
+
+impl File for FakeFile {
+    fn prefetch(&self, _position: u64, _length: u64) {}
+
+    fn punch(&self, position: u64, length: u64) -> io::Result<()> {
+        let mut state = self.machine.begin("punch", &self.path)?;
+        if !state.can_punch {
+            return Err(ErrorKind::Unsupported.into());
+        }
+        state.punched_holes += 1;
+        state.files.inodes[self.inode].punch(position as usize, length as usize);
+        Ok(())
     }
 
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
@@ -451,6 +460,7 @@ impl File for FakeFile {
                 bytes.truncate(state.dice.index(bytes.len() + 1));
             }
             state.allocate(self.inode, position + bytes.len() as u64)?;
+            state.written_bytes += bytes.len();
             state.files.inodes[self.inode].write(position as usize, &bytes);
         }
         attempt

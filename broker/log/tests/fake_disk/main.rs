@@ -5,9 +5,9 @@
 mod ages;
 mod allowance;
 mod broker;
-mod busy_volume;
 mod corruption;
 mod damage;
+mod damage_model;
 mod deleted_records;
 mod dice;
 mod direct;
@@ -28,6 +28,4 @@ mod replays;
 mod scenarios;
 mod seeds;
 mod shard;
-mod threads;
-mod two_commits;
 mod unfinished_records;

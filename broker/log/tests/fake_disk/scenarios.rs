@@ -18,12 +18,15 @@ use crate::{
 pub(crate) const SIZES: Sizes = Sizes {
     smallest_segment: 8000,
     largest_segment: 8000,
-    smallest_reservation: 2000,
-    largest_reservation: 2000,
     margin: 1000,
-    journal_file: 40_000,
     small_commit: 1000,
-    open_segments: 4,
+    reservation: 20_000,
+    shared_file: 20_000,
+    held_file: 8000,
+    largest_commit: 10_000,
+    smallest_extent: 1000,
+    entries: 1000,
+    slices: 1000,
 };
 /// The length of a value that goes through the journal, and of one that does not.
 pub(crate) const SMALL: usize = 10;

@@ -18,7 +18,7 @@ use memchr::memmem;
 use crate::{
     ages::check_expiry,
     broker::{Broker, ProcessExit, ROOT},
-    corruption::{Corruption, pick_file},
+    corruption::{Corruption, is_journal, pick_file},
     dice::Dice,
     file_system::Loss,
     machine::{DirectIo, FakeMachine, Fault, FaultKind, Resource, VOLUME},
@@ -69,11 +69,11 @@ struct Counts {
     shortened: usize,
     corrupted_files: usize,
     named_by_check: usize,
-    second_commits: usize,
     direct_writes: usize,
     direct_refusals: usize,
-    recycled_files: usize,
-    forged_frames: usize,
+    punched_holes: usize,
+    kept_files: usize,
+    settled_bytes: usize,
 }
 
 impl Counts {
@@ -89,11 +89,11 @@ impl Counts {
             self.shortened,
             self.corrupted_files,
             self.named_by_check,
-            self.second_commits,
             self.direct_writes,
             self.direct_refusals,
-            self.recycled_files,
-            self.forged_frames,
+            self.punched_holes,
+            self.kept_files,
+            self.settled_bytes,
         ];
         assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
     }
@@ -118,23 +118,27 @@ struct Run {
 impl Run {
     fn new(seed: u64, traces: bool, counts: Counts) -> Self {
         let mut dice = Dice::new(seed);
-        let is_direct = seed % 2 == 1;
+        let is_large = seed % 2 == 1;
         let sizes = Sizes {
             smallest_segment: dice.pick(&[300, 1000, 4000]),
-            largest_segment: if is_direct { 30_000 } else { 4000 },
-            smallest_reservation: dice.pick(&[100, 1000]),
-            largest_reservation: if is_direct { 10_000 } else { 2000 },
+            largest_segment: if is_large { 30_000 } else { 4000 },
+            reservation: if is_large { 20_000 } else { dice.pick(&[100, 2000]) },
             margin: dice.pick(&[0, 1000]),
-            journal_file: dice.pick(&[2000, 3000, 6000]),
-            small_commit: dice.pick(&[0, 400, if is_direct { 250 } else { 900 }, 900]),
-            open_segments: dice.pick(&[1, 2, 8]),
+            shared_file: dice.pick(&[2000, 6000, if is_large { 40_000 } else { 3000 }]),
+            held_file: dice.pick(&[2000, 6000]),
+            small_commit: dice.pick(&[0, 400, 900, 900]),
+            largest_commit: dice.pick(&[500, 5000, 5000]),
+            smallest_extent: dice.pick(&[0, 0, 300, 600, 100_000]),
+            entries: dice.pick(&[4, 1000, 1000]),
+            slices: dice.pick(&[3, 1000, 1000]),
         };
         let machine = FakeMachine::new(dice.any());
         machine.state().traces = traces;
         machine.state().direct_io = DirectIo::pick(&mut dice);
-        let mut broker = Broker::new(machine, sizes);
-        if is_direct {
-            broker.allow_direct_segments();
+        machine.state().can_punch = !dice.one_in(8);
+        let mut broker = Broker::held(machine, sizes);
+        if !dice.one_in(4) {
+            broker.finalize();
         }
         Self {
             broker,
@@ -157,7 +161,8 @@ impl Run {
             (2, Self::restart),
         ];
         // Each run leaves out some of these, so that one kind of fault does not always hide another.
-        let faults: [Action; 10] = [
+        let faults: [Action; 11] = [
+            Self::finalize,
             Self::corrupt_file,
             Self::plan_fault,
             Self::plan_fault,
@@ -195,11 +200,17 @@ impl Run {
         }
     }
 
+    fn finalize(&mut self) {
+        if self.dice.one_in(4) {
+            self.broker.finalize();
+        }
+    }
+
     fn act_as_client(&mut self) {
         act_as_client(&self.broker.shards, &self.broker.machine, &mut self.dice);
     }
 
-    /// One shard gets large batches while its commits are in flight.
+    /// One shard gets large batches, with a commit after most of them.
     fn publish_steadily(&mut self) {
         let shard = self.dice.pick(&self.broker.shards);
         for _ in 0..self.dice.below(8) {
@@ -208,7 +219,9 @@ impl Run {
                 shard.produce(producer, vec![self.dice.pick(&[20, 300, 800])]);
                 shard.send(producer, BatchKind::Records, false);
             }
-            self.broker.step(Worker::Segments, &mut self.dice);
+            if !self.dice.one_in(3) {
+                self.broker.volume().step(Worker::Journal);
+            }
         }
     }
 
@@ -231,7 +244,7 @@ impl Run {
             .skip(self.dice.index(Worker::ALL.len()));
         let worker = workers
             .take(Worker::ALL.len())
-            .find(|worker| self.broker.step(*worker, &mut self.dice));
+            .find(|worker| self.broker.volume().step(*worker));
         self.trace(format_args!("that was a step of {worker:?}"));
         self.broker.machine.state().meanwhile = None;
     }
@@ -268,6 +281,7 @@ impl Run {
             self.counts.shortened += usize::from(status.offsets.start > Offset::ZERO);
         }
         self.counts.restarts += 1;
+        self.counts.settled_bytes += self.broker.volume().journal_status().settled_bytes as usize;
         let ending = self.dice.pick(&[
             ProcessExit::Stop,
             ProcessExit::HastyStop,
@@ -288,9 +302,6 @@ impl Run {
             let shard = self.dice.pick(&served);
             let end = shard.clients().model.promised;
             self.flip_batch_below(&shard, end);
-        }
-        if self.dice.one_in(2) {
-            self.counts.forged_frames += self.broker.forge_old_contents();
         }
         self.start();
     }
@@ -370,12 +381,19 @@ impl Run {
     fn plan_fault(&mut self) {
         use FaultKind::{Crash, Once, Permanent};
         let exhausted = Resource::random_fault(&mut self.dice);
-        let (operation, most) =
-            self.dice
-                .pick(&[("", 60), ("", 15), ("sync", 6), ("sync file", 3), ("write", 6)]);
+        let (operation, most) = self.dice.pick(&[
+            ("", 60),
+            ("", 15),
+            ("sync", 6),
+            ("sync file", 3),
+            ("write", 6),
+            ("punch", 2),
+        ]);
         self.broker.machine.state().fault = Some(Fault {
             operation,
-            path: self.dice.pick(&["", "", "", ".log", "journal", "-0/"]),
+            path: self
+                .dice
+                .pick(&["", "", "", ".log", "journal", "shared", "shared", "-0/"]),
             after: self.dice.below(most),
             kind: self.dice.pick(&[
                 Crash, Crash, Crash, Once, Once, exhausted, exhausted, exhausted, Permanent,
@@ -400,12 +418,10 @@ impl Run {
                 }
             }
             1 => {
-                let file = self.dice.below(2);
-                let in_first_salt = self.dice.index(8);
-                let path = format!("{ROOT}/journal-{file}");
-                // A flip is tolerated only if the other copy of the header is intact. In a zeroed header, it would forge one of
-                // release 0.2.0.
-                if !self.has_zeroed_salt(&path) {
+                let names = self.broker.machine.state().files.names.clone();
+                let files = Vec::from_iter(names.into_keys().filter(|path| is_journal(path)));
+                if !files.is_empty() {
+                    let (path, in_first_salt) = (self.dice.pick(&files), self.dice.index(8));
                     self.flip_in(&path, in_first_salt);
                 }
             }
@@ -423,14 +439,6 @@ impl Run {
                 self.flip_batch_below(&shard, watermark);
             }
         }
-    }
-
-    fn has_zeroed_salt(&self, journal: &str) -> bool {
-        let files = &self.broker.machine.state().files;
-        files.names.get(journal).is_some_and(|inode| {
-            let mut sectors = files.inodes[*inode].cached.chunks(512).take(2);
-            sectors.any(|sector| sector.starts_with(&[0; 8]))
-        })
     }
 
     /// Damages a batch or its frame: in its segment, in the journal or in both.
@@ -451,21 +459,12 @@ impl Run {
         let folder = shard.key.to_string();
         let header = memmem::Finder::new(&entry.batch.bytes()[..felix_wire::HEADER_LEN]);
         for (path, inode) in names {
-            if path.contains(&folder) || path.contains("journal") {
+            if path.contains(&folder) || is_journal(&path) {
                 let found = header.find(&self.broker.machine.state().files.inodes[inode].cached);
                 if let Some(at) = found.filter(|_| !self.dice.one_in(4)) {
                     let position = at - FRAME + self.dice.index(FRAME + entry.batch.len());
-                    if path.contains("journal") {
-                        self.has_flipped_journal = true;
-                        // This process cannot empty the file, which may fail logs.
-                        self.broker.machine.state().failures += 1;
-                    }
+                    self.has_flipped_journal |= is_journal(&path);
                     self.flip_in(&path, position);
-                    if path.contains("journal") {
-                        let mut state = self.broker.machine.state();
-                        state.has_damaged_journal = true;
-                        state.failures += state.exhausted_calls.min(1);
-                    }
                 }
             }
         }
@@ -503,7 +502,7 @@ impl Run {
     }
 
     fn retention(&mut self) -> Retention {
-        let limits = if self.broker.allows_direct_segments {
+        let limits = if self.dice.one_in(3) {
             [None, Some(500), Some(30_000), Some(100_000)]
         } else {
             [None, None, Some(500), Some(3000)]
@@ -585,11 +584,11 @@ impl Run {
             .unknown_names(|key| self.broker.catalogue.contains_key(&key))
             .unwrap();
         assert!(left.is_empty(), "deleted streams have left {left:?}");
-        self.counts.second_commits += self.broker.threads.borrow().second_commits;
+        self.counts.kept_files += usize::from(self.broker.volume().journal_status().bytes.live > 10_000);
         let state = self.broker.machine.state();
         self.counts.direct_writes += state.direct_writes;
         self.counts.direct_refusals += state.direct_refusals;
-        self.counts.recycled_files += state.recycled_files;
+        self.counts.punched_holes += state.punched_holes;
         self.counts
     }
 
@@ -602,7 +601,7 @@ impl Run {
             "a crash has caused {shared:?}"
         );
         let keys: Vec<ShardKey> = self.broker.shards.iter().map(|shard| shard.key).collect();
-        let checked = check(&self.broker.machine, ROOT.as_ref(), keys).unwrap();
+        let checked = check(Arc::new(self.broker.machine.clone()), ROOT.as_ref(), keys).unwrap();
         for (shard, checked) in self.broker.shards.iter().zip(checked) {
             for finding in checked.unwrap().findings {
                 match finding {

@@ -19,7 +19,7 @@ use felix_wire::{
 };
 
 use crate::{
-    broker::ROOT, direct::is_direct_segment, file_system::BLOCK, machine::FakeMachine, model::Model,
+    broker::ROOT, corruption::is_direct_segment, file_system::BLOCK, machine::FakeMachine, model::Model,
 };
 
 pub(crate) const PRODUCERS: usize = 2;

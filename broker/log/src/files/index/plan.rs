@@ -52,13 +52,13 @@ impl SharedFile {
         }
     }
 
-    fn due_step(&self, now: Duration) -> Option<Step> {
+    fn due_step(&self, now: Duration, ticks: u64) -> Option<Step> {
         let is_empty = self.bytes.live == 0 && self.stage != Stage::Open;
         let is_due = self.erase_at.is_some_and(|time| time <= now);
         if self.stage == Stage::Closed || is_empty || is_due || !self.to_settle.is_empty() {
             return self.step_to_free();
         }
-        self.unmark_at.filter(|time| *time <= now).map(|_| Step::Unmark)
+        self.unmark_at.filter(|tick| *tick <= ticks).map(|_| Step::Unmark)
     }
 }
 
@@ -67,7 +67,7 @@ impl Index {
     pub(crate) fn plan(&self, now: Duration, spare: u64, sizes: &Sizes) -> Option<(u64, Step)> {
         let due = || {
             self.workable()
-                .filter_map(|file| Some((file.name.number, file.due_step(now)?)))
+                .filter_map(|file| Some((file.name.number, file.due_step(now, self.ticks)?)))
         };
         // Removing a file is quick, and frees the most.
         let removal = due().find(|(_, step)| *step == Step::Remove);
@@ -129,8 +129,9 @@ impl Index {
         Some((file.name.number, step))
     }
 
-    /// Lets the work that has failed be tried again.
-    pub(crate) fn resume(&mut self) {
+    /// Counts a tick, and lets the work that has failed be tried again.
+    pub(crate) fn tick(&mut self) {
+        self.ticks += 1;
         for file in self.files.values_mut() {
             file.is_paused = false;
             file.to_settle.append(&mut file.postponed);

@@ -50,8 +50,8 @@ pub(crate) struct SharedFile {
     pub(crate) erase_at: Option<Duration>,
     /// Whether it may have dead bytes of slices that are not in the list.
     pub(crate) has_unlisted: bool,
-    /// When its marker may be removed.
-    pub(crate) unmark_at: Option<Duration>,
+    /// The tick from which on its marker may be removed. `None` if it has none, or is open.
+    pub(crate) unmark_at: Option<u64>,
     /// Whether work on it has failed since the last tick.
     pub(crate) is_paused: bool,
 }

@@ -20,7 +20,7 @@ use crate::{
         hard_state::HardStateEntry,
         journal::{
             entry::{entry_header, of_hard_state},
-            header::{self, HEADER_LEN, PROGRESS_AT, commit_marker},
+            header::{self, CHECKPOINT_AT, HEADER_LEN, PROGRESS_AT, commit_marker},
         },
         segment_header::{BLOCK, ZEROS, padding_after},
         shared::{footer, name::FileName, scan::TAIL, slice::ROW_LEN},
@@ -46,6 +46,9 @@ pub(super) struct OpenFile {
     position: u64,
     /// The end that was last recorded in the header.
     progress: u64,
+    /// The checkpoint that was last recorded in the header, and the next one with the tick at which it is due.
+    checkpoint: u64,
+    next_checkpoint: Option<(u64, u64)>,
     /// The file has reserved space up to its length.
     length: u64,
     /// The length that no crash takes back.
@@ -80,6 +83,8 @@ impl OpenFile {
             end: start,
             position: start,
             progress: start,
+            checkpoint: start,
+            next_checkpoint: None,
             length,
             synced_length: length,
             written_to: start,
@@ -239,6 +244,27 @@ impl OpenFile {
                 .is_ok()
         {
             self.progress = self.end;
+        }
+    }
+
+    /// Moves the checkpoint on, so that damage to the entries before it affects only their own logs. An error is ignored: a later
+    /// tick tries again.
+    pub(super) fn checkpoint(&mut self, disk: &Disk) {
+        let index = disk.store.index();
+        let (ticks, ends_saved_at) = (index.ticks, index.ends_saved_at());
+        drop(index);
+        if let Some((position, _)) = self.next_checkpoint.take_if(|(_, due)| *due <= ticks) {
+            let bytes = header::encode_progress(self.name.salt, position);
+            let write = |()| {
+                self.file
+                    .write_at(CHECKPOINT_AT as u64, &mut [IoSlice::new(&bytes)])
+            };
+            if disk.hard_states.save(disk).and_then(write).is_ok() {
+                self.checkpoint = position;
+            }
+        }
+        if self.checkpoint < self.end {
+            self.next_checkpoint.get_or_insert((self.end, ends_saved_at));
         }
     }
 

@@ -11,6 +11,9 @@ pub(crate) const HEADER_LEN: usize = 1024;
 /// The length of one copy of the header: salt, tag, length of the file, and checksum. The file ends with a spare copy.
 pub(crate) const COPY_LEN: usize = SALT_LEN + ENTRY_CHECKSUMS_TAG.len() + 8 + 4;
 pub(crate) const PROGRESS_AT: usize = 256;
+/// A shared file has its *checkpoint* here, in the form of the progress. `notes` has the hard states before that position, and each log
+/// has saved an end beyond it.
+pub(crate) const CHECKPOINT_AT: usize = 288;
 /// This value of the synced position means that a shared file has its footer. In `journal-0` and `journal-1`, it means that the
 /// broker stopped with both files empty.
 pub(crate) const STOPPED: u64 = u64::MAX;
@@ -67,7 +70,16 @@ impl Header {
 
 /// The position up to which the file was synced under this salt, or [`STOPPED`]; 0 if none is recorded.
 pub(crate) fn progress(salt: Salt, file: &[u8]) -> u64 {
-    let stored = file.get(PROGRESS_AT..).unwrap_or_default();
+    position_at(PROGRESS_AT, salt, file)
+}
+
+/// The checkpoint of a shared file; 0 if none is recorded.
+pub(crate) fn checkpoint(salt: Salt, file: &[u8]) -> u64 {
+    position_at(CHECKPOINT_AT, salt, file)
+}
+
+fn position_at(at: usize, salt: Salt, file: &[u8]) -> u64 {
+    let stored = file.get(at..).unwrap_or_default();
     let position = { stored }.try_get_u64_le().unwrap_or(0);
     if stored.starts_with(&encode_progress(salt, position)) {
         position

@@ -13,7 +13,10 @@ use crate::{
         hard_state::HardStateEntry,
         journal::{
             entry::{ENTRY_CHECKSUM_LEN, ENTRY_HEADER_LEN, decode_entry, decode_hard_state, entry_length},
-            header::{HEADER_LEN, SALT_LEN, STOPPED, Salt, commit_marker, has_lost_second_copy, progress},
+            header::{
+                HEADER_LEN, SALT_LEN, STOPPED, Salt, checkpoint, commit_marker, has_lost_second_copy,
+                progress,
+            },
         },
         segment_header::{BLOCK, ZEROS, padding_after},
     },
@@ -41,6 +44,8 @@ pub(crate) struct Scanned {
     pub(crate) had_footer: bool,
     /// What no crash explains.
     pub(crate) fault: Option<Fault>,
+    /// Where the first damage before the checkpoint begins.
+    pub(crate) old_damage: Option<u64>,
 }
 
 /// Of a torn commit, only the entries before its first hole count. So each log continues where an entry has ended.
@@ -60,8 +65,16 @@ pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Sca
         },
     };
     cursor.take_consecutive()?;
+    let checkpoint = checkpoint(salt, &header);
+    let old_damage = (cursor.entries.last_commit.end < checkpoint).then_some(cursor.position);
+    if old_damage.is_some() && checkpoint < cursor.length {
+        cursor.take_scattered(checkpoint)?;
+        (cursor.position, cursor.ahead) = (checkpoint, Bytes::new());
+        cursor.entries.last_commit = checkpoint..checkpoint;
+        cursor.take_consecutive()?;
+    }
     let consecutive = cursor.entries.clone();
-    let has_later_commit = cursor.take_scattered()?;
+    let has_later_commit = cursor.take_scattered(u64::MAX)?;
     let end = consecutive.last_commit.end;
     let synced_to = progress(salt, &header);
     let fault = if header.len() < HEADER_LEN || length < cursor.claimed_to + TAIL {
@@ -82,6 +95,7 @@ pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Sca
         torn_to: cursor.claimed_to,
         had_footer: synced_to == STOPPED,
         fault,
+        old_damage,
     })
 }
 
@@ -118,13 +132,13 @@ impl Cursor<'_> {
         }
     }
 
-    /// Takes all further entries. Returns whether it has met a commit marker, which proves that the hole was synced once.
-    fn take_scattered(&mut self) -> io::Result<bool> {
+    /// Takes all further entries before the position `end`. Returns whether it has met a commit marker, which proves that the hole was synced once.
+    fn take_scattered(&mut self, end: u64) -> io::Result<bool> {
         const BEFORE_LOCATION: usize = ENTRY_CHECKSUM_LEN + SALT_LEN;
         let mut has_marker = false;
         loop {
             self.fill(BLOCK)?;
-            if self.ahead.len() < ENTRY_HEADER_LEN {
+            if self.ahead.len() < ENTRY_HEADER_LEN || self.position >= end {
                 return Ok(has_marker);
             }
             let next = memmem::find(&self.ahead[ENTRY_CHECKSUM_LEN + 1..], &self.salt);
@@ -132,7 +146,7 @@ impl Cursor<'_> {
             has_marker |=
                 memmem::find(&self.ahead[..skipped + SALT_LEN], &commit_marker(self.salt)).is_some();
             self.advance(skipped);
-            while self.take_entry()? {}
+            while self.position < end && self.take_entry()? {}
         }
     }
 
