@@ -134,9 +134,9 @@ impl Disk {
         if let Err(error) = self.step(&mut durable, number, step) {
             self.report_retry(&error);
             // A slice that cannot be settled waits by itself, so that its file can still get a footer.
-            self.store
-                .index()
-                .change(number, |file| file.is_paused = step != Step::Settle);
+            self.store.index().change(number, |file| {
+                file.is_paused = !matches!(step, Step::Settle | Step::SettleAll)
+            });
         }
         true
     }
@@ -153,7 +153,7 @@ impl Disk {
             }
             Step::SettleAll => {
                 self.store.index().change(number, SharedFile::settle_all);
-                Ok(())
+                self.settle_some(durable, name)
             }
             Step::Settle => self.settle_some(durable, name),
             Step::WriteFooter => self.write_footer(name),

@@ -157,7 +157,7 @@ fn records_that_a_follower_gets_late_and_together_keep_their_ages() {
     follower.volume().open(&log);
     for entry in &shard.clients().model.entries {
         let append = || {
-            let slot = log.reserve_for(&entry.batch, BatchKind::Records);
+            let slot = log.reserve(entry.batch.len(), BatchKind::Records);
             slot.map(|slot| slot.append(entry.batch.clone()))
         };
         assert!((0..5).any(|_| append().inspect_err(|_| follower.settle()).is_ok()));

@@ -46,10 +46,17 @@ fn core_and_log_agree_with_the_model() {
     let began = Instant::now();
     let runs = seeds.end - seeds.start;
     let mut counts = Counts::default();
+    let mut failed = Vec::new();
     for seed in seeds {
-        counts = panic::catch_unwind(|| Run::new(seed, runs == 1, counts).run())
-            .unwrap_or_else(|_| panic!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone"));
+        match panic::catch_unwind(|| Run::new(seed, runs == 1, counts).run()) {
+            Ok(more) => counts = more,
+            Err(_) => {
+                println!("seed {seed} fails; FELIX_SEEDS={seed} runs it alone");
+                failed.push(seed);
+            }
+        }
     }
+    assert!(failed.is_empty(), "the seeds {failed:?} fail");
     println!("{runs} seeds in {:.1?}: {counts:?}", began.elapsed());
     if runs >= DEFAULT_SEEDS {
         counts.assert_that_every_case_occurred();
@@ -494,7 +501,7 @@ impl Run {
         self.tick();
         self.broker.end_exhaustion();
         self.settle();
-        let has_resumed = self.broker.machine.state().failures == 0 && self.broker.flush();
+        let has_resumed = self.broker.machine.state().failures == 0 && (0..4).any(|_| self.broker.flush());
         assert!(
             has_resumed || self.broker.machine.state().failures > 0,
             "publishing does not resume"

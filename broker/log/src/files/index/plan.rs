@@ -14,7 +14,7 @@ pub(crate) enum Step {
     Close,
     /// Settles some of the slices that were chosen for it.
     Settle,
-    /// Chooses all slices for settling.
+    /// Chooses all slices for settling, and settles some.
     SettleAll,
     WriteFooter,
     /// Punches out the dead slices.

@@ -22,9 +22,9 @@ use crate::{
     },
 };
 
-/// A file is always longer than its entries by this many bytes, also after a crash. That has room for a commit marker and the header
-/// of an entry, so a scan notices a file that was cut short.
-pub(crate) const TAIL: u64 = 64;
+/// A file is always longer than its entries by this many bytes, also after a crash. That has room for padding, a commit marker and
+/// the header of an entry, so a scan notices a file that was cut short.
+pub(crate) const TAIL: u64 = (BLOCK + SALT_LEN + ENTRY_HEADER_LEN) as u64;
 const PIECE: usize = 1 << 20;
 
 #[derive(Clone, Debug, Default)]
