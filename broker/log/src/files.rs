@@ -1,6 +1,7 @@
 //! The operations on the files of a volume, in an order that survives a crash. Nothing here knows an open log.
 
 pub(crate) mod audit;
+pub(crate) mod bad_blocks;
 pub(crate) mod capacity;
 pub(crate) mod disk;
 pub(crate) mod formats;

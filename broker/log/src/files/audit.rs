@@ -4,8 +4,9 @@
 use std::{io, mem, path::Path};
 
 use crate::{
-    base::machine::{Access, Machine, if_found},
-    files::index::SharedFile,
+    base::machine::{Access, Machine, ReadAt, if_found},
+    base::sizes::Sizes,
+    files::{bad_blocks::WithBadBlocks, index::SharedFile},
     formats::{
         damage::{Fault, FileDamage, PossibleLoss},
         hard_state::{self, HardStateEntry},
@@ -31,12 +32,14 @@ pub(crate) enum Found {
 
 impl Found {
     /// The file for the index, as a closed one.
-    pub(crate) fn into_file(self, name: FileName, smallest_extent: u64) -> SharedFile {
+    pub(crate) fn into_file(self, name: FileName, sizes: &Sizes) -> SharedFile {
         match self {
             Self::Footer(mut footer) => {
                 let mut file = SharedFile::new(name, mem::take(&mut footer.slices));
-                file.close(footer.at, smallest_extent);
-                file.has_unlisted = footer.has_unerased;
+                file.close(footer.at, sizes);
+                if footer.has_unerased {
+                    file.note_unlisted();
+                }
                 file.take_footer(footer);
                 file
             }
@@ -47,8 +50,10 @@ impl Found {
                 ..
             }) => {
                 let mut file = SharedFile::new(name, entries.slices);
-                file.close(entries.last_commit.end, smallest_extent);
-                file.has_unlisted = fault.is_some() || old_damage.is_some();
+                file.close(entries.last_commit.end, sizes);
+                if fault.is_some() || old_damage.is_some() {
+                    file.note_unlisted();
+                }
                 file.note_hard_states(&entries.hard_states);
                 file
             }
@@ -132,10 +137,17 @@ impl<'a> Audit<'a> {
         let path = name.path(self.root);
         let length = self.machine.info(&path)?.length;
         let file = self.machine.open(&path, Access::Read)?;
-        if let Some(footer) = Footer::read(&*file, length, name.salt)? {
+        let with_bad_blocks = WithBadBlocks::new(&*file);
+        // Zeros in the newest commits would look like a torn write.
+        let file: &dyn ReadAt = if self.is_marked(name) {
+            &*file
+        } else {
+            &with_bad_blocks
+        };
+        if let Some(footer) = Footer::read(file, length, name.salt)? {
             return Ok(Found::Footer(footer));
         }
-        let scanned = scan(&*file, length, name.salt)?;
+        let scanned = scan(file, length, name.salt)?;
         if let Some(fault) = scanned.fault {
             // A file loses its marker when all its logs have saved how far they are synced, and `notes` has that.
             let possible_loss = if self.is_marked(name) {

@@ -32,6 +32,8 @@ pub struct SharedBytes {
     pub dead: u64,
 }
 
+/// A file counts as this many slices, because a start has to open it.
+const SLICES_PER_FILE: usize = 16;
 /// After this many ticks, each log has saved an end beyond the batches that it has now. It then notices their loss by itself.
 pub(crate) const TICKS_TO_SAVE_ENDS: u64 = 3;
 
@@ -128,13 +130,16 @@ impl Index {
             .is_some_and(|file| file.kill(id, erase_at))
     }
 
-    /// Kills the slices of a log's segments below `end`.
-    pub(crate) fn kill_below(&mut self, shard: ShardKey, end: Offset, erase_at: Duration) {
+    /// Kills the slices of a log's segments below `end`. Returns whether that has left a file without live slices.
+    pub(crate) fn kill_below(&mut self, shard: ShardKey, end: Offset, erase_at: Duration) -> bool {
+        let mut has_emptied = false;
         while let Some(&(base, number)) = self.logs.get(&shard).and_then(VecDeque::front)
             && base < end
         {
             self.kill(number, (shard, base), erase_at);
+            has_emptied |= self.file(number).is_some_and(|file| file.bytes.live == 0);
         }
+        has_emptied
     }
 
     /// The logs that have live slices.
@@ -159,7 +164,7 @@ impl Index {
     }
 
     fn slice_count(&self) -> usize {
-        self.files().map(|file| file.slices.len()).sum()
+        self.files().map(|file| SLICES_PER_FILE + file.slices.len()).sum()
     }
 
     fn link(&mut self, (shard, base): SegmentId, number: u64) {

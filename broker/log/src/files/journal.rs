@@ -21,6 +21,7 @@ use crate::{
         frame::FramedBatch,
         hard_state::HardStateEntry,
         journal::entry::{ENTRY_HEADER_LEN, HARD_STATE_ENTRY_LEN},
+        segment_header::BLOCK,
         shared::name::FileName,
     },
 };
@@ -77,14 +78,11 @@ impl Disk {
         let wanted = needed.max(self.capacity.figures().promised + hard_state_bytes);
         self.make_room(&mut open, wanted).ok();
         let file = self.make_room(&mut open, needed)?;
-        if file.name.is_held {
-            held::create_segments(self, batches)?;
-        }
         let spare = file.room().saturating_sub(wanted);
         let (mut entry_at, sync_time) = match file.commit(self, hard_states, batches, spare) {
             Ok(written) => written,
             Err(error) => {
-                self.take_file(&mut open);
+                self.take_file(&mut open, true);
                 return Err(error);
             }
         };
@@ -135,19 +133,25 @@ impl Disk {
 
     fn close_file(&self, open: &mut Option<OpenFile>) {
         if let Some(file) = open {
-            file.finish();
+            file.trim();
         }
-        self.take_file(open);
+        self.take_file(open, false);
     }
 
     /// Leaves the open file to the settling.
-    fn take_file(&self, open: &mut Option<OpenFile>) {
-        let Some(file) = open.take() else { return };
+    fn take_file(&self, open: &mut Option<OpenFile>, has_failed: bool) {
+        let Some(mut file) = open.take() else { return };
+        file.finish();
         self.capacity.set_room(0);
         let mut index = self.store.index();
         let unmark_at = index.ends_saved_at();
         index.change(file.name.number, |closed| {
-            closed.close(file.end(), self.sizes.smallest_extent);
+            // A scan would take a footer in the padding before a failed commit for a hole.
+            let unit = if has_failed { BLOCK as u64 } else { 1 };
+            closed.close(file.end().next_multiple_of(unit), &self.sizes);
+            if has_failed {
+                closed.note_unlisted();
+            }
             closed.unmark_at = Some(unmark_at);
         });
     }

@@ -21,11 +21,11 @@ use felix_wire::Offset;
 use crate::{
     base::{
         lock,
-        machine::{Access, File, if_found, is_out_of_space},
+        machine::{Access, if_found, is_out_of_space},
     },
     files::{
         disk::Disk,
-        index::{HardStatesIn, Index, SharedFile, Step},
+        index::{HardStatesIn, Index, SharedFile, Stage, Step},
     },
     formats::{
         frame::Location,
@@ -34,6 +34,10 @@ use crate::{
         shared::{footer::Footer, name::FileName, slice::Slice},
     },
 };
+
+/// How long the bytes of deleted records and of settled slices may stay in the shared files. Both happen all the time, so this bounds the
+/// extra work.
+pub(crate) const ERASURE_DELAY: Duration = Duration::from_secs(10);
 
 /// The segment of each log whose file and format marker are known to be durable.
 type Durable = BTreeMap<ShardKey, Offset>;
@@ -172,6 +176,28 @@ impl Disk {
     }
 
     fn write_footer(&self, name: FileName) -> io::Result<()> {
+        if self.inspect(name.number, |file| file.stage) == Some(Stage::Closed) {
+            self.append_footer(name)?;
+        }
+        let Some(Stage::FooterPending(states)) = self.inspect(name.number, |file| file.stage) else {
+            return Ok(());
+        };
+        // A start trusts a footer with which the file ends, so this must not overtake the footer's sync.
+        let file = self.machine.open(&name.path(&self.root), Access::Write)?;
+        file.truncate(states.footer_end())?;
+        file.sync()?;
+        // If the footer is damaged later, this tells a scan that holes may have been punched.
+        file.write_at(
+            PROGRESS_AT as u64,
+            &mut [IoSlice::new(&encode_progress(name.salt, STOPPED))],
+        )?;
+        file.sync()?;
+        self.count_sync();
+        self.store.index().change(name.number, SharedFile::finish_footer);
+        Ok(())
+    }
+
+    fn append_footer(&self, name: FileName) -> io::Result<()> {
         self.save_hard_states_of(name)?;
         let found = self.inspect(name.number, |file| {
             (
@@ -193,11 +219,7 @@ impl Disk {
             Footer::encode(name.salt, end, tables.collect::<io::Result<_>>()?, has_unerased);
         let file = self.machine.open(&name.path(&self.root), Access::Write)?;
         file.write_at(end, &mut [IoSlice::new(&bytes)])?;
-        // A start trusts a footer with which the file ends, so the truncation must not overtake it.
         file.sync()?;
-        file.truncate(end + bytes.len() as u64)?;
-        record_footer(&*file, name)?;
-        self.count_sync();
         self.store
             .index()
             .change(name.number, |file| file.take_footer(footer));
@@ -237,12 +259,4 @@ impl Disk {
     pub(crate) fn settled_bytes(&self) -> u64 {
         self.settling.settled_bytes.load(Relaxed)
     }
-}
-
-/// Syncs a file that ends with its footer, and then says so in its header. A scan thereby knows that holes may have been punched.
-pub(super) fn record_footer(file: &dyn File, name: FileName) -> io::Result<()> {
-    file.sync()?;
-    let progress = encode_progress(name.salt, STOPPED);
-    file.write_at(PROGRESS_AT as u64, &mut [IoSlice::new(&progress)])?;
-    file.sync()
 }

@@ -4,7 +4,6 @@ use std::{
     io::{self, IoSlice},
     ops::Range,
     sync::atomic::Ordering::Relaxed,
-    time::Duration,
 };
 
 use crate::{
@@ -14,11 +13,11 @@ use crate::{
         disk::Disk,
         index::SharedFile,
         replay::{Failures, replay},
-        settling::record_footer,
     },
     formats::{
         damage::PossibleLoss,
         hard_state::{self, HardStateEntry},
+        journal::header::{PROGRESS_AT, encode_progress},
         segment_header::{BLOCK, ZEROS},
         shared::{name::FileName, scan::Scanned},
     },
@@ -87,29 +86,26 @@ fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<S
     let found = audit.read_shared(name)?;
     let path = name.path(&disk.root);
     let is_marked = audit.is_marked(name);
-    match &found {
-        // The previous process may have ended between the syncs of the footer.
-        Found::Footer(_) if is_marked => record_footer(&*disk.machine.open(&path, Access::Write)?, name)?,
-        Found::Footer(_) => {}
-        Found::Scanned(scanned) => {
-            if !scanned.had_footer {
-                disk.hard_states
-                    .merge(scanned.entries.hard_states.iter().copied());
-                sync_last_commit(&*disk.machine.open(&path, Access::Write)?, scanned)?;
-            }
-        }
+    if let Found::Scanned(scanned) = &found
+        && !scanned.had_footer
+    {
+        disk.hard_states
+            .merge(scanned.entries.hard_states.iter().copied());
+        sync_last_commit(&*disk.machine.open(&path, Access::Write)?, name, scanned)?;
     }
-    let mut file = found.into_file(name, disk.sizes.smallest_extent);
+    let mut file = found.into_file(name, &disk.sizes);
     file.unmark_at = is_marked.then(|| disk.store.index().ends_saved_at());
-    if file.has_unlisted {
-        file.erase_by(Duration::ZERO);
+    // Otherwise the previous process may have ended between the syncs of the footer.
+    if !is_marked {
+        file.finish_footer();
     }
+
     Ok(file)
 }
 
 /// Writes the last commit again and syncs it. A sync alone would prove nothing: after a failed sync, the kernel marks pages as clean
 /// that never reached the disk. The entries after a tear get zeros, because their logs go on with other batches.
-fn sync_last_commit(file: &dyn File, scanned: &Scanned) -> io::Result<()> {
+fn sync_last_commit(file: &dyn File, name: FileName, scanned: &Scanned) -> io::Result<()> {
     let Range { start, end } = scanned.entries.last_commit;
     for position in (start..end).step_by(REWRITTEN_AT_ONCE as usize) {
         let bytes = file.read_at(position, REWRITTEN_AT_ONCE.min(end - position) as usize)?;
@@ -124,7 +120,16 @@ fn sync_last_commit(file: &dyn File, scanned: &Scanned) -> io::Result<()> {
         let zeros = &ZEROS[..BLOCK.min((torn_to - position) as usize)];
         file.write_at(position, &mut [IoSlice::new(zeros)])?;
     }
-    file.sync()
+    file.sync()?;
+    if scanned.fault.is_none() {
+        // Logs go on after these entries, so damage to them must not look like a torn write any more.
+        file.write_at(
+            PROGRESS_AT as u64,
+            &mut [IoSlice::new(&encode_progress(name.salt, end))],
+        )?;
+        file.sync()?;
+    }
+    Ok(())
 }
 
 fn save_hard_states(disk: &Disk, replayed: &[HardStateEntry]) -> io::Result<()> {

@@ -17,7 +17,7 @@ use crate::{
         lock,
         machine::{Access, Machine, ReadAt, if_found},
     },
-    files::index::Index,
+    files::{bad_blocks::WithBadBlocks, index::Index},
     formats::{
         frame::checksum,
         shared::{
@@ -71,12 +71,13 @@ impl Store {
         let Some(file) = if_found(self.machine.open(&path, Access::Read))? else {
             return Ok(Bytes::new());
         };
+        let file = WithBadBlocks::new(&*file);
         let table = file.read_at(stored.at, stored.length as usize)?;
         if checksum(&table) == stored.checksum {
             return Ok(table);
         }
         tracing::error!(file = %path.display(), "the footer is damaged, so the whole file is read");
-        let found = scan(&*file, self.machine.info(&path)?.length, name.salt)?.entries;
+        let found = scan(&file, self.machine.info(&path)?.length, name.salt)?.entries;
         self.index()
             .change(name.number, |file| file.take_scanned(found.slices));
         self.table(name, id)

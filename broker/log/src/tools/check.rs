@@ -6,7 +6,7 @@ use std::{collections::BTreeMap, io, ops::Range, path::Path, sync::Arc};
 use felix_wire::Offset;
 
 use crate::{
-    base::machine::Machine,
+    base::{machine::Machine, sizes::Sizes},
     files::{
         audit::{Audit, Found},
         disk::hard_states::HardStates,
@@ -95,7 +95,7 @@ pub fn check<'a>(
         if let Found::Scanned(scanned) = &found {
             hard_states.merge(scanned.entries.hard_states.iter().copied());
         }
-        store.index().insert(found.into_file(name, 0));
+        store.index().insert(found.into_file(name, &Sizes::new(0, 0)));
     }
     let trusts_markers = audit.trusts_markers;
     Ok(shards.into_iter().map(move |shard| {

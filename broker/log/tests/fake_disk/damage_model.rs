@@ -75,6 +75,7 @@ impl Broker {
                     model.may_end_at.get_or_insert(entry.offsets.start);
                 }
                 entry.is_flipped |= is_named && (is_hit || (follows_loss && (is_recent || is_journal)));
+                entry.is_missing |= is_hit && is_journal;
                 follows_loss |= is_hit;
             }
         }

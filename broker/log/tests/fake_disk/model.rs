@@ -139,8 +139,8 @@ impl Model {
         // A recovery may have made the offsets jump without having notified its listener yet.
         let jumps = self.may_jump && range.end > self.end();
         // Before such a jump, a hole that a crash has torn may count as damage.
-        let may_be_lost =
-            |entry: &Entry| entry.is_flipped || (self.may_jump && entry.offsets.end > self.promised);
+        let kept = self.may_end_at.map_or(self.promised, |end| end.min(self.promised));
+        let may_be_lost = |entry: &Entry| entry.is_flipped || (self.may_jump && entry.offsets.end > kept);
         let is_true =
             (jumps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
         assert!(is_true, "intact records are reported as damaged: {range:?}");
@@ -149,9 +149,8 @@ impl Model {
     /// Checks the end of a recovered log. Returns whether promised records are gone without a gap, which is allowed for damage to
     /// the last writes before a crash.
     pub(crate) fn recovered(&mut self, end: End) -> bool {
-        let is_in_window = self
-            .may_end_at
-            .take()
+        let may_end_at = self.may_end_at.take();
+        let is_in_window = may_end_at
             .is_some_and(|least| (least..self.promised).contains(&end.offset));
         if is_in_window {
             self.promised = end.offset;
@@ -159,7 +158,7 @@ impl Model {
         } else if end.offset > self.end() {
             assert!(self.may_jump, "offsets jump without damage");
             for entry in &mut self.entries {
-                entry.is_flipped |= entry.offsets.end > self.promised;
+                entry.is_flipped |= entry.offsets.end > may_end_at.map_or(self.promised, |end| end.min(self.promised));
             }
             self.resumed_at = Some(end.offset);
         }

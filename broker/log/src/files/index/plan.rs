@@ -28,12 +28,10 @@ impl SharedFile {
     pub(crate) fn step_to_erase(&self) -> Step {
         match self.stage {
             Stage::Open => Step::Close,
-            Stage::Closed | Stage::HasFooter(_) if self.live().next().is_none() => Step::Remove,
-            Stage::Closed | Stage::HasFooter(_) if self.is_indivisible && self.to_settle.is_empty() => {
-                Step::SettleAll
-            }
-            Stage::Closed | Stage::HasFooter(_) if self.is_indivisible => Step::Settle,
-            Stage::Closed => Step::WriteFooter,
+            _ if self.live().next().is_none() => Step::Remove,
+            _ if self.is_indivisible && self.to_settle.is_empty() => Step::SettleAll,
+            _ if self.is_indivisible => Step::Settle,
+            Stage::Closed | Stage::FooterPending(_) => Step::WriteFooter,
             Stage::HasFooter(_) => Step::Erase,
         }
     }
@@ -52,10 +50,14 @@ impl SharedFile {
         }
     }
 
+    const fn awaits_footer(&self) -> bool {
+        matches!(self.stage, Stage::Closed | Stage::FooterPending(_))
+    }
+
     fn due_step(&self, now: Duration, ticks: u64) -> Option<Step> {
         let is_empty = self.bytes.live == 0 && self.stage != Stage::Open;
         let is_due = self.erase_at.is_some_and(|time| time <= now);
-        if self.stage == Stage::Closed || is_empty || is_due || !self.to_settle.is_empty() {
+        if self.awaits_footer() || is_empty || is_due || !self.to_settle.is_empty() {
             return self.step_to_free();
         }
         self.unmark_at.filter(|tick| *tick <= ticks).map(|_| Step::Unmark)
@@ -75,8 +77,8 @@ impl Index {
         // Most files die as a whole if their logs are given time, and that is much cheaper than punching.
         let is_wasteful = bytes.dead > (bytes.live / 8 + sizes.shared_file).min(spare / 4);
         removal
-            .or_else(|| is_wasteful.then(|| self.plan_freeing()).flatten())
             .or_else(|| due().next())
+            .or_else(|| is_wasteful.then(|| self.plan_freeing()).flatten())
             .or_else(|| self.plan_fewer_slices(sizes.slices))
     }
 
@@ -84,7 +86,7 @@ impl Index {
     pub(crate) fn plan_freeing(&self) -> Option<(u64, Step)> {
         let files = self
             .workable()
-            .filter(|file| file.erase_at.is_some() || file.stage == Stage::Closed);
+            .filter(|file| file.erase_at.is_some() || file.awaits_footer());
         let steps = files.filter_map(|file| Some((file, file.step_to_free()?)));
         let (file, step) = steps.max_by_key(|(file, _)| file.bytes.dead)?;
         Some((file.name.number, step))

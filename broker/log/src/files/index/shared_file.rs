@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use super::SharedBytes;
+use crate::base::sizes::Sizes;
 use crate::formats::{
     hard_state::HardStateEntry,
     paths::ShardKey,
@@ -19,6 +20,8 @@ pub(crate) enum Stage {
     Open,
     /// Only memory has its tables. The remains of a failed commit may follow its entries.
     Closed,
+    /// Its footer is synced, but the file may not end with it yet.
+    FooterPending(States),
     HasFooter(States),
 }
 
@@ -52,6 +55,8 @@ pub(crate) struct SharedFile {
     pub(crate) has_unlisted: bool,
     /// The tick from which on its marker may be removed. `None` if it has none, or is open.
     pub(crate) unmark_at: Option<u64>,
+    /// Whether all of it was read ahead for settling.
+    pub(crate) is_prefetched: bool,
     /// Whether work on it has failed since the last tick.
     pub(crate) is_paused: bool,
 }
@@ -74,6 +79,7 @@ impl SharedFile {
             erase_at: None,
             has_unlisted: false,
             unmark_at: None,
+            is_prefetched: false,
             is_paused: false,
         }
     }
@@ -90,13 +96,14 @@ impl SharedFile {
     }
 
     /// Chooses the slices that are settled: those with small extents, because they read slowly and keep more space than they need.
-    pub(crate) fn close(&mut self, end: u64, smallest_extent: u64) {
+    /// A file with little data is not worth its place in the index, and is settled as a whole.
+    pub(crate) fn close(&mut self, end: u64, sizes: &Sizes) {
         self.stage = Stage::Closed;
         self.end = end;
         let is_scattered =
-            |slice: &&Slice| slice.bytes() < smallest_extent.saturating_mul(slice.extents.into());
+            |slice: &&Slice| slice.bytes() < sizes.smallest_extent.saturating_mul(slice.extents.into());
         self.to_settle = self.live().filter(is_scattered).map(|slice| slice.id).collect();
-        if self.is_indivisible {
+        if self.is_indivisible || self.bytes.live < (sizes.shared_file / 16).min(1 << 20) {
             self.settle_all();
         }
     }
@@ -108,12 +115,18 @@ impl SharedFile {
 
     /// Takes the tables of the slices that the footer lists, and drops them from memory.
     pub(crate) fn take_footer(&mut self, footer: Footer) {
-        self.stage = Stage::HasFooter(footer.states);
+        self.stage = Stage::FooterPending(footer.states);
         self.hard_states = HardStatesIn::None;
         for listed in footer.slices {
             if let Ok(at) = self.position(listed.id) {
                 (self.slices[at].table, self.slices[at].slot) = (listed.table, listed.slot);
             }
+        }
+    }
+
+    pub(crate) const fn finish_footer(&mut self) {
+        if let Stage::FooterPending(states) = self.stage {
+            self.stage = Stage::HasFooter(states);
         }
     }
 
@@ -127,8 +140,7 @@ impl SharedFile {
                 self.slices[at].table = slice.table;
             }
         }
-        self.has_unlisted = true;
-        self.erase_by(Duration::ZERO);
+        self.note_unlisted();
         // The tables would stay in memory otherwise.
         self.settle_all();
     }
@@ -155,7 +167,13 @@ impl SharedFile {
         !self.has_footer() || self.has_unlisted || (self.erase_at.is_some() && has_dead())
     }
 
-    pub(crate) fn erase_by(&mut self, time: Duration) {
+    /// The file may have dead bytes that no slice describes. They are erased at once.
+    pub(crate) fn note_unlisted(&mut self) {
+        self.has_unlisted = true;
+        self.erase_by(Duration::ZERO);
+    }
+
+    fn erase_by(&mut self, time: Duration) {
         self.erase_at = Some(self.erase_at.map_or(time, |earlier| earlier.min(time)));
     }
 
@@ -181,6 +199,12 @@ impl SharedFile {
         self.slices.shrink_to_fit();
         self.to_settle.shrink_to_fit();
         self.has_unlisted = false;
+        // The footer keeps the tables of erased slices, which must not outweigh what is left.
+        if let Stage::HasFooter(states) = self.stage
+            && self.bytes.live < (self.end / 16).max(8 * states.at.saturating_sub(self.end))
+        {
+            self.settle_all();
+        }
         self.bytes.dead = self
             .slices
             .iter()

@@ -4,17 +4,27 @@
 //! That release replays each file named `journal-kept-*` at its start, and shared files have the entries of its journal. So a held file
 //! only has that name, no padding and no footer. Without a footer all its slices are settled, and it is removed.
 
-use std::io;
+use std::{io, sync::atomic::Ordering::Relaxed};
 
 use crate::{
     files::disk::Disk,
     formats::{frame::FramedBatch, paths::ShardKey},
 };
 
-/// Release 0.7.0 drops the entries of a segment that has no file. A segment's name proves that all earlier batches are synced, so a
-/// batch that begins a segment must be the first of its log in the commit.
-pub(super) fn create_segments(disk: &Disk, batches: &[FramedBatch]) -> io::Result<()> {
-    let mut first_batches = batches.iter().filter(|framed| framed.location.position == 0);
-    first_batches
-        .try_for_each(|framed| disk.create_segment(ShardKey::of(&framed.batch), framed.location.segment))
+impl Disk {
+    pub(crate) fn is_held(&self) -> bool {
+        !self.journal.is_finalized.load(Relaxed)
+    }
+
+    /// Release 0.7.0 drops the entries of a segment that has no file. A segment's name proves that all earlier batches are synced, so only
+    /// the first batch of a log in a commit may begin one.
+    pub(crate) fn prepare_held_commit(&self, of_one_log: &[FramedBatch]) -> io::Result<()> {
+        match of_one_log
+            .first()
+            .filter(|first| first.location.position == 0 && self.is_held())
+        {
+            Some(first) => self.create_segment(ShardKey::of(&first.batch), first.location.segment),
+            None => Ok(()),
+        }
+    }
 }

@@ -268,9 +268,15 @@ impl OpenFile {
         }
     }
 
-    /// Gives the room back, which the next file may need. An error is ignored: writing the footer does that too.
+    /// Records where the entries end. Logs go on in the next file, so damage to the last commit must not look like a torn write. An
+    /// error is ignored, because the footer will say the same.
     pub(super) fn finish(&mut self) {
         self.record_progress();
+        self.file.sync().ok();
+    }
+
+    /// Gives the room back, which the next file may need. No commit may have failed. An error is ignored: the footer does that too.
+    pub(super) fn trim(&self) {
         self.file.truncate(self.length - self.room()).ok();
     }
 }

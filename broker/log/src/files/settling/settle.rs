@@ -3,10 +3,9 @@
 use std::{
     io::{self, ErrorKind, IoSlice},
     sync::atomic::Ordering::Relaxed,
-    time::Duration,
 };
 
-use super::Durable;
+use super::{Durable, ERASURE_DELAY};
 use crate::{
     base::machine::{Access, File, if_found, is_resource_exhausted},
     files::{disk::Disk, store::read_rows},
@@ -50,21 +49,23 @@ impl Disk {
         Ok(())
     }
 
-    /// If most of a file is settled, reads all of it in order, and not each small extent by itself. Returns whether it does.
+    /// If much of a file is settled, reads all of it in order, and not each small extent by itself. Returns whether it does.
     fn prefetch_whole(&self, name: FileName) -> bool {
-        let found = self.inspect(name.number, |file| {
+        let (mut is_prefetched, mut end) = (false, None);
+        self.store.index().change(name.number, |file| {
             let chosen = file.to_settle.iter().filter_map(|id| file.slice(*id));
-            let bytes = chosen.map(Slice::bytes).sum::<u64>() + file.bytes.dead;
-            (bytes > file.bytes.live / 2).then_some((file.end, file.bytes.dead == 0))
+            if !file.is_prefetched && chosen.map(Slice::bytes).sum::<u64>() > file.end / 4 {
+                (file.is_prefetched, end) = (true, Some(file.end));
+            }
+            is_prefetched = file.is_prefetched;
         });
-        let Some((end, is_first_step)) = found.flatten() else {
-            return false;
-        };
         // An error is ignored: the copy meets it too.
-        if is_first_step && let Ok(file) = self.machine.open(&name.path(&self.root), Access::Read) {
+        if let Some(end) = end
+            && let Ok(file) = self.machine.open(&name.path(&self.root), Access::Read)
+        {
             file.prefetch(0, end);
         }
-        true
+        is_prefetched
     }
 
     /// Settles one slice, unless it is dead. Returns its length.
@@ -106,7 +107,8 @@ impl Disk {
                 .is_err_and(|error| error.kind() == ErrorKind::NotFound)
             && if_found(self.machine.list(&shard.folder(&self.root)))?.is_none();
         let was_live = if copied.is_ok() || is_orphan {
-            self.store.index().kill(name.number, id, Duration::ZERO)
+            let erase_at = self.machine.monotonic_time() + ERASURE_DELAY;
+            self.store.index().kill(name.number, id, erase_at)
         } else {
             self.store.index().is_live(name.number, id)
         };

@@ -39,6 +39,11 @@ pub(crate) struct States {
 }
 
 impl States {
+    /// Where the footer ends.
+    pub(crate) const fn footer_end(self) -> u64 {
+        self.at + EMPTY_LEN + (self.count as u64 - 1) * SLICE_LEN
+    }
+
     /// The bytes that make the slices in `slots` live, and give all others the state `others`.
     pub(crate) fn encode(self, slots: impl Iterator<Item = u32>, others: State) -> Vec<u8> {
         let mut bytes = vec![others as u8; self.count];
@@ -180,7 +185,7 @@ fn decode_record(mut record: &[u8], slot: u32, table_at: &mut u64) -> Option<Sli
     let [extents, length, checksum] = [(); 3].map(|()| record.get_u32_le());
     let at = *table_at;
     *table_at = at.checked_add(length.into())?;
-    (start <= end && end <= u32::MAX.into()).then_some(Slice {
+    (start < end && end <= u32::MAX.into()).then_some(Slice {
         id: (shard, Offset(base)),
         positions: start..end,
         offsets: Offset(from)..Offset(to),

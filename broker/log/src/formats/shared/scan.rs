@@ -92,7 +92,7 @@ pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Sca
         } else {
             consecutive
         },
-        torn_to: cursor.claimed_to,
+        torn_to: cursor.claimed_to.max(end + TAIL),
         had_footer: synced_to == STOPPED,
         fault,
         old_damage,

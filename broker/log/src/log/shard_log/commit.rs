@@ -1,9 +1,6 @@
 //! The group commit: the queued batches of all logs and their hard states are written to the journal, and share one sync.
 
-use std::{
-    io, mem,
-    sync::{Arc, atomic::Ordering::Relaxed},
-};
+use std::{io, mem, sync::Arc};
 
 use super::{Queues, ShardLog, ShardState, queues::Waiting, requests::serve_requests};
 use crate::{
@@ -112,7 +109,7 @@ impl ShardLog {
         let _alone = lock(&self.queues.committing);
         while self.shared().inbox.has_batches() {
             let taken = self.take_batches(&mut { self.disk.sizes.largest_commit });
-            if !commit(&self.disk, &self.queues, vec![taken]) {
+            if taken.1.is_empty() || !commit(&self.disk, &self.queues, vec![taken]) {
                 let status = self.status();
                 return Err(io::Error::other(
                     status.failure.or(status.stall_reason).unwrap_or_default(),
@@ -123,12 +120,11 @@ impl ShardLog {
     }
 
     fn take_batches(self: &Arc<Self>, budget: &mut u64) -> (Arc<Self>, Vec<FramedBatch>) {
-        // See `files::journal::held`.
-        let stops_at_segment = !self.disk.journal.is_finalized.load(Relaxed);
-        (
-            Arc::clone(self),
-            self.shared().inbox.take_batches(budget, stops_at_segment),
-        )
+        let mut taken = self.shared().inbox.take_batches(budget, self.disk.is_held());
+        if let Err(error) = self.disk.prepare_held_commit(&taken) {
+            self.put_back(&mem::take(&mut taken), &error);
+        }
+        (Arc::clone(self), taken)
     }
 
     /// Queues the batches of a failed commit again, unless the error ends all writing.

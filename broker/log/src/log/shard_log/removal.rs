@@ -5,11 +5,10 @@ use std::{io, ops::Range, time::Duration};
 use felix_wire::Offset;
 
 use super::{ShardLog, unfinished::READ_BYTES_PER_RUN};
+use crate::files::settling::ERASURE_DELAY;
 use crate::log::{listener::LogListener, segment_age::AgeProbe, segments::Segments};
 
-/// How long the bytes of deleted records may stay in the shared files. Users may delete all the time, so this bounds the extra work.
-const ERASURE_DELAY: Duration = Duration::from_secs(10);
-/// The same for expired records. In this time, most files of a busy volume die as a whole.
+/// How long the bytes of expired records may stay in the shared files. In this time, most files of a busy volume die as a whole.
 const EXPIRED_ERASURE_DELAY: Duration = Duration::from_secs(60);
 
 impl ShardLog {
@@ -99,8 +98,9 @@ impl ShardLog {
         };
         let erase_at = self.disk.machine.monotonic_time() + delay;
         // The slices go first, so that settling does not create the file again.
-        self.disk.store.index().kill_below(self.key, first, erase_at);
-        self.queues.request_settling();
+        if self.disk.store.index().kill_below(self.key, first, erase_at) {
+            self.queues.request_settling();
+        }
         let had_file = self.disk.remove_segment(self.key, base)?;
         self.shared().removing = None;
         Ok(had_file.then_some(base))
