@@ -329,7 +329,8 @@ fn with_ages(disk: &Disk, shard: ShardKey, found: &[(Offset, FileInfo)]) -> io::
         let age = Age::by_wall_time(info.modified, wall_now, now).unwrap_or_else(|| {
             // The file's time lies in the future. Correct it, or each restart would make the segment new again. An error is
             // ignored: the segment is then only kept for longer.
-            disk.open_segment(shard, base, Access::Write)
+            disk.take_out(shard, Location::start_of(base), base.plus(1))
+                .and_then(|()| disk.open_segment(shard, base, Access::Write))
                 .and_then(|file| file.set_modified(wall_now))
                 .ok();
             Age::zero(now)

@@ -115,10 +115,16 @@ impl Index {
         Some((file.name.number, thorough.unwrap_or_else(|| file.step_to_erase())))
     }
 
-    /// The newest files give way. If the oldest did, every byte of a long log would be copied.
+    /// Dead slices go first, and then the newest files. If the oldest did, every byte of a long log would be copied.
     fn plan_fewer_slices(&self, most: usize) -> Option<(u64, Step)> {
         if self.slice_count() <= most {
             return None;
+        }
+        let mut with_dead = self
+            .workable()
+            .filter(|file| file.has_footer() && file.erase_at.is_some());
+        if let Some(erasure) = with_dead.find_map(|file| Some((file.name.number, file.step_to_free()?))) {
+            return Some(erasure);
         }
         let mut files = self
             .workable()

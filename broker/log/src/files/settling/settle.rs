@@ -9,6 +9,7 @@ use super::{Durable, ERASURE_DELAY};
 use crate::{
     base::machine::{Access, File, if_found, is_resource_exhausted},
     files::{disk::Disk, store::read_rows},
+    formats::segment_format::FormatMarker,
     formats::shared::{
         name::FileName,
         slice::{Row, SegmentId, Slice, rows},
@@ -114,6 +115,7 @@ impl Disk {
         };
         if !was_live {
             // Retention has removed the segment meanwhile, and may have missed this file.
+            self.unmark_formats(shard, &[FormatMarker { base, key: None }])?;
             return self.remove_segment(shard, base).map(|_| bytes);
         }
         if !is_orphan {

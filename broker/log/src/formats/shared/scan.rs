@@ -82,8 +82,8 @@ pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Sca
     } else if synced_to == STOPPED {
         Some(Fault::Damaged)
     } else {
-        // Damage that runs from the header over all entries would look like an empty file.
-        let has_hole = has_later_commit || synced_to > end || (end == start && has_lost_second_copy(&header));
+        // Damage that runs from the header over the first entries would look like padding, or like an empty file.
+        let has_hole = has_later_commit || synced_to > end || has_lost_second_copy(&header);
         has_hole.then_some(Fault::DamagedAt(end))
     };
     Ok(Scanned {

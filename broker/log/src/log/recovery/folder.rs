@@ -142,10 +142,13 @@ fn holes(
         for span in spans.get(&base).into_iter().flatten() {
             if own_length <= position {
                 holes.push(offset..span.offsets.start);
+            } else if own_length < span.positions.start {
+                // A repair or a reader finds out where this hole begins.
+                holes.push(Offset(span.offsets.start.0.saturating_sub(1))..span.offsets.start);
             }
             (position, offset) = (position.max(span.positions.end), offset.max(span.offsets.end));
         }
-        known_end = (position > 0 && own_length <= position).then_some(offset);
+        known_end = (own_length <= position).then_some(offset);
     }
     holes.retain(|hole| !hole.is_empty());
     holes
