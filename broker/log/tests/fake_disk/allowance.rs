@@ -63,7 +63,7 @@ fn bytes_beside_the_records_put_off_retention_by_size_but_not_by_age() {
     broker.volume().open(&log);
     for entry in &shard.clients().model.entries {
         let append = || {
-            let slot = log.reserve_for(&entry.batch, BatchKind::Records);
+            let slot = log.reserve(entry.batch.len(), BatchKind::Records);
             slot.map(|slot| slot.append(entry.batch.clone()))
         };
         assert!((0..5).any(|_| append().inspect_err(|_| broker.settle()).is_ok()));

@@ -138,8 +138,24 @@ impl Broker {
 
     pub(crate) fn restart(&mut self, ending: ProcessExit) {
         self.end(ending);
+        self.resume();
+    }
+
+    /// Starts a process, and recovers its logs.
+    pub(crate) fn resume(&mut self) {
         assert!(self.start());
         self.settle();
+    }
+
+    /// Like [`Self::resume`] with a planned fault, and returns whether a process runs. An exhausted resource only delays that.
+    pub(crate) fn try_resume(&mut self) -> bool {
+        while !self.start() {
+            if self.machine.state().has_crashed {
+                return false;
+            }
+        }
+        self.settle();
+        true
     }
 
     /// Creates a stream, unless the disk fails.

@@ -54,8 +54,7 @@ fn work(broker: &mut Broker) {
 #[test]
 fn the_logs_resume_after_exhaustion_at_any_call() {
     let sizes = Sizes {
-        journal_file: 4000,
-        open_segments: 1,
+        shared_file: 10_000,
         ..SIZES
     };
     for call in 0.. {
@@ -89,7 +88,7 @@ fn a_stalled_log_refuses_records_and_names_the_file() {
     assert!(publish(&broker, 0..1, SMALL));
     exhaust(
         &broker,
-        ("sync", ".log"),
+        ("sync", "shared"),
         0,
         FaultKind::Exhausted(Resource::Memory, u32::MAX),
     );
@@ -98,23 +97,8 @@ fn a_stalled_log_refuses_records_and_names_the_file() {
     assert!(!broker.flush());
     let status = broker.shards[0].log.status();
     assert_eq!((status.state, status.failure), (ShardState::Full, None));
-    let segment = format!("cannot sync logs/{}/{:020}.log", broker.shards[0].key, 0);
-    assert!(status.stall_reason.unwrap().starts_with(&segment));
-}
-
-#[test]
-fn open_segments_are_closed_when_files_run_out() {
-    let broker = broker(2 * SIZES.open_segments as u32, SIZES);
-    assert!(publish(&broker, 0..SIZES.open_segments - 1, SMALL));
-    let open = broker.machine.state().open_files;
-    broker.machine.state().file_limit = open;
-    let all = broker.shards.len();
-    publish(&broker, 0..all, LARGE);
-    assert!((0..all).any(|_| {
-        broker.tick_after(Duration::from_secs(1));
-        broker.flush()
-    }));
-    assert!(broker.machine.state().exhausted_calls > 0);
+    let reason = status.stall_reason.unwrap();
+    assert!(reason.starts_with("cannot sync logs/shared"), "{reason}");
 }
 
 #[test]
@@ -122,11 +106,12 @@ fn an_operation_is_timed_but_not_the_wait_for_it() {
     let broker = broker(1, SIZES);
     let log = broker.shards[0].log.clone();
     let machine = broker.machine.clone();
+    assert!(publish(&broker, 0..1, SMALL));
     broker.shards[0].produce(0, vec![SMALL]);
     broker.shards[0].send(0, BatchKind::Records, false);
     machine.state().pass(HOUR);
     assert_eq!(
-        (log.write_slot_time(), log.longest_operation()),
+        (log.commit_time(), log.longest_operation()),
         (HOUR, Duration::ZERO)
     );
     let seen = Arc::new(Mutex::new(Vec::new()));
@@ -136,11 +121,8 @@ fn an_operation_is_timed_but_not_the_wait_for_it() {
         machine.state().pass(2 * HOUR);
         times.lock().unwrap().push(timed.longest_operation());
     }));
-    assert!(broker.volume().step(Worker::Segments));
+    assert!(broker.volume().step(Worker::Journal));
     broker.machine.state().meanwhile = None;
     assert_eq!(seen.lock().unwrap()[..2], [2 * HOUR; 2]);
-    assert_eq!(
-        (log.write_slot_time(), log.longest_operation()),
-        Default::default()
-    );
+    assert_eq!((log.commit_time(), log.longest_operation()), Default::default());
 }

@@ -1,38 +1,50 @@
 //! Tests of how the format of a segment is found when its beginning is damaged: with its marker, without one as release 0.3.0
 //! leaves it, and with a stale one after a rollback.
 
-use std::ops::Range;
+use std::{ops::Range, sync::Arc};
 
-use felix_log::{Finding, OFFSET_JUMP, Retention, ShardState, Sizes, check};
+use felix_log::{Finding, OFFSET_JUMP, Retention, Sizes, check};
 use felix_wire::Offset;
 
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
-    direct::{files, forged_header, is_direct_segment, publish_large},
     file_system::{BLOCK, Loss},
     machine::{Fault, FaultKind, Resource},
-    scenarios::{HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, fail, is_kept_after, publish, read_all},
+    old_volume::{
+        OldSegment::{Direct, Plain},
+        header_copy,
+    },
+    scenarios::{
+        HOUR, LARGE, POWER_LOSS, SETTLING, SMALL, broker, fail, is_kept_after, publish, publish_large,
+        read_all,
+    },
+    stored::{files, write},
 };
 
 const LONG_SEGMENTS: Sizes = Sizes {
     smallest_segment: 20_000,
     largest_segment: 20_000,
-    smallest_reservation: 20_000,
-    largest_reservation: 20_000,
-    ..SIZES
+    ..SETTLING
 };
 /// The first offset of the direct segment of [`with_direct_segment`].
-const BASE: u64 = 9;
+const BASE: u64 = 2;
 
-/// A log whose last segment is a direct one with these records, which no hard state covers. Each large one takes a block.
+/// A killed broker whose last segment is a direct one with a large record and these, which no hard state covers. Each large one takes a
+/// block.
 fn with_direct_segment(lengths: &[usize]) -> Broker {
     let mut broker = broker(1, LONG_SEGMENTS);
-    broker.allow_direct_segments();
     publish_large(&broker, BASE as usize + 1);
     assert!(lengths.iter().all(|length| publish(&broker, 0..1, *length)));
-    let (path, bytes) = last_segment(&broker);
-    assert!(path.ends_with(&format!("0{BASE}.log")) && is_direct_segment(&bytes));
+    broker.end_as_old_release(&[Plain(0), Direct(BASE)], ProcessExit::Kill);
+    broker
+}
+
+/// A stopped broker with three segments, of which the last two are direct ones.
+fn with_three_segments() -> Broker {
+    let mut broker = broker(1, LONG_SEGMENTS);
+    publish_large(&broker, 4);
+    broker.end_as_old_release(&[Plain(0), Direct(1), Direct(2)], ProcessExit::Stop);
     broker
 }
 
@@ -51,7 +63,12 @@ fn remove_markers(broker: &Broker) {
 }
 
 fn findings(broker: &Broker) -> Vec<Finding> {
-    let logs = check(&broker.machine, ROOT.as_ref(), broker.catalogue.keys().copied()).unwrap();
+    let logs = check(
+        Arc::new(broker.machine.clone()),
+        ROOT.as_ref(),
+        broker.catalogue.keys().copied(),
+    )
+    .unwrap();
     let findings = logs.flat_map(|log| log.unwrap().findings);
     findings
         .filter(|finding| !matches!(finding, Finding::IncompleteWrite(_)))
@@ -76,7 +93,6 @@ fn damaged_after_start(broker: &mut Broker, first: u64) -> Vec<Range<u64>> {
 #[test]
 fn a_lost_header_costs_no_record_and_is_written_again() {
     let mut broker = with_direct_segment(&[LARGE, SMALL, LARGE]);
-    broker.end(ProcessExit::Kill);
     let (path, before) = last_segment(&broker);
     damage(&broker, &path, &Corruption::Zeros(0..2 * BLOCK));
     assert_eq!(findings(&broker), [Finding::DamagedHeader(Offset(BASE))]);
@@ -99,7 +115,6 @@ fn damage_that_runs_from_the_header_into_the_batches_is_no_torn_write() {
         (Corruption::TruncatedAt(BLOCK + 100), jumped),
     ] {
         let mut broker = with_direct_segment(&[LARGE; 2]);
-        broker.end(ProcessExit::Kill);
         damage(&broker, &last_segment(&broker).0, &corruption);
         assert_eq!(findings(&broker).contains(&Finding::UnknownEnd), end == jumped);
         let damaged = damaged_after_start(&mut broker, BASE);
@@ -111,11 +126,12 @@ fn damage_that_runs_from_the_header_into_the_batches_is_no_torn_write() {
 
 #[test]
 fn an_intact_batch_after_a_lost_header_stays_although_nothing_proves_the_hole_before_it() {
-    let mut broker = with_direct_segment(&[]);
+    let mut broker = broker(1, LONG_SEGMENTS);
+    publish_large(&broker, BASE as usize + 1);
     // Both are stamped before either is synced.
     (0..2).for_each(|_| broker.shards[0].produce(0, vec![LARGE]));
     assert!(broker.flush());
-    broker.end(ProcessExit::Kill);
+    broker.end_as_old_release(&[Plain(0), Direct(BASE)], ProcessExit::Kill);
     damage(
         &broker,
         &last_segment(&broker).0,
@@ -129,7 +145,6 @@ fn an_intact_batch_after_a_lost_header_stays_although_nothing_proves_the_hole_be
 fn a_lost_header_without_a_marker_leaves_a_gap_and_no_offset_is_used_again() {
     for lengths in [[LARGE, LARGE], [SMALL, LARGE], [LARGE, SMALL]] {
         let mut broker = with_direct_segment(&lengths);
-        broker.end(ProcessExit::Kill);
         remove_markers(&broker);
         damage(
             &broker,
@@ -144,11 +159,9 @@ fn a_lost_header_without_a_marker_leaves_a_gap_and_no_offset_is_used_again() {
 
 #[test]
 fn a_start_gives_each_segment_its_marker() {
-    let mut broker = with_direct_segment(&[]);
-    publish_large(&broker, 8);
+    let mut broker = with_three_segments();
     let markers = files(&broker, "/format");
     assert_eq!(markers.len(), 3);
-    broker.end(ProcessExit::Kill);
     remove_markers(&broker);
     // The second copy of the header is enough for that.
     damage(&broker, &last_segment(&broker).0, &Corruption::Zeros(0..BLOCK));
@@ -162,15 +175,12 @@ fn a_record_that_looks_like_a_header_hides_no_other_record() {
     for has_marker in [true, false] {
         let mut broker = broker(1, LONG_SEGMENTS);
         publish_large(&broker, 8);
-        broker.end(ProcessExit::Kill);
+        broker.end_as_old_release(&[Plain(0)], ProcessExit::Kill);
         if !has_marker {
             remove_markers(&broker);
         }
         let path = last_segment(&broker).0;
-        let mut state = broker.machine.state();
-        let inode = state.files.names[&path];
-        state.files.inodes[inode].write(BLOCK, &forged_header());
-        drop(state);
+        write(&broker, &path, BLOCK, &header_copy(0, BLOCK));
         damage(&broker, &path, &Corruption::Zeros(0..1));
         let damaged = damaged_after_start(&mut broker, 0);
         assert_eq!(damaged[0], 0..2);
@@ -199,8 +209,8 @@ fn a_marker_that_a_rollback_has_left_stale_is_replaced() {
 }
 
 #[test]
-fn a_log_opens_without_space_for_its_marker_and_takes_records_once_it_has_one() {
-    let mut broker = broker(1, SIZES);
+fn a_log_opens_without_space_for_its_marker_and_is_settled_once_it_has_one() {
+    let mut broker = broker(1, SETTLING);
     publish_large(&broker, 1);
     broker.end(ProcessExit::Stop);
     remove_markers(&broker);
@@ -213,17 +223,18 @@ fn a_log_opens_without_space_for_its_marker_and_takes_records_once_it_has_one() 
     assert!(broker.start());
     broker.settle();
     read_all(&broker);
-    assert!(!publish(&broker, 0..1, LARGE) && broker.shards[0].log.state() == ShardState::Full);
+    publish_large(&broker, 7);
+    assert_eq!(broker.volume().journal_status().settled_bytes, 0);
     broker.end_exhaustion();
-    assert!(broker.flush());
+    assert!(broker.volume().journal_status().settled_bytes > 0);
     broker.end(POWER_LOSS);
-    assert_eq!(files(&broker, "/format").len(), 1);
+    assert_eq!(files(&broker, "/format1-0").len(), 1);
 }
 
 #[test]
 fn retention_removes_the_markers_of_several_segments_with_one_listing() {
-    let broker = with_direct_segment(&[]);
-    publish_large(&broker, 8);
+    let mut broker = with_three_segments();
+    broker.resume();
     assert_eq!(files(&broker, "/format").len(), 3);
     broker.machine.state().fault = Some(Fault {
         operation: "list",

@@ -64,6 +64,7 @@ struct Disk {
 }
 
 impl Disk {
+    /// The space for settling is free too.
     fn with_free(bytes: u64) -> Self {
         let sizes = Sizes {
             margin: MARGIN,
@@ -88,7 +89,7 @@ impl Disk {
         });
         broker.settle();
         let used = broker.machine.state().files.used();
-        broker.machine.state().capacity = used + bytes;
+        broker.machine.state().capacity = used + SIZES.shared_file + bytes;
         Self { broker, shards }
     }
 
@@ -148,7 +149,7 @@ impl Disk {
 
     fn free(&self) -> u64 {
         let state = self.broker.machine.state();
-        state.capacity - state.files.used()
+        state.capacity - state.files.used() - SIZES.shared_file
     }
 
     /// A volume on which the first log has written its next snapshot into the space that was kept for it.
@@ -161,7 +162,7 @@ impl Disk {
     }
 
     fn kept_beside_margin(&self) -> u64 {
-        self.broker.volume().kept_bytes(u64::MAX) - MARGIN
+        self.broker.volume().kept_bytes(u64::MAX) - MARGIN - SIZES.shared_file
     }
 }
 

@@ -133,12 +133,19 @@ pub(crate) struct State {
     pub(crate) meanwhile: Option<Arc<dyn Fn() + Send + Sync>>,
     /// Whether each operation is printed.
     pub(crate) traces: bool,
+    /// If this is set, it collects the name and the path of each operation.
+    pub(crate) operations: Option<Vec<(String, String)>>,
     dice: Dice,
 }
 
 impl State {
     pub(crate) fn lose_power(&mut self, loss: Loss) {
         self.files.lose_power(loss, &mut self.dice);
+    }
+
+    /// Lets the repetitions of a scenario lose different pages.
+    pub(crate) fn reseed(&mut self, seed: u64) {
+        self.dice = Dice::new(seed ^ self.dice.any());
     }
 
     pub(crate) fn pass(&mut self, time: Duration) {
@@ -157,6 +164,9 @@ impl State {
         }
         if self.traces {
             println!("    {operation} {path}");
+        }
+        if let Some(operations) = &mut self.operations {
+            operations.push((operation.to_owned(), path.to_owned()));
         }
         let counts = |fault: &&mut Fault| operation.starts_with(fault.operation) && path.contains(fault.path);
         let Some(fault) = self.fault.as_mut().filter(counts) else {
@@ -267,6 +277,7 @@ impl FakeMachine {
             file_limit: usize::MAX,
             meanwhile: None,
             traces: false,
+            operations: None,
             dice: Dice::new(seed),
         })))
     }

@@ -4,16 +4,20 @@
 use std::{io, time::Duration};
 
 use felix_log::{BatchKind, Export, Import, Retention, Sizes, Worker};
+use memchr::memmem;
 
 use crate::{
     broker::{Broker, ProcessExit},
     dice::Dice,
     file_system::Loss,
     machine::{FakeMachine, Fault, FaultKind, Resource, VOLUME},
+    old_volume::OldSegment::Direct,
     scenarios::{
-        HOUR, LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish, read_all, with_closed_segment,
+        HOUR, LARGE, POWER_LOSS, SETTLING, SHARING, SIZES, SMALL, broker, is_kept_after, publish,
+        publish_large, read_all, with_closed_segment,
     },
     shard::PRODUCERS,
+    stored::{batches, damaged, files, write},
 };
 
 fn empty_broker(seed: u64, sizes: Sizes) -> Broker {
@@ -39,7 +43,7 @@ fn copy(source: &Broker, target: &Broker, mut meanwhile: impl FnMut()) -> io::Re
     Ok(())
 }
 
-/// Switches the shard over to `target`, as brokers do after the catalogue has changed. The source's journal keeps its entries.
+/// Switches the shard over to `target`, as brokers do after the catalogue has changed.
 fn switch(source: &mut Broker, target: &mut Broker) {
     let (key, clients) = source.catalogue.first_key_value().unwrap();
     let key = *key;
@@ -65,7 +69,7 @@ fn work(broker: &Broker, dice: &mut Dice) {
             0 => broker.shards[0].produce(producer, vec![dice.pick(&[SMALL, SMALL, LARGE])]),
             1 | 2 => broker.shards[0].send(producer, BatchKind::Records, dice.one_in(2)),
             3 => broker.tick_after(Duration::ZERO),
-            _ => drop(broker.step(dice.pick(&Worker::ALL), dice)),
+            _ => drop(broker.volume().step(dice.pick(&Worker::ALL))),
         }
     }
 }
@@ -74,15 +78,10 @@ fn work(broker: &Broker, dice: &mut Dice) {
 fn a_log_that_moves_under_load_keeps_each_record_once() {
     let mut done = 0;
     let mut cancelled = 0;
-    let mut direct_writes = 0;
     for seed in 0..50 {
         let dice = &mut Dice::new(seed);
         let mut source = empty_broker(seed, SIZES);
         let mut target = empty_broker(!seed, SIZES);
-        if seed % 2 == 1 {
-            source.allow_direct_segments();
-            target.allow_direct_segments();
-        }
         source.create(
             1,
             Retention {
@@ -128,9 +127,7 @@ fn a_log_that_moves_under_load_keeps_each_record_once() {
             assert!(source.flush(), "seed {seed}");
             read_all(&source);
         }
-        direct_writes += source.machine.state().direct_writes;
     }
-    assert!(direct_writes > 0);
     assert!(done > 150 && cancelled > 50, "{done} and {cancelled}");
 }
 
@@ -143,20 +140,39 @@ fn a_segment_keeps_its_age_over_a_move() {
 }
 
 #[test]
-fn damage_moves_along_unless_the_journal_has_the_batch() {
-    for (length, damaged) in [(LARGE, 1), (SMALL, 0)] {
-        let source = with_closed_segment(length);
-        assert!(publish(&source, 0..1, length));
+fn damage_moves_along_from_a_shared_file_and_from_a_segment() {
+    for sizes in [SHARING, SETTLING] {
+        let mut source = broker(1, sizes);
+        publish_large(&source, 2);
+        source.restart(ProcessExit::Stop);
         source.shards[0].clients().model.entries[0].is_flipped = true;
-        let mut state = source.machine.state();
-        let inode = state.files.names[&format!("logs/{}/{:020}.log", source.shards[0].key, 0)];
-        state.files.inodes[inode].cached[165] ^= 1;
-        drop(state);
+        let first = batches(&source, 0).remove(0);
+        for (path, bytes) in files(&source, "") {
+            if let Some(at) = memmem::find(&bytes, first.bytes()) {
+                write(&source, &path, at + 145, &[0xff]);
+            }
+        }
         let target = moved(source);
         read_all(&target);
-        assert_eq!(target.shards[0].log.status().damaged.len(), damaged);
-        assert_eq!(moved(target).shards[0].log.status().damaged.len(), damaged);
+        assert_eq!(damaged(&target, 0), [(0, 1)]);
+        assert_eq!(damaged(&moved(target), 0), [(0, 1)]);
     }
+}
+
+#[test]
+fn direct_segments_move_with_the_slices_after_them() {
+    let mut source = broker(1, SIZES);
+    assert!(
+        [LARGE, SMALL, LARGE, LARGE, SMALL]
+            .into_iter()
+            .all(|length| publish(&source, 0..1, length))
+    );
+    source.end_as_old_release(&[Direct(0), Direct(3)], POWER_LOSS);
+    source.resume();
+    publish_large(&source, 2);
+    let target = moved(moved(source));
+    publish_large(&target, 1);
+    read_all(&target);
 }
 
 #[test]

@@ -1,14 +1,18 @@
 //! A log without a core or a model, to which a test appends batches of any kind.
 
-use std::sync::{
-    Arc, Mutex,
-    atomic::{AtomicU64, Ordering::Relaxed},
+use std::{
+    ops::Range,
+    sync::{
+        Arc, Mutex,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
 };
 
 use bytes::BytesMut;
 use crc_fast::CrcAlgorithm;
 use felix_log::{
-    BatchKind, End, Export, Import, LogListener, Machine, Replayed, Retention, ShardKey, ShardLog, Sizes,
+    BatchKind, End, Export, Import, LogListener, Machine, Read, Reader, Replayed, Retention, ShardKey,
+    ShardLog, Sizes,
 };
 use felix_wire::{Batch, BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
 
@@ -92,7 +96,7 @@ impl PlainLog {
     }
 
     /// The batch is synced once the broker has settled.
-    pub(crate) fn append(&mut self, batch: IncomingBatch) {
+    pub(crate) fn append(&mut self, batch: IncomingBatch) -> Batch {
         let append_time = self.broker.machine.wall_time();
         let batch = batch.stamp(&Stamp {
             incarnation: KEY.incarnation,
@@ -106,6 +110,22 @@ impl PlainLog {
             permit.map(|permit| permit.append(batch.clone()))
         };
         assert!((0..5).any(|_| append().inspect_err(|_| self.broker.settle()).is_ok()));
+        batch
+    }
+
+    /// All batches of a log that has no gap.
+    pub(crate) fn read_all(&self) -> Vec<Batch> {
+        let Range { mut start, end } = self.log.status().offsets;
+        let mut reader = Reader::new(self.log.clone());
+        let mut all = Vec::new();
+        while start < end {
+            let Read::Batches(batches) = reader.read(start, 1 << 20).unwrap() else {
+                panic!("a gap at {start:?}");
+            };
+            start = batches.last().unwrap().next_offset();
+            all.extend(batches);
+        }
+        all
     }
 
     /// The log learns of it at its next tick. A restart or a move forgets it.

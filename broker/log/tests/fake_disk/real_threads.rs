@@ -14,8 +14,6 @@ use felix_log::{
 };
 use felix_wire::{Batch, BatchBuilder, Incarnation, IncomingBatch, Nanos, Offset, Origin, ShardId, Stamp};
 
-use crate::direct::is_direct_segment;
-
 const KEY: ShardKey = ShardKey {
     incarnation: Incarnation(1),
     shard: ShardId(0),
@@ -89,7 +87,7 @@ fn open(root: &Path) -> (Volume, Arc<ShardLog>, Arc<Listener>) {
     };
     let volume = Volume::new(config).unwrap();
     let listener = Arc::new(Listener::default());
-    volume.allow_direct_segments();
+    volume.finalize();
     volume.create(KEY.incarnation, [0]).unwrap();
     let retention = Retention {
         age: Duration::MAX,
@@ -105,7 +103,7 @@ fn open(root: &Path) -> (Volume, Arc<ShardLog>, Arc<Listener>) {
     (volume, log, listener)
 }
 
-/// Some batches go through the journal, and some exceed the buffer for `O_DIRECT`.
+/// Some batches go through the page cache, and some exceed the buffer for `O_DIRECT`.
 fn batch(offset: u64) -> Batch {
     let length = match offset % 25 {
         24 => 1_045_000,
@@ -152,6 +150,6 @@ fn a_busy_log_keeps_what_it_has_confirmed() {
         );
     }
     drop(volume);
-    let mut files = fs::read_dir(folder.path().join(KEY.to_string())).unwrap();
-    assert!(files.any(|file| is_direct_segment(&fs::read(file.unwrap().path()).unwrap())));
+    let mut files = fs::read_dir(folder.path()).unwrap();
+    assert!(files.any(|file| file.unwrap().file_name().to_str().unwrap().starts_with("shared-")));
 }

@@ -30,7 +30,7 @@ fn the_last_removed_record_is_known_after_restarts_and_moves() {
         let mut ends = vec![Offset::ZERO];
         for _ in 0..100 {
             match dice.below(16) {
-                0..6 => plain.append(IncomingBatch::control(Nanos(1), b"leader", b"").unwrap()),
+                0..6 => drop(plain.append(IncomingBatch::control(Nanos(1), b"leader", b"").unwrap())),
                 6..9 => {
                     plain.append(records(2, 10));
                     ends.push(plain.end);

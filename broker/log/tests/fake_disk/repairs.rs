@@ -10,34 +10,33 @@ use crate::{
     dice::Dice,
     file_system::{BLOCK, Loss},
     machine::{Fault, FaultKind},
-    scenarios::{LARGE, POWER_LOSS, SIZES, SMALL, broker, is_kept_after, publish},
+    old_volume::OldSegment::{Direct, Plain},
+    scenarios::{LARGE, POWER_LOSS, SETTLING, SHARING, SIZES, SMALL, broker, is_kept_after, publish},
+    stored::{files, write},
 };
 
 const RECORDS: u64 = 20;
 const END: Offset = Offset(RECORDS);
 
 fn replicas() -> [Broker; 3] {
-    replicas_with(false)
+    replicas_with(SETTLING, false)
 }
 
-fn replicas_with(direct_segments: bool) -> [Broker; 3] {
-    [8000, 5000, 50_000].map(|bytes| {
-        let mut replica = broker(
-            1,
-            Sizes {
-                smallest_segment: bytes,
-                largest_segment: if direct_segments { 50_000 } else { bytes },
-                ..SIZES
-            },
-        );
-        if direct_segments {
-            replica.allow_direct_segments();
+fn replicas_with(sizes: Sizes, has_direct_segments: bool) -> [Broker; 3] {
+    [(8000, 7), (5000, 4), (50_000, 15)].map(|(bytes, second)| {
+        let sizes = Sizes {
+            smallest_segment: bytes,
+            largest_segment: bytes,
+            ..sizes
+        };
+        let mut replica = broker(1, sizes);
+        for record in 0..RECORDS as usize {
+            assert!(publish(&replica, 0..1, [SMALL, LARGE][record % 2] + record));
         }
-        assert!((0..RECORDS as usize).all(|record| publish(
-            &replica,
-            0..1,
-            [SMALL, LARGE][record % 2] + record
-        )));
+        if has_direct_segments {
+            replica.end_as_old_release(&[Plain(0), Direct(second), Direct(second + 4)], ProcessExit::Stop);
+            replica.resume();
+        }
         replica.restart(ProcessExit::Stop);
         replica
     })
@@ -99,7 +98,7 @@ fn repair([own, others @ ..]: &[Broker; 3], committed: [Offset; 2]) -> io::Resul
 fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
     for seed in 0..60 {
         let dice = &mut Dice::new(seed);
-        let mut replicas = replicas_with(seed % 2 == 1);
+        let mut replicas = replicas_with(dice.pick(&[SETTLING, SHARING, SIZES]), seed % 3 == 1);
         let ranges = replicas.each_ref().map(|replica| {
             let from = dice.below(RECORDS / 2);
             let range = from..from + 1 + dice.below(RECORDS - from);
@@ -111,7 +110,7 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
         replicas[0].machine.state().fault = Some(Fault {
             operation: "",
             path: "",
-            after: dice.below(60),
+            after: dice.below(120),
             kind: FaultKind::Crash,
             loss: Loss::Half,
         });
@@ -144,28 +143,32 @@ fn only_what_no_replica_has_stays_missing_also_if_a_crash_tears_the_repair() {
     }
 }
 
-/// Three logs with values of the given lengths. The first has a direct segment from offset 9 on, and is restarted after the
+/// Three logs with values of the given lengths. The first has a direct segment from offset 9 on, and a state file that ends after the
 /// record `stops_after`. Also returns the path of that segment.
 fn with_direct_segment(length: fn(u64) -> usize, stops_after: Option<u64>) -> ([Broker; 3], String) {
-    let sizes = Sizes {
-        smallest_segment: 20_000,
-        largest_segment: 20_000,
-        ..SIZES
-    };
+    let segments = [Plain(0), Direct(9)];
     let replicas = [true, false, false].map(|is_direct| {
-        let mut replica = broker(1, sizes);
-        if is_direct {
-            replica.allow_direct_segments();
-        }
+        let mut replica = broker(1, SIZES);
+        let mut state_files = Vec::new();
         for record in 0..RECORDS {
             assert!(publish(&replica, 0..1, length(record)));
             if stops_after == Some(record) {
+                replica.end_as_old_release(&segments, ProcessExit::Stop);
+                replica.resume();
                 replica.restart(ProcessExit::Stop);
+                state_files = files(&replica, "state");
             }
+        }
+        if is_direct {
+            replica.end_as_old_release(&segments, ProcessExit::Kill);
+            for (path, bytes) in state_files {
+                write(&replica, &path, 0, &bytes);
+            }
+            replica.machine.state().files.sync_all();
+            replica.resume();
         }
         replica
     });
-    assert!(replicas[0].machine.state().direct_writes > 0);
     let path = format!("logs/{}/{:020}.log", replicas[0].shards[0].key, 9);
     (replicas, path)
 }
@@ -174,10 +177,7 @@ fn with_direct_segment(length: fn(u64) -> usize, stops_after: Option<u64>) -> ([
 fn with_padded_hole(stops_after: Option<u64>) -> [Broker; 3] {
     let length = |record| if record == 11 || record > 13 { SMALL } else { LARGE };
     let (replicas, path) = with_direct_segment(length, stops_after);
-    let mut state = replicas[0].machine.state();
-    let inode = state.files.names[&path];
-    state.files.inodes[inode].write(2 * BLOCK, &[0; 4 * BLOCK]);
-    drop(state);
+    write(&replicas[0], &path, 2 * BLOCK, &[0; 4 * BLOCK]);
     assert_eq!(missing(&replicas[0]), [9, 10, 11, 12]);
     replicas
 }
@@ -192,15 +192,8 @@ fn recovery_finds_a_batch_that_a_repair_has_moved_before_the_location_in_the_sta
 }
 
 #[test]
-fn the_journal_overwrites_no_batch_in_the_replacement_of_a_direct_segment() {
-    // Without padding, record 12 lies where the journal has record 10.
-    let length = |record| match record {
-        ..9 => LARGE,
-        9 => 3800,
-        11 => 5000,
-        12 => 3200,
-        _ => SMALL,
-    };
+fn a_missing_direct_segment_is_replaced() {
+    let length = |record| if record < 13 { LARGE } else { SMALL };
     let (mut replicas, path) = with_direct_segment(length, None);
     assert!(is_kept_after(&replicas[0], 1));
     replicas[0].machine.state().files.change(vec![(path, None)]);
@@ -211,9 +204,9 @@ fn the_journal_overwrites_no_batch_in_the_replacement_of_a_direct_segment() {
 }
 
 #[test]
-fn the_journal_overwrites_no_batch_that_a_repair_has_placed_without_its_padding() {
+fn a_repair_places_batches_without_their_padding() {
     let mut replicas = with_padded_hole(None);
-    assert_eq!(repair(&replicas, [END; 2]).unwrap(), 3);
+    assert_eq!(repair(&replicas, [END; 2]).unwrap(), 4);
     replicas[0].restart(POWER_LOSS);
     assert_eq!(missing(&replicas[0]), []);
 }

@@ -15,13 +15,16 @@ use crate::{
 const LOG_BYTES: usize = 12 << 20;
 const MIB: usize = 1 << 20;
 
-/// A log of two segments, with batches whose lengths are picked from `lengths`.
-fn written(lengths: &[usize], is_direct: bool) -> PlainLog {
+/// A log of two segments, with batches whose lengths are picked from `lengths`. Unless `is_shared` is set, they are settled.
+fn written(lengths: &[usize], is_shared: bool) -> PlainLog {
     let sizes = Sizes {
         smallest_segment: 8 << 20,
         largest_segment: 8 << 20,
-        smallest_reservation: 2 << 20,
-        largest_reservation: 2 << 20,
+        reservation: 2 << 20,
+        shared_file: 3 << 20,
+        largest_commit: 1 << 20,
+        smallest_extent: if is_shared { 0 } else { u64::MAX },
+        entries: 10_000,
         ..SIZES
     };
     let retention = Retention {
@@ -32,9 +35,6 @@ fn written(lengths: &[usize], is_direct: bool) -> PlainLog {
     let mut plain = PlainLog::new(sizes, retention);
     let mut dice = Dice::new(1);
     let mut bytes = 0;
-    if is_direct {
-        plain.broker.allow_direct_segments();
-    }
     while bytes < LOG_BYTES {
         let length = dice.pick(lengths);
         plain.broker.machine.state().pass(Duration::from_millis(1));
@@ -50,7 +50,7 @@ fn logs() -> impl Iterator<Item = PlainLog> {
         (&[250_000], true, POWER_LOSS),
         (&[100, 3000, 90_000, 200_000, 600_000], true, ProcessExit::Kill),
     ];
-    let restarted = |(lengths, is_direct, ending)| written(lengths, is_direct).restart(ending);
+    let restarted = |(lengths, is_shared, ending)| written(lengths, is_shared).restart(ending);
     kinds.into_iter().map(restarted)
 }
 

@@ -1,18 +1,19 @@
-//! Fixed scenarios for what the randomised runs cannot assert exactly: when a segment is removed, which shards a failure stops,
-//! and how many syncs and reads the log needs.
+//! Fixed scenarios for what the randomised runs cannot assert exactly: when a segment is removed, and which shards a failure
+//! stops. The other scenarios share the set-up here.
 
 use std::time::Duration;
 
 use felix_log::{
     Retention,
     ShardState::{self, Failed, Full, Open, Unreadable},
-    Sizes, Worker,
+    Sizes,
 };
 
 use crate::{
     broker::{Broker, ProcessExit},
     file_system::Loss,
     machine::{FakeMachine, Fault, FaultKind},
+    stored::fill_volume,
 };
 
 pub(crate) const SIZES: Sizes = Sizes {
@@ -28,10 +29,25 @@ pub(crate) const SIZES: Sizes = Sizes {
     entries: 1000,
     slices: 1000,
 };
-/// The length of a value that goes through the journal, and of one that does not.
+/// With these sizes, every slice is settled when its file is closed.
+pub(crate) const SETTLING: Sizes = Sizes {
+    smallest_extent: u64::MAX,
+    ..SIZES
+};
+/// With these, no slice is settled for its size.
+pub(crate) const SHARING: Sizes = Sizes {
+    smallest_extent: 0,
+    ..SIZES
+};
+/// The length of a value whose commit goes through the page cache, and of one that is written with `O_DIRECT`.
 pub(crate) const SMALL: usize = 10;
 pub(crate) const LARGE: usize = 2000;
 pub(crate) const HOUR: Duration = Duration::from_secs(3600);
+pub(crate) const FOR_EVER: Retention = Retention {
+    age: Duration::MAX,
+    bytes: None,
+    keeps_unfinished: false,
+};
 const YEAR_SECONDS: i64 = 365 * 24 * 3600;
 pub(crate) const POWER_LOSS: ProcessExit = ProcessExit::PowerLoss(Loss::All);
 
@@ -56,6 +72,16 @@ pub(crate) fn publish(broker: &Broker, shards: std::ops::Range<usize>, length: u
         .iter()
         .for_each(|shard| shard.produce(0, vec![length]));
     broker.flush()
+}
+
+pub(crate) fn publish_large(broker: &Broker, batches: usize) {
+    assert!((0..batches).all(|_| publish(broker, 0..1, LARGE)));
+}
+
+/// Lets this many seconds pass, and does the work of one tick.
+pub(crate) fn tick(broker: &Broker, seconds: u64) {
+    broker.tick_after(Duration::from_secs(seconds));
+    broker.settle();
 }
 
 fn states(broker: &Broker) -> Vec<ShardState> {
@@ -98,32 +124,6 @@ pub(crate) fn with_closed_segment(length: usize) -> Broker {
 }
 
 #[test]
-fn retention_may_remove_a_segment_at_any_point_of_a_checkpoint() {
-    for call in 0.. {
-        let mut broker = with_closed_segment(SMALL);
-        broker.create(
-            1,
-            Retention {
-                age: HOUR,
-                bytes: None,
-                keeps_unfinished: false,
-            },
-        );
-        broker.settle();
-        broker.tick_after(8 * HOUR);
-        assert!(broker.volume().step(Worker::Volume));
-        // Deleting a stream empties the journal.
-        broker.delete(broker.shards[1].key.incarnation);
-        let volume = broker.volume();
-        if !broker.step_around(Worker::Volume, call, || while volume.step(Worker::Maintenance) {}) {
-            return assert!(call > 10, "only {call} calls");
-        }
-        assert!(!is_kept_after(&broker, 0));
-        assert_eq!(states(&broker), [Open], "at call {call}");
-    }
-}
-
-#[test]
 fn a_jump_of_the_clock_changes_no_age_while_the_broker_runs() {
     for seconds in [YEAR_SECONDS, -YEAR_SECONDS] {
         let broker = with_closed_segment(SMALL);
@@ -160,11 +160,12 @@ fn a_time_that_lies_ahead_counts_as_that_of_the_first_start_that_sees_it() {
 }
 
 #[test]
-fn a_failed_sync_of_the_journal_stops_the_shards_that_used_it_until_a_restart() {
+fn a_failed_sync_of_the_journal_stops_the_shards_of_that_commit_until_a_restart() {
     let mut broker = broker(3, SIZES);
-    assert!(publish(&broker, 0..2, SMALL) && publish(&broker, 2..3, LARGE));
-    fail(&broker, "sync", "journal", FaultKind::Once);
-    assert!(!publish(&broker, 0..1, SMALL));
+    assert!(publish(&broker, 0..3, SMALL) && publish(&broker, 2..3, LARGE));
+    fail(&broker, "sync", "/shared-", FaultKind::Once);
+    assert!(!publish(&broker, 0..2, SMALL));
+    broker.machine.state().files.evict();
     publish(&broker, 2..3, SMALL);
     assert!(broker.shards[2].clients().have_all_acks() && is_kept_after(&broker, 1));
     assert_eq!(states(&broker), [Failed, Failed, Open]);
@@ -175,33 +176,29 @@ fn a_failed_sync_of_the_journal_stops_the_shards_that_used_it_until_a_restart() 
 }
 
 #[test]
-fn a_segment_whose_sync_has_failed_is_not_synced_again() {
-    let mut broker = broker(1, SIZES);
+fn a_slice_whose_segment_cannot_be_synced_stays_and_is_written_again() {
+    let mut broker = broker(1, SETTLING);
     assert!(publish(&broker, 0..1, SMALL));
     fail(&broker, "sync", ".log", FaultKind::Permanent);
-    assert!(!publish(&broker, 0..1, LARGE) && is_kept_after(&broker, 1));
-    broker.end(ProcessExit::Stop);
-    assert_eq!(broker.machine.state().failures, 1);
-}
-
-#[test]
-fn records_that_a_restart_brings_back_from_the_journal_are_not_reported_as_damaged() {
-    let mut broker = broker(1, SIZES);
-    assert!(publish(&broker, 0..1, SMALL));
-    fail(&broker, "sync", ".log", FaultKind::Once);
-    assert!(!publish(&broker, 0..1, LARGE));
+    publish_large(&broker, 6);
+    assert!(broker.machine.state().failures > 0);
     broker.machine.state().files.evict();
-    assert!(broker.shards[0].read_whole_log().is_err());
-    broker.restart(ProcessExit::Kill);
+    read_all(&broker);
+    broker.machine.state().fault = None;
+    tick(&broker, 1);
+    assert!(broker.volume().journal_status().settled_bytes > 4 * LARGE as u64);
+    broker.restart(POWER_LOSS);
     read_all(&broker);
 }
 
 #[test]
 fn a_log_that_cannot_be_read_stops_its_shard_alone_and_loses_nothing() {
-    for operation in ["open", "write", "read"] {
+    for operation in ["list", "open", "read"] {
         let mut broker = broker(3, SIZES);
         assert!(publish(&broker, 0..3, SMALL));
-        fail(&broker, operation, "-1/", FaultKind::Permanent);
+        broker.restart(ProcessExit::Stop);
+        assert!(publish(&broker, 0..3, SMALL));
+        fail(&broker, operation, "00000000000000001-1", FaultKind::Permanent);
         broker.restart(POWER_LOSS);
         assert_eq!(states(&broker), [Open, Unreadable, Open]);
         assert!(publish(&broker, 0..1, SMALL));
@@ -215,93 +212,15 @@ fn a_log_that_cannot_be_read_stops_its_shard_alone_and_loses_nothing() {
 #[test]
 fn age_frees_a_disk_that_has_no_byte_left() {
     let mut broker = broker(1, SIZES);
-    assert!((0..3).all(|_| publish(&broker, 0..1, LARGE)));
+    // Records have to leave the size of a shared file free.
+    publish_large(&broker, 15);
     broker.restart(ProcessExit::Kill);
-    let used = broker.machine.state().files.used();
-    broker.machine.state().capacity = used;
+    fill_volume(&broker);
     assert!(!publish(&broker, 0..1, SMALL));
     assert_eq!(states(&broker), [Full]);
     assert!(is_kept_after(&broker, 1) && !is_kept_after(&broker, 8));
     broker.tick_after(Duration::from_secs(1));
     assert!(broker.flush());
-}
-
-#[test]
-fn small_commits_of_many_shards_take_one_sync_and_few_open_files() {
-    let mut broker = broker(64, SIZES);
-    assert!(publish(&broker, 0..64, SMALL));
-    broker.machine.state().syncs = 0;
-    assert!(publish(&broker, 0..64, SMALL));
-    assert_eq!(broker.machine.state().syncs, 1);
-    broker.restart(POWER_LOSS);
-    read_all(&broker);
-    // Two files belong to the journal, and one to the working thread.
-    assert_eq!(broker.machine.state().most_open_files, SIZES.open_segments + 3);
-}
-
-#[test]
-fn the_journal_takes_a_sixteenth_of_the_volume_at_most_and_is_used_again() {
-    const SIZE: u64 = 4 << 20;
-    let broker = broker(8, Sizes::new(SIZE, u64::MAX));
-    assert!((0..64).all(|_| publish(&broker, 0..8, LARGE)));
-    let state = broker.machine.state();
-    let journal = state
-        .files
-        .names
-        .iter()
-        .filter(|(path, _)| path.contains("journal"));
-    let bytes: u64 = journal
-        .map(|(_, inode)| state.files.inodes[*inode].allocated)
-        .sum();
-    assert!((1..=SIZE / 16).contains(&bytes), "{bytes}");
-    // Without the journal, each batch would need its own sync.
-    assert!(state.syncs < 64 * 8 * 2 / 3, "{}", state.syncs);
-}
-
-#[test]
-fn a_start_reads_no_more_of_a_long_log_than_of_a_short_one() {
-    let read_by_start = |batches| {
-        let mut broker = broker(1, SIZES);
-        assert!((0..batches).all(|_| publish(&broker, 0..1, LARGE)));
-        broker.machine.state().read_bytes = 0;
-        broker.restart(POWER_LOSS);
-        broker.machine.state().read_bytes
-    };
-    assert_eq!(read_by_start(6), read_by_start(300));
-}
-
-#[test]
-fn a_torn_write_does_not_bring_back_an_entry_that_recovery_has_dropped() {
-    const JOURNAL: &str = "logs/journal-0";
-    const SALT: usize = 8;
-    let mut broker = broker(1, SIZES);
-    let machine = broker.machine.clone();
-    assert!(publish(&broker, 0..1, SMALL));
-    let inode = machine.state().files.names[JOURNAL];
-    let journal = || machine.state().files.inodes[inode].cached.clone();
-
-    // A crash tears the first entry of a commit, so the second is dropped although it is whole.
-    machine.state().fault = Some(Fault {
-        operation: "sync file",
-        path: JOURNAL,
-        after: 0,
-        kind: FaultKind::Crash,
-        loss: Loss::Nothing,
-    });
-    broker.shards[0].produce(0, vec![SMALL]);
-    assert!(!publish(&broker, 0..1, SMALL));
-    let bytes = journal();
-    let dropped = memchr::memmem::rfind(&bytes, &bytes[..SALT]).unwrap();
-    machine.state().files.inodes[inode].write(dropped - SMALL, &[0xff; SMALL]);
-    broker.restart(ProcessExit::PowerLoss(Loss::Nothing));
-    assert!(publish(&broker, 0..1, LARGE));
-    broker.restart(ProcessExit::Stop);
-
-    // A new entry is written at the same position, and only its salt reaches the disk.
-    let bytes = journal();
-    machine.state().files.inodes[inode].write(dropped, &bytes[..SALT]);
-    broker.restart(ProcessExit::PowerLoss(Loss::Nothing));
-    broker.shards[0].read_whole_log().unwrap();
 }
 
 #[test]
