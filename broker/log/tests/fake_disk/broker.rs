@@ -147,15 +147,14 @@ impl Broker {
         self.settle();
     }
 
-    /// Like [`Self::resume`] with a planned fault, and returns whether a process runs. An exhausted resource only delays that.
-    pub(crate) fn try_resume(&mut self) -> bool {
+    /// Like [`Self::resume`] with a planned fault. After a crash, no process may be running.
+    pub(crate) fn resume_with_fault(&mut self) {
         while !self.start() {
             if self.machine.state().has_crashed {
-                return false;
+                return;
             }
         }
         self.settle();
-        true
     }
 
     /// Creates a stream, unless the disk fails.
@@ -203,6 +202,11 @@ impl Broker {
     /// Does a step of `worker`, which waits before its file operation number `call` while another thread runs `other`. Returns
     /// whether the step had that many operations.
     pub(crate) fn step_around(&self, worker: Worker, call: u32, other: impl FnOnce() + Send) -> bool {
+        self.around(|| assert!(self.volume().step(worker)), call, other)
+    }
+
+    /// Like [`Self::step_around`], for any work.
+    pub(crate) fn around(&self, work: impl FnOnce(), call: u32, other: impl FnOnce() + Send) -> bool {
         let (pause, paused) = mpsc::channel();
         let calls = AtomicU32::new(0);
         self.machine.state().meanwhile = Some(Arc::new(move || {
@@ -214,9 +218,9 @@ impl Broker {
         }));
         thread::scope(|scope| {
             let other = scope.spawn(move || paused.recv().map(|_resumes_when_dropped| other()).is_ok());
-            let step = panic::catch_unwind(AssertUnwindSafe(|| self.volume().step(worker)));
+            let worked = panic::catch_unwind(AssertUnwindSafe(work));
             self.machine.state().meanwhile = None;
-            assert!(step.unwrap());
+            worked.unwrap();
             other.join().unwrap()
         })
     }

@@ -43,7 +43,12 @@ fn last_segment(broker: &Broker) -> String {
 #[test]
 fn a_log_goes_on_in_a_new_segment_after_a_crash_or_exhaustion_at_any_call() {
     let work = |broker: &mut Broker| {
-        if broker.try_resume() && broker.shards[0].log.state() == ShardState::Open {
+        broker.resume_with_fault();
+        if broker
+            .shards
+            .iter()
+            .any(|shard| shard.log.state() == ShardState::Open)
+        {
             publish(broker, 0..1, SMALL);
         }
     };

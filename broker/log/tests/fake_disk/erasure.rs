@@ -126,7 +126,7 @@ fn filled(can_punch: bool, other_length: usize) -> (Broker, Vec<Batch>) {
     broker.create(1, FOR_EVER);
     broker.settle();
     loop {
-        broker.shards[0].produce(0, vec![3 * LARGE]);
+        broker.shards[0].produce(0, vec![2 * LARGE]);
         if !publish(&broker, 1..2, other_length) {
             break;
         }

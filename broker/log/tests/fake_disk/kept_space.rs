@@ -68,6 +68,9 @@ impl Disk {
     fn with_free(bytes: u64) -> Self {
         let sizes = Sizes {
             margin: MARGIN,
+            // Neither padding nor reserved space should blur the figures.
+            small_commit: u64::MAX,
+            reservation: 2000,
             ..SIZES
         };
         let broker = Broker::new(FakeMachine::new(1), sizes);
@@ -97,7 +100,7 @@ impl Disk {
         self.broker.tick_after(Duration::from_secs(1));
         self.broker.settle();
         let reserve = || self.shards[shard].1.reserve(100, kind).map(drop);
-        if reserve() == Err(ReserveError::Pending) {
+        while reserve() == Err(ReserveError::Pending) {
             self.broker.settle();
         }
         reserve().is_ok()

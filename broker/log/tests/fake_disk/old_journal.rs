@@ -31,7 +31,7 @@ fn ended(shards: usize, batches: usize, segments: &[OldSegment]) -> Broker {
 fn the_replay_survives_a_crash_or_exhaustion_at_any_call() {
     at_each_call(
         || (ended(1, 3, &[Plain(0), Direct(2)]), ()),
-        |broker| drop(broker.try_resume()),
+        Broker::resume_with_fault,
         |broker, ()| {
             assert!(publish(broker, 0..1, SMALL));
             broker.restart(POWER_LOSS);
@@ -87,17 +87,13 @@ fn a_hole_is_recorded_before_the_journal_is_removed() {
         assert!(broker.corrupt(JOURNAL, &Corruption::Zeros(1024..1700)));
         (broker, ())
     };
-    at_each_call(
-        set_up,
-        |broker| drop(broker.try_resume()),
-        |broker, ()| {
-            read_all(broker);
-            let [(0, end)] = damaged(broker, 0)[..] else {
-                panic!("{:?}", damaged(broker, 0));
-            };
-            assert!(end >= OFFSET_JUMP);
-        },
-    );
+    at_each_call(set_up, Broker::resume_with_fault, |broker, ()| {
+        read_all(broker);
+        let [(0, end)] = damaged(broker, 0)[..] else {
+            panic!("{:?}", damaged(broker, 0));
+        };
+        assert!(end >= OFFSET_JUMP);
+    });
 }
 
 #[test]

@@ -28,6 +28,8 @@ const KEY: ShardKey = ShardKey {
 
 #[derive(Default)]
 struct Listener {
+    /// A replica here never learns that Raft has committed anything.
+    is_replicated: bool,
     deleted_below: AtomicU64,
     first_unfinished: AtomicU64,
     /// The offsets of the unfinished batches.
@@ -48,6 +50,14 @@ impl LogListener for Listener {
 
     fn may_remove_below(&self, _: Offset) -> bool {
         true
+    }
+
+    fn is_replicated(&self) -> bool {
+        self.is_replicated
+    }
+
+    fn is_committed(&self, _: End) -> bool {
+        !self.is_replicated
     }
 
     fn first_unfinished(&self) -> Option<Offset> {
@@ -74,13 +84,25 @@ pub(crate) struct PlainLog {
 
 impl PlainLog {
     pub(crate) fn new(sizes: Sizes, retention: Retention) -> Self {
-        let broker = empty_broker(sizes);
-        broker.volume().create(KEY.incarnation, [0]).unwrap();
-        Self::open(broker, sizes, retention)
+        Self::create(sizes, retention, false)
     }
 
-    fn open(broker: Broker, sizes: Sizes, retention: Retention) -> Self {
-        let listener = Arc::new(Listener::default());
+    /// A log that may be truncated anywhere.
+    pub(crate) fn replica(sizes: Sizes, retention: Retention) -> Self {
+        Self::create(sizes, retention, true)
+    }
+
+    fn create(sizes: Sizes, retention: Retention, is_replicated: bool) -> Self {
+        let broker = empty_broker(sizes);
+        broker.volume().create(KEY.incarnation, [0]).unwrap();
+        Self::open(broker, sizes, retention, is_replicated)
+    }
+
+    fn open(broker: Broker, sizes: Sizes, retention: Retention, is_replicated: bool) -> Self {
+        let listener = Arc::new(Listener {
+            is_replicated,
+            ..Listener::default()
+        });
         let log = broker
             .volume()
             .log(KEY, retention, Arc::<Listener>::downgrade(&listener));
@@ -146,8 +168,12 @@ impl PlainLog {
     pub(crate) fn restart(mut self, ending: ProcessExit) -> Self {
         self.broker.settle();
         self.broker.restart(ending);
-        drop(self.listener);
-        Self::open(self.broker, self.sizes, self.log.retention())
+        Self::open(
+            self.broker,
+            self.sizes,
+            self.log.retention(),
+            self.listener.is_replicated,
+        )
     }
 
     /// Restarts the broker, and changes the section of the state file that has the hints meanwhile. It must be the only one.
@@ -167,7 +193,12 @@ impl PlainLog {
             inode.write(0, &bytes);
         }
         assert!(self.broker.start());
-        Self::open(self.broker, self.sizes, self.log.retention())
+        Self::open(
+            self.broker,
+            self.sizes,
+            self.log.retention(),
+            self.listener.is_replicated,
+        )
     }
 
     /// Moves the log to another machine.
@@ -185,7 +216,12 @@ impl PlainLog {
             }
         }
         drop(import);
-        Self::open(target, self.sizes, self.log.retention())
+        Self::open(
+            target,
+            self.sizes,
+            self.log.retention(),
+            self.listener.is_replicated,
+        )
     }
 }
 

@@ -216,6 +216,7 @@ fn age_frees_a_disk_that_has_no_byte_left() {
     publish_large(&broker, 15);
     broker.restart(ProcessExit::Kill);
     fill_volume(&broker);
+    tick(&broker, 1);
     assert!(!publish(&broker, 0..1, SMALL));
     assert_eq!(states(&broker), [Full]);
     assert!(is_kept_after(&broker, 1) && !is_kept_after(&broker, 8));
