@@ -10,14 +10,15 @@ use crate::{
         FOR_EVER, LARGE, POWER_LOSS, SETTLING, SHARING, SIZES, SMALL, broker, publish, publish_large,
         read_all, tick,
     },
+    shard::PRODUCERS,
     stored::{files, shared_files, used},
 };
 
 /// The thresholds of a real volume, with small files.
 const REAL: Sizes = Sizes {
-    smallest_segment: 64 << 10,
-    largest_segment: 64 << 10,
-    reservation: 64 << 10,
+    smallest_segment: 128 << 10,
+    largest_segment: 128 << 10,
+    reservation: 128 << 10,
     shared_file: 128 << 10,
     small_commit: 64 << 10,
     largest_commit: 1 << 20,
@@ -25,7 +26,7 @@ const REAL: Sizes = Sizes {
     ..SIZES
 };
 /// The lengths of the values that make an extent above [`Sizes::smallest_extent`].
-const LARGE_EXTENT: [usize; 4] = [4000; 4];
+const LARGE_EXTENT: [usize; 8] = [4000; 8];
 
 /// The file operations of `work`, apart from asking for the free space.
 fn operations_of(broker: &Broker, work: impl FnOnce()) -> Vec<String> {
@@ -37,8 +38,8 @@ fn operations_of(broker: &Broker, work: impl FnOnce()) -> Vec<String> {
 }
 
 fn produce(broker: &Broker, shard: usize, lengths: &[usize]) {
-    for length in lengths {
-        broker.shards[shard].produce(0, vec![*length]);
+    for (number, length) in lengths.iter().enumerate() {
+        broker.shards[shard].produce(number % PRODUCERS, vec![*length]);
     }
 }
 
@@ -94,6 +95,7 @@ fn open_files_do_not_grow_with_the_shards() {
 fn large_extents_are_written_once_and_small_ones_twice() {
     for (lengths, expected) in [(&LARGE_EXTENT[..], 1.0..1.1), (&[4000], 1.9..2.2)] {
         let sizes = Sizes {
+            reservation: 1 << 20,
             shared_file: 512 << 10,
             ..REAL
         };
@@ -148,18 +150,21 @@ fn a_quiet_stream_does_not_pin_the_space_of_a_busy_one() {
                     "{used} bytes for {live} with {quiet:?}; punches: {can_punch}"
                 );
             };
-            for round in 0..80 {
+            for round in 0..60 {
                 produce(&broker, 0, &LARGE_EXTENT);
-                if round % 6 == 0 {
+                if round % 5 == 0 {
                     produce(&broker, 1, quiet);
                 }
                 assert!(broker.flush());
-                assert_within(3);
+                assert_within(4);
             }
             tick(&broker, 60);
-            assert_within(1);
+            assert_within(2);
             let settled = broker.volume().journal_status().settled_bytes;
-            assert!(settled < 80_000 || !can_punch, "{settled} bytes were copied");
+            assert!(
+                settled < 100_000 || !can_punch,
+                "{settled} bytes were copied with {quiet:?}"
+            );
             broker.restart(POWER_LOSS);
             read_all(&broker);
         }

@@ -52,14 +52,14 @@ fn a_log_goes_on_in_a_new_segment_after_a_crash_or_exhaustion_at_any_call() {
             publish(broker, 0..1, SMALL);
         }
     };
-    at_each_call(ended, work, |broker, expired| {
-        assert!(publish(broker, 0..1, LARGE));
+    at_each_call(ended, work, |mut broker, expired| {
+        assert!(publish(&broker, 0..1, LARGE));
         broker.restart(POWER_LOSS);
-        read_all(broker);
-        let segments = files(broker, ".log");
+        read_all(&broker);
+        let segments = files(&broker, ".log");
         let formats = Vec::from_iter(segments.iter().map(|(_, file)| is_direct_segment(file)));
         assert_eq!(formats, [true, true, false]);
-        assert_eq!(holders(broker, &[expired]), [""; 0]);
+        assert_eq!(holders(&broker, &[expired]), [""; 0]);
     });
 }
 

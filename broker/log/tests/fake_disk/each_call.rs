@@ -1,78 +1,83 @@
 //! Repeats a scenario with a fault at each of its file operations in turn.
 
+use std::env;
+
 use crate::{
     broker::{Broker, ProcessExit},
     file_system::Loss,
     machine::{Fault, FaultKind, Resource},
+    plain_log::PlainLog,
 };
 
-/// The number of operations for which a resource stays exhausted.
-const FAILING_CALLS: u32 = 2;
+const EXHAUSTION: FaultKind = FaultKind::Exhausted(Resource::Space, 2);
+/// How the process ends after a crash. With `None`, the space runs out for a moment instead.
+const ENDINGS: [Option<ProcessExit>; 4] = [
+    Some(ProcessExit::Kill),
+    Some(ProcessExit::PowerLoss(Loss::All)),
+    None,
+    Some(ProcessExit::PowerLoss(Loss::Half)),
+];
 
-/// What happens at a file operation.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Mishap {
-    Crash(ProcessExit),
-    Exhaustion(Resource),
+/// What a scenario works on.
+pub(crate) trait Subject {
+    fn broker(&self) -> &Broker;
+    fn restarted(self, ending: ProcessExit) -> Self;
 }
 
-impl Mishap {
-    pub(crate) const EACH: [Self; 4] = [
-        Self::Crash(ProcessExit::Kill),
-        Self::Crash(ProcessExit::PowerLoss(Loss::All)),
-        Self::Crash(ProcessExit::PowerLoss(Loss::Half)),
-        Self::Exhaustion(Resource::Space),
-    ];
+impl Subject for Broker {
+    fn broker(&self) -> &Broker {
+        self
+    }
 
-    /// Plans it for the file operation with this number, from now on.
-    pub(crate) fn plan(self, broker: &Broker, call: u64) {
-        let mut state = broker.machine.state();
+    fn restarted(mut self, ending: ProcessExit) -> Self {
+        self.restart(ending);
+        self
+    }
+}
+
+impl Subject for PlainLog {
+    fn broker(&self) -> &Broker {
+        &self.broker
+    }
+
+    fn restarted(self, ending: ProcessExit) -> Self {
+        self.restart(ending)
+    }
+}
+
+/// Lets a fault hit each file operation of `work`, on a new subject from `set_up`. `check` gets the subject when it has recovered. The
+/// kinds of fault take turns, unless `FULL=1` asks for all of them at each operation.
+pub(crate) fn at_each_call<S: Subject, T>(
+    set_up: impl Fn() -> (S, T),
+    work: impl Fn(&mut S),
+    check: impl Fn(S, T),
+) {
+    let is_full = env::var("FULL").is_ok_and(|value| value == "1");
+    let kinds = if is_full { ENDINGS.len() } else { 1 };
+    for (run, ending) in ENDINGS.into_iter().cycle().enumerate() {
+        let call = (run / kinds) as u64;
+        println!("{ending:?} at call {call}");
+        let (mut subject, expected) = set_up();
+        let kind = ending.map_or(EXHAUSTION, |_| FaultKind::Crash);
+        let mut state = subject.broker().machine.state();
         state.reseed(call);
         state.fault = Some(Fault {
             operation: "",
             path: "",
             after: call,
-            kind: match self {
-                Self::Crash(_) => FaultKind::Crash,
-                Self::Exhaustion(resource) => FaultKind::Exhausted(resource, FAILING_CALLS),
-            },
+            kind,
             loss: Loss::Half,
         });
-    }
-}
-
-/// Cancels the planned mishap, and returns whether it has happened.
-pub(crate) fn has_happened(broker: &Broker) -> bool {
-    let mut state = broker.machine.state();
-    let is_untouched = |fault: Fault| {
-        matches!(
-            fault.kind,
-            FaultKind::Crash | FaultKind::Exhausted(_, FAILING_CALLS)
-        )
-    };
-    !state.fault.take().is_some_and(is_untouched)
-}
-
-/// Lets each mishap hit each file operation of `work`, on a new broker from `set_up`. `check` gets the broker when it has recovered.
-pub(crate) fn at_each_call<T>(
-    set_up: impl Fn() -> (Broker, T),
-    work: impl Fn(&mut Broker),
-    check: impl Fn(&mut Broker, T),
-) {
-    for call in 0.. {
-        for mishap in Mishap::EACH {
-            println!("{mishap:?} at call {call}");
-            let (mut broker, expected) = set_up();
-            mishap.plan(&broker, call);
-            work(&mut broker);
-            if !has_happened(&broker) {
-                return assert!(call > 10, "only {call} calls");
-            }
-            match mishap {
-                Mishap::Crash(ending) => broker.restart(ending),
-                Mishap::Exhaustion(_) => broker.end_exhaustion(),
-            }
-            check(&mut broker, expected);
+        drop(state);
+        work(&mut subject);
+        let left = subject.broker().machine.state().fault.take();
+        if left.is_some_and(|fault| fault.kind == kind) {
+            return assert!(call > 10, "only {call} calls");
         }
+        match ending {
+            Some(ending) => subject = subject.restarted(ending),
+            None => subject.broker().end_exhaustion(),
+        }
+        check(subject, expected);
     }
 }

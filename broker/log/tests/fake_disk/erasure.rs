@@ -97,7 +97,7 @@ fn deleting_a_stream_survives_a_crash_or_exhaustion_at_any_call() {
         at_each_call(
             || two_streams(can_punch),
             delete_first,
-            |broker, batches| assert_erased(broker, &batches),
+            |mut broker, batches| assert_erased(&mut broker, &batches),
         );
     }
 }
@@ -111,9 +111,9 @@ fn erasing_expired_records_survives_a_crash_or_exhaustion_at_any_call() {
     at_each_call(
         || two_streams(true),
         expire,
-        |broker, batches| {
-            expire(broker);
-            assert_erased(broker, &batches);
+        |mut broker, batches| {
+            expire(&mut broker);
+            assert_erased(&mut broker, &batches);
         },
     );
 }
@@ -168,10 +168,38 @@ fn slow_test_a_full_volume_is_freed_after_a_crash_or_exhaustion_at_any_call() {
             }
             (broker, batches)
         };
-        at_each_call(set_up, delete_first, |broker, batches| {
-            assert_freed(broker, &batches);
+        at_each_call(set_up, delete_first, |mut broker, batches| {
+            assert_freed(&mut broker, &batches);
         });
     }
+}
+
+#[test]
+fn deleting_records_frees_a_volume_without_a_free_byte_after_a_crash_or_exhaustion_at_any_call() {
+    let set_up = || {
+        let mut plain = PlainLog::new(SHARING, FOR_EVER);
+        plain.broker.create(1, FOR_EVER);
+        plain.broker.settle();
+        let deleted = Vec::from_iter((0..3).map(|_| {
+            let batch = plain.append(records(1, 12_000));
+            assert!(publish(&plain.broker, 0..1, SMALL));
+            batch
+        }));
+        fill_volume(&plain.broker);
+        tick(&plain.broker, 1);
+        assert!(!publish(&plain.broker, 0..1, SMALL));
+        (plain, deleted)
+    };
+    let delete = |plain: &mut PlainLog| {
+        plain.set_deleted_below(plain.end);
+        (0..3).for_each(|_| tick(&plain.broker, 1));
+    };
+    at_each_call(set_up, delete, |mut plain, deleted| {
+        delete(&mut plain);
+        assert!(plain.broker.flush());
+        tick(&plain.broker, 10);
+        assert_erased(&mut plain.broker, &deleted);
+    });
 }
 
 #[test]

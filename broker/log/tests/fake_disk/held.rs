@@ -57,7 +57,7 @@ fn a_held_volume_has_only_files_of_the_last_release_after_a_crash_at_any_call() 
         work,
         |broker, ()| {
             assert!(broker.flush());
-            read_all(broker);
+            read_all(&broker);
         },
     );
 }
@@ -82,13 +82,13 @@ fn finalizing_survives_a_crash_or_exhaustion_at_any_call() {
     at_each_call(
         || (held(), ()),
         finalize,
-        |broker, ()| {
+        |mut broker, ()| {
             assert!(broker.flush());
-            assert_eq!(files(broker, "/journal-"), []);
-            let paths = holders(broker, &batches(broker, 0)[4..]);
+            assert_eq!(files(&broker, "/journal-"), []);
+            let paths = holders(&broker, &batches(&broker, 0)[4..]);
             assert!(paths.iter().any(|path| path.contains("/shared-")));
             broker.restart(POWER_LOSS);
-            read_all(broker);
+            read_all(&broker);
         },
     );
 }

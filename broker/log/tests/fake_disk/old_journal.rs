@@ -32,11 +32,11 @@ fn the_replay_survives_a_crash_or_exhaustion_at_any_call() {
     at_each_call(
         || (ended(1, 3, &[Plain(0), Direct(2)]), ()),
         Broker::resume_with_fault,
-        |broker, ()| {
-            assert!(publish(broker, 0..1, SMALL));
+        |mut broker, ()| {
+            assert!(publish(&broker, 0..1, SMALL));
             broker.restart(POWER_LOSS);
-            read_all(broker);
-            assert_eq!(files(broker, "journal-"), []);
+            read_all(&broker);
+            assert_eq!(files(&broker, "journal-"), []);
         },
     );
 }
@@ -88,9 +88,9 @@ fn a_hole_is_recorded_before_the_journal_is_removed() {
         (broker, ())
     };
     at_each_call(set_up, Broker::resume_with_fault, |broker, ()| {
-        read_all(broker);
-        let [(0, end)] = damaged(broker, 0)[..] else {
-            panic!("{:?}", damaged(broker, 0));
+        read_all(&broker);
+        let [(0, end)] = damaged(&broker, 0)[..] else {
+            panic!("{:?}", damaged(&broker, 0));
         };
         assert!(end >= OFFSET_JUMP);
     });

@@ -21,8 +21,9 @@ use crate::{
     machine::FakeMachine,
 };
 
+/// The broker can create further streams beside this one.
 const KEY: ShardKey = ShardKey {
-    incarnation: Incarnation(1),
+    incarnation: Incarnation(1000),
     shard: ShardId(0),
 };
 

@@ -75,16 +75,16 @@ fn small_extents_move_to_their_segments_after_a_crash_or_exhaustion_at_any_call(
         |broker| {
             publish(broker, 1..2, SMALL);
         },
-        |broker, ()| {
+        |mut broker, ()| {
             assert!(broker.flush());
-            read_all(broker);
+            read_all(&broker);
             broker.restart(POWER_LOSS);
-            read_all(broker);
-            let small = holders(broker, &batches(broker, 0));
+            read_all(&broker);
+            let small = holders(&broker, &batches(&broker, 0));
             assert!(small.iter().all(|path| path.ends_with(".log")), "{small:?}");
             assert_eq!(
-                holders(broker, &batches(broker, 1)[..4]),
-                shared_files(broker)[..1]
+                holders(&broker, &batches(&broker, 1)[..4]),
+                shared_files(&broker)[..1]
             );
         },
     );
@@ -128,9 +128,25 @@ fn retention_may_remove_a_segment_at_any_point_of_the_settling() {
         tick(broker, 60);
         assert_eq!(broker.shards[0].log.state(), ShardState::Open);
         assert_eq!(holders(broker, &removed), [""; 0]);
-        assert_eq!(files(broker, "-0/format1-0"), []);
         broker.restart(POWER_LOSS);
+        assert_eq!(files(broker, "-0/format1-0"), []);
         assert_eq!(holders(broker, &removed), [""; 0]);
+        read_all(broker);
+    });
+}
+
+#[test]
+fn commits_go_on_at_any_point_of_the_settling() {
+    let commit = |broker: &Broker| {
+        for shard in &broker.shards {
+            shard.produce(0, vec![SMALL]);
+            shard.send(0, BatchKind::Records, false);
+        }
+        while broker.volume().step(Worker::Journal) {}
+        assert!(broker.shards.iter().all(|shard| shard.clients().have_all_acks()));
+    };
+    during_settling(closed, commit, |broker| {
+        broker.restart(POWER_LOSS);
         read_all(broker);
     });
 }

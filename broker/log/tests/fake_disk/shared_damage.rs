@@ -4,12 +4,13 @@ use std::ops::Range;
 
 use bytes::Buf;
 use crc_fast::CrcAlgorithm;
-use felix_log::{PossibleLoss, Sizes, check_shared_files};
+use felix_log::{OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
 use memchr::memmem;
 
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
+    each_call::at_each_call,
     model::FRAME,
     scenarios::{FOR_EVER, POWER_LOSS, SHARING, SMALL, broker, publish, read_all, tick},
     stored::{batches, damaged, files, holders, shared_files},
@@ -162,6 +163,44 @@ fn the_logs_know_the_exact_gaps_of_a_lost_file_at_their_start() {
             assert_eq!(damaged_offsets(&broker), lost);
         }
     }
+}
+
+#[test]
+fn older_damage_gives_exact_gaps_after_a_crash_or_exhaustion_at_any_call_of_the_start() {
+    let set_up = || {
+        let mut broker = with_three_files();
+        broker.end(POWER_LOSS);
+        let lost = damage(
+            &broker,
+            &shared_files(&broker)[2],
+            &Corruption::Zeros(HEADER..HEADER + 400),
+        );
+        (broker, lost)
+    };
+    at_each_call(set_up, Broker::resume_with_fault, |mut broker, lost| {
+        broker.restart(POWER_LOSS);
+        read_all(&broker);
+        assert_eq!(damaged_offsets(&broker), lost);
+    });
+}
+
+#[test]
+fn recent_damage_is_recorded_before_a_footer_hides_it() {
+    let set_up = || {
+        let mut broker = broker(SHARDS as u32, SHARING);
+        assert!(publish(&broker, 0..1, SMALL) && (0..3).all(|_| publish(&broker, 1..2, SMALL)));
+        broker.end(POWER_LOSS);
+        assert!(broker.corrupt(
+            &shared_files(&broker)[0],
+            &Corruption::Zeros(HEADER..HEADER + 200)
+        ));
+        (broker, ())
+    };
+    at_each_call(set_up, Broker::resume_with_fault, |mut broker, ()| {
+        broker.restart(POWER_LOSS);
+        read_all(&broker);
+        assert!(broker.shards[0].log.status().offsets.end.0 >= OFFSET_JUMP);
+    });
 }
 
 #[test]

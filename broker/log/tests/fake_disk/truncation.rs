@@ -8,7 +8,7 @@ use felix_wire::{Batch, Offset};
 use crate::{
     broker::ProcessExit,
     corruption::Corruption,
-    each_call::{Mishap, has_happened},
+    each_call::at_each_call,
     plain_log::{PlainLog, records},
     scenarios::{FOR_EVER, POWER_LOSS, SHARING},
     stored::{files, holders},
@@ -67,30 +67,21 @@ fn a_log_is_truncated_at_any_batch() {
 }
 
 #[test]
-fn slow_test_a_crash_or_exhaustion_at_any_call_of_a_truncation_leaves_a_log_without_holes() {
+fn a_crash_or_exhaustion_at_any_call_of_a_truncation_leaves_a_log_without_holes() {
     let end = End {
         offset: Offset(3),
         index: 3,
         ..End::default()
     };
-    for (truncation, kept) in [
-        (Truncation::From(Offset(1)), 1),
-        (Truncation::All(end, Vec::new()), 0),
+    for (truncation, kept, can_punch) in [
+        (Truncation::From(Offset(1)), 1, true),
+        (Truncation::From(Offset(4)), 4, false),
+        (Truncation::All(end, Vec::new()), 0, true),
     ] {
-        'calls: for call in 0.. {
-            for mishap in Mishap::EACH {
-                println!("{truncation:?}: {mishap:?} at call {call}");
-                let (mut plain, batches) = replica(call % 2 == 0);
-                mishap.plan(&plain.broker, call);
-                truncate(&mut plain, &truncation);
-                if !has_happened(&plain.broker) {
-                    assert!(call > 10, "only {call} calls");
-                    break 'calls;
-                }
-                match mishap {
-                    Mishap::Crash(ending) => plain = plain.restart(ending),
-                    Mishap::Exhaustion(_) => plain.broker.end_exhaustion(),
-                }
+        at_each_call(
+            || replica(can_punch),
+            |plain| truncate(plain, &truncation),
+            |mut plain, batches| {
                 let left = plain.read_all();
                 assert!(left.len() >= kept && batches.starts_with(&left));
                 plain.end = plain.log.status().offsets.end;
@@ -98,7 +89,7 @@ fn slow_test_a_crash_or_exhaustion_at_any_call_of_a_truncation_leaves_a_log_with
                     truncate(&mut plain, &truncation);
                 }
                 assert_continues(plain, &batches[..kept], &batches[kept..]);
-            }
-        }
+            },
+        );
     }
 }
