@@ -10,23 +10,22 @@ use crate::{
         FOR_EVER, LARGE, POWER_LOSS, SETTLING, SHARING, SIZES, SMALL, broker, publish, publish_large,
         read_all, tick,
     },
-    shard::PRODUCERS,
     stored::{files, shared_files, used},
 };
 
-/// The thresholds of a real volume, with small files.
-const REAL: Sizes = Sizes {
-    smallest_segment: 128 << 10,
-    largest_segment: 128 << 10,
-    reservation: 128 << 10,
-    shared_file: 128 << 10,
-    small_commit: 64 << 10,
+/// A quarter of the thresholds of a real volume, with small files.
+const SCALED: Sizes = Sizes {
+    smallest_segment: 16 << 10,
+    largest_segment: 16 << 10,
+    reservation: 16 << 10,
+    shared_file: 32 << 10,
+    small_commit: 16 << 10,
     largest_commit: 1 << 20,
-    smallest_extent: 14 << 10,
+    smallest_extent: (14 << 10) / 4,
     ..SIZES
 };
-/// The lengths of the values that make an extent above [`Sizes::smallest_extent`].
-const LARGE_EXTENT: [usize; 8] = [4000; 8];
+/// The length of a value whose batch is a large extent by itself.
+const EXTENT: usize = 4000;
 
 /// The file operations of `work`, apart from asking for the free space.
 fn operations_of(broker: &Broker, work: impl FnOnce()) -> Vec<String> {
@@ -35,12 +34,6 @@ fn operations_of(broker: &Broker, work: impl FnOnce()) -> Vec<String> {
     let operations = broker.machine.state().operations.take().unwrap();
     let names = operations.into_iter().map(|(name, _)| name);
     names.filter(|name| name != "space").collect()
-}
-
-fn produce(broker: &Broker, shard: usize, lengths: &[usize]) {
-    for (number, length) in lengths.iter().enumerate() {
-        broker.shards[shard].produce(number % PRODUCERS, vec![*length]);
-    }
 }
 
 /// The bytes that all logs have in their segments.
@@ -93,21 +86,18 @@ fn open_files_do_not_grow_with_the_shards() {
 
 #[test]
 fn large_extents_are_written_once_and_small_ones_twice() {
-    for (lengths, expected) in [(&LARGE_EXTENT[..], 1.0..1.1), (&[4000], 1.9..2.2)] {
-        let sizes = Sizes {
-            reservation: 1 << 20,
-            shared_file: 512 << 10,
-            ..REAL
-        };
-        let mut broker = broker(8, sizes);
-        while live_bytes(&broker) < 1 << 20 {
-            (0..8).for_each(|shard| produce(&broker, shard, lengths));
-            assert!(broker.flush());
-        }
+    let sizes = Sizes {
+        reservation: 1 << 20,
+        shared_file: 256 << 10,
+        ..SCALED
+    };
+    for (length, expected) in [(EXTENT, 1.0..1.1), (EXTENT / 2, 1.9..2.2)] {
+        let mut broker = broker(16, sizes);
+        assert!((0..10).all(|_| publish(&broker, 0..16, length)));
         let live = live_bytes(&broker);
         broker.end(ProcessExit::Stop);
         let ratio = broker.machine.state().written_bytes as f64 / live as f64;
-        assert!(expected.contains(&ratio), "{ratio}");
+        assert!(expected.contains(&ratio), "{ratio} with {length}");
     }
 }
 
@@ -133,12 +123,12 @@ fn large_commits_are_stored_with_and_without_direct_io() {
 #[test]
 fn a_quiet_stream_does_not_pin_the_space_of_a_busy_one() {
     let short = Retention {
-        bytes: Some(64 << 10),
+        bytes: Some(16 << 10),
         ..FOR_EVER
     };
     for can_punch in [true, false] {
-        for quiet in [&[SMALL][..], &LARGE_EXTENT] {
-            let mut broker = broker(1, REAL);
+        for quiet in [SMALL, EXTENT] {
+            let mut broker = broker(1, SCALED);
             broker.machine.state().can_punch = can_punch;
             broker.shards[0].set_retention(short);
             broker.create(1, FOR_EVER);
@@ -146,24 +136,21 @@ fn a_quiet_stream_does_not_pin_the_space_of_a_busy_one() {
             let assert_within = |files: u64| {
                 let (used, live) = (used(&broker), live_bytes(&broker));
                 assert!(
-                    used <= live * 13 / 10 + files * REAL.shared_file,
-                    "{used} bytes for {live} with {quiet:?}; punches: {can_punch}"
+                    used <= live * 13 / 10 + files * SCALED.shared_file,
+                    "{used} bytes for {live} with {quiet}; punches: {can_punch}"
                 );
             };
-            for round in 0..60 {
-                produce(&broker, 0, &LARGE_EXTENT);
-                if round % 5 == 0 {
-                    produce(&broker, 1, quiet);
-                }
-                assert!(broker.flush());
+            for round in 0..200 {
+                assert!(publish(&broker, 0..1, EXTENT));
+                assert!(round % 7 != 0 || publish(&broker, 1..2, quiet));
                 assert_within(4);
             }
             tick(&broker, 60);
             assert_within(2);
             let settled = broker.volume().journal_status().settled_bytes;
             assert!(
-                settled < 100_000 || !can_punch,
-                "{settled} bytes were copied with {quiet:?}"
+                settled < 10_000 || !can_punch,
+                "{settled} bytes were copied with {quiet}"
             );
             broker.restart(POWER_LOSS);
             read_all(&broker);

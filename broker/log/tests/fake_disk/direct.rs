@@ -9,7 +9,7 @@ use crate::{
     each_call::at_each_call,
     file_system::BLOCK,
     machine::FaultKind,
-    old_volume::OldSegment::Direct,
+    old_volume::{OldSegment::Direct, without_key},
     scenarios::{
         LARGE, POWER_LOSS, SETTLING, SMALL, broker, fail, is_kept_after, publish, publish_large, read_all,
     },
@@ -109,6 +109,17 @@ fn expired_records_leave_a_segment_that_ends_in_damage() {
     broker.resume();
     assert_eq!(holders(&broker, &[expired]), [""; 0]);
     read_all(&broker);
+}
+
+#[test]
+fn the_old_contents_of_a_recycled_file_are_not_taken_for_the_next_batch() {
+    let other = broker(1, SETTLING);
+    publish_large(&other, 5);
+    let forged = without_key(2, 4 * BLOCK, 5, &batches(&other, 0)[4]);
+    let mut broker = ended().0;
+    write(&broker, &last_segment(&broker), 4 * BLOCK, &forged);
+    broker.resume();
+    assert_eq!(broker.shards[0].log.status().offsets.end, Offset(4));
 }
 
 #[test]

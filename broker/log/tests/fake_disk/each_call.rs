@@ -52,7 +52,7 @@ pub(crate) fn at_each_call<S: Subject, T>(
     work: impl Fn(&mut S),
     check: impl Fn(S, T),
 ) {
-    let is_full = env::var("FULL").is_ok_and(|value| value == "1");
+    let is_full = env::var_os("FULL").is_some_and(|full| !full.is_empty());
     let kinds = if is_full { ENDINGS.len() } else { 1 };
     for (run, ending) in ENDINGS.into_iter().cycle().enumerate() {
         let call = (run / kinds) as u64;

@@ -175,7 +175,7 @@ fn slow_test_a_full_volume_is_freed_after_a_crash_or_exhaustion_at_any_call() {
 }
 
 #[test]
-fn deleting_records_frees_a_volume_without_a_free_byte_after_a_crash_or_exhaustion_at_any_call() {
+fn slow_test_deleting_records_frees_a_volume_without_a_free_byte_after_a_crash_or_exhaustion_at_any_call() {
     let set_up = || {
         let mut plain = PlainLog::new(SHARING, FOR_EVER);
         plain.broker.create(1, FOR_EVER);

@@ -149,6 +149,12 @@ pub(crate) fn header_copy(base: u64, position: usize) -> Vec<u8> {
     [&frame(3, None, &location(base, position), 0, &key)[..], &key].concat()
 }
 
+/// A batch with a frame that a client can compute, because it lacks the key.
+pub(crate) fn without_key(base: u64, position: usize, index: u64, batch: &Batch) -> Vec<u8> {
+    let frame = frame(1, None, &location(base, position), index, batch.bytes());
+    [&frame[..], batch.bytes()].concat()
+}
+
 /// A commit of the journal with one entry.
 fn commit(location: &[u8], index: u64, batch: &Batch) -> Vec<u8> {
     let fields = [&SALT, location, &frame(1, None, location, index, batch.bytes())].concat();
