@@ -158,6 +158,30 @@ fn a_quiet_stream_does_not_pin_the_space_of_a_busy_one() {
     }
 }
 
+#[test]
+fn a_quiet_stream_does_not_pin_the_footers_of_a_busy_one() {
+    let sizes = Sizes {
+        shared_file: 128 << 10,
+        ..SCALED
+    };
+    let mut broker = broker(1, sizes);
+    broker.create(1, FOR_EVER);
+    broker.settle();
+    let mut grow = || {
+        for _ in 0..3 {
+            assert!((0..400).all(|_| publish(&broker, 0..1, SMALL)) && publish(&broker, 1..2, EXTENT));
+            broker.restart(ProcessExit::Stop);
+        }
+        (0..2).for_each(|_| tick(&broker, 9 * 3600));
+        tick(&broker, 60);
+        broker.restart(ProcessExit::Stop);
+        (used(&broker), live_bytes(&broker))
+    };
+    let (before, after) = (grow(), grow());
+    let (used, live) = (after.0 - before.0, after.1 - before.1);
+    assert!(used <= live * 13 / 10, "{used} more bytes for {live}");
+}
+
 /// The bytes that a start reads after a power loss, with this many closed files.
 fn read_by_start(sizes: Sizes, files: usize) -> usize {
     let mut broker = broker(1, sizes);
