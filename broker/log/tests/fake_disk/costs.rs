@@ -195,7 +195,13 @@ fn read_by_start(sizes: Sizes, files: usize) -> usize {
 
 #[test]
 fn a_start_reads_no_more_of_a_long_log_than_of_a_short_one() {
-    for sizes in [SETTLING, Sizes { slices: 8, ..SHARING }] {
+    for sizes in [
+        SETTLING,
+        Sizes {
+            slices: 120,
+            ..SHARING
+        },
+    ] {
         let [short, long] = [10, 40].map(|files| read_by_start(sizes, files));
         assert!(long <= short + BLOCK / 8, "{short} and {long}");
     }
@@ -211,7 +217,7 @@ fn a_start_reads_only_the_directory_of_a_closed_file() {
 fn the_index_stays_bounded_with_many_shards() {
     const SHARDS: usize = 20;
     let sizes = Sizes {
-        slices: 3 * SHARDS,
+        slices: 6 * SHARDS,
         entries: 2 * SHARDS,
         ..SHARING
     };

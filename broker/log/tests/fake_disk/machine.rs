@@ -123,6 +123,8 @@ pub(crate) struct State {
     /// Whether the file system can punch holes, and how many it has punched.
     pub(crate) can_punch: bool,
     pub(crate) punched_holes: usize,
+    /// The path of a file, and the number of a block in it that cannot be read.
+    pub(crate) bad_block: Option<(String, usize)>,
     pub(crate) written_bytes: usize,
     pub(crate) syncs: u64,
     pub(crate) read_bytes: usize,
@@ -269,6 +271,7 @@ impl FakeMachine {
             direct_refusals: 0,
             can_punch: true,
             punched_holes: 0,
+            bad_block: None,
             written_bytes: 0,
             syncs: 0,
             read_bytes: 0,
@@ -434,6 +437,13 @@ fn copy_of(error: &io::Error) -> io::Error {
 impl ReadAt for FakeFile {
     fn read_at(&self, position: u64, length: usize) -> io::Result<Bytes> {
         let mut state = self.machine.begin("read", &self.path)?;
+        let blocks = position as usize / BLOCK..(position as usize + length).div_ceil(BLOCK);
+        if let Some((path, block)) = &state.bad_block
+            && *path == self.path
+            && blocks.contains(block)
+        {
+            return Err(io::Error::other("the block cannot be read"));
+        }
         let rest = state.files.inodes[self.inode]
             .cached
             .get(position as usize..)

@@ -1,5 +1,7 @@
 //! Tests of the work on closed shared files, while readers and retention run, and while the disk fails.
 
+use std::time::Duration;
+
 use felix_log::{BatchKind, Retention, ShardState, Sizes, Worker};
 
 use crate::{
@@ -10,6 +12,7 @@ use crate::{
     stored::{batches, files, holders, shared_files},
 };
 
+const ERASURE_DELAY: Duration = Duration::from_secs(10);
 /// Each segment takes two small batches, and a file is closed after eight batches.
 const TINY: Sizes = Sizes {
     smallest_segment: 400,
@@ -36,7 +39,10 @@ fn close(broker: &Broker) {
     while broker.volume().step(Worker::Journal) {}
 }
 
+/// Settles the slices, and erases them when that is due.
 fn finish_settling(broker: &Broker) {
+    while broker.volume().step(Worker::Volume) {}
+    broker.tick_after(ERASURE_DELAY);
     while broker.volume().step(Worker::Volume) {}
 }
 
@@ -46,7 +52,10 @@ fn during_settling(set_up: impl Fn() -> Broker, other: impl Fn(&Broker) + Sync, 
     for step in 0.. {
         for call in 0.. {
             let mut broker = set_up();
-            (0..step).for_each(|_| assert!(broker.volume().step(Worker::Volume)));
+            for _ in 0..step {
+                assert!(broker.volume().step(Worker::Volume));
+                broker.machine.state().pass(ERASURE_DELAY);
+            }
             let status = broker.volume().journal_status();
             if status.settled_bytes > 0 && status.bytes.dead == 0 {
                 return assert!(count > 20, "only {count} calls");
@@ -74,11 +83,13 @@ fn small_extents_move_to_their_segments_after_a_crash_or_exhaustion_at_any_call(
         || (with_full_file(TINY), ()),
         |broker| {
             publish(broker, 1..2, SMALL);
+            tick(broker, 10);
         },
         |mut broker, ()| {
             assert!(broker.flush());
             read_all(&broker);
             broker.restart(POWER_LOSS);
+            tick(&broker, 10);
             read_all(&broker);
             let small = holders(&broker, &batches(&broker, 0));
             assert!(small.iter().all(|path| path.ends_with(".log")), "{small:?}");
@@ -169,7 +180,7 @@ fn work_that_keeps_failing_waits_for_the_next_tick_and_holds_up_no_commit() {
             (exhausted, true),
         ] {
             println!("{operation} {path}: {kind:?}, punches: {can_punch}");
-            let mut broker = with_full_file(Sizes { slices: 4, ..TINY });
+            let mut broker = with_full_file(Sizes { slices: 40, ..TINY });
             broker.machine.state().can_punch = can_punch;
             fail(&broker, operation, path, kind);
             for _ in 0..8 {
@@ -181,7 +192,7 @@ fn work_that_keeps_failing_waits_for_the_next_tick_and_holds_up_no_commit() {
             }
             assert!(operation == "cut" || broker.shards[1].clients().have_all_acks());
             broker.machine.state().fault = None;
-            tick(&broker, 1);
+            (0..2).for_each(|_| tick(&broker, 10));
             assert_eq!(broker.volume().journal_status().bytes.dead, 0);
             read_all(&broker);
             broker.restart(ProcessExit::Kill);

@@ -5,12 +5,14 @@ use std::ops::Range;
 use bytes::Buf;
 use crc_fast::CrcAlgorithm;
 use felix_log::{OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
+use felix_wire::Offset;
 use memchr::memmem;
 
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
     corruption::Corruption,
     each_call::at_each_call,
+    file_system::BLOCK,
     model::FRAME,
     scenarios::{FOR_EVER, POWER_LOSS, SHARING, SMALL, broker, publish, read_all, tick},
     stored::{batches, damaged, files, holders, shared_files},
@@ -29,7 +31,6 @@ fn with_three_files() -> Broker {
         smallest_segment: 1200,
         largest_segment: 1200,
         entries: 4 * SHARDS,
-        reservation: 4000,
         ..SHARING
     };
     let broker = broker(SHARDS as u32, sizes);
@@ -113,6 +114,33 @@ fn each_block_of_a_closed_file_costs_only_its_batches() {
         for is_running in [false, true] {
             assert_costs_only_its_batches(1, &block, is_running);
         }
+    }
+}
+
+#[test]
+fn a_block_that_cannot_be_read_stops_no_log_and_no_deletion() {
+    for block in 0..3 {
+        println!("block {block}");
+        let mut broker = with_three_files();
+        let (path, file) = files(&broker, "/shared-").remove(0);
+        assert_eq!(file.len().div_ceil(BLOCK), 3);
+        broker.end(POWER_LOSS);
+        for clients in broker.catalogue.values() {
+            let entries = &mut clients.lock().unwrap().model.entries;
+            entries[..4].iter_mut().for_each(|entry| entry.is_flipped = true);
+        }
+        broker.machine.state().bad_block = Some((path, block));
+        broker.resume();
+        assert!(publish(&broker, 0..SHARDS, SMALL));
+        for shard in &broker.shards {
+            assert_eq!(shard.read_log(Offset(4), 0).unwrap(), Offset(5));
+        }
+        let deleted = batches(&broker, 0);
+        let key = broker.shards.remove(0).key;
+        broker.catalogue.remove(&key);
+        broker.volume().remove_shard(key, Result::unwrap);
+        broker.settle();
+        assert_eq!(holders(&broker, &deleted), [""; 0]);
     }
 }
 

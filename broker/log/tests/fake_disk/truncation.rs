@@ -19,6 +19,7 @@ fn replica(can_punch: bool) -> (PlainLog, Vec<Batch>) {
     let sizes = Sizes {
         smallest_segment: 600,
         largest_segment: 600,
+        shared_file: 8000,
         entries: 3,
         ..SHARING
     };
