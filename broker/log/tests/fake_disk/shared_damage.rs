@@ -247,7 +247,7 @@ fn a_stream_is_erased_from_a_file_whose_footer_is_damaged() {
         let mut broker = broker(1, SHARING);
         broker.create(1, FOR_EVER);
         broker.settle();
-        assert!((0..3).all(|_| publish(&broker, 0..2, SMALL)));
+        assert!((0..3).all(|_| publish(&broker, 0..2, 250)));
         broker.restart(ProcessExit::Stop);
         broker
     };
@@ -256,6 +256,7 @@ fn a_stream_is_erased_from_a_file_whose_footer_is_damaged() {
         for restarts in [false, true] {
             let mut broker = set_up();
             let deleted = batches(&broker, 0);
+            assert_eq!(holders(&broker, &deleted), [path.as_str()]);
             damage(&broker, &path, &Corruption::Zeros(block.clone()));
             if restarts {
                 broker.restart(POWER_LOSS);
