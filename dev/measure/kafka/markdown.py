@@ -71,10 +71,12 @@ WIDE_COLUMNS: dict[Figure, tuple[str, int]] = {
 def report(results: Results) -> str:
     setup = results.setup
     baseline = f" The baseline is {setup.baseline}." if setup.baseline else ""
+    has_kafka = not (setup.shape and setup.baseline)
+    kafka = f" and Kafka {setup.kafka} with {setup.java}" if has_kafka else ""
     return paragraphs(
-        "# Felix beside Kafka",
+        "# Felix beside Kafka" if has_kafka else "# Felix beside the baseline",
         *verdict(results),
-        f"Felix {setup.felix} and Kafka {setup.kafka} with {setup.java}, on {setup.machine}.{baseline} "
+        f"Felix {setup.felix}{kafka}, on {setup.machine}.{baseline} "
         f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
         *tables(results),
         jit_table(results),
@@ -83,6 +85,8 @@ def report(results: Results) -> str:
 
 
 def tables(results: Results) -> list[str]:
+    if results.setup.shape and results.setup.baseline:
+        return [wide_baseline_table(results, results.setup.shape)]
     if results.setup.shape:
         return wide_tables(results, results.setup.shape)
     if any(run.load == "transactions" for run in results.runs):
@@ -118,6 +122,14 @@ def wide_tables(results: Results, shape: Shape) -> list[str]:
         table(["", *CLIENTS.values(), "Target"], [*ratios, ["the same for Kafka", *of_kafka, ""]]),
         table(["", *(title for title, _ in WIDE_COLUMNS.values())], [[side, *figures(side)] for side in sides]),
     ]
+
+
+def wide_baseline_table(results: Results, shape: Shape) -> str:
+    rows = [
+        [label, number_text(one.dividend), number_text(one.divisor), ratio_text(one.ratio), target]
+        for label, one, target in wide_targets.beside_baseline(results, shape.shards)
+    ]
+    return table(["", "Felix", "The baseline", "Ratio", "Target against 0.7.0"], rows)
 
 
 def records_tables(results: Results) -> list[str]:
@@ -246,7 +258,11 @@ def jit_table(results: Results) -> str:
         cold = sum(sample.is_cold() for sample in samples)
         repeated = sum(sample.cold_runs_before for sample in samples)
         rows.append([f"{side}, {brokers_text(brokers)}, {load}", spread_text(Spread.of(percents)), str(cold), str(repeated)])
-    return table(["", "JIT, % of the brokers' CPU", f"Cold runs, above {100 * JIT_SHARE_MAX:.0f} %", "Runs repeated"], rows)
+    return (
+        table(["", "JIT, % of the brokers' CPU", f"Cold runs, above {100 * JIT_SHARE_MAX:.0f} %", "Runs repeated"], rows)
+        if rows
+        else ""
+    )
 
 
 def warnings(results: Results) -> list[str]:
@@ -282,4 +298,4 @@ def table(header: list[str], rows: list[list[str]]) -> str:
 
 
 def paragraphs(*texts: str) -> str:
-    return "\n\n".join(texts) + "\n"
+    return "\n\n".join(filter(None, texts)) + "\n"

@@ -73,8 +73,8 @@ def read_options(add_options: AddOptions) -> argparse.Namespace:
     parser = argparse.ArgumentParser(prog="compare", usage="--help lists the options", add_help=False, allow_abbrev=False)
     for name in ("java", "jars", "client", "programs", "results"):
         parser.add_argument(f"--{name}", type=Path, required=True)
+    parser.add_argument("--baseline", type=Path)
     sides = parser.add_mutually_exclusive_group()
-    sides.add_argument("--baseline", type=Path)
     sides.add_argument("--only-listener", action="store_true")
     sides.add_argument("--transactions", action="store_true")
     sides.add_argument("--shares", action="store_true")
@@ -85,6 +85,8 @@ def read_options(add_options: AddOptions) -> argparse.Namespace:
     for form in ("tiny", "short", "long"):
         parser.add_argument(f"--{form}", dest="form", action="store_const", const=form, default="default")
     options = parser.parse_args()
+    if options.baseline and (options.only_listener or options.transactions or options.shares):
+        parser.error("--baseline goes only with --wide, or with no other choice of what to measure")
     for flag, folder in (("--programs", options.programs), ("--baseline", options.baseline)):
         if folder and not all(os.access(folder / name, os.X_OK) for name in ("felix-bench", "felix-broker")):
             parser.error(f"{flag} {folder} needs felix-bench and felix-broker")

@@ -6,12 +6,15 @@ from dataclasses import asdict, dataclass, field
 from typing import Literal, get_args
 
 ShareLoad = Literal["large polls", "single polls", "idle workers"]
-Load = Literal["throughput", "latency", "transactions", "highest rate", "low rate", "half rate", "backlog", ShareLoad]
+Load = Literal["throughput", "latency", "transactions", "highest rate", "low rate", "half rate", "backlog", "replay", ShareLoad]
 TransactionFigure = Literal[
     "transactions_per_second", "commit_to_consumer_p50_microseconds", "commit_to_consumer_p99_microseconds"
 ]
 HalfRateFigure = Literal["half_rate_per_second", "half_rate_p99_microseconds", "half_rate_ack_p99_microseconds"]
 BacklogFigure = Literal["backlog_seconds", "backlog_records_per_second", "backlog_ack_p99_microseconds"]
+# The processor time of the log's threads in all brokers, and what the disk writes for each byte that a replica stores.
+CostFigure = Literal["log_microseconds_per_record", "written_per_byte"]
+ReplayFigure = Literal["replay_one_per_second", "replay_all_per_second"]
 # The bytes are those by which a broker's logs grow for each accepted job.
 LargePollFigure = Literal["large_polls_per_second", "large_polls_log_bytes"]
 SinglePollFigure = Literal["single_polls_per_second", "single_polls_log_bytes"]
@@ -39,6 +42,8 @@ Figure = Literal[
     "low_rate_p50_microseconds",
     HalfRateFigure,
     BacklogFigure,
+    CostFigure,
+    ReplayFigure,
 ]
 
 LOAD_OF: dict[Figure, Load] = {figure: "latency" if figure.startswith("ack_") else "throughput" for figure in get_args(Figure)}
@@ -46,6 +51,8 @@ LOAD_OF.update(dict.fromkeys(get_args(TransactionFigure), "transactions"))
 LOAD_OF.update({"records_per_second": "highest rate", "low_rate_p50_microseconds": "low rate"})
 LOAD_OF.update(dict.fromkeys(get_args(HalfRateFigure), "half rate"))
 LOAD_OF.update(dict.fromkeys(get_args(BacklogFigure), "backlog"))
+LOAD_OF.update(dict.fromkeys(get_args(CostFigure), "highest rate"))
+LOAD_OF.update(dict.fromkeys(get_args(ReplayFigure), "replay"))
 LOAD_OF.update(dict.fromkeys(get_args(LargePollFigure), "large polls"))
 LOAD_OF.update(dict.fromkeys(get_args(SinglePollFigure), "single polls"))
 LOAD_OF.update(dict.fromkeys(get_args(IdleWorkerFigure), "idle workers"))

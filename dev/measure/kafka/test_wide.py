@@ -13,6 +13,7 @@ from wide_plan import (
     IN_FLIGHT_BYTES,
     OWN,
     REPLICAS,
+    ROWS,
     SHAPE,
     WIDE_FORMS,
     HalfRates,
@@ -54,7 +55,7 @@ def ratios(results: Results, client: str) -> list[float | None]:
 @pytest.mark.parametrize("client", CLIENTS)
 def test_each_client_alone_gets_all_its_ratios(client: str) -> None:
     results = Results.from_json(made_up_wide(client).to_json())
-    assert ratios(results, client) == [0.8, 0.5, 3 if client == OWN else None, 0.25, 1.5]
+    assert ratios(results, client) == ([0.8, 0.5, None, 3, 0.25, 1.5] if client == OWN else [0.8, None, 0.5, None, 0.25, 1.5])
     report = markdown.report(results)
     assert "| 0.50× (0.50–0.50×), **missed** |" in report
     assert "| 0.25× (0.25–0.25×) |" in report
@@ -71,7 +72,19 @@ def test_a_kafka_that_was_mostly_cold_gives_no_ratio() -> None:
         replace(run, sample=replace(run.sample, jit_share=0.5)) if run.side.startswith("Kafka") and run.round < 2 else run
         for run in warm.runs
     ]
-    assert ratios(replace(warm, runs=runs), "java") == [0.8, None, None, None, 1.5]
+    assert ratios(replace(warm, runs=runs), "java") == [0.8, None, None, None, None, 1.5]
+
+
+def test_each_row_is_divided_by_the_same_row_of_the_baseline() -> None:
+    rates = {"wide": (300, 100), "held-wide": (60, 120)}
+    runs = [
+        Run(side.name(), REPLICAS, "highest rate", 0, Sample({"records_per_second": rate}))
+        for name, pair in rates.items()
+        for side, rate in zip(ROWS[name].sides(SHAPE.shards), pair, strict=True)
+    ]
+    report = markdown.report(Results(replace(made_up_wide().setup, baseline="0.7.0"), [], runs))
+    assert "| 100 shards: records a second | 300 | 100 | 3.00× (3.00–3.00×) |  |" in report
+    assert "| 0.50× (0.50–0.50×) | ≥ 0.5 |" in report
 
 
 def test_only_a_cold_kafka_warms_up_beyond_the_limit() -> None:

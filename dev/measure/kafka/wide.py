@@ -7,12 +7,28 @@ from dataclasses import asdict, fields, replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import wide_baseline
 from group_client import GroupClient
 from measure import elapsed, main, say, settle, setup_of
 from processes import Command, RunError
 from real_kafka import Tools
-from results import Load, Results, Run, Sample, Shape
-from wide_plan import CLIENTS, LOW_RATE, OWN, REPLICAS, WIDE_FORMS, HalfRates, Turn, needs_warming, retention_bytes, rival, turns
+from results import Load, Results, Run, Sample, Setup, Shape
+from wide_plan import (
+    ALL_LOADS,
+    CLIENTS,
+    LOADS,
+    LOW_RATE,
+    OWN,
+    REPLICAS,
+    ROWS,
+    WIDE_FORMS,
+    HalfRates,
+    Turn,
+    needs_warming,
+    retention_bytes,
+    rival,
+    turns,
+)
 from wide_runs import KafkaClientRuns, OwnClientRuns, jit_share
 from wide_sites import Felix, Kafka, disk_bytes
 
@@ -22,13 +38,18 @@ LEAST = dict.fromkeys(["rounds", *(one.name for one in fields(Shape))], 1) | {"s
 
 def add_options(parser: argparse.ArgumentParser) -> None:
     parser.add_argument("--clients", type=lambda text: text.split(","), default=list(CLIENTS))
+    parser.add_argument("--rows", type=lambda text: text.split(","), default=list(ROWS))
+    parser.add_argument("--loads", type=lambda text: text.replace("-", " ").split(","), default=list(LOADS))
     for name in LEAST:
         parser.add_argument(f"--{name.replace('_', '-')}", type=int)
 
 
 def check_options(options: argparse.Namespace) -> None:
-    if not set(options.clients) <= CLIENTS.keys():
-        raise RunError(f"--clients takes some of {','.join(CLIENTS)}")
+    for name, known in (("clients", list(CLIENTS)), ("rows", list(ROWS)), ("loads", list(LOADS))):
+        if not set(getattr(options, name)) <= set(known):
+            raise RunError(f"--{name} takes some of {','.join(known).replace(' ', '-')}")
+    if {"half rate", "backlog"} & set(options.loads) and not set(ALL_LOADS) <= set(options.loads):
+        raise RunError("--loads takes half-rate and backlog only together, and with highest-rate")
     for name, least in LEAST.items():
         if (value := getattr(options, name)) is not None and value < least:
             raise RunError(f"--{name.replace('_', '-')} must be at least {least}")
@@ -48,7 +69,7 @@ class Comparison:
             name: GroupClient(client_command(name, options, tools), data / f"{name}.log", shape, cleanup)
             for name in sorted({rival(client, shape.shards).client for client in options.clients})
         }
-        self._felix = Felix(options.programs / "felix-broker", data / "felix", shape, cleanup)
+        self._felix = Felix(options.programs / "felix-broker", data / "felix", cleanup)
         self._half_rates = HalfRates()
         self.most_disk_bytes = 0
 
@@ -56,6 +77,7 @@ class Comparison:
         """Until retention removes segments. That also warms Java's client."""
         client = self._clients.get("java") or self._clients["franz-go"]
         for shards in (1, self._shape.shards):
+            self._felix.create_stream(shards, retention_bytes(self._shape, shards))
             with self._felix.turn(shards) as site, client.opened(site.address, site.topic, shards):
                 KafkaClientRuns(client, site, self._shape).fill(shards * retention_bytes(self._shape, shards) * 9 / 8)
         say("Felix's logs are full")
@@ -111,26 +133,39 @@ class Comparison:
         return samples
 
 
+def saved(results: Results, file: Path) -> Results:
+    unfinished = Path(f"{file}.part")
+    unfinished.write_text(results.to_json())
+    unfinished.replace(file)
+    return results
+
+
+def beside_kafka(options: argparse.Namespace, tools: Tools, setup: Setup, shape: Shape) -> Results:
+    results = Results(setup, [], [])
+    with TemporaryDirectory(prefix="felix-kafka-", dir=options.data_dir) as folder, ExitStack() as cleanup:
+        comparison = Comparison(options, tools, shape, Path(folder).resolve(), cleanup)
+        comparison.fill_felix()
+        warmth = comparison.warm_kafka(WIDE_FORMS[options.form].warm_up_limit if options.warm_up is None else options.warm_up)
+        for number in range(setup.rounds):
+            say(f"round {number + 1} of {setup.rounds}")
+            for turn in turns(options.clients, shape.shards, number, options.loads):
+                runs = results.runs + comparison.take(turn, number)
+                disk = f"At the end of a turn, all data took at most {comparison.most_disk_bytes / 1e9:.1f} GB."
+                results = saved(Results(replace(setup, rounds=number + 1), [warmth, disk], runs), options.results)
+        say("all runs are saved; removing the logs")
+    return results
+
+
 def measure(options: argparse.Namespace) -> Results:
     check_options(options)
     tools, form = Tools(options.java, options.jars), WIDE_FORMS[options.form]
     shape = Shape(**{name: getattr(options, name) or default for name, default in asdict(form.shape).items()})
-    setup = replace(setup_of(options, tools), shape=shape)
-    with TemporaryDirectory(prefix="felix-kafka-", dir=options.data_dir) as folder, ExitStack() as cleanup:
-        comparison = Comparison(options, tools, shape, Path(folder).resolve(), cleanup)
-        comparison.fill_felix()
-        warmth = comparison.warm_kafka(form.warm_up_limit if options.warm_up is None else options.warm_up)
-        runs: list[Run] = []
-        for number in range(rounds := options.rounds or form.rounds):
-            say(f"round {number + 1} of {rounds}")
-            for turn in turns(options.clients, shape.shards, number):
-                runs += comparison.take(turn, number)
-                disk = f"At the end of a turn, all data took at most {comparison.most_disk_bytes / 1e9:.1f} GB."
-                results = Results(replace(setup, rounds=number + 1), [warmth, disk], runs)
-                unfinished = Path(f"{options.results}.part")
-                unfinished.write_text(results.to_json())
-                unfinished.replace(options.results)
-        say("all runs are saved; removing the logs")
+    setup = replace(setup_of(options, tools), shape=shape, rounds=options.rounds or form.rounds)
+    if not setup.baseline:
+        return beside_kafka(options, tools, setup, shape)
+    results = Results(setup, [], [])
+    for run in wide_baseline.runs(options, shape, setup.rounds, release=setup.baseline.split()[0]):
+        results = saved(replace(results, runs=[*results.runs, run]), options.results)
     return results
 
 

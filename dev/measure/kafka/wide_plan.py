@@ -17,6 +17,7 @@ LOW_RATE = 5000
 IN_FLIGHT_BYTES = 32 << 20
 # These share one session, whose records are the backlog.
 ALL_LOADS: tuple[Load, ...] = ("highest rate", "half rate", "backlog")
+LOADS: tuple[Load, ...] = (*ALL_LOADS, "low rate", "replay", "throughput", "latency")
 
 
 @dataclass(frozen=True)
@@ -38,12 +39,17 @@ WIDE_FORMS = {
 
 @dataclass(frozen=True)
 class WideSide:
-    system: Literal["Felix", "Kafka"]
+    system: Literal["Felix", "Kafka", "The baseline"]
     client: str
     shards: int
+    # What sets a row of the comparison with a baseline apart.
+    variant: str = ""
 
     def name(self) -> str:
-        return f"{self.system} with {CLIENTS[self.client]}, {'one shard' if self.shards == 1 else f'{self.shards} shards'}"
+        return f"{self.system} with {CLIENTS[self.client]}, {self.stream()}"
+
+    def stream(self) -> str:
+        return ("one shard" if self.shards == 1 else f"{self.shards} shards") + self.variant
 
     def series(self, results: Results, figure: Figure) -> dict[int, float]:
         return results.series(self.name(), REPLICAS, figure)
@@ -55,12 +61,38 @@ class Turn:
     loads: tuple[Load, ...]
 
 
+@dataclass(frozen=True)
+class Row:
+    """A stream with which Felix is compared with the baseline."""
+
+    is_wide: bool
+    loads: tuple[Load, ...] = ("highest rate",)
+    # Felix keeps to the formats of the baseline, as during an upgrade.
+    is_held: bool = False
+    # A small retention keeps the segments small.
+    has_retention: bool = True
+
+    def sides(self, shards: int) -> tuple[WideSide, WideSide]:
+        variant = (", held formats" if self.is_held else "") + ("" if self.has_retention else ", large segments")
+        felix = WideSide("Felix", OWN, shards if self.is_wide else 1, variant)
+        return felix, replace(felix, system="The baseline")
+
+
+ROWS = {
+    "wide": Row(is_wide=True, loads=("highest rate", "replay")),
+    "one": Row(is_wide=False, loads=("highest rate", "throughput", "latency")),
+    "held-wide": Row(is_wide=True, is_held=True),
+    "held-one": Row(is_wide=False, is_held=True),
+    "large": Row(is_wide=True, has_retention=False),
+}
+
+
 def rival(client: str, shards: int) -> WideSide:
     """The side of Kafka with which Felix is compared."""
     return WideSide("Kafka", "franz-go" if client == OWN else client, shards)
 
 
-def turns(clients: Sequence[str], shards: int, number: int) -> list[Turn]:
+def turns(clients: Sequence[str], shards: int, number: int, chosen_loads: Sequence[Load] = LOADS) -> list[Turn]:
     """Those of one round. The runs of a ratio are near each other, and swap places in each round, so that a drift cancels out."""
 
     def felix(client: str, shards: int, *loads: Load) -> list[Turn]:
@@ -83,7 +115,8 @@ def turns(clients: Sequence[str], shards: int, number: int) -> list[Turn]:
         *felix("java", shards, *ALL_LOADS),
         *felix("java", 1, "highest rate"),
     ]
-    return order[::-1] if number % 2 else order
+    narrowed = [Turn(turn.side, loads) for turn in order if (loads := tuple(one for one in turn.loads if one in chosen_loads))]
+    return narrowed[::-1] if number % 2 else narrowed
 
 
 class HalfRates:

@@ -1,10 +1,12 @@
 """The runs of the comparison with many shards: those of Kafka's clients, and those of `felix-bench case`."""
 
 import json
+import random
 import time
 from dataclasses import dataclass, replace
 from pathlib import Path
 from typing import Any
+from urllib.request import ProxyHandler, build_opener
 
 from brokers import Brokers, wait_for
 from counts import Windows
@@ -12,7 +14,8 @@ from group_client import HIGHEST_RATE, GroupClient
 from measure import settle
 from processes import RunError, output_of
 from results import Figure, Load, Sample, Shape
-from wide_plan import IN_FLIGHT_BYTES, LOW_RATE, overload_warnings, warmup_seconds
+from sides import BATCH_RECORDS
+from wide_plan import IN_FLIGHT_BYTES, LOW_RATE, REPLICAS, overload_warnings, warmup_seconds
 from wide_sites import Site
 
 # Consumers have caught up when they lag by the records of this time, as in `felix-bench case`.
@@ -95,6 +98,25 @@ def jit_share(site: Site, cpu_before: tuple[float, float]) -> float:
     return (compilers - cpu_before[1]) / (brokers - cpu_before[0])
 
 
+def cold_replay(client: Path, site: Site, shape: Shape) -> Sample:
+    """franz-go reads one shard after another for half a window, and then all at once. Each read begins with a cold cache."""
+    flags = ["-mode=replay", f"-address={site.address}", f"-topic={site.topic}", f"-shards={site.shards}"]
+    warnings = []
+
+    def rate(of_all: bool) -> float:
+        reads: list[dict[str, float]] = []
+        from_disk, end = site.read_bytes(), time.monotonic() + shape.seconds / 2
+        while not reads or time.monotonic() < end:
+            site.evict()
+            reads.append(json.loads(output_of([client, *flags, f"-only={-1 if of_all else random.randrange(site.shards)}"])))
+        records = sum(read["records"] for read in reads)
+        if site.read_bytes() - from_disk < 0.9 * records * shape.payload:
+            warnings.append(f"a part of {'all shards' if of_all else 'one shard'} came from memory")
+        return records / sum(read["seconds"] for read in reads)
+
+    return Sample({"replay_one_per_second": rate(of_all=False), "replay_all_per_second": rate(of_all=True)}, warnings=warnings)
+
+
 @dataclass(frozen=True)
 class OwnClientRuns:
     bench: Path
@@ -105,6 +127,26 @@ class OwnClientRuns:
     def highest_rate(self) -> Sample:
         seen = self._case(f"--in-flight={IN_FLIGHT_BYTES}")
         return Sample({"records_per_second": seen["deliveriesPerSecond"]}, warnings=seen["warnings"])
+
+    def highest_rate_with_costs(self) -> Sample:
+        """The costs are those of the whole run, with its warm-up."""
+
+        def counters() -> list[float]:
+            return [self._published("records"), self._published("bytes"), self.site.log_seconds(), self.site.written_bytes()]
+
+        first, sample, last = counters(), self.highest_rate(), counters()
+        records, stored, seconds, written = (after - before for before, after in zip(first, last, strict=True))
+        sample.figures["log_microseconds_per_record"] = 1e6 * seconds / records
+        sample.figures["written_per_byte"] = written / (REPLICAS * stored)
+        return sample
+
+    def batches(self) -> Sample:
+        seen = self._bench(f"--batch={BATCH_RECORDS}")
+        return Sample({"megabytes_per_second": seen["deliveriesPerSecond"] * self.shape.payload / 1e6}, warnings=seen["warnings"])
+
+    def single_acks(self) -> Sample:
+        seen = self._bench("--outstanding=1")
+        return Sample({"ack_p50_microseconds": seen["ackP50Nanoseconds"] / 1e3}, warnings=seen["warnings"])
 
     def low_rate(self) -> Sample:
         seen = self._case(f"--rate={LOW_RATE}")
@@ -120,10 +162,21 @@ class OwnClientRuns:
         warnings = overload_warnings(read["publishedPerSecond"], rate) + ([] if read["caughtUp"] else [NOT_CAUGHT_UP])
         return {"half rate": Sample(before, warnings=warnings_of(seen, rate)), "backlog": Sample(during, warnings=warnings)}
 
+    def _published(self, unit: str) -> float:
+        """Only the leader of a shard counts them."""
+        direct = build_opener(ProxyHandler({}))
+        pages = (direct.open(f"http://{self.brokers.address(number, 'metrics')}/metrics") for number in self.brokers.numbers)
+        lines = (line.split() for page in pages for line in page.read().decode().splitlines())
+        return sum(float(words[1]) for words in lines if words[:1] == [f"felix_publish_{unit}_total"])
+
     def _case(self, *more: str) -> dict[str, Any]:
         shape = self.shape
-        flags = ["--target=felix", "--pattern=keyed", "--transport=auto", f"--payload={shape.payload}", f"--keys={shape.keys}"]
-        flags += [f"--publishers={shape.publishers}", "--own-connections", f"--fanout={min(shape.consumers, self.site.shards)}"]
+        flags = ["--pattern=keyed", f"--keys={shape.keys}", f"--publishers={shape.publishers}", "--own-connections"]
+        return self._bench(*flags, f"--fanout={min(shape.consumers, self.site.shards)}", *more)
+
+    def _bench(self, *more: str) -> dict[str, Any]:
+        shape = self.shape
+        flags = ["--target=felix", "--transport=auto", f"--payload={shape.payload}"]
         flags += [f"--address={self.brokers.address(1, 'quic')}", f"--ca={self.brokers.ca}", f"--stream={self.site.topic}"]
         flags += ["--write-into-stream", f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
         seen: dict[str, Any] = json.loads(output_of([self.bench, "case", *flags, *more]).splitlines()[-1])

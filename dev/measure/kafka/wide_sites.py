@@ -1,7 +1,7 @@
 """The two clusters of the comparison with many shards, which last for all runs, and their files."""
 
 import os
-from collections.abc import Iterator
+from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
@@ -9,10 +9,12 @@ from pathlib import Path
 from brokers import running, wait_for
 from cluster import Cluster, compiler_threads
 from measure import settle
+from processes import RunError
 from real_kafka import Tools
-from results import Shape
-from wide_plan import REPLICAS, retention_bytes
+from wide_plan import REPLICAS
 
+# Only release 0.7.0 and older ones have the second.
+LOG_THREADS = ("felix-journal", "felix-segments", "felix-upkeep", "felix-keeper")
 # The first is Kafka's default. The others shorten the pauses between runs.
 KAFKA_SETTINGS = {"log.retention.bytes": -1, "log.retention.check.interval.ms": 1000, "group.initial.rebalance.delay.ms": 200}
 
@@ -36,6 +38,28 @@ class Site:
             return (int(user) + int(system)) / os.sysconf("SC_CLK_TCK")
 
         return sum(seconds(str(pid)) for pid in self.pids), sum(seconds(f"{one}/task/{one}") for one in self.compilers)
+
+    def log_seconds(self) -> float:
+        """The processor time of the threads of Felix's log, which last as long as their broker."""
+        nanoseconds = 0
+        for task in (task for pid in self.pids for task in Path(f"/proc/{pid}/task").iterdir()):
+            with suppress(FileNotFoundError, ProcessLookupError):
+                if (task / "comm").read_text().startswith(LOG_THREADS):
+                    nanoseconds += int((task / "schedstat").read_text().split()[0])
+        return nanoseconds / 1e9
+
+    def written_bytes(self) -> int:
+        """All that the device has written, which includes the file system's own journal. Dirty pages are written first."""
+        settle(self.folder)
+        device = self.folder.stat().st_dev
+        counters = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}/stat")
+        if not counters.exists():
+            raise RunError("no block device counts what is written to --data-dir; choose a folder on ext4 or XFS")
+        return 512 * int(counters.read_text().split()[6])
+
+    def read_bytes(self) -> int:
+        """What the brokers have read from the device."""
+        return sum(int(Path(f"/proc/{pid}/io").read_text().partition("read_bytes:")[2].split()[0]) for pid in self.pids)
 
     def evict(self) -> None:
         """Drops the brokers' files from the page cache. The kernel drops only pages that are on the disk."""
@@ -61,11 +85,12 @@ def disk_bytes(folder: Path, pattern: str = "*") -> int:
 class Felix:
     """It stays idle during Kafka's turns, because stopped brokers would elect new leaders."""
 
-    def __init__(self, program: Path, folder: Path, shape: Shape, cleanup: ExitStack) -> None:
-        self.brokers = cleanup.enter_context(running(program, folder, REPLICAS, ["--kafka-plaintext"]))
-        for shards in (1, shape.shards):
-            spec = {"class": "quorum", "shards": shards, "retention": {"bytes": retention_bytes(shape, shards)}}
-            self.brokers.create_stream(f"shards-{shards}", spec | {"partitioner": "kafka"})
+    def __init__(self, program: Path, folder: Path, cleanup: ExitStack, flags: Sequence[str] = ()) -> None:
+        self.brokers = cleanup.enter_context(running(program, folder, REPLICAS, ["--kafka-plaintext", *flags]))
+
+    def create_stream(self, shards: int, retention_bytes: int | None) -> None:
+        retention = {"retention": {"bytes": retention_bytes}} if retention_bytes else {}
+        self.brokers.create_stream(f"shards-{shards}", {"class": "quorum", "shards": shards, "partitioner": "kafka", **retention})
 
     @contextmanager
     def turn(self, shards: int) -> Iterator[Site]:

@@ -153,7 +153,7 @@ def test_the_manual_counts_the_missed_targets_that_the_developers_page_lists() -
     wide = made_up_wide("felix", "java")
     texts = write.documents(Measured(SETUP, comparisons=list(many_shards.comparisons(wide)), wide=wide), CHECKOUT)
     details = plain(texts[CHECKOUT / "docs/internals/measurements.md"])
-    assert "divided by Kafka's | 0.50 (0.50–0.50)<br>**missed** |  | 0.50 " in details
+    assert "divided by Kafka's | 0.50 (0.50–0.50)<br>**missed** |  |  | ≥ 1.7 " in details
     assert f"Felix misses {details.count('**missed**')} of its " in texts[CHECKOUT / "docs/src/figures.md"]
 
 

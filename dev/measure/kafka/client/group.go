@@ -116,7 +116,7 @@ func (s *session) open(ctx context.Context) {
 	s.noise = make([]byte, noiseOffsets+s.payload)
 	cryptorand.Read(s.noise)
 	s.schedule.Store(&schedule{})
-	ends := endOffsets(ctx, s.address, s.topic, s.shards)
+	ends := listOffsets(ctx, s.address, s.topic, s.shards, latest)
 	ctx, s.stopConsumers = context.WithCancel(ctx)
 	for range s.consumers {
 		m := &member{}

@@ -19,7 +19,7 @@ const heapBytes = 128 << 20
 // A group that reads a backlog holds a response of each broker for each of its consumers.
 const groupHeapBytes = 1 << 30
 
-const modes = "create, end-warm-up, throughput, latency, transactions, shares, create-wide, retain or group"
+const modes = "create, end-warm-up, throughput, latency, transactions, shares, create-wide, retain, replay or group"
 
 type options struct {
 	mode         string
@@ -28,6 +28,7 @@ type options struct {
 	topic        string
 	replicas     int
 	shards       int
+	only         int
 	retention    int
 	fsync        bool
 	payload      int
@@ -51,7 +52,8 @@ func readOptions() options {
 	flag.StringVar(&o.ca, "ca", "", "the file of the brokers' CA, for TLS")
 	flag.StringVar(&o.topic, "topic", "", "the topic")
 	flag.IntVar(&o.replicas, "replicas", 1, "the replicas, which must all be in sync")
-	flag.IntVar(&o.shards, "shards", 1, "create-wide and shares: the partitions")
+	flag.IntVar(&o.shards, "shards", 1, "create-wide, replay and shares: the partitions")
+	flag.IntVar(&o.only, "only", -1, "replay: the partition to read, or -1 for all")
 	flag.IntVar(&o.retention, "retention", -1, "retain: retention.bytes")
 	flag.BoolVar(&o.fsync, "fsync", false, "create: sync before each ack")
 	flag.IntVar(&o.payload, "payload", 1024, "bytes of a record, with its key")
@@ -111,6 +113,9 @@ func main() {
 		createWideTopic(ctx, o)
 	case "retain":
 		setRetention(ctx, o)
+	case "replay":
+		debug.SetMemoryLimit(groupHeapBytes)
+		result = replay(ctx, o)
 	case "group":
 		debug.SetMemoryLimit(groupHeapBytes)
 		obeyCommands(ctx)

@@ -35,19 +35,22 @@ func setRetention(ctx context.Context, o options) {
 	alterTopic(ctx, o, setting{Name: "retention.bytes", Value: new(fmt.Sprint(o.retention))})
 }
 
-// endOffsets waits until each partition has a leader.
-func endOffsets(ctx context.Context, address, name string, shards int) map[int32]int64 {
+// The timestamps that ask for the two ends of a partition.
+const earliest, latest = -2, -1
+
+// listOffsets waits until each partition has a leader.
+func listOffsets(ctx context.Context, address, name string, shards int, timestamp int64) map[int32]int64 {
 	client := newClusterClient(address)
 	defer client.Close()
 	topic := kmsg.ListOffsetsRequestTopic{Topic: name}
 	for shard := range int32(shards) {
 		partition := kmsg.NewListOffsetsRequestTopicPartition()
-		partition.Partition, partition.Timestamp = shard, -1
+		partition.Partition, partition.Timestamp = shard, timestamp
 		topic.Partitions = append(topic.Partitions, partition)
 	}
 	request := kmsg.NewPtrListOffsetsRequest()
 	request.Topics = append(request.Topics, topic)
-	ends := map[int32]int64{}
+	offsets := map[int32]int64{}
 	retry(func() error {
 		response, err := request.RequestWith(ctx, client)
 		if err != nil {
@@ -57,9 +60,9 @@ func endOffsets(ctx context.Context, address, name string, shards int) map[int32
 			if err := kerr.ErrorForCode(partition.ErrorCode); err != nil {
 				return err
 			}
-			ends[partition.Partition] = partition.Offset
+			offsets[partition.Partition] = partition.Offset
 		}
 		return nil
 	})
-	return ends
+	return offsets
 }
