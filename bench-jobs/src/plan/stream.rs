@@ -53,7 +53,7 @@ impl From<Codec> for Compression {
     }
 }
 
-/// `--retention-mib`: a small retention that is at work before the measurement begins, so that segments are recycled.
+/// `--retention-mib`: a small retention that is at work before the measurement begins, so that segments are removed during it.
 #[derive(Clone, Copy, Debug, Default, Args, Deserialize, Serialize)]
 pub struct Retention {
     /// Felix: each shard keeps only this many MiB. Twice as much is published before the warm-up, so that retention is

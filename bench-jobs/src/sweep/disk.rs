@@ -1,5 +1,5 @@
 //! The system `disk`: appends and syncs with no broker, which is the least that a durable commit can cost. Like the log, it writes small
-//! commits one at a time through the page cache, and large ones two at a time past it.
+//! commits through the page cache, and large ones past it.
 
 use std::fs::File;
 use std::os::unix::fs::FileExt;
@@ -15,10 +15,10 @@ use crate::cli::DiskArgs;
 use crate::host::direct_io::{self, DirectWriter};
 use crate::host::disk::folder_in;
 
-/// The log writes commits of up to this many bytes to its journal, through the page cache.
+/// The log writes commits of up to this many bytes through the page cache.
 const SMALL_COMMIT_BYTES: usize = 64 << 10;
 
-/// The number of large commits that a log has in flight.
+/// The number of large commits in flight. The log has only one, but the disk may be faster with two.
 const COMMITS_IN_FLIGHT: usize = 2;
 
 /// Appending ends at this size of the file, in bytes.

@@ -31,7 +31,7 @@ pub(super) const JETSTREAM_PUBLISHERS: Against = SYNCING.differs(
 );
 
 pub(super) const JETSTREAM_STREAMS: Against = SYNCING.differs(
-    "JetStream has a stream for each shard, and syncs the files of each. Felix syncs small writes of all shards in one journal.",
+    "JetStream has a stream for each shard, and syncs the files of each. Felix syncs the writes of all shards in one journal.",
 );
 
 const JETSTREAM_TABLE: Against = Against::named("jetstream", "JetStream").differs(
