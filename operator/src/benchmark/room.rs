@@ -116,7 +116,7 @@ impl Room {
     }
 }
 
-/// The margin and the two files of the journal take up to a thirty-second of the volume each.
+/// In release 0.7.0, the margin and the two files of the journal take up to a thirty-second of the volume each.
 fn for_logs(volume: u64) -> u64 {
     volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB)
 }

@@ -133,7 +133,7 @@ fn retention(
     let has_group = sweep.is_some_and(|sweep| sweep.name == "work");
     let logs = settings.shards_on_a_broker(room.brokers);
     let on_a_broker = |retention: u64| {
-        // Retention removes whole segments, so a log keeps one more, and reserves another ahead.
+        // Retention removes whole segments, so a log keeps one more. A second one stands for what the journal adds.
         let segments = 2 * (retention / 8).clamp(MIB, 64 * MIB);
         let state = if has_group {
             state_allowance(Some(retention))

@@ -10,7 +10,7 @@ pub fn state_allowance(retention_bytes: Option<u64>) -> u64 {
 
 /// The bytes that one replica may take if its stream's `retention.bytes` or `maxBytes` is `limit`.
 pub fn log_charge(limit: u64) -> u64 {
-    // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
+    // Retention removes whole segments, so a log keeps one more. A second one stands for what the journal adds to its batches.
     let segment = (limit / 8).clamp(MIB, 64 * MIB);
     limit.saturating_add(2 * segment + state_allowance(Some(limit)))
 }

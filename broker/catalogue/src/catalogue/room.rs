@@ -25,6 +25,8 @@ impl VolumeRoom {
         let for_file_system = size / 16;
         // A new replica has to leave twice the log's margin free.
         let margins = 2 * (size / 32).min(64 << 20);
+        // The log keeps one shared file free. Above 8 GiB that is more, and takes up to a sixteenth of the file system's part. All
+        // brokers must get the same result, so this does not follow the log's sizes.
         let journal = 2 * (size / 32).min(16 << 20);
         Self {
             usable_bytes: size - for_file_system - margins - journal,

@@ -35,11 +35,13 @@ pub(super) fn finding(
 
 /// Estimates the fullest volume. Only brokers with teams report what is placed on each.
 fn fits(streams: &[Stream], brokers: u32, volume: u64) -> Option<Finding> {
+    // A broker keeps both free.
+    let margin = (volume / 32).min(64 * MIB);
+    let shared_file = (volume / 256).clamp((volume / 32).min(32 * MIB), 256 * MIB);
     let room = VolumeRoom {
         broker: String::new(),
         charged_bytes: bytes_on_a_broker(with_logs(streams), brokers.max(1).into(), volume),
-        // The two files of the journal and the margin take up to a thirty-second of the volume each.
-        usable_bytes: volume - (volume / 32).min(64 * MIB) - 2 * (volume / 32).min(16 * MIB),
+        usable_bytes: volume - margin - shared_file,
     };
     judge(streams, &room)
 }
@@ -97,7 +99,7 @@ fn bytes_on_a_broker<'a>(streams: impl Iterator<Item = &'a Stream>, brokers: u64
         let Some(limit) = limit_of(stream) else {
             continue;
         };
-        // Retention removes whole segments, so a log keeps one more. A second one stands for the space that the log reserves ahead.
+        // Retention removes whole segments, so a log keeps one more. A second one stands for what the journal adds to its batches.
         let segment = (limit / 8).min(volume / 16).clamp(MIB, 64 * MIB);
         let log = limit.saturating_add(2 * segment + state_allowance(Some(limit)));
         let replicas = if stream.spec.class == StreamClass::Quorum {
