@@ -351,7 +351,7 @@ def lanes() -> list[Panel]:
 
 def storage() -> list[Panel]:
     def per_sync(metric: str) -> Series:
-        return {"{{file}} " + POD: f"{rate_of(metric, 'file')} / {rate_of('felix_log_syncs_total', 'file')}"}
+        return {POD: f"{rate_of(metric)} / {rate_of('felix_log_syncs_total')}"}
 
     return [
         graph(
@@ -367,7 +367,7 @@ def storage() -> list[Panel]:
         ),
         graph(
             "Bytes per sync",
-            "Small writes of all shards share the journal. Large ones go to the segment of their shard.",
+            "The records of all shards share one write and one sync.",
             per_sync("felix_log_synced_bytes_total"),
             units.BytesIEC,
         ),
@@ -376,6 +376,18 @@ def storage() -> list[Panel]:
             "The 20 largest logs of a stream on one volume. The stream's retention limits them.",
             {"{{stream}} " + POD: f"topk(20, {value_of('felix_log_bytes', 'stream')})"},
             units.BytesIEC,
+        ),
+        graph(
+            "Journal size",
+            "Bytes in the files that all shards share. Dead ones were removed or copied, and are erased within a minute.",
+            {"{{state}} " + POD: value_of("felix_log_journal_bytes", "state")},
+            units.BytesIEC,
+        ),
+        graph(
+            "Bytes written twice",
+            "Small batches are copied from the journal to the files of their shards. All are while formats are held.",
+            {POD: rate_of("felix_log_settled_bytes_total")},
+            units.BytesPerSecondSI,
         ),
         graph(
             "Free space",
