@@ -50,11 +50,13 @@ fn closing_a_segment_does_not_make_it_new() {
 fn a_segment_is_as_old_as_its_last_record() {
     for restarts in [false, true] {
         let mut broker = with_record(SMALL);
-        broker.machine.state().pass(2 * HOUR);
+        broker.machine.state().pass(HOUR / 2);
         assert!(publish(&broker, 0..1, SMALL));
         if restarts {
             broker.restart(ProcessExit::Stop);
         }
+        // The first record is then older than the limit.
+        broker.machine.state().pass(3 * HOUR / 4);
         assert!(is_kept_after(&broker, 7) && !is_kept_after(&broker, 1));
     }
 }

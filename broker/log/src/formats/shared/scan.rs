@@ -83,7 +83,9 @@ pub(crate) fn scan(file: &dyn ReadAt, length: u64, salt: Salt) -> io::Result<Sca
         Some(Fault::Damaged)
     } else {
         // Damage that runs from the header over the first entries would look like padding, or like an empty file.
-        let has_hole = has_later_commit || synced_to > end || has_lost_second_copy(&header);
+        let has_lost_first_commit =
+            has_lost_second_copy(&header) && file.read_at(start, SALT_LEN)? != commit_marker(salt)[..];
+        let has_hole = has_later_commit || synced_to > end || has_lost_first_commit;
         has_hole.then_some(Fault::DamagedAt(end))
     };
     Ok(Scanned {
