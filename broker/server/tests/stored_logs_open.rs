@@ -14,6 +14,9 @@
 //! `transactions-2` has 74 such transactions, whose batches have the attribute for that, and the coordinator's entry for the open one.
 //! `cutoffs-1` has a transaction with the records 1 and 3. The name `billing` and the group `workers` began at `latest` after the plain record 2.
 //! `compressed-1` has three records with zstd, three with LZ4 and three plain ones. Each is a letter from `a` on, repeated 2,000 times.
+//! `shared-1` was killed. Its segment's file has the records 0 and 1. A shared file with a footer has 2 and 3, beside the punched slice of a
+//! deleted stream. The open shared file has 4 before its checkpoint, and 5 after it. Each record is a letter from `a` on, repeated.
+//! `shared-held-1` was killed while it held the formats of 0.7.0. It has the same records: 0 and 1 in the segment's file, the others in a held file.
 
 use std::{
     fs,
@@ -96,7 +99,7 @@ async fn the_first_format_opens_without_its_state_file() {
 }
 
 #[tokio::test]
-async fn a_direct_segment_opens_with_and_without_its_state_file_and_is_continued() {
+async fn a_direct_segment_opens_with_and_without_its_state_file_and_its_log_is_continued() {
     for has_state_file in [true, false] {
         let directory = copy("log-2");
         assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
@@ -158,6 +161,34 @@ async fn a_direct_segment_without_its_header_is_read_by_its_marker_or_else_leave
             }
         }
         assert!(matches!(next(&mut all).await, Delivery::Record(record) if record.offset >= 6));
+    }
+}
+
+#[tokio::test]
+async fn shared_files_open_with_and_without_the_state_file() {
+    for (sample, has_state_file) in [("shared-1", true), ("shared-1", false), ("shared-held-1", true)] {
+        let directory = copy(sample);
+        assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+        if !has_state_file {
+            remove_state_file(directory.path());
+        }
+        let broker = sample_clock::start(directory.path()).await;
+        let client = broker.client().await;
+        publish(&client, 6..7, 8).await;
+        let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
+            .await
+            .unwrap();
+        let values = (b'a'..).zip([20, 20, 15_000, 70_000, 20, 20]);
+        let values = values.map(|(letter, bytes)| vec![letter; bytes]);
+        for (offset, value) in (0..).zip(values.chain([numbered(6, 8)])) {
+            let Delivery::Record(record) = next(&mut all).await else {
+                panic!("{sample} has a gap in place of offset {offset}")
+            };
+            assert!(
+                record.offset == offset && record.value == value,
+                "offset {offset} of {sample}"
+            );
+        }
     }
 }
 
