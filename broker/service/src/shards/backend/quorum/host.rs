@@ -78,7 +78,7 @@ impl Host for BrokerHost {
                 };
                 tracing::error!(
                     shard = %self.name, folder = %self.key, replica = replica.0,
-                    "{whose} has committed records that the leader lacks, and no longer counts; stop its broker, and move the shard's folder out of the data directory to keep them"
+                    "{whose} has committed records that the leader lacks, and no longer counts; stop its broker, copy the whole folder logs to keep them, and then remove the shard's folder"
                 );
             }
             Event::Lost => {
