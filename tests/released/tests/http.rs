@@ -8,6 +8,13 @@ use felix_client::{Client, Record};
 use felix_released::{VARYING_FIELDS, lost, text, texts};
 use serde_json::Value;
 
+/// These described mechanisms that are gone. Each has a line under "Before you upgrade" in the changelog.
+const REMOVED_METRICS: [&str; 3] = [
+    "felix_log_direct_segments_total",
+    "felix_log_direct_segments_withheld",
+    "felix_log_spare_files",
+];
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn the_admin_api_answers_as_it_did() {
     for exchanges in texts("admin-api") {
@@ -89,6 +96,10 @@ fn check_metrics(served: &str) {
     for line in text("metrics-broker.txt").lines() {
         let mut words = line.split(' ');
         let name = words.next().unwrap();
+        if REMOVED_METRICS.contains(&name) {
+            assert!(!page.contains(name), "{name} is back");
+            continue;
+        }
         let kind = words.next().unwrap();
         let labels = Vec::from_iter(words.flat_map(|labels| labels.split(',')));
         let listed = Vec::from_iter(labels.iter().map(|label| format!("`{label}`"))).join(", ");
