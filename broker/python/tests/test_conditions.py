@@ -201,8 +201,8 @@ def test_no_old_value_comes_back_for_a_key_that_has_returned_to_its_shard(broker
 
 def damage(broker: Broker, value: bytes) -> None:
     broker.stop()
-    for path in broker.folder.rglob("*.log"):
-        if (at := path.read_bytes().find(value)) >= 0:
+    for path in (broker.folder / "felix-data/logs").rglob("*"):
+        if path.is_file() and (at := path.read_bytes().find(value)) >= 0:
             with path.open("r+b") as file:
                 file.seek(at)
                 file.write(b"B")

@@ -17,12 +17,12 @@ use crate::{
     groups::workers::{member_of, next_job, open},
     several_brokers::released_volumes::copy_stored_volume,
     support::{
-        STREAM, metric,
+        STREAM, logs, metric,
         process::{self, Process},
         within,
     },
 };
-use board::{Board, KEYS, Reading, Table, VALUE_BYTES, apply, late_joiner, segments, spec};
+use board::{Board, KEYS, Reading, Table, VALUE_BYTES, apply, late_joiner, spec};
 
 async fn broker(compaction: Value) -> (TempDir, Process) {
     let directory = tempfile::tempdir().unwrap();
@@ -64,14 +64,7 @@ async fn a_late_joiner_gets_every_key_from_a_small_log_also_after_kills() {
     board.update(&broker.client().await, 20 * KEYS).await;
     // A log this small is rounded up by segments of 1 MiB.
     let most = 4 * KEYS * VALUE_BYTES as u64 + (2 << 20);
-    until(async || {
-        segments(directory.path())
-            .iter()
-            .map(|(_, bytes)| bytes)
-            .sum::<u64>()
-            < most
-    })
-    .await;
+    until(async || logs::live_bytes(&broker).await < most).await;
     let client = broker.client().await;
     until(async || Reading::of(late_joiner(&client)).await.records < 3 * KEYS).await;
     for has_state_file in [true, false] {
@@ -211,7 +204,7 @@ async fn a_reader_that_falls_into_a_later_snapshot_ends_only_at_its_horizon() {
     // The segment with that offset may still be open, or reach above the horizon.
     until(async || {
         board.update(&client, 100).await;
-        segments(directory.path())[0].0 > 30 * KEYS
+        logs::first_offset(directory.path()) > 30 * KEYS
     })
     .await;
 
@@ -232,7 +225,7 @@ async fn a_reader_that_falls_into_a_later_snapshot_ends_only_at_its_horizon() {
 #[tokio::test]
 async fn publishers_that_outrun_compaction_wait_for_it() {
     const BATCH_KEYS: u32 = 20_000;
-    let (directory, broker) = broker(json!({})).await;
+    let (_directory, broker) = broker(json!({})).await;
     let client = broker.client().await;
     let publisher = within(client.publisher(STREAM).batch_bytes(1 << 20).open())
         .await
@@ -251,7 +244,7 @@ async fn publishers_that_outrun_compaction_wait_for_it() {
             until(async || count(&broker, "felix_compaction_rounds_total").await > 0).await;
         }
         drop(within(publisher.send_batch(batch)).await.unwrap());
-        peak = peak.max(segments(directory.path()).iter().map(|(_, bytes)| bytes).sum());
+        peak = peak.max(logs::live_bytes(&broker).await);
     }
     within(publisher.close()).await.unwrap();
     // Of 80 MiB, 3 are live and 8 are the reserve. The rest is for retention, which may lag.
@@ -264,7 +257,7 @@ async fn an_idle_shard_writes_nothing() {
     let (_directory, broker) = broker(json!({})).await;
     put(&broker, "busy", spec("durable", &json!({}))).await;
     let client = broker.client().await;
-    // The second batch makes a round due. Its snapshot is a small commit, which the log keeps in memory at first.
+    // The second batch makes a round due.
     for (stream, rounds) in [(STREAM, 1), ("busy", 2), ("busy", 3), ("busy", 4)] {
         let publisher = within(client.publisher(stream).batch_bytes(1 << 20).open())
             .await

@@ -1,6 +1,7 @@
 //! Durable streams of a whole broker on a real disk: restarts, reading the past, retention, damage and deletion.
 
 mod files;
+mod shared_files;
 
 use std::{
     fs,

@@ -12,7 +12,6 @@ mod crowds;
 mod default_age;
 mod deleted_records;
 mod direct_routes;
-mod direct_segments;
 #[cfg(target_os = "linux")]
 mod dropped_packets;
 mod durable_moves;
@@ -21,6 +20,7 @@ mod failures;
 mod fences;
 mod forwarding;
 mod full_memory;
+mod going_back;
 mod group_admin;
 mod group_faults;
 mod groups;

@@ -1,11 +1,11 @@
 //! A publisher of updates and deletions that knows the table which its readers have to end with.
 
-use std::{collections::BTreeMap, fs, path::Path};
+use std::{collections::BTreeMap, path::Path};
 
 use felix_client::{Client, Delivery, Gap, Received, Record, Start, SubscribeBuilder, Subscription};
 use serde_json::{Value, json};
 
-use crate::support::{STREAM, number_of, numbered, within};
+use crate::support::{STREAM, logs::first_offset, number_of, numbered, within};
 
 pub(crate) const KEYS: u64 = 2000;
 pub(crate) const VALUE_BYTES: usize = 400;
@@ -54,32 +54,16 @@ impl Board {
     /// Publishes until retention has removed the first segment that a volume has now.
     pub(crate) async fn update_until_removal(&mut self, client: &Client, volume: &Path) {
         self.update(client, KEYS).await;
-        let first = segments(volume)[0].0;
+        let first = first_offset(volume);
         self.update(client, 3 * KEYS).await;
         within(async {
-            while segments(volume)[0].0 == first {
+            while first_offset(volume) == first {
                 self.update(client, 20).await;
                 tokio::time::sleep(std::time::Duration::from_millis(20)).await;
             }
         })
         .await;
     }
-}
-
-/// The first offset and the size of each segment in a volume that has one log.
-pub(crate) fn segments(volume: &Path) -> Vec<(u64, u64)> {
-    let folders = fs::read_dir(volume.join("logs")).unwrap().flatten();
-    let files = folders
-        .flat_map(|folder| fs::read_dir(folder.path()))
-        .flatten()
-        .flatten();
-    let segment = |file: fs::DirEntry| {
-        let offset = file.file_name().to_str()?.strip_suffix(".log")?.parse().ok()?;
-        Some((offset, file.metadata().ok()?.len()))
-    };
-    let mut segments = Vec::from_iter(files.filter_map(segment));
-    segments.sort_unstable();
-    segments
 }
 
 pub(crate) fn late_joiner(client: &Client) -> SubscribeBuilder {

@@ -3,9 +3,6 @@
 
 use std::{
     fs,
-    path::Path,
-    sync::mpsc,
-    thread,
     time::{Duration, Instant},
 };
 
@@ -13,12 +10,11 @@ use felix_client::{Client, Delivery, Record};
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::{
-    board::{late_joiner, segments},
-    count, put,
-};
+use super::{board::late_joiner, count, put};
 use crate::support::{
-    STREAM, number_of,
+    STREAM,
+    logs::live_bytes,
+    number_of,
     process::{self, Process},
 };
 
@@ -52,10 +48,6 @@ const fn key_of(number: u64, keys: u64) -> u64 {
     }
 }
 
-fn log_bytes(volume: &Path) -> u64 {
-    segments(volume).iter().map(|(_, bytes)| bytes).sum()
-}
-
 /// The highest resident memory in bytes, and the processor time so far.
 fn usage(broker: &Process) -> (u64, Duration) {
     let read = |file| fs::read_to_string(format!("/proc/{}/{file}", broker.id())).unwrap();
@@ -69,21 +61,20 @@ fn usage(broker: &Process) -> (u64, Duration) {
     )
 }
 
-/// Watches the size of the logs. The function that it returns ends that, and gives the largest size.
-fn watch_logs(volume: &Path) -> impl FnOnce() -> u64 {
-    let (stop, stopped) = mpsc::channel::<()>();
-    let volume = volume.to_owned();
-    let watcher = thread::spawn(move || {
-        let mut peak = 0;
-        while stopped.recv_timeout(Duration::from_millis(50)) == Err(mpsc::RecvTimeoutError::Timeout) {
-            peak = peak.max(log_bytes(&volume));
+/// Does `work`, and also returns the most live bytes that the logs had meanwhile.
+async fn with_peak<T>(broker: &Process, work: impl Future<Output = T>) -> (T, u64) {
+    let mut peak = 0;
+    let watch = async {
+        loop {
+            peak = peak.max(live_bytes(broker).await);
+            tokio::time::sleep(Duration::from_millis(50)).await;
         }
-        peak
-    });
-    move || {
-        drop(stop);
-        watcher.join().unwrap()
-    }
+    };
+    let outcome = tokio::select! {
+        outcome = work => outcome,
+        () = watch => panic!("the watch has ended"),
+    };
+    (outcome, peak)
 }
 
 async fn start(Workload { shards, budget, .. }: Workload, compaction: Value) -> (TempDir, Process) {
@@ -147,30 +138,30 @@ async fn run(workload: Workload) {
         updates_per_key,
         budget,
     } = workload;
-    let (directory, broker) = start(workload, json!({})).await;
-    let volume = directory.path();
+    let (_directory, broker) = start(workload, json!({})).await;
     let keys = shards * KEYS_PER_SHARD;
     let client = broker.client().await;
     let began = Instant::now();
-    let peak = watch_logs(volume);
-    let latest = publish(&client, workload, None).await;
+    let (latest, peak) = with_peak(&broker, publish(&client, workload, None)).await;
     let published = began.elapsed();
     let live = keys * (KEY_BYTES + value_bytes) as u64;
     let has_settled = async || {
         let backlog = count(&broker, "felix_compaction_backlog_bytes").await;
         4 * backlog <= 3 * count(&broker, "felix_compaction_snapshot_bytes").await
-            && log_bytes(volume) < 5 * live / 2
+            && live_bytes(&broker).await < 5 * live / 2
     };
-    while !has_settled().await {
-        assert!(
-            began.elapsed() < 20 * published,
-            "the logs keep {} bytes",
-            log_bytes(volume)
-        );
-        tokio::time::sleep(Duration::from_millis(100)).await;
-    }
+    let settling = async {
+        while !has_settled().await {
+            assert!(
+                began.elapsed() < 20 * published,
+                "the logs keep {} bytes",
+                live_bytes(&broker).await
+            );
+            tokio::time::sleep(Duration::from_millis(100)).await;
+        }
+    };
+    let peak = peak.max(with_peak(&broker, settling).await.1);
     let settled = began.elapsed();
-    let peak = peak();
     let (memory, processor) = usage(&broker);
     let joining = Instant::now();
     let records = join(&client, &latest).await;
@@ -179,7 +170,7 @@ async fn run(workload: Workload) {
         "{keys} keys of {value_bytes} B in {shards} shards: published in {published:.1?}, compacted after {settled:.1?} in {} rounds; logs {:.2} times the live \
          data, {:.2} at most; {} of {} MiB of memory; {:.2?} of processor time for each update; a late joiner reads {:.2} records for each key in {:.2?}",
         count(&broker, "felix_compaction_rounds_total").await,
-        share(log_bytes(volume)),
+        share(live_bytes(&broker).await),
         share(peak),
         memory >> 20,
         budget >> 20,

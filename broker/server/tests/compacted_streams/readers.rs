@@ -1,20 +1,20 @@
 //! Readers that meet a damaged snapshot, start at a time, or come back before their first record or commit.
 
-use std::{fs, path::Path, time::SystemTime};
+use std::{path::Path, time::SystemTime};
 
 use felix_client::{Client, GroupBuilder, GroupEvent, Record, Start};
 use felix_wire::{GapReason, Nanos};
 use serde_json::json;
 
 use super::{
-    board::{KEYS, Reading, apply, late_joiner, segments, spec},
+    board::{KEYS, Reading, apply, late_joiner, spec},
     broker, count, put, until,
 };
 use crate::{
     groups::workers::{next_job, open},
     several_brokers::test_cluster::copy_volume,
     support::{
-        STREAM, TIMEOUT, numbered,
+        STREAM, TIMEOUT, logs, numbered,
         process::{self, Process},
         within,
     },
@@ -54,21 +54,10 @@ async fn delete_and_expire(broker: &Process, client: &Client, key: &'static str)
     }
 }
 
-/// Changes one byte in the last copy of `text` in the segments of a volume.
+/// Changes one byte in the last copy of `text` in the logs of a volume.
 fn damage_last(volume: &Path, text: &[u8]) {
-    let folders = fs::read_dir(volume.join("logs")).unwrap().flatten();
-    let files = folders.flat_map(|folder| fs::read_dir(folder.path())).flatten();
-    let mut paths = Vec::from_iter(files.flatten().map(|file| file.path()));
-    paths.retain(|path| path.extension().is_some_and(|extension| extension == "log"));
-    paths.sort();
-    for path in paths.iter().rev() {
-        let mut bytes = fs::read(path).unwrap();
-        if let Some(at) = bytes.windows(text.len()).rposition(|window| window == text) {
-            bytes[at] ^= 1;
-            return fs::write(path, bytes).unwrap();
-        }
-    }
-    panic!("no segment has the text");
+    let (path, at) = logs::find(volume, text).pop().unwrap();
+    logs::damage(&path, at);
 }
 
 #[tokio::test]
@@ -87,7 +76,7 @@ async fn a_damaged_snapshot_is_replaced_at_once_and_costs_no_key() {
     Reading::of(late_joiner(&client)).await.assert_has(&table);
     until(async || count(&broker, ROUNDS).await > 0).await;
     put(&broker, STREAM, spec("durable", &json!({}))).await;
-    while segments(directory.path())[0].0 < KEYS {
+    while logs::first_offset(directory.path()) < KEYS {
         compact(&broker, &client).await;
     }
     Reading::of(late_joiner(&client)).await.assert_has(&table);
@@ -112,7 +101,7 @@ async fn a_start_by_time_gets_no_older_key_from_the_snapshot() {
     publish(&client, (0..100).map(|key| value(format!("old-{key}"), 8))).await;
     let time = Nanos(SystemTime::UNIX_EPOCH.elapsed().unwrap().as_nanos() as u64);
     publish(&client, (0..100).map(|key| value(format!("new-{key}"), 8))).await;
-    while segments(directory.path())[0].0 < 200 {
+    while logs::first_offset(directory.path()) < 200 {
         compact(&broker, &client).await;
     }
     let mut expected = Reading::of(late_joiner(&client)).await.table;

@@ -8,7 +8,7 @@ use felix_wire::{GapReason, Lost};
 use tempfile::TempDir;
 
 use super::{broker, check, expect, subscribe};
-use crate::support::{next, process, publish};
+use crate::support::{logs, next, process, publish};
 
 #[derive(Clone, Copy, Debug)]
 enum Damage {
@@ -65,14 +65,11 @@ async fn assert_refused(directory: &Path, file: &str, remedy: &str) {
     );
 }
 
-/// A stopped broker with three records. Its journal is removed, so that copies are small.
+/// A stopped broker with three records.
 async fn stopped_broker() -> TempDir {
     let (directory, broker) = broker().await;
     publish(&broker.client().await, 0..3, 8).await;
     assert!(broker.terminate().await.success());
-    for name in ["journal-0", "journal-1", "has-journal-0", "has-journal-1"] {
-        fs::remove_file(directory.path().join("logs").join(name)).unwrap();
-    }
     directory
 }
 
@@ -157,8 +154,9 @@ async fn a_journal_that_is_lost_after_a_kill_leaves_a_gap_and_no_offset_is_used_
     let (directory, broker) = broker().await;
     publish(&broker.client().await, 0..3, 8).await;
     broker.kill().await;
-    apply(Damage::Missing, &directory.path().join("logs/journal-0"));
-    assert_named(directory.path(), "logs/journal-0 is missing").await;
+    let file = format!("logs/{}", logs::names(directory.path(), "shared-")[0]);
+    apply(Damage::Missing, &directory.path().join(&file));
+    assert_named(directory.path(), &format!("{file} is missing")).await;
     let broker = process::start(directory.path(), None).await;
     let client = broker.client().await;
     publish(&client, 3..4, 8).await;

@@ -5,9 +5,6 @@
 
 use std::{
     cell::Cell,
-    fs,
-    os::unix::fs::MetadataExt,
-    path::{Path, PathBuf},
     time::{Duration, Instant},
 };
 
@@ -27,31 +24,25 @@ use crate::{
 const MIB: u64 = 1 << 20;
 const RATE: u64 = 4 * MIB;
 const RETENTION: u64 = MIB;
-/// The retention, and a few segments of 1 MiB: the open one, one that retention keeps in part, and spare ones.
+/// The retention, and a few segments of 1 MiB: the open one, one that retention keeps in part, and those of one tick.
 const LOG_BOUND: u64 = RETENTION + 5 * MIB;
 /// The flood goes on until it has stored this much.
 const FLOODED: u64 = 2 * LOG_BOUND;
 const RECORD_BYTES: usize = 4096;
 
-/// Returns the folder of the flooded stream's log.
-async fn create_streams(broker: &Process, directory: &Path) -> PathBuf {
+async fn create_streams(broker: &Process) {
     let put = async |path: &str, body| {
         let (status, response) = broker
             .api()
             .call(Method::PUT, &format!("/api/v1/{path}"), Some(body))
             .await;
         assert!(status < 300, "{response}");
-        response
     };
     let good = json!({"class": "durable", "retention": {"bytes": 64 * MIB}});
     put("streams/good", json!({"owner": "test", "spec": good})).await;
     put("limits", json!({"spec": {"defaultRetentionBytes": RETENTION}})).await;
     let flood = json!({"class": "durable", "publishBytesPerSecond": RATE});
-    let created = put("streams/flood", json!({"owner": "test", "spec": flood})).await;
-    directory.join(format!(
-        "logs/{}-0",
-        created["stream"]["incarnation"].as_str().unwrap()
-    ))
+    put("streams/flood", json!({"owner": "test", "spec": flood})).await;
 }
 
 /// The records a second that a publisher gets acknowledged, with 1 MiB in flight.
@@ -90,12 +81,9 @@ async fn beside_flood<T>(client: &Client, work: impl Future<Output = T>) -> (T, 
     (outcome, bytes)
 }
 
-/// The space that a log takes on the volume. Retention may remove a file at any moment.
-fn size_of(folder: &Path) -> u64 {
-    let files = fs::read_dir(folder).unwrap();
-    files
-        .filter_map(|file| Some(file.ok()?.metadata().ok()?.blocks() * 512))
-        .sum()
+/// The live bytes of the flooded stream's log.
+async fn log_bytes(broker: &Process) -> u64 {
+    metric(&broker.metrics_text().await, "felix_log_bytes{stream=\"flood\"}").unwrap()
 }
 
 #[tokio::test]
@@ -108,7 +96,7 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
     };
     let directory = tempfile::tempdir().unwrap();
     let broker = process::start(directory.path(), None).await;
-    let log = create_streams(&broker, directory.path()).await;
+    create_streams(&broker).await;
     let client = broker.client().await;
     let flooder = broker.client().await;
     let good = within(client.publisher("good").open()).await.unwrap();
@@ -118,7 +106,7 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
     let stored = async || metric(&broker.metrics_text().await, "felix_publish_bytes_total").unwrap();
     let peak = Cell::new(0);
     let has_flooded = until(async || {
-        peak.set(size_of(&log).max(peak.get()));
+        peak.set(log_bytes(&broker).await.max(peak.get()));
         stored().await >= FLOODED
     });
     let ((), mut flooded) = beside_flood(&flooder, has_flooded).await;
@@ -144,7 +132,7 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
         flooded as f64 <= allowed,
         "{flooded} bytes were stored, {allowed} are allowed"
     );
-    until(async || size_of(&log) <= LOG_BOUND).await;
+    until(async || log_bytes(&broker).await <= LOG_BOUND).await;
 
     ratios.sort_by(f64::total_cmp);
     let median = ratios[ratios.len() / 2];
@@ -152,7 +140,7 @@ async fn beside_a_flood_the_log_stays_bounded_and_another_stream_keeps_its_rate(
         "flood: {} MiB stored, {} KiB at the peak, {} KiB kept; the other stream kept {median:.2} of its rate (pairs: {ratios:.2?})",
         flooded / MIB,
         peak.get() >> 10,
-        size_of(&log) >> 10
+        log_bytes(&broker).await >> 10
     );
     assert!(
         !is_long || peak.get() <= LOG_BOUND,

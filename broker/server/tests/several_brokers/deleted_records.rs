@@ -1,7 +1,5 @@
 //! A deletion of records frees the disk of each replica, survives a failover and a move, and waits for the end of an upgrade.
 
-use std::fs;
-
 use felix_client::{Delivery, Start};
 use hyper::Method;
 use serde_json::{Value, json};
@@ -11,29 +9,13 @@ use super::{
     records::{publisher, send},
     test_cluster::{TestCluster, until},
 };
-use crate::support::{STREAM, next, number_of, within};
+use crate::support::{STREAM, logs, next, number_of, within};
 
 const RECORD_BYTES: usize = 50_000;
 
 async fn delete(cluster: &TestCluster, broker: u8, stream: &str, body: Value) -> (u16, Value) {
     let path = format!("streams/{stream}/delete-records");
     cluster.change(broker, Method::POST, &path, Some(body)).await
-}
-
-/// The size of all segments of a broker.
-fn segment_bytes(cluster: &TestCluster, broker: u8) -> u64 {
-    let folders = fs::read_dir(cluster.volume(broker).join("logs"))
-        .unwrap()
-        .flatten();
-    let files = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
-    let segments = files.filter(|file| {
-        file.path()
-            .extension()
-            .is_some_and(|extension| extension == "log")
-    });
-    segments
-        .filter_map(|file| Some(file.metadata().ok()?.len()))
-        .sum()
 }
 
 /// Publishes four records, deletes the first three through a broker that does not lead the shard, and returns the leader.
@@ -80,17 +62,21 @@ async fn all_replicas_free_their_disk_and_the_next_leader_keeps_the_first_offset
     let leader = cluster.stable_leaders(STREAM).await[0];
     let client = cluster[0].client().await;
     send(&publisher(&client, STREAM).await, 0..8, RECORD_BYTES).await;
-    assert!(segment_bytes(&cluster, leader) > RECORD_BYTES as u64);
+    assert!(logs::live_bytes(&cluster[leader]).await > RECORD_BYTES as u64);
     assert_eq!(delete(&cluster, 1, STREAM, json!({"all": true})).await.0, 200);
     for broker in 0..3 {
         until(
-            async || segment_bytes(&cluster, broker),
+            async || logs::live_bytes(&cluster[broker]).await,
             |bytes| *bytes < RECORD_BYTES as u64,
         )
         .await;
     }
 
     let leader = keep_last_of_four(&cluster, STREAM).await;
+    for broker in 0..3 {
+        let copies = async || logs::find(&cluster.volume(broker), &[b'.'; RECORD_BYTES / 2]);
+        until(copies, Vec::is_empty).await;
+    }
     cluster.kill(leader).await;
     has_only_last_of_four(&cluster, (leader + 1) % 3, STREAM).await;
 }

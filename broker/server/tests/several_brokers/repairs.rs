@@ -1,6 +1,6 @@
 //! Damaged batches of a quorum shard are repaired from its other replicas.
 
-use std::{fs, os::unix::fs::FileExt, path::PathBuf};
+use std::{fs, path::PathBuf};
 
 use serde_json::json;
 
@@ -8,38 +8,32 @@ use super::{
     records::{Stored, from_the_start, publisher, receive, receive_all, send},
     test_cluster::{TestCluster, until},
 };
-use crate::support::STREAM;
+use crate::support::{STREAM, logs, numbered};
 
-/// Each record has a batch of its own, which is too large for the journal.
+/// Each record has a batch of its own, which is large enough to stay in its shared file.
 const RECORD_BYTES: usize = 70_000;
 const LAG: &str = "felix_replication_lag_records";
 const REPAIRED: &str = "felix_repaired_batches_total";
 
-fn first_segment(cluster: &TestCluster, broker: u8) -> PathBuf {
+fn folder(cluster: &TestCluster, broker: u8) -> PathBuf {
     let mut entries = fs::read_dir(cluster.volume(broker).join("logs"))
         .unwrap()
         .map(|entry| entry.unwrap().path());
-    entries
-        .find(|path| path.is_dir())
-        .unwrap()
-        .join(format!("{:020}.log", 0))
+    entries.find(|path| path.is_dir()).unwrap()
 }
 
-/// Changes bytes in the middle of a record in a broker's first segment, as soon as that has it.
+/// Waits until a broker's files have an intact copy of a record, and returns where they have one.
+async fn until_stored(cluster: &TestCluster, broker: u8, record: u64) -> Vec<(PathBuf, u64)> {
+    let value = numbered(record, RECORD_BYTES);
+    let copies = async || logs::find(&cluster.volume(broker), &value);
+    until(copies, |copies| !copies.is_empty()).await
+}
+
+/// Changes a byte in the middle of a record, as soon as a broker has it.
 async fn damage(cluster: &TestCluster, broker: u8, record: u64) {
-    let path = first_segment(cluster, broker);
-    let at = (2 * record + 1) * RECORD_BYTES as u64 / 2;
-    until(
-        async || fs::metadata(&path).map_or(0, |file| file.len()),
-        |length| *length > at + RECORD_BYTES as u64,
-    )
-    .await;
-    fs::OpenOptions::new()
-        .write(true)
-        .open(path)
-        .unwrap()
-        .write_all_at(b"damage", at)
-        .unwrap();
+    for (path, at) in until_stored(cluster, broker, record).await {
+        logs::damage(&path, at + RECORD_BYTES as u64 / 2);
+    }
 }
 
 async fn fill(cluster: &TestCluster, broker: u8) -> Stored {
@@ -117,15 +111,37 @@ async fn a_replica_that_starts_with_damage_gets_its_records_back() {
     cluster.stop(damaged).await;
     damage(&cluster, damaged, 2).await;
     // Without its state file, the broker reads the whole log at the start.
-    let segment = first_segment(&cluster, damaged);
-    fs::remove_file(segment.with_file_name("state")).ok();
+    fs::remove_file(folder(&cluster, damaged).join("state")).ok();
     cluster.start(damaged).await;
-    let first_records = |path| Some(fs::read(path).ok()?.get(..4 * RECORD_BYTES)?.to_vec());
-    let good = first_records(first_segment(&cluster, leader)).unwrap();
-    until(
-        async || first_records(segment.clone()).as_ref() == Some(&good),
-        |is_intact| *is_intact,
-    )
-    .await;
+    until_stored(&cluster, damaged, 2).await;
+    cluster.until_metric(damaged, "felix_log_damaged_shards", 0).await;
     cluster.until_fully_replicated().await;
+    cluster.stop(damaged).await;
+    assert!(felix_broker::check(&cluster.volume(damaged), &mut std::io::stdout()).unwrap());
+}
+
+/// That is the advice for a replica that has diverged. The shared files still have its batches.
+#[tokio::test]
+async fn slow_test_a_replica_whose_folder_was_removed_is_rebuilt() {
+    let (mut cluster, [leader, wiped, other]) = one_shard().await;
+    let mut stored = fill(&cluster, leader).await;
+    until_stored(&cluster, wiped, 19).await;
+    cluster.kill(wiped).await;
+    fs::remove_dir_all(folder(&cluster, wiped)).unwrap();
+    cluster.start(wiped).await;
+    cluster.until_metric(wiped, "felix_quorum_copies", 1).await;
+    cluster.until_fully_replicated().await;
+
+    // Only the rebuilt replica has the next record beside the leader, so it wins the election.
+    cluster.kill(other).await;
+    let orders = publisher(&cluster[leader].client().await, STREAM).await;
+    stored.extend(send(&orders, 20..21, RECORD_BYTES).await);
+    cluster.kill(leader).await;
+    cluster.start(other).await;
+    let mut reader = from_the_start(&cluster[wiped].client().await, STREAM).await;
+    receive_all(&mut reader, stored).await;
+    assert_eq!(
+        logs::find(&cluster.volume(wiped), &numbered(19, RECORD_BYTES)).len(),
+        1
+    );
 }

@@ -18,7 +18,7 @@ use super::{
     peer_transports::until_transports,
     records::{Stored, named, publisher, receive, send, shards_of},
     test_cluster::{TestCluster, until},
-    upgrades::{CURRENT_RELEASE, command, finalized_release, first_line_with, until_finalized},
+    upgrades::{CURRENT_RELEASE, finalized_release, until_finalized},
 };
 use crate::{
     groups::workers::{next_job, number_and_attempt, open},
@@ -205,7 +205,7 @@ async fn last_release_and_this_version_open_what_the_other_left_after_a_kill() {
 }
 
 #[tokio::test]
-async fn last_release_without_a_hold_goes_back_in_the_middle_of_a_roll_but_not_after_it() {
+async fn last_release_without_a_hold_goes_back_in_the_middle_of_a_roll() {
     let Some(released) = released_program(&[]) else {
         return;
     };
@@ -222,20 +222,7 @@ async fn last_release_without_a_hold_goes_back_in_the_middle_of_a_roll_but_not_a
     }
     busy.replace(1, &current).await;
     until_finalized(&busy.cluster[0], CURRENT_RELEASE).await;
-    let mut cluster = busy.finish("back and forward").await;
-    cluster.stop(0).await;
-    // It finds the level in its Raft snapshot or in a later change.
-    let going_back = command(&released, &cluster.volume(0), &cluster.arguments(0));
-    first_line_with(
-        going_back,
-        &[
-            "a later version has written it",
-            "this version does not understand",
-        ],
-    )
-    .await;
-    cluster.start(0).await;
-    cluster.until_healthy().await;
+    busy.finish("back and forward").await;
 }
 
 /// A broker that holds its formats announces the level of that release, so these peers also stand for brokers of 0.6.0.

@@ -185,6 +185,10 @@ impl Process {
         [self.quic, self.metrics, self.admin]
     }
 
+    pub(crate) fn data_dir(&self) -> &Path {
+        &self.data_dir
+    }
+
     pub(crate) fn id(&self) -> u32 {
         self.child.id().unwrap()
     }
