@@ -176,7 +176,7 @@ metrics! {
     VOLUME_FREE = "gauge" "felix_volume_free_bytes" [""] "Free space on the volume of the data directory";
     VOLUME_SIZE = "gauge" "felix_volume_size_bytes" [""] "Size of that volume";
     VOLUME_KEPT = "gauge" "felix_volume_kept_bytes" [""]
-        "Free space that records may not use: a margin, and space for the next snapshots of compacted shards";
+        "Free space that records may not use: a margin, one file of the journal, and space for the next snapshots of compacted shards";
     VOLUME_FULL = "gauge" "felix_volume_full" [""] "Whether durable streams refuse records because the volume is full, 1 or 0";
     MEMORY_BUDGET = "gauge" "felix_memory_budget_bytes" ["share"] "Memory budget by share";
     MEMORY_USED = "gauge" "felix_memory_used_bytes" ["share"]
