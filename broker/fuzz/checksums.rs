@@ -23,7 +23,7 @@ fn put_behind(bytes: &mut [u8], covered: Range<usize>) -> Option<()> {
     put(bytes, covered.end, crc32c(bytes.get(covered)?))
 }
 
-fn length_at(bytes: &[u8], at: usize) -> Option<usize> {
+pub(super) fn length_at(bytes: &[u8], at: usize) -> Option<usize> {
     Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize)
 }
 
@@ -111,6 +111,36 @@ pub(super) fn of_journal(bytes: &mut [u8]) {
         }
     }
     put(bytes, 264, crc32c(&[&key, &bytes[256..264]].concat()));
+}
+
+/// Corrects a shared file whose name has the salt with which it begins. Its entries are those of a journal file.
+pub(super) fn of_shared_file(bytes: &mut [u8]) -> Option<()> {
+    const CHECKPOINT: Range<usize> = 288..296;
+    of_journal(bytes);
+    let salt = *bytes.first_chunk::<8>()?;
+    put(
+        bytes,
+        CHECKPOINT.end,
+        crc32c_append(crc32c(&salt), bytes.get(CHECKPOINT)?),
+    );
+    of_footer(salt, bytes)
+}
+
+fn of_footer(salt: [u8; 8], bytes: &mut [u8]) -> Option<()> {
+    const RECORD_LEN: usize = 80;
+    const TRAILER_LEN: usize = 16;
+    let trailer = bytes.len().checked_sub(TRAILER_LEN)?;
+    let directory = trailer.checked_sub(length_at(bytes, trailer + 8)? * RECORD_LEN)?;
+    let mut table = length_at(bytes, trailer)?;
+    for record_end in (directory + RECORD_LEN..=trailer).step_by(RECORD_LEN) {
+        let table_end = table + length_at(bytes, record_end - 8)?;
+        if let Some(checksum) = bytes.get(table..table_end).map(crc32c) {
+            put(bytes, record_end - 4, checksum);
+        }
+        table = table_end;
+    }
+    let end = bytes.len() - 4;
+    put(bytes, end, crc32c_append(crc32c(&salt), &bytes[directory..end]))
 }
 
 /// Corrects a message between replicas.

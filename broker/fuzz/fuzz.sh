@@ -35,7 +35,7 @@ fuzz() { # target
   export FUZZ_TARGET=$1
   mkdir -p "$found"
   # These inputs have to reach beyond the padding of a commit. Each target runs in a subshell.
-  [ "$1" != direct-segment ] || limits+=(-max_len=8192)
+  [[ $1 != direct-segment && $1 != shared-file ]] || limits+=(-max_len=8192)
   if ! "$work/fuzzer" "${limits[@]}" -max_total_time=$((minutes * 60 + 1)) -artifact_prefix="$found.finding-" "$found" "$corpus" \
     2>"$found.log"; then
     echo "$1: $(grep -A 1 -E 'panicked at|ERROR: libFuzzer|Test unit written' "$found.log")"

@@ -29,6 +29,7 @@ pub(crate) const TARGETS: &[(&str, Target)] = &[
     ("segment", segment),
     ("direct-segment", direct_segment),
     ("journal", journal),
+    ("shared-file", shared_file),
     ("state", state),
     ("notes", notes),
     ("move", moved_log),
@@ -48,12 +49,15 @@ const GOOD_SEGMENT: &[u8] = include_bytes!(
 const SIZES: Sizes = Sizes {
     smallest_segment: 8000,
     largest_segment: 8000,
-    smallest_reservation: 2000,
-    largest_reservation: 2000,
+    reservation: 2000,
     margin: 1000,
-    journal_file: 2048,
+    shared_file: 4096,
+    held_file: 4096,
     small_commit: 1000,
-    open_segments: 4,
+    largest_commit: 2000,
+    smallest_extent: 300,
+    entries: 100,
+    slices: 100,
 };
 /// A limit that detects endless loops. No input of a few kilobytes needs nearly as many steps.
 const MAX_STEPS: usize = 10_000;
@@ -85,8 +89,18 @@ fn direct_segment(mut input: &[u8]) {
     recover_files(&[(&format!("{KEY}/{SEGMENT}"), &file)]);
 }
 
+/// The input is a journal file of a release up to 0.7.0.
 fn journal(input: &[u8]) {
     recover_with_segment("journal-0", &corrected(input, checksums::of_journal));
+}
+
+/// The input is a shared file, with or without a footer. It is read by itself, and on top of the segment's own file.
+fn shared_file(input: &[u8]) {
+    let salt = input.first_chunk().map_or(1, |salt| u64::from_le_bytes(*salt));
+    let name = format!("shared-000000000001-{salt:016x}");
+    let file = corrected(input, checksums::of_shared_file);
+    recover_files(&[(&name, &file)]);
+    recover_with_segment(&name, &file);
 }
 
 fn state(input: &[u8]) {
@@ -160,15 +174,14 @@ fn recover_files(files: &[(&str, &[u8])]) {
             let file = machine.open(&root.join(name), Access::Create).unwrap();
             file.write_at(0, &mut [IoSlice::new(bytes)]).unwrap();
         }
-        if !is_replicated && let Ok(checked) = felix_log::check(&machine, root, [KEY]) {
+        if !is_replicated && let Ok(checked) = felix_log::check(Arc::new(machine.clone()), root, [KEY]) {
             assert_eq!(checked.count(), 1);
         }
         recover_and_read(&volume, is_replicated);
     }
 }
 
-/// Asserts that a log is either refused, or answers each of its offsets with a batch or a gap.
-fn recover_and_read(volume: &Volume, is_replicated: bool) {
+fn recover(volume: &Volume, is_replicated: bool) -> Arc<Recovering> {
     let listener = Arc::new_cyclic(|this: &Weak<Recovering>| {
         let retention = Retention {
             age: Duration::MAX,
@@ -178,7 +191,17 @@ fn recover_and_read(volume: &Volume, is_replicated: bool) {
         Recovering::new(volume.log(KEY, retention, this.clone()), is_replicated)
     });
     volume.open(&listener.log);
+    finish_work(volume);
+    listener
+}
+
+fn finish_work(volume: &Volume) {
     assert!((0..MAX_STEPS).any(|_| !Worker::ALL.into_iter().any(|worker| volume.step(worker))));
+}
+
+/// Asserts that a log is either refused, or answers each of its offsets with a batch or a gap.
+fn recover_and_read(volume: &Volume, is_replicated: bool) {
+    let listener = recover(volume, is_replicated);
     let status = listener.log.status();
     if status.state != ShardState::Open {
         return;
@@ -279,7 +302,48 @@ mod corpus;
 mod tests {
     use std::fs;
 
+    use felix_log::BatchKind;
+    use felix_wire::{Batch, HEADER_LEN};
+
     use super::*;
+
+    /// A shared file with the batches of the good segment, before and after it gets its footer.
+    fn written_shared_files() -> [Vec<u8>; 2] {
+        let machine = small_machine();
+        let volume = volume_on(&machine);
+        volume.finalize();
+        volume.create(KEY.incarnation, [KEY.shard.0]).unwrap();
+        let listener = recover(&volume, false);
+        for start in checksums::of_batches(&mut GOOD_SEGMENT.to_vec()) {
+            let length = HEADER_LEN + checksums::length_at(GOOD_SEGMENT, start + 16).unwrap();
+            let batch = Batch::check(GOOD_SEGMENT[start..start + length].into()).unwrap();
+            // The first request creates the segment, and the second reserves the space.
+            for _ in 0..2 {
+                listener.log.reserve(length, BatchKind::Records).ok();
+                finish_work(&volume);
+            }
+            listener
+                .log
+                .reserve(length, BatchKind::Records)
+                .unwrap()
+                .append(batch);
+            finish_work(&volume);
+        }
+        // The header gets a checkpoint after some ticks.
+        for _ in 0..5 {
+            volume.tick();
+            finish_work(&volume);
+        }
+        let contents = || {
+            let files = &machine.state().files;
+            let mut names = files.names.iter();
+            let (_, inode) = names.find(|(path, _)| path.contains("/shared-")).unwrap();
+            files.inodes[*inode].cached.clone()
+        };
+        let open = contents();
+        volume.stop(Duration::MAX);
+        [open, contents()]
+    }
 
     #[test]
     fn the_fuzz_corpus_is_replayed() {
@@ -315,5 +379,25 @@ mod tests {
         check("0.7.0/peers/replica/MsgAppend.bin", 107, &|bytes| {
             checksums::of_message(bytes).unwrap()
         });
+    }
+
+    #[test]
+    fn checksums_of_shared_files_are_corrected_too() {
+        let [open, closed] = written_shared_files();
+        // The checkpoint, the first entry, the last table, and the footer.
+        let checksums = [
+            (&open, 296),
+            (&open, 1032),
+            (&closed, closed.len() - 20),
+            (&closed, closed.len() - 4),
+        ];
+        for (good, checksum_at) in checksums {
+            let mut wrong = good.clone();
+            wrong[checksum_at] ^= 1;
+            assert!(
+                corrected(&wrong, checksums::of_shared_file) == *good,
+                "at {checksum_at}"
+            );
+        }
     }
 }
