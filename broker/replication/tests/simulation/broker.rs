@@ -10,7 +10,7 @@ use felix_log::{Sizes, Volume, VolumeConfig, Worker, is_resource_exhausted};
 use felix_replication::{Driver, Limits, PeerStatus, ReplicaConfig, ReplicationBudget, TickSchedule};
 use felix_wire::{Nanos, Offset, Reached, Term};
 
-use crate::{dice::Dice, machine::FakeMachine, model::Shard, replica::SimReplica, threads::Threads};
+use crate::{dice::Dice, machine::FakeMachine, model::Shard, replica::SimReplica};
 
 const SILENT_TICKS: u32 = 9;
 
@@ -28,7 +28,6 @@ pub(crate) struct Heartbeat {
 pub(crate) struct Process {
     id: u64,
     pub(crate) volume: Volume,
-    pub(crate) threads: Threads,
     pub(crate) budget: Arc<ReplicationBudget>,
     pub(crate) replicas: BTreeMap<usize, Arc<SimReplica>>,
     pub(crate) heartbeats: BTreeMap<usize, Heartbeat>,
@@ -54,7 +53,6 @@ impl Process {
         Some(Self {
             id,
             volume: Volume::new(config).ok()?,
-            threads: Threads::default(),
             budget: ReplicationBudget::new(limits),
             replicas: BTreeMap::new(),
             heartbeats: BTreeMap::new(),
@@ -117,14 +115,9 @@ impl Process {
     }
 
     /// Lets random threads of the volume do a step each.
-    pub(crate) fn step_threads(&mut self, steps: usize, splits_commits: bool, dice: &mut Dice) {
+    pub(crate) fn step_threads(&mut self, steps: usize, dice: &mut Dice) {
         for _ in 0..steps {
-            let worker = dice.pick(&Worker::ALL);
-            if splits_commits {
-                self.threads.step(&self.volume, worker, dice);
-            } else {
-                self.volume.step(worker);
-            }
+            self.volume.step(dice.pick(&Worker::ALL));
         }
     }
 

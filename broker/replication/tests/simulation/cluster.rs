@@ -69,9 +69,8 @@ pub(crate) struct Cluster {
     pub(crate) now: u64,
     pub(crate) counts: Counts,
     pub(crate) traces: bool,
-    /// Whether large commits take several steps, so that two can be in flight.
-    pub(crate) splits_commits: bool,
-    pub(crate) allows_direct_segments: bool,
+    /// Whether the catalogue says that the upgrade is finalized. Each broker learns that when it follows the catalogue.
+    pub(crate) is_finalized: bool,
     pub(crate) sizes: Sizes,
     pub(crate) limits: Limits,
 }
@@ -98,17 +97,19 @@ impl Cluster {
             now: 0,
             counts: Counts::default(),
             traces: false,
-            splits_commits: false,
-            allows_direct_segments: false,
+            is_finalized: true,
             sizes: Sizes {
                 smallest_segment: dice.pick(&[300, 1000, 4000]),
                 largest_segment: 4000,
-                smallest_reservation: dice.pick(&[500, 2000]),
-                largest_reservation: 2000,
+                reservation: dice.pick(&[500, 2000]),
                 margin: 4000,
-                journal_file: dice.pick(&[2000, 6000, 20_000]),
+                shared_file: dice.pick(&[2000, 6000, 20_000]),
+                held_file: dice.pick(&[2000, 6000]),
                 small_commit: dice.pick(&[0, 400, 900, 900]),
-                open_segments: dice.pick(&[1, 8]),
+                largest_commit: dice.pick(&[500, 5000, 5000]),
+                smallest_extent: dice.pick(&[0, 0, 300, 600, 100_000]),
+                entries: dice.pick(&[4, 1000, 1000]),
+                slices: dice.pick(&[3, 1000, 1000]),
             },
             limits: Limits {
                 message_bytes: dice.pick(&[1, 1000, 4000]),
@@ -165,14 +166,16 @@ impl Cluster {
         let Some(process) = &mut broker.process else {
             return;
         };
-        if self.allows_direct_segments {
-            process.volume.allow_direct_segments();
-        }
         let ticks = (self.now + number as u64).is_multiple_of(STEPS_PER_TICK);
-        if ticks {
-            for shard in self.shards.iter().filter(|_| broker.stale_until <= self.now) {
+        if ticks && broker.stale_until <= self.now {
+            if self.is_finalized {
+                process.volume.finalize();
+            }
+            for shard in &self.shards {
                 process.follow_catalogue(number, shard, &broker.folders);
             }
+        }
+        if ticks {
             process.tick(broker.machine.wall_time());
         }
         if self.now.is_multiple_of(10 * STEPS_PER_TICK) {
@@ -180,8 +183,7 @@ impl Cluster {
         }
         if broker.disk_hangs_until <= self.now {
             let steps = self.dice.index(6 * self.shards.len() + 6);
-            process.step_threads(steps, self.splits_commits, &mut self.dice);
-            self.counts.second_commits += mem::take(&mut process.threads.second_commits);
+            process.step_threads(steps, &mut self.dice);
         }
         if broker.machine.state().has_crashed {
             return;
@@ -369,7 +371,10 @@ impl Cluster {
             );
         }
         let broker = &mut self.brokers[number];
-        self.counts.restarts += usize::from(broker.process.take().is_some());
+        if let Some(process) = broker.process.take() {
+            self.counts.restarts += 1;
+            self.counts.settled_bytes += process.volume.journal_status().settled_bytes as usize;
+        }
         if let Some(loss) = loss {
             broker.machine.state().lose_power(loss);
         }

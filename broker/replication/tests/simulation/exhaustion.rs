@@ -86,18 +86,22 @@ fn a_leader_notices_within_seconds_that_its_reservation_hangs() {
     broker.machine.state().meanwhile = Some(Arc::new(move || {
         noticed.fetch_or(can_write_after(4) && !can_write_after(1), Relaxed);
     }));
-    assert!(broker.process.as_ref().unwrap().volume.step(Worker::Segments));
+    assert!(broker.process.as_ref().unwrap().volume.step(Worker::Journal));
     broker.machine.state().meanwhile = None;
     assert!(was_noticed.load(Relaxed));
 }
 
 #[test]
 fn a_learner_leaves_a_second_margin_and_reports_that_it_is_full() {
-    let mut cluster = started(without_failures(0, 4, 1));
+    let mut cluster = without_failures(0, 4, 1);
+    // The space that is reserved ahead is not free, although all logs may use it.
+    cluster.sizes.reservation = 500;
+    let mut cluster = started(cluster);
     (0..100).for_each(|_| cluster.get_ack(0));
     let machine = cluster.brokers[3].machine.clone();
     let margin = cluster.sizes.margin;
-    let capacity = machine.state().files.used() + 4 * margin;
+    let for_settling = cluster.sizes.shared_file;
+    let capacity = machine.state().files.used() + for_settling + 4 * margin;
     machine.state().capacity = capacity;
     cluster.shards[0].wanted.pop_last();
     cluster.shards[0].add_replica(3);
@@ -107,7 +111,7 @@ fn a_learner_leaves_a_second_margin_and_reports_that_it_is_full() {
     });
     pass(&mut cluster, 100);
     // Its state file and its hard state may take a little of the second margin.
-    let free = capacity - machine.state().files.used();
+    let free = capacity - for_settling - machine.state().files.used();
     assert!(free > margin + margin / 2, "{free} bytes are free");
     machine.state().capacity = VOLUME;
     cluster.check_history();

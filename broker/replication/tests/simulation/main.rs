@@ -23,6 +23,7 @@ mod cluster;
 mod compaction;
 mod conditions;
 #[path = "../../../log/tests/fake_disk/corruption.rs"]
+#[allow(dead_code, reason = "the tests of the log use the rest")]
 mod corruption;
 mod deletions;
 #[path = "../../../log/tests/fake_disk/dice.rs"]
@@ -50,9 +51,6 @@ mod replica;
 mod restores;
 mod scenarios;
 mod seeds;
-#[path = "../../../log/tests/fake_disk/threads.rs"]
-#[allow(dead_code, reason = "the tests of the log use the rest")]
-mod threads;
 
 // The client's files name each other from the root of their crate.
 use client::{ack, error, lock, record};

@@ -74,6 +74,10 @@ fn all_replicas_get_a_restored_log() {
             cluster.kill(broker, Some(Loss::Half), seed);
         }
         cluster.check_history();
+        cluster.run_until("three voters", |cluster| {
+            let mut replicas = (0..3).filter_map(|broker| cluster.replica(broker, 0));
+            replicas.all(|replica| replica.state().replica().status().members.outgoing.is_empty())
+        });
         // The other two must do without the replica that got the upload.
         cluster.kill(0, None, u64::MAX);
         cluster.get_ack(0);

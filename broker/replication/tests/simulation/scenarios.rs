@@ -25,7 +25,10 @@ pub(crate) fn without_failures(seed: u64, brokers: usize, shards: usize) -> Clus
     cluster.limits.unsynced_bytes = 1 << 20;
     cluster.limits.message_bytes = 4000;
     cluster.sizes.smallest_segment = 4000;
-    cluster.sizes.journal_file = 50_000;
+    cluster.sizes.reservation = 2000;
+    cluster.sizes.shared_file = 50_000;
+    cluster.sizes.entries = 1000;
+    cluster.sizes.slices = 1000;
     cluster.sizes.small_commit = 900;
     cluster
 }
@@ -221,7 +224,7 @@ fn a_follower_catches_up_although_all_messages_in_flight_are_lost() {
 
 fn fill(cluster: &mut Cluster, broker: usize) {
     let mut state = cluster.brokers[broker].machine.state();
-    state.capacity = state.files.used() + cluster.sizes.margin;
+    state.capacity = state.files.used() + cluster.sizes.margin + cluster.sizes.shared_file;
 }
 
 #[test]
@@ -584,9 +587,6 @@ fn damage_before_the_hard_state_loses_the_batch_if_the_leader_is_down_too() {
 fn damage_that_no_replica_can_repair_does_not_block_a_new_one() {
     let mut cluster = started(without_failures(0, 4, 1));
     (0..5).for_each(|_| cluster.get_ack(0));
-    pass(&mut cluster, 5 * SECOND);
-    // A start empties the journal, whose damage would cost each replica its vote.
-    (0..3).for_each(|broker| cluster.kill(broker, None, 0));
     pass(&mut cluster, 5 * SECOND);
     let batch = cluster.shards[0].read_batches.values().nth(3).unwrap().clone();
     (0..3).for_each(|broker| damage_batch(&mut cluster, broker, &batch));

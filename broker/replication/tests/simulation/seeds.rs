@@ -16,7 +16,7 @@ use crate::{
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
-    files::corrupt_file,
+    files::{corrupt_file, files_with_footer},
     groups::Group,
     growth::{FINAL_SHARDS, GrowingStream},
     machine::{DirectIo, Fault, FaultKind, Resource, VOLUME},
@@ -34,9 +34,12 @@ const STEPS: usize = 1000;
 fn replicas_and_logs_agree_with_the_model() {
     if let Some(counts) = run_seeds(DEFAULT_SEEDS, Streams::Plain) {
         let cases = [
-            counts.second_commits,
             counts.direct_writes,
-            counts.recycled_files,
+            counts.punched_holes,
+            counts.settled_bytes,
+            counts.files_with_footer,
+            counts.held_runs,
+            counts.damaged_shared_files,
             counts.compressed_batches,
         ];
         assert!(!cases.contains(&0), "the seeds miss a case: {counts:?}");
@@ -162,7 +165,8 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     } else {
         1 + dice.index(3)
     };
-    let all: [Failure; 20] = [
+    let all: [Failure; 21] = [
+        finalize,
         use_named_subscription,
         race_clocks,
         lag_behind_catalogue,
@@ -210,14 +214,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     }
     vary_producers(&mut cluster);
     add_consumers(&mut cluster, seed, streams);
-    cluster.splits_commits = true;
-    if cluster.dice.one_in(2) {
-        cluster.allows_direct_segments = true;
-        cluster.sizes.largest_segment = 30_000;
-        for broker in &cluster.brokers {
-            broker.machine.state().direct_io = DirectIo::pick(&mut cluster.dice);
-        }
-    }
+    vary_volumes(&mut cluster);
     cluster.traces = traces;
     cluster.counts = counts;
     cluster.network.failure = cluster.dice.pick(&[None, Some(50), Some(15), Some(4)]);
@@ -251,6 +248,21 @@ fn vary_producers(cluster: &mut Cluster) {
     for producer in cluster.shards.iter_mut().flat_map(|shard| &mut shard.producers) {
         producer.timeout = Duration::from_secs(cluster.dice.pick(&[2, 10, 60]));
         producer.overload = cluster.dice.pick(&[None, None, Some(40)]);
+    }
+}
+
+fn vary_volumes(cluster: &mut Cluster) {
+    cluster.is_finalized = !cluster.dice.one_in(4);
+    // Only a commit that has spare room for its padding is written with `O_DIRECT`.
+    if cluster.dice.one_in(2) {
+        cluster.sizes.largest_segment = 30_000;
+        cluster.sizes.reservation = 20_000;
+        cluster.sizes.shared_file = cluster.dice.pick(&[6000, 40_000]);
+    }
+    for broker in &cluster.brokers {
+        let mut state = broker.machine.state();
+        state.direct_io = DirectIo::pick(&mut cluster.dice);
+        state.can_punch = !cluster.dice.one_in(6);
     }
 }
 
@@ -320,8 +332,10 @@ fn finish(mut cluster: Cluster) -> Counts {
     for broker in &cluster.brokers {
         let state = broker.machine.state();
         cluster.counts.direct_writes += state.direct_writes;
-        cluster.counts.recycled_files += state.recycled_files;
+        cluster.counts.punched_holes += state.punched_holes;
+        cluster.counts.files_with_footer += files_with_footer(&state.files).len();
     }
+    cluster.counts.held_runs += usize::from(!cluster.is_finalized);
     for shard in &cluster.shards {
         cluster.counts.acks += shard.outcomes.acks.len();
         cluster.counts.compressed_batches += shard
@@ -345,6 +359,10 @@ fn heal(cluster: &mut Cluster, _: usize, _: usize) {
         broker.machine.state().capacity = VOLUME;
         broker.machine.state().end_exhaustion();
     }
+}
+
+const fn finalize(cluster: &mut Cluster, _: usize, _: usize) {
+    cluster.is_finalized = true;
 }
 
 fn restart(cluster: &mut Cluster, broker: usize, _: usize) {
@@ -375,10 +393,11 @@ fn plan_fault(cluster: &mut Cluster, broker: usize, _: usize) {
         ("write", 6),
         ("cut", 2),
         ("remove", 2),
+        ("punch", 2),
     ]);
     cluster.brokers[broker].machine.state().fault = Some(Fault {
         operation,
-        path: dice.pick(&["", "", ".log", ".log", "journal", "notes"]),
+        path: dice.pick(&["", "", ".log", "shared", "shared", "journal", "notes"]),
         after: dice.below(most),
         kind: dice.pick(&[
             Crash, Crash, Crash, Once, Once, exhausted, exhausted, exhausted, Permanent,
@@ -393,7 +412,8 @@ fn hang(cluster: &mut Cluster, broker: usize, _: usize) {
 
 fn fill(cluster: &mut Cluster, broker: usize, _: usize) {
     let mut state = cluster.brokers[broker].machine.state();
-    state.capacity = state.files.used() + cluster.dice.pick(&[0, 4000, 8000]);
+    let for_settling = cluster.dice.pick(&[0, cluster.sizes.shared_file]);
+    state.capacity = state.files.used() + for_settling + cluster.dice.pick(&[0, 4000, 8000]);
 }
 
 fn pause(cluster: &mut Cluster, broker: usize, _: usize) {
