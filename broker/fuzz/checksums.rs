@@ -1,7 +1,7 @@
 //! Corrects the checksums in an input, so that the fuzzer reaches the parsers behind them. `docs/internals/log.md` and `wire.md` have the
 //! layouts. A checksum of 0 is left alone, so damaged input is reached too.
 
-use std::ops::Range;
+use std::{iter::StepBy, ops::Range};
 
 use crc32c::{crc32c, crc32c_append};
 use felix_wire::HEADER_LEN;
@@ -10,7 +10,10 @@ const FRAME_LEN: usize = 20;
 /// The length of a copy of a direct segment's key, with its frame.
 pub(super) const KEY_COPY_LEN: usize = FRAME_LEN + 8;
 pub(super) const BLOCK: usize = 4096;
-const JOURNAL_HEAD_LEN: usize = 1024;
+pub(super) const JOURNAL_HEAD_LEN: usize = 1024;
+/// The lengths of a record in the directory of a footer, and of the trailer after them.
+const RECORD_LEN: usize = 80;
+const TRAILER_LEN: usize = 16;
 
 fn put(bytes: &mut [u8], at: usize, checksum: u32) -> Option<()> {
     let field = bytes.get_mut(at..at + 4).filter(|field| **field != [0; 4])?;
@@ -27,7 +30,7 @@ pub(super) fn length_at(bytes: &[u8], at: usize) -> Option<usize> {
     Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?) as usize)
 }
 
-fn find_all(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
+pub(super) fn find_all(bytes: &[u8], pattern: &[u8]) -> Vec<usize> {
     memchr::memmem::find_iter(bytes, pattern).collect()
 }
 
@@ -126,13 +129,19 @@ pub(super) fn of_shared_file(bytes: &mut [u8]) -> Option<()> {
     of_footer(salt, bytes)
 }
 
-fn of_footer(salt: [u8; 8], bytes: &mut [u8]) -> Option<()> {
-    const RECORD_LEN: usize = 80;
-    const TRAILER_LEN: usize = 16;
+/// Where the records of a footer's directory begin.
+pub(super) fn footer_records(bytes: &[u8]) -> Option<StepBy<Range<usize>>> {
     let trailer = bytes.len().checked_sub(TRAILER_LEN)?;
     let directory = trailer.checked_sub(length_at(bytes, trailer + 8)? * RECORD_LEN)?;
+    Some((directory..trailer).step_by(RECORD_LEN))
+}
+
+fn of_footer(salt: [u8; 8], bytes: &mut [u8]) -> Option<()> {
+    let records = footer_records(bytes)?;
+    let trailer = bytes.len() - TRAILER_LEN;
+    let directory = trailer - records.len() * RECORD_LEN;
     let mut table = length_at(bytes, trailer)?;
-    for record_end in (directory + RECORD_LEN..=trailer).step_by(RECORD_LEN) {
+    for record_end in records.map(|record| record + RECORD_LEN) {
         let table_end = table + length_at(bytes, record_end - 8)?;
         if let Some(checksum) = bytes.get(table..table_end).map(crc32c) {
             put(bytes, record_end - 4, checksum);

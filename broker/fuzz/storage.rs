@@ -98,9 +98,26 @@ fn journal(input: &[u8]) {
 fn shared_file(input: &[u8]) {
     let salt = input.first_chunk().map_or(1, |salt| u64::from_le_bytes(*salt));
     let name = format!("shared-000000000001-{salt:016x}");
-    let file = corrected(input, checksums::of_shared_file);
+    let mut file = input.to_vec();
+    shorten_segments(&mut file, salt);
+    checksums::of_shared_file(&mut file);
     recover_files(&[(&name, &file)]);
     recover_with_segment(&name, &file);
+}
+
+/// Clears the third and fourth byte of each position in a segment. The log refuses larger positions, and before these it would only read
+/// gigabytes of zeros.
+fn shorten_segments(file: &mut [u8], salt: u64) {
+    let entries = checksums::find_all(file, &salt.to_le_bytes());
+    let entries = entries
+        .into_iter()
+        .filter(|at| *at >= checksums::JOURNAL_HEAD_LEN);
+    let records = checksums::footer_records(file).into_iter().flatten();
+    for position in entries.map(|at| at + 16).chain(records.map(|at| at + 36)) {
+        if let Some(bytes) = file.get_mut(position + 2..position + 4) {
+            bytes.fill(0);
+        }
+    }
 }
 
 fn state(input: &[u8]) {
