@@ -9,6 +9,7 @@ use crate::{
     broker::Process,
     cluster::Cluster,
     corruption::{Corruption, is_journal, pick_file},
+    dice::Dice,
     file_system::{FileSystem, Loss},
     scenarios::{SECOND, pass, started, three, without_failures},
 };
@@ -16,9 +17,22 @@ use crate::{
 /// The header of a shared file says here how far the file is synced. All bits are set once it has a footer.
 const PROGRESS: Range<usize> = 256..264;
 
+type PickFile = fn(&FileSystem, &mut Dice) -> Option<String>;
+
+pub(crate) fn corrupt_file(cluster: &mut Cluster, broker: usize, _: usize) {
+    corrupt(cluster, broker, pick_file);
+}
+
+pub(crate) fn corrupt_shared_file(cluster: &mut Cluster, broker: usize, _: usize) {
+    corrupt(cluster, broker, |files, dice| {
+        let paths = Vec::from_iter(files.names.keys().filter(|path| is_journal(path)));
+        (!paths.is_empty()).then(|| dice.pick(&paths).clone())
+    });
+}
+
 /// Damage to a segment's file with batches that no hard state covers is left out, and so is damage to the last group commit of a shared
 /// file without a footer. Neither can be told from a torn write.
-pub(crate) fn corrupt_file(cluster: &mut Cluster, broker: usize, _: usize) {
+fn corrupt(cluster: &mut Cluster, broker: usize, pick: PickFile) {
     let machine = cluster.brokers[broker].machine.clone();
     let Some(process) = cluster.brokers[broker].process.as_ref() else {
         return;
@@ -37,7 +51,7 @@ pub(crate) fn corrupt_file(cluster: &mut Cluster, broker: usize, _: usize) {
     }
     cluster.kill(broker, Some(Loss::Nothing), 0);
     let files = &mut machine.state().files;
-    let Some(path) = pick_file(files, &mut cluster.dice) else {
+    let Some(path) = pick(files, &mut cluster.dice) else {
         return;
     };
     let bytes = &files.inodes[files.names[&path]].cached;

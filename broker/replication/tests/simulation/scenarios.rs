@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use felix_core::{Delivery, leader_batch};
-use felix_log::{Machine as _, Worker};
+use felix_log::{Machine as _, Retention, Worker};
 use felix_replication::{Cause, Driver, Role};
 use felix_wire::{Nanos, Offset, Term};
 
@@ -603,6 +603,37 @@ fn damage_that_no_replica_can_repair_does_not_block_a_new_one() {
             .into_iter()
             .eq(Some(batch.base_offset()..batch.next_offset()))
     );
+}
+
+#[test]
+fn damage_that_retention_has_made_final_holds_up_no_replica() {
+    let mut cluster = without_failures(0, 3, 1);
+    cluster.sizes.smallest_segment = 1000;
+    let mut cluster = started(cluster);
+    (0..20).for_each(|_| cluster.get_ack(0));
+    pass(&mut cluster, 5 * SECOND);
+    let batch = cluster.shards[0].read_batches.values().nth(3).unwrap().clone();
+    damage_batch(&mut cluster, 2, &batch);
+    cluster.brokers[2].sleeps_until = u64::MAX;
+    // Only the other two replicas remove their old segments.
+    cluster.shards[0].may_have_gaps = true;
+    for broker in 0..2 {
+        let log = Arc::clone(&cluster.replica(broker, 0).unwrap().log);
+        log.set_retention(Retention {
+            bytes: Some(2000),
+            ..log.retention()
+        });
+        cluster.run_until("retention", |_| log.first_offset() >= batch.next_offset());
+    }
+    cluster.brokers[2].sleeps_until = 0;
+    cluster.check_history();
+    let damaged = cluster.replica(2, 0).unwrap().log.status().damaged;
+    assert!(
+        damaged
+            .into_iter()
+            .eq(Some(batch.base_offset()..batch.next_offset()))
+    );
+    assert_eq!(cluster.counts.lost_replicas, 0);
 }
 
 #[test]

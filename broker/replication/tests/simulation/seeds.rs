@@ -16,7 +16,7 @@ use crate::{
     cluster::Cluster,
     dice::Dice,
     file_system::Loss,
-    files::{corrupt_file, files_with_footer},
+    files::{corrupt_file, corrupt_shared_file, files_with_footer},
     groups::Group,
     growth::{FINAL_SHARDS, GrowingStream},
     machine::{DirectIo, Fault, FaultKind, Resource, VOLUME},
@@ -138,12 +138,6 @@ fn run_seeds(default_seeds: u64, streams: Streams) -> Option<Counts> {
     (runs >= default_seeds).then_some(counts)
 }
 
-/// In this seed, a batch is damaged in one replica, and retention removes it from the others before the repair.
-#[test]
-fn damage_that_retention_has_made_final_holds_up_no_replica() {
-    run(12345, false, Streams::Plain, Counts::default());
-}
-
 #[test]
 fn a_seed_can_be_repeated() {
     for (seed, streams) in [(0, Streams::Compacted), (1, Streams::WithIds)] {
@@ -165,7 +159,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
     } else {
         1 + dice.index(3)
     };
-    let all: [Failure; 21] = [
+    let all: [Failure; 22] = [
         finalize,
         use_named_subscription,
         race_clocks,
@@ -187,6 +181,7 @@ fn run(seed: u64, traces: bool, streams: Streams, counts: Counts) -> Counts {
         wipe,
         damage,
         corrupt_file,
+        corrupt_shared_file,
     ];
     // Each run omits some of these, so that one kind of failure does not always hide another.
     let failures: Vec<Failure> = all
