@@ -215,6 +215,11 @@ impl Cluster {
                     "a log has failed on a sound disk"
                 );
                 replica.read(&mut self.shards[shard]);
+                // A repair would hide it.
+                assert!(
+                    self.shards[shard].damaged_broker.is_some() || replica.log.status().damaged.is_empty(),
+                    "a log has damage that no test has done"
+                );
                 self.repair(&replica, number, shard);
                 self.finish_move(&replica, number, shard);
             }

@@ -123,6 +123,9 @@ fn a_follower_that_has_lost_a_closed_shared_file_is_repaired_and_not_rebuilt() {
     cluster.sizes.smallest_extent = 0;
     let mut cluster = started(cluster);
     let machine = cluster.brokers[2].machine.clone();
+    for shard in &mut cluster.shards {
+        shard.damaged_broker = Some(2);
+    }
     // The first file has the beginning of both logs, and a later one their middle.
     for files_before in [0, 1] {
         (0..20).for_each(|batch| cluster.get_ack(batch % 2));

@@ -51,6 +51,7 @@ mod replica;
 mod restores;
 mod scenarios;
 mod seeds;
+mod truncations;
 
 // The client's files name each other from the root of their crate.
 use client::{ack, error, lock, record};
