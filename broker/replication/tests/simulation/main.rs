@@ -43,6 +43,7 @@ mod inheritance;
 #[path = "../../../core/tests/groups/model/keys.rs"]
 mod key_model;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
+#[allow(dead_code, reason = "the tests of the log use the rest")]
 mod machine;
 mod model;
 mod network;

@@ -11,7 +11,9 @@ use crate::{
 /// Broker 0 is cut off, and has batches of shard 0 that its successor has replaced.
 fn with_uncommitted_slice(seed: u64) -> Cluster {
     let mut cluster = without_failures(seed, 3, 2);
+    // A file with small extents or little data would be settled as a whole.
     cluster.sizes.smallest_extent = 0;
+    cluster.sizes.shared_file = 8000;
     let mut cluster = started(cluster);
     cluster.get_ack(1);
     cluster.isolate(0);
@@ -26,6 +28,7 @@ fn with_uncommitted_slice(seed: u64) -> Cluster {
 
 #[test]
 fn a_power_loss_during_or_after_a_truncation_leaves_an_intact_log() {
+    let mut punched_holes = 0;
     // The truncation and the first commits after it take fewer syncs than this.
     for syncs in 0..8 {
         for seed in 0..2 {
@@ -45,8 +48,8 @@ fn a_power_loss_during_or_after_a_truncation_leaves_an_intact_log() {
             });
             cluster.kill(0, Some(Loss::Half), 0);
             cluster.check_history();
-            let punched_holes = machine.state().punched_holes;
-            assert!(punched_holes > 0, "after {syncs} syncs");
+            punched_holes += machine.state().punched_holes;
         }
     }
+    assert!(punched_holes > 0, "the slices were not in a file that is kept");
 }
