@@ -4,7 +4,10 @@ use std::ops::Range;
 
 use memchr::memmem;
 
-use crate::{dice::Dice, file_system::{BLOCK, FileSystem}};
+use crate::{
+    dice::Dice,
+    file_system::{BLOCK, FileSystem},
+};
 
 #[derive(Clone, Debug)]
 pub(crate) enum Corruption {

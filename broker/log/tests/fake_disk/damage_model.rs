@@ -69,7 +69,13 @@ impl Broker {
                 let is_hit = places
                     .any(|at| at.saturating_sub(head) < lost.end && lost.start < at + entry.batch.len());
                 // A start drops what follows a hole in the last commit.
-                let is_behind_hit = is_journal && looks_torn && memmem::find(&bytes[lost.start.min(bytes.len())..], &entry.batch.bytes()[..HEADER_LEN]).is_some();
+                let is_behind_hit = is_journal
+                    && looks_torn
+                    && memmem::find(
+                        &bytes[lost.start.min(bytes.len())..],
+                        &entry.batch.bytes()[..HEADER_LEN],
+                    )
+                    .is_some();
                 let is_recent = entry.offsets.end > model.checkpointed;
                 if (is_hit || is_behind_hit) && is_recent && looks_torn {
                     model.may_end_at.get_or_insert(entry.offsets.start);

@@ -139,7 +139,9 @@ impl Model {
         // A recovery may have made the offsets jump without having notified its listener yet.
         let jumps = self.may_jump && range.end > self.end();
         // Before such a jump, a hole that a crash has torn may count as damage.
-        let kept = self.may_end_at.map_or(self.promised, |end| end.min(self.promised));
+        let kept = self
+            .may_end_at
+            .map_or(self.promised, |end| end.min(self.promised));
         let may_be_lost = |entry: &Entry| entry.is_flipped || (self.may_jump && entry.offsets.end > kept);
         let is_true =
             (jumps || range.end <= self.end()) && self.within(range.clone()).iter().all(may_be_lost);
@@ -150,15 +152,15 @@ impl Model {
     /// the last writes before a crash.
     pub(crate) fn recovered(&mut self, end: End) -> bool {
         let may_end_at = self.may_end_at.take();
-        let is_in_window = may_end_at
-            .is_some_and(|least| (least..self.promised).contains(&end.offset));
+        let is_in_window = may_end_at.is_some_and(|least| (least..self.promised).contains(&end.offset));
         if is_in_window {
             self.promised = end.offset;
             self.resumed_at = Some(end.offset);
         } else if end.offset > self.end() {
             assert!(self.may_jump, "offsets jump without damage");
             for entry in &mut self.entries {
-                entry.is_flipped |= entry.offsets.end > may_end_at.map_or(self.promised, |end| end.min(self.promised));
+                entry.is_flipped |=
+                    entry.offsets.end > may_end_at.map_or(self.promised, |end| end.min(self.promised));
             }
             self.resumed_at = Some(end.offset);
         }
