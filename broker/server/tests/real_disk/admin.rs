@@ -21,6 +21,11 @@ pub(crate) async fn delete(broker: &Process, name: &str) {
     call(broker, Method::DELETE, &format!("{name}?owner=test"), None).await;
 }
 
+pub(crate) async fn delete_records(broker: &Process, name: &str) {
+    let path = format!("{name}/delete-records");
+    call(broker, Method::POST, &path, Some(json!({"all": true}))).await;
+}
+
 /// The shards of a stream, as soon as none is in this state.
 pub(crate) async fn shards_after(broker: &Process, name: &str, state: &str) -> Vec<Value> {
     within(async {

@@ -1,4 +1,4 @@
-//! A stream of large records with a small retention, so that faults also hit direct segments and recycled files.
+//! A stream of large records with a small retention, so that faults also hit large commits, and the closing and erasing of shared files.
 
 use std::{
     collections::{BTreeMap, VecDeque},
@@ -12,13 +12,14 @@ use serde_json::{Value, json};
 use tokio::{task::JoinHandle, time::sleep};
 
 use crate::{
+    files,
+    image::Image,
     support::{metric, next, number_of, process::Process, within},
     test_cluster::until,
 };
 
 pub(crate) const BULK: &str = "bulk";
-pub(crate) const NEW_SEGMENTS: &str = "felix_log_direct_segments_total{file=\"new\"}";
-pub(crate) const RECYCLED_SEGMENTS: &str = "felix_log_direct_segments_total{file=\"recycled\"}";
+pub(crate) const DEAD_BYTES: &str = "felix_log_journal_bytes{state=\"dead\"}";
 
 /// All unacknowledged records together are smaller than the retention, so it never removes the last acknowledged one.
 const IN_FLIGHT: usize = 6;
@@ -102,18 +103,18 @@ impl Bulk {
         .await;
     }
 
-    /// Publishes until each of these processes has written to a recycled file.
-    pub(crate) async fn until_recycled(&mut self, publisher: &Publisher, brokers: &[&Process]) {
+    /// Publishes more than the retention keeps, and until the broker on each of these disks has gone on to another shared file.
+    pub(crate) async fn until_next_file(&mut self, publisher: &Publisher, disks: &[Image]) {
+        let newest = |disk: &Image| files::shared(&disk.data_dir()).pop();
         within(async {
-            let mut bursts = 0;
-            for broker in brokers {
-                while counter(broker, RECYCLED_SEGMENTS).await == 0 {
+            self.publish(publisher, 2 * IN_FLIGHT as u64)
+                .await
+                .unwrap()
+                .unwrap();
+            let before = Vec::from_iter(disks.iter().map(newest));
+            for (disk, before) in disks.iter().zip(before) {
+                while newest(disk) <= before {
                     self.publish(publisher, IN_FLIGHT as u64).await.unwrap().unwrap();
-                    bursts += 1;
-                    // The broker waits for its next tick, and the small disk must not fill meanwhile.
-                    if bursts > 4 {
-                        sleep(Duration::from_millis(200)).await;
-                    }
                 }
             }
         })

@@ -10,7 +10,7 @@ use tokio::time::timeout;
 use crate::{
     admin,
     bulk::{log_bytes, until_series},
-    full::{FOREIGN, fill_with_foreign_file},
+    full::{FOREIGN, keep_full},
     image::Image,
     machines::Machines,
     support::{
@@ -60,11 +60,11 @@ impl Replica {
 
     /// Whether the log will neither grow nor shrink by itself. In so small a log no round is due, and a partial snapshot would not
     /// fit on a full volume. The space for the next snapshot is kept only once retention has run for the last one.
-    const fn is_settled(&self) -> bool {
+    const fn is_at_rest(&self) -> bool {
         self.log_bytes < 3 * LIVE_BYTES / 2 && self.kept_bytes > LIVE_BYTES && self.lag_records == 0
     }
 
-    /// Whether the backlog may be too large for a settled log, but is too small for a round.
+    /// Whether the backlog may be too large for a log at rest, but is too small for a round.
     const fn needs_updates(&self) -> bool {
         self.backlog_bytes > LIVE_BYTES / 4 && self.backlog_bytes <= self.snapshot_bytes / 4 * 3
     }
@@ -130,15 +130,15 @@ impl<'a> Scene<'a> {
     }
 
     /// Brings all brokers to rest at once, with further updates if that takes one more round.
-    async fn settle(&mut self) {
+    async fn come_to_rest(&mut self) {
         let poll = async || {
             let replicas = join_all(self.brokers.iter().copied().map(Replica::of)).await;
-            if !replicas.iter().all(Replica::is_settled) && replicas.iter().any(Replica::needs_updates) {
+            if !replicas.iter().all(Replica::is_at_rest) && replicas.iter().any(Replica::needs_updates) {
                 self.update(|| {}).await;
             }
             replicas
         };
-        until(poll, |replicas| replicas.iter().all(Replica::is_settled)).await;
+        until(poll, |replicas| replicas.iter().all(Replica::is_at_rest)).await;
     }
 
     async fn check_table(&self) {
@@ -156,14 +156,17 @@ impl<'a> Scene<'a> {
         assert_eq!(table, self.table);
     }
 
-    /// The foreign files leave less than the margin, and stay. The next snapshot fits only after the deletions.
+    /// The foreign files leave the space for settling and less than the margin, and stay. The next snapshot fits only after the deletions.
     async fn delete_keys_on_full_volumes(&mut self) {
         self.update_all().await;
         self.update_all().await;
         // A running round would take the space that is meant for the deletions, and the retention after it would free the volume.
-        self.settle().await;
-        self.disks.iter().for_each(fill_with_foreign_file);
-        shorten_foreign_files(self.disks, self.disks[0].bytes() / 40);
+        self.come_to_rest().await;
+        for (disk, broker) in self.disks.iter().zip(&self.brokers) {
+            keep_full(disk, broker).await;
+        }
+        let volume = self.disks[0].bytes();
+        shorten_foreign_files(self.disks, volume / 32 + volume / 40);
         self.until_each_broker("felix_volume_full", |is_full| *is_full == 1)
             .await;
         self.check_table().await;

@@ -1,7 +1,7 @@
 //! `kill -9` and power loss in turn, under load. Nothing that was acknowledged or delivered is missing, moved or doubled.
 //! Plain and compressed batches lie side by side in each log.
 
-use std::{collections::BTreeMap, env, fs, time::Instant};
+use std::{collections::BTreeMap, env, slice, time::Instant};
 
 use felix_client::{Delivery, Position, Start, Subscription};
 use felix_wire::{Compression, ErrorCode, Frame, SealedBatch, ShardId};
@@ -12,6 +12,7 @@ use tokio::{sync::mpsc, task::JoinSet};
 use crate::{
     admin,
     bulk::{BULK, Bulk},
+    files,
     image::Image,
     support::{
         STREAM, next, number_of, numbered,
@@ -38,7 +39,7 @@ struct Id {
 }
 
 impl Id {
-    /// Half of the shards only use the journal. The others also have group commits that are too large for it.
+    /// Half of the shards have only small records, which are settled. The others also have large ones, which stay in the shared files.
     fn value(self) -> Vec<u8> {
         let is_large = self.producer < SHARDS / 2 && self.sequence.is_multiple_of(2);
         let bytes = if is_large {
@@ -140,7 +141,8 @@ struct Counts {
     compressed_batches: usize,
     retries_of_stored_batches: u64,
     live_deliveries: u64,
-    segments: usize,
+    segment_files: usize,
+    shared_files: usize,
     crashes_amid_large_commits: u64,
 }
 
@@ -180,7 +182,7 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
 
         bulk.check(&client).await;
         let publisher = within(client.publisher(BULK).open()).await.unwrap();
-        bulk.until_recycled(&publisher, &[&broker]).await;
+        bulk.until_next_file(&publisher, slice::from_ref(&image)).await;
 
         let power_loss = round.is_multiple_of(2).then_some(&image);
         let publishing = bulk.publish(&publisher, BULK_RECORDS);
@@ -202,7 +204,12 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
     bulk.check(&client).await;
     broker.kill().await;
     counts.compressed_batches += reported.offsets.keys().filter(|id| id.is_compressed()).count();
-    counts.segments += count_segments(&image);
+    let all = files::below(&image.data_dir());
+    counts.segment_files += all
+        .iter()
+        .filter(|file| file.extension() == Some("log".as_ref()))
+        .count();
+    counts.shared_files += files::shared(&image.data_dir()).len();
 }
 
 /// After a power loss the broker keeps running until it has rejected each producer. All its acks until then must hold too.
@@ -287,15 +294,4 @@ async fn produce(connection: Connection, first: Id, responses: mpsc::Sender<(Id,
             unacked.sequence += 1;
         }
     }
-}
-
-fn count_segments(image: &Image) -> usize {
-    let folders = fs::read_dir(image.data_dir().join("logs")).unwrap();
-    let files = folders
-        .flat_map(|folder| fs::read_dir(folder.unwrap().path()))
-        .flatten()
-        .flatten();
-    files
-        .filter(|file| file.path().extension() == Some("log".as_ref()))
-        .count()
 }

@@ -1,6 +1,9 @@
 //! A full disk refuses records and nothing else, whether records or a foreign file have filled it.
 
-use std::fs::{self, File};
+use std::{
+    fs::{self, File},
+    slice,
+};
 
 use felix_client::Start;
 use felix_wire::{ErrorCode, Frame, StreamName};
@@ -12,7 +15,7 @@ use serde_json::json;
 
 use crate::{
     admin,
-    bulk::{BULK, Bulk, NEW_SEGMENTS, counter, until_series},
+    bulk::{BULK, Bulk, DEAD_BYTES, until_series},
     image::Image,
     support::{
         STREAM, next_number, numbered,
@@ -73,7 +76,7 @@ async fn fill_with_records(broker: &Process, end: &mut u64) {
 }
 
 /// Takes every block that is left.
-pub(crate) fn fill_with_foreign_file(image: &Image) {
+fn fill_with_foreign_file(image: &Image) {
     let file = File::options()
         .create(true)
         .append(true)
@@ -95,6 +98,13 @@ pub(crate) fn fill_with_foreign_file(image: &Image) {
     file.sync_all().unwrap();
 }
 
+/// Also takes the blocks that the broker frees when it finds its disk full.
+pub(crate) async fn keep_full(image: &Image, broker: &Process) {
+    fill_with_foreign_file(image);
+    until_series(broker, DEAD_BYTES, |bytes| *bytes == 0).await;
+    fill_with_foreign_file(image);
+}
+
 /// Space may come back bit by bit, so a record may be refused once more.
 async fn expect_to_resume(broker: &Process, end: &mut u64) {
     let aim = *end + 4;
@@ -107,30 +117,25 @@ async fn expect_to_resume(broker: &Process, end: &mut u64) {
     .await;
 }
 
-/// Gives the volume spare files, and [`STREAM`] a direct segment.
-async fn recycle_segments(broker: &Process, end: &mut u64) -> Bulk {
+/// Gives the shared files dead bytes.
+async fn expire_records(broker: &Process, image: &Image) -> Bulk {
     admin::put(broker, BULK, Bulk::spec("durable")).await;
     let mut bulk = Bulk::default();
     let client = broker.client().await;
     let publisher = within(client.publisher(BULK).open()).await.unwrap();
-    bulk.until_recycled(&publisher, &[broker]).await;
-    let of_bulk = counter(broker, NEW_SEGMENTS).await;
-    while counter(broker, NEW_SEGMENTS).await == of_bulk {
-        let aim = *end + 4;
-        *end = publish(broker, STREAM, *end..aim).await;
-        assert_eq!(*end, aim, "the disk is full, and {STREAM} has no direct segment");
-    }
+    bulk.until_next_file(&publisher, slice::from_ref(image)).await;
+    Bulk::until_retention_has_run(broker).await;
     bulk
 }
 
 /// `fill` is called wherever the broker may have given up space.
 async fn restart_delete_and_shorten(fill: fn(&Image)) {
     let (image, mut broker, mut end) = broker().await;
-    let bulk = recycle_segments(&broker, &mut end).await;
+    let bulk = expire_records(&broker, &image).await;
     for loses_power in [true, false] {
         fill(&image);
         fill_with_records(&broker, &mut end).await;
-        until_series(&broker, "felix_log_spare_files", |files| *files == 0).await;
+        until_series(&broker, DEAD_BYTES, |bytes| *bytes == 0).await;
         if loses_power {
             image.lose_power();
             broker.kill().await;

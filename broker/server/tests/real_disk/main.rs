@@ -10,11 +10,16 @@ mod admin;
 mod bulk;
 mod compaction;
 mod crashes;
+mod damage;
+mod deletion;
+mod files;
 mod full;
 mod image;
+mod interleaved;
 mod machines;
 mod network;
 mod other_machines;
+mod pinned;
 mod quorum;
 #[path = "../support/mod.rs"]
 mod support;

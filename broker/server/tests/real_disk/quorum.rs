@@ -11,7 +11,8 @@ use tokio::time::sleep;
 
 use crate::{
     bulk::{BULK, Bulk},
-    full::{FOREIGN, fill_with_foreign_file},
+    full::{FOREIGN, keep_full},
+    image::Image,
     machines::{Fault, Machines},
     support::{STREAM, within},
     test_cluster::{CODECS, TestCluster, until},
@@ -92,14 +93,13 @@ async fn start_load(cluster: &TestCluster, spec: &Value) -> Load {
     Load::connect(&clients, &[STREAM], pace).await.unwrap()
 }
 
-/// Creates the stream `bulk`, and publishes until each broker recycles its files.
-async fn start_bulk(cluster: &TestCluster) -> (Bulk, Client, Publisher) {
+/// Creates the stream `bulk`, and publishes until each broker has closed a shared file.
+async fn start_bulk(cluster: &TestCluster, disks: &[Image]) -> (Bulk, Client, Publisher) {
     cluster.put_stream(0, BULK, Bulk::spec("quorum")).await;
     let mut bulk = Bulk::default();
     let client = cluster[0].client().await;
     let publisher = within(client.publisher(BULK).open()).await.unwrap();
-    bulk.until_recycled(&publisher, &[&cluster[0], &cluster[1], &cluster[2]])
-        .await;
+    bulk.until_next_file(&publisher, disks).await;
     (bulk, client, publisher)
 }
 
@@ -128,7 +128,7 @@ async fn random_faults_take_back_nothing_that_clients_observed() {
         let mut machines = Machines::start(128 << 20).await;
         let spec = json!({"class": "quorum", "shards": 9});
         let load = start_load(&machines.cluster, &spec).await;
-        let (mut bulk, client, publisher) = start_bulk(&machines.cluster).await;
+        let (mut bulk, client, publisher) = start_bulk(&machines.cluster, &machines.disks).await;
         let mut was_healthy = true;
         for round in rounds {
             played += 1;
@@ -174,11 +174,11 @@ async fn a_leader_whose_disk_is_full_transfers_leadership_and_catches_up_later()
     )
     .await
     .unwrap();
-    let (mut bulk, client, publisher) = start_bulk(cluster).await;
+    let (mut bulk, client, publisher) = start_bulk(cluster, &machines.disks).await;
     cluster.until_balanced(STREAM).await;
 
     Bulk::until_retention_has_run(&cluster[0]).await;
-    fill_with_foreign_file(disk);
+    keep_full(disk, &cluster[0]).await;
     within(bulk.publish(&publisher, BULK_RECORDS))
         .await
         .unwrap()
