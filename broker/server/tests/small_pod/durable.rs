@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 
 use crate::{
     pod::Pod,
-    support::{next_number, numbered, within},
+    support::{next_number, numbered, publish_with, within},
 };
 
 const STREAMS: u64 = 2000;
@@ -40,26 +40,19 @@ async fn two_thousand_durable_streams_take_a_record_each_also_after_a_kill() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn direct_segments_are_read_by_fast_and_stalled_subscribers_within_the_memory_limit() {
-    const BEGUN: &str = "felix_log_direct_segments_total{file=\"new\"}";
-    const RECORDS_IN_64_MIB: u64 = 4096;
+async fn shared_files_are_read_by_fast_and_stalled_subscribers_within_the_memory_limit() {
+    const RECORD_BYTES: usize = 16 << 10;
+    const RECORDS: u64 = 12_288;
     let pod = Pod::start(&[]).await;
     pod.create_stream("large", json!({ "class": "durable" })).await;
     let client = pod.client(64 << 20).await;
     let publisher = within(client.publisher("large").open()).await.unwrap();
-    let mut records = 0;
-    let mut direct_rounds = 0;
-    while direct_rounds < 3 {
-        let mut last = None;
-        for number in records..records + RECORDS_IN_64_MIB {
-            let record = Record::new(numbered(number, 16 << 10));
-            last = Some(within(publisher.send(record)).await.unwrap());
-        }
-        within(last.unwrap()).await.unwrap();
-        records += RECORDS_IN_64_MIB;
-        direct_rounds += u64::from(pod.metric(BEGUN).await > 0);
-        assert!(records < 64 * RECORDS_IN_64_MIB, "no direct segment was begun");
-    }
+    publish_with(&publisher, 0..RECORDS, RECORD_BYTES).await;
+    let in_shared_files = pod.metric("felix_log_journal_bytes{state=\"live\"}").await;
+    assert!(
+        in_shared_files >= RECORDS * RECORD_BYTES as u64,
+        "large batches were settled"
+    );
     let mut stalled = Vec::new();
     let mut readers = JoinSet::new();
     for number in 0..18 {
@@ -71,7 +64,7 @@ async fn direct_segments_are_read_by_fast_and_stalled_subscribers_within_the_mem
             continue;
         }
         readers.spawn(async move {
-            for expected in 0..records {
+            for expected in 0..RECORDS {
                 assert_eq!(next_number(&mut subscription).await, expected);
             }
             drop(client);
