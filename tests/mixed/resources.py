@@ -19,7 +19,11 @@ BROKER_FLAGS = [f"--memory-budget={BUDGET_BYTES}", "--lanes=2"]
 MEMORY_LIMIT_BYTES = 2 * BUDGET_BYTES
 # What may stay in the rings' memory when only the stream of Kafka's groups is left.
 IDLE_RINGS_BYTES = MIB
-LARGEST_JOURNAL_BYTES = 32 * MIB
+# The budget keeps shared files at about this size on large volumes too.
+LARGEST_SHARED_FILE_BYTES = 32 * MIB
+# The files of a volume may take this multiple of the live bytes, and a few shared files.
+LIVE_BYTES_FACTOR = 1.3
+FEW_FILES = 3
 
 
 def watch_processes(scene: Scene) -> None:
@@ -59,6 +63,11 @@ def disk_complaint(scene: Scene) -> str | None:
         used = sum(of_broker.get(name, 0) for of_broker in logs)
         if used > planned:
             return f"the logs of {name} have {mib(used)} on all brokers together, and the manual plans {mib(planned)}"
+    for number, of_broker in zip(scene.brokers.numbers, logs, strict=True):
+        live = sum(of_broker.values())
+        used = file_bytes(scene, number)
+        if used > LIVE_BYTES_FACTOR * live + FEW_FILES * shared_file_bytes(scene, number) + volumes.OTHER_FILES_BYTES:
+            return f"the files of b{number} take {mib(used)} for logs of {mib(live)}"
     return None
 
 
@@ -74,11 +83,19 @@ def leftover_memory_complaint(scene: Scene) -> str | None:
 def leftover_disk_complaint(scene: Scene) -> str | None:
     """For brokers whose streams are deleted."""
     for number in scene.brokers.numbers:
-        volume = series(metrics(scene.brokers, number), "felix_volume_size_bytes")[""]
-        used = sum(volumes.files(scene.brokers.folder / str(number)).values())
-        if used > min(LARGEST_JOURNAL_BYTES, volume // 16) + volumes.OTHER_FILES_BYTES:
+        used = file_bytes(scene, number)
+        if used > shared_file_bytes(scene, number) + volumes.OTHER_FILES_BYTES:
             return f"the files of b{number} take {mib(used)} although its streams are deleted"
     return None
+
+
+def file_bytes(scene: Scene, number: int) -> int:
+    return sum(volumes.files(scene.brokers.folder / str(number)).values())
+
+
+def shared_file_bytes(scene: Scene, number: int) -> int:
+    volume = series(metrics(scene.brokers, number), "felix_volume_size_bytes")[""]
+    return min(LARGEST_SHARED_FILE_BYTES, volume // 32)
 
 
 def series(text: str, metric: str) -> dict[str, int]:

@@ -12,7 +12,7 @@ OTHER_FILES_BYTES = 8 * MIB
 
 
 def size_for(streams: Iterable[Stream]) -> int:
-    """A volume holds one replica of each shard beside its journal and its margin, which take up to 3/32 of it."""
+    """A volume holds one replica of each shard beside the open shared file, the space for settling and the margin: 1/32 each."""
     records = sum(stream.record_bytes() for stream in streams)
     return ((records + OTHER_FILES_BYTES) * 32 // 29 // MIB + 1) * MIB
 
