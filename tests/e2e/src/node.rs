@@ -112,7 +112,7 @@ impl<'a> BrokerNode<'a> {
         self.in_volume("rm filler-*").await
     }
 
-    /// Changes the first byte of a text in the segment that holds it.
+    /// Changes the first byte of a text in the segment's file that holds it. Small records are settled there when the broker stops.
     ///
     /// # Errors
     /// If no segment does.

@@ -23,7 +23,7 @@ const RECORDS: u64 = 200;
 /// The record of `orders` that is damaged.
 const DAMAGED: u64 = 50;
 /// The last record of `bulk`.
-const LAST_OF_BULK: &str = "there is room again";
+const LAST_OF_BULK: &str = "the last record";
 
 #[test]
 fn a_durable_stream_keeps_its_records_and_each_fault_is_reported() -> Result<()> {
@@ -130,7 +130,7 @@ async fn full(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>)
 
     await_reason(space, CLUSTER, "StorageWritable", ("True", "Writable")).await?;
     await_reason(space, BULK, "Ready", ("True", "Serving")).await?;
-    let receipt = publisher.send(Record::new(LAST_OF_BULK)).await?.await?;
+    let receipt = publisher.send(Record::new("there is room again")).await?.await?;
     eprintln!("durable: published again, at offset {}", receipt.offset);
     client.close().await;
     await_alert(prometheus, "FelixVolumeNearlyFull", false).await
@@ -157,6 +157,12 @@ async fn publish_prices(space: &Space) -> Result<()> {
 }
 
 async fn damaged(space: &Space, node: &BrokerNode<'_>, prometheus: &Prometheus<'_>) -> Result<()> {
+    // A start begins a new shared file. Without large records beside it, the next stop settles this one in a segment's file.
+    while_stopped(space, async || Ok(())).await?;
+    let client = space.connect("demo").await?;
+    let publisher = client.publisher(BULK.1).open().await?;
+    publisher.send(Record::new(LAST_OF_BULK)).await?.await?;
+    client.close().await;
     // After a clean stop, neither the ring nor the journal has an intact copy of the record.
     while_stopped(space, async || {
         node.damage(&value(DAMAGED)).await?;

@@ -71,7 +71,8 @@ async fn grow_at_restart(space: &Space) -> Result<()> {
     let mut drivers = Vec::new();
     for pod in PODS {
         let node = BrokerNode::of_pod(space, pod).await?;
-        node.fill_volume(48 << 20).await?;
+        // The broker keeps a sixteenth of the volume free, so about half of the records fit.
+        node.fill_volume(80 << 20).await?;
         drivers.push(expand_at_restart(space, pod, node));
     }
     let publishing = async {

@@ -15,10 +15,10 @@ use serde_json::json;
 use super::{Platform, tenant::Tenant};
 
 /// Free bytes on the volume of the first broker.
-const FREE_BYTES: u64 = 120 << 20;
+const FREE_BYTES: u64 = 152 << 20;
 const RECORD_BYTES: usize = 256 << 10;
 /// Twice this number of records is more than `FREE_BYTES`.
-const HALF: u64 = 256;
+const HALF: u64 = 320;
 /// The FelixStreams that refuse records at the team's default size.
 const FILLING: [&str; 3] = ["quorum", "durable", "compacted"];
 const TOPICS: [&str; 2] = ["topic", "changelog"];
