@@ -205,10 +205,7 @@ async fn crash_on_new_image(rounds: u64, counts: &mut Counts) {
     broker.kill().await;
     counts.compressed_batches += reported.offsets.keys().filter(|id| id.is_compressed()).count();
     let all = files::below(&image.data_dir());
-    counts.segment_files += all
-        .iter()
-        .filter(|file| file.extension() == Some("log".as_ref()))
-        .count();
+    counts.segment_files += all.iter().filter(|file| files::is_segment(file)).count();
     counts.shared_files += files::shared(&image.data_dir()).len();
 }
 

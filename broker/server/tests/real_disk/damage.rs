@@ -8,6 +8,7 @@ use std::{
 };
 
 use crate::{
+    bulk::{DEAD_BYTES, until_series},
     files,
     image::Image,
     interleaved::{self, SMALL_BYTES, Stream, publish},
@@ -68,11 +69,18 @@ async fn publish_and_kill(image: &Image) -> [Stream; 2] {
         Stream::create(&broker, "large", (image.bytes() / 800) as usize).await,
         Stream::create(&broker, "small", SMALL_BYTES).await,
     ];
-    for _ in 0..4 {
+    for _ in 0..3 {
         fill_shared_file(&broker, &data_dir, &mut streams).await;
     }
     let counts = async || ["has-shared-", "state", "notes"].map(|name| files::named(&data_dir, name).len());
     until(counts, |counts| *counts == [1, 2, 1]).await;
+    // No state file knows of the next file yet, so only its marker can tell of its loss.
+    let unsettled = streams[1].label(streams[1].offsets.len());
+    fill_shared_file(&broker, &data_dir, &mut streams).await;
+    let is_in_segment = |(file, _): &(PathBuf, u64)| files::is_segment(file);
+    let places = async || files::containing(&data_dir, &unsettled);
+    until(places, |places| places.iter().all(is_in_segment)).await;
+    until_series(&broker, DEAD_BYTES, |bytes| *bytes == 0).await;
     assert!(publish(&broker, &mut streams, RECORDS_IN_OPEN_FILE as u64).await);
     broker.kill().await;
     streams
@@ -86,12 +94,12 @@ fn cases(data_dir: &Path, [large, small]: &[Stream; 2]) -> Vec<Case> {
     };
     let records = large.offsets.len();
     let (open, in_open) = place(large, records - RECORDS_IN_OPEN_FILE);
-    let (closed, in_closed) = place(large, records / 2);
+    let (closed, in_closed) = place(large, records / 3);
     let (oldest, _) = place(large, 0);
-    let (segment, in_segment) = place(small, records / 2);
+    let (segment, in_segment) = place(small, records / 3);
     let shared = files::shared(data_dir);
     assert!(shared.last() == Some(&open) && shared.contains(&closed) && closed != open);
-    assert_eq!(segment.extension().unwrap(), "log");
+    assert!(files::is_segment(&segment));
     // The footer begins with its tables, and ends with the trailer, which says where it begins.
     let bytes = fs::read(&closed).unwrap();
     let footer = u64::from_le_bytes(*bytes[bytes.len() - 16..].first_chunk().unwrap());
@@ -113,6 +121,11 @@ fn cases(data_dir: &Path, [large, small]: &[Stream; 2]) -> Vec<Case> {
         of("the trailer of a footer", &closed, Damage::ChangeLastByte),
         of("a closed file is cut short", &closed, Damage::CutInHalf),
         of("a closed file is removed", &closed, Damage::Remove),
+        of(
+            "the newest closed file is removed",
+            &shared[shared.len() - 2],
+            Damage::Remove,
+        ),
         of("the oldest file is removed", &oldest, Damage::Remove),
         of_all("the markers of files are removed", named("has-"), Damage::Remove),
         of_all(

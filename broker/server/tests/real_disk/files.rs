@@ -36,6 +36,10 @@ pub(crate) fn shared(data_dir: &Path) -> Vec<PathBuf> {
     named(data_dir, "shared-")
 }
 
+pub(crate) fn is_segment(file: &Path) -> bool {
+    file.extension() == Some("log".as_ref())
+}
+
 /// The files that contain a text, each with its first position there.
 pub(crate) fn containing(data_dir: &Path, text: &str) -> Vec<(PathBuf, u64)> {
     let find = |file: PathBuf| {
