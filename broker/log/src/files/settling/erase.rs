@@ -8,13 +8,15 @@ use std::{
 use felix_wire::HEADER_LEN as BATCH_HEADER_LEN;
 
 use crate::{
-    base::machine::Access,
+    base::machine::{Access, File},
     files::{disk::Disk, index::Stage},
     formats::{
         journal::{entry::ENTRY_HEADER_LEN, header::HEADER_LEN},
         shared::{footer::State, name::FileName, slice::rows},
     },
 };
+
+const PREFETCHED_HOLES: usize = 256;
 
 impl Disk {
     /// The footer says that a slice is dead before its bytes go, and that it is erased only after they have gone.
@@ -45,17 +47,15 @@ impl Disk {
         };
         write_states(State::Dead)?;
         file.sync()?;
-        for hole in holes(entries, HEADER_LEN as u64..end, has_unlisted) {
-            match file.punch(hole.start, hole.end - hole.start) {
-                Err(error) if error.kind() == ErrorKind::Unsupported => {
-                    self.store.index().change(name.number, |file| {
-                        file.is_indivisible = true;
-                        file.settle_all();
-                    });
-                    return Ok(());
-                }
-                punched => punched?,
+        match punch(&*file, &holes(entries, HEADER_LEN as u64..end, has_unlisted)) {
+            Err(error) if error.kind() == ErrorKind::Unsupported => {
+                self.store.index().change(name.number, |file| {
+                    file.is_indivisible = true;
+                    file.settle_all();
+                });
+                return Ok(());
             }
+            punched => punched?,
         }
         file.sync()?;
         self.count_sync();
@@ -71,6 +71,17 @@ impl Disk {
             .change(name.number, |file| file.forget(&erased));
         Ok(())
     }
+}
+
+/// The file system reads the partial blocks at both ends of a hole. Prefetching lets the device read many of them at once.
+fn punch(file: &dyn File, holes: &[Range<u64>]) -> io::Result<()> {
+    for some in holes.chunks(PREFETCHED_HOLES) {
+        let edges = some.iter().flat_map(|hole| [hole.start, hole.end - 1]);
+        edges.for_each(|edge| file.prefetch(edge, 1));
+        some.iter()
+            .try_for_each(|hole| file.punch(hole.start, hole.end - hole.start))?;
+    }
+    Ok(())
 }
 
 /// The ranges between live entries that have a dead one. Each entry comes with whether it is dead. With `has_unlisted`, all ranges count
