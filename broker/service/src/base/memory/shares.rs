@@ -214,7 +214,7 @@ mod tests {
     fn a_new_fraction_replaces_an_old_one() {
         let (table, _tests) = include_str!("shares.rs").split_once("mod tests").unwrap();
         let fractions = table.matches(": Fraction =").count();
-        assert_eq!(fractions, 64, "this number may be lowered, but never raised");
+        assert_eq!(fractions, 63, "this number may be lowered, but never raised");
     }
 
     #[test]
