@@ -32,14 +32,15 @@ async fn large_batches_stay_in_a_shared_file_after_a_kill_and_small_ones_are_set
     let broker = process::start(volume, None).await;
     until(async || value(&broker, SHARED_BYTES).await, |bytes| *bytes == 0).await;
     assert!(value(&broker, SETTLED_BYTES).await > 0);
-    publish(&broker.client().await, 3..6, LARGE).await;
+    // A file with less than 1 MiB is settled as a whole.
+    publish(&broker.client().await, 3..33, LARGE).await;
     let shared_bytes = value(&broker, SHARED_BYTES).await;
-    assert!(shared_bytes > 3 * LARGE as u64);
+    assert!(shared_bytes > 30 * LARGE as u64);
     broker.kill().await;
 
     let broker = process::start(volume, None).await;
     let mut subscription = subscribe(&broker.client().await, Start::Earliest).await;
-    expect(&mut subscription, 0..6).await;
+    expect(&mut subscription, 0..33).await;
     assert_eq!(value(&broker, SHARED_BYTES).await, shared_bytes);
     // An orderly stop finishes all work on the shared files.
     assert!(broker.terminate().await.success());
