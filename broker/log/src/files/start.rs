@@ -19,7 +19,11 @@ use crate::{
         hard_state::{self, HardStateEntry},
         journal::header::{PROGRESS_AT, encode_progress},
         segment_header::{BLOCK, ZEROS},
-        shared::{name::FileName, scan::Scanned},
+        shared::{
+            footer,
+            name::FileName,
+            scan::{Scanned, TAIL},
+        },
     },
 };
 
@@ -91,7 +95,13 @@ fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<S
     {
         disk.hard_states
             .merge(scanned.entries.hard_states.iter().copied());
-        sync_last_commit(&*disk.machine.open(&path, Access::Write)?, name, scanned)?;
+        let file = disk.machine.open(&path, Access::Write)?;
+        sync_last_commit(&*file, name, scanned)?;
+        // On a full volume, `notes` may need the space that the file had reserved.
+        let needed = scanned.entries.last_commit.end + footer::length(&scanned.entries.slices) + TAIL;
+        if scanned.fault.is_none() && needed < disk.machine.info(&path)?.length {
+            file.truncate(needed)?;
+        }
     }
     let mut file = found.into_file(name, &disk.sizes);
     file.unmark_at = is_marked.then(|| disk.store.index().ends_saved_at());

@@ -22,6 +22,15 @@ pub(crate) const SLICE_LEN: u64 = RECORD_LEN as u64 + 1;
 /// No file has as many slices, so a larger number is damage.
 const MAX_SLICES: usize = 1 << 18;
 
+/// The length of a footer that lists these slices.
+pub(crate) fn length(slices: &[Slice]) -> u64 {
+    let lengths = slices.iter().map(|slice| match &slice.table {
+        Table::InMemory(table) => SLICE_LEN + table.len() as u64,
+        Table::InFooter(stored) => SLICE_LEN + u64::from(stored.length),
+    });
+    EMPTY_LEN + lengths.sum::<u64>()
+}
+
 /// The values differ in four bits or more, and none is 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
