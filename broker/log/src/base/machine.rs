@@ -56,6 +56,8 @@ pub trait ReadAt: Debug + Send + Sync {
 pub trait File: ReadAt {
     /// Begins to read these bytes into the page cache, and does not wait for them.
     fn prefetch(&self, position: u64, length: u64);
+    /// Drops these bytes from the page cache, as far as they are synced.
+    fn evict(&self, position: u64, length: u64);
     /// Writes all parts, one after the other.
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()>;
     /// Allocates space for later writes (`fallocate`). The length of the file does not change.

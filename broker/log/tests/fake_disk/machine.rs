@@ -457,6 +457,8 @@ impl ReadAt for FakeFile {
 impl File for FakeFile {
     fn prefetch(&self, _position: u64, _length: u64) {}
 
+    fn evict(&self, _position: u64, _length: u64) {}
+
     fn punch(&self, position: u64, length: u64) -> io::Result<()> {
         let mut state = self.machine.begin("punch", &self.path)?;
         if !state.can_punch {

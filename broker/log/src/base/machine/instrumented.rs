@@ -143,6 +143,10 @@ impl File for InstrumentedFile {
         self.file.prefetch(position, length);
     }
 
+    fn evict(&self, position: u64, length: u64) {
+        self.file.evict(position, length);
+    }
+
     fn write_at(&self, position: u64, parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         self.run("write", |file| file.write_at(position, parts))
     }

@@ -143,6 +143,20 @@ impl File for fs::File {
         let _ = (position, length);
     }
 
+    /// An error is ignored: the kernel drops the pages by itself when it needs them.
+    fn evict(&self, position: u64, length: u64) {
+        #[cfg(target_os = "linux")]
+        rustix::fs::fadvise(
+            self,
+            position,
+            std::num::NonZero::new(length),
+            rustix::fs::Advice::DontNeed,
+        )
+        .ok();
+        #[cfg(not(target_os = "linux"))]
+        let _ = (position, length);
+    }
+
     fn write_at(&self, mut position: u64, mut parts: &mut [IoSlice<'_>]) -> io::Result<()> {
         while !parts.is_empty() {
             let written = retry_on_intr(|| rustix::io::pwritev(self, parts, position))?;

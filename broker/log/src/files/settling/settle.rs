@@ -79,9 +79,14 @@ impl Disk {
     ) -> io::Result<u64> {
         let found = self.inspect(name.number, |file| {
             let slice = file.slice(id).filter(|slice| !slice.is_dead)?;
-            Some((slice.bytes(), slice.time, file.is_indivisible))
+            Some((
+                slice.positions.start,
+                slice.bytes(),
+                slice.time,
+                file.is_indivisible,
+            ))
         });
-        let Some((bytes, time, is_indivisible)) = found.flatten() else {
+        let Some((start, bytes, time, is_indivisible)) = found.flatten() else {
             return Ok(0);
         };
         let (shard, base) = id;
@@ -98,7 +103,8 @@ impl Disk {
             segment
                 .set_modified(before.map_or(time, |info| info.modified.max(time)))
                 .ok();
-            segment.sync()
+            // The next commits can then use the same pages, which is much cheaper than getting new ones.
+            segment.sync().map(|()| segment.evict(start, bytes))
         };
         let copied = copy();
         // The slices of a missing folder wait for its return, unless they would keep other logs' dead bytes.
