@@ -22,21 +22,31 @@ pub(crate) struct Capacity(Mutex<Figures>);
 pub(crate) struct Figures {
     /// What the file system has last reported, less what the open file has reserved since.
     file_system: Space,
-    /// The free space that only settling and control batches may use.
+    /// The free space that records leave for settling: the size of a shared file.
     for_settling: u64,
     /// What the open file has reserved and not used.
     room: u64,
+    /// What the open file has used. Settling it may take as much.
+    used: u64,
     /// The cost of the batches that are accepted and not yet synced.
     pub(crate) promised: u64,
 }
 
 impl Figures {
-    /// The size of the volume, and the space that further batches could take.
+    /// The size of the volume, and the space that further records could take.
     pub(crate) const fn space(&self) -> Space {
         Space {
             size: self.file_system.size,
             free: (self.file_system.free + self.room).saturating_sub(self.promised + self.for_settling),
         }
+    }
+
+    /// The free space for batches that lead to free space, or that a leader has accepted. They leave only what settling may need now, so
+    /// a volume that an older release has filled can still free itself.
+    pub(crate) fn urgent_free(&self) -> u64 {
+        let to_settle = self.used + self.promised;
+        let kept = to_settle.min(self.for_settling);
+        (self.file_system.free + self.room).saturating_sub(self.promised + kept)
     }
 
     /// The reserved space that no batch has been promised.
@@ -70,10 +80,10 @@ impl Capacity {
         lock(&self.0).file_system = space;
     }
 
-    pub(crate) fn set_room(&self, room: u64) {
+    pub(crate) fn set_open_file(&self, used: u64, room: u64) {
         let mut figures = lock(&self.0);
         let reserved = room.saturating_sub(figures.room);
         figures.file_system.free = figures.file_system.free.saturating_sub(reserved);
-        figures.room = room;
+        (figures.used, figures.room) = (used, room);
     }
 }

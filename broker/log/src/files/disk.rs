@@ -8,7 +8,7 @@ use std::{
     path::{Path, PathBuf},
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed},
     },
     time::Duration,
 };
@@ -18,11 +18,11 @@ use felix_wire::Offset;
 use crate::{
     base::{
         lock,
-        machine::{Access, File, Instrumented, Machine, ReadAt, Space, if_found, is_resource_exhausted},
+        machine::{Access, File, Instrumented, Machine, ReadAt, if_found, is_resource_exhausted},
         sizes::Sizes,
     },
     files::{
-        capacity::Capacity,
+        capacity::{Capacity, Figures},
         journal::{GroupCommit, Journal},
         kept_space::KeptSpace,
         settling::Settling,
@@ -39,6 +39,10 @@ use hard_states::HardStates;
 
 /// Minimum time between two warnings about work that is tried again. Exhaustion hits many logs at every tick.
 const RETRY_LOG_INTERVAL: Duration = Duration::from_secs(30);
+
+/// Maximum number of state files in one tick for idle logs, and again for logs that close small segments. Each costs two syncs, so
+/// thousands of shards would otherwise delay the commits.
+pub(crate) const SAVES_PER_TICK: usize = 32;
 
 pub(crate) type Observer = Box<dyn Fn(GroupCommit) + Send + Sync>;
 
@@ -59,6 +63,8 @@ pub(crate) struct Disk {
     pub(crate) kept: KeptSpace,
     /// Counts the times that a log has found no space for a batch.
     pub(crate) refusals: AtomicU64,
+    /// How many more state files small segments may cause before the next tick.
+    pub(crate) saves_left: AtomicUsize,
     observer: Observer,
     retry_logged_at: Mutex<Option<Duration>>,
 }
@@ -80,6 +86,7 @@ impl Disk {
             progress: AtomicU64::new(1),
             kept: KeptSpace::default(),
             refusals: AtomicU64::new(0),
+            saves_left: AtomicUsize::new(SAVES_PER_TICK),
             observer,
             retry_logged_at: Mutex::default(),
         }
@@ -160,15 +167,15 @@ impl Disk {
         self.progress.fetch_add(1, Relaxed);
     }
 
-    /// Asks the file system, and returns the size of the volume and the space that further batches could take.
-    pub(crate) fn space(&self) -> io::Result<Space> {
+    /// Asks the file system for its free space.
+    pub(crate) fn figures(&self) -> io::Result<Figures> {
         self.capacity.set_file_system(self.machine.space(&self.root)?);
-        Ok(self.capacity.figures().space())
+        Ok(self.capacity.figures())
     }
 
     /// The bytes that records may still use. The margin and the space for compaction stay free.
     pub(crate) fn spare_bytes(&self) -> io::Result<u64> {
-        let space = self.space()?;
+        let space = self.figures()?.space();
         Ok(space
             .free
             .saturating_sub(self.sizes.margin + self.kept.bytes(space.size)))

@@ -93,7 +93,7 @@ impl Disk {
             entry_at += (ENTRY_HEADER_LEN + framed.batch.len()) as u64;
         }
         drop(index);
-        self.capacity.set_room(file.room());
+        self.capacity.set_open_file(file.end(), file.room());
         self.hard_states.merge(hard_states.iter().copied());
         // Peers detect a volume that was rolled back by the number of commits, so it must rise only when the broker has promised
         // something.
@@ -142,7 +142,7 @@ impl Disk {
     fn take_file(&self, open: &mut Option<OpenFile>, has_failed: bool) {
         let Some(mut file) = open.take() else { return };
         file.finish();
-        self.capacity.set_room(0);
+        self.capacity.set_open_file(0, 0);
         let mut index = self.store.index();
         let unmark_at = index.ends_saved_at();
         index.change(file.name.number, |closed| {
@@ -163,7 +163,7 @@ impl Disk {
             None => open.insert(self.create_file(room)?),
         };
         let extended = file.extend(room);
-        self.capacity.set_room(file.room());
+        self.capacity.set_open_file(file.end(), file.room());
         extended.map(|()| file)
     }
 

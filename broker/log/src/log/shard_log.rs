@@ -267,7 +267,7 @@ impl ShardLog {
         }
         // Other logs may take the same space until this batch is appended. The commit then reserves the rest, from the margin.
         let (figures, bytes) = (self.disk.capacity.figures(), cost(length));
-        if bytes > figures.unpromised() || !self.may_take(&shared, figures.space(), bytes, kind) {
+        if bytes > figures.unpromised() || !self.may_take(&shared, figures, bytes, kind) {
             shared.inbox.request(bytes, kind);
             self.request_commit(shared);
             return Err(ReserveError::Pending);

@@ -1,18 +1,25 @@
 //! The jobs that concern the whole volume: the start, the work on closed shared files, and opening, truncating and removing logs. One
 //! thread does them in the order of their requests. Long work is split into steps, so that it holds up no tick.
 
-use std::{cmp::Reverse, collections::BTreeMap, io, sync::Arc, time::Duration};
+use std::{
+    cmp::Reverse,
+    collections::BTreeMap,
+    io,
+    sync::{Arc, atomic::Ordering::Relaxed},
+    time::Duration,
+};
 
 use crate::{
     base::machine::{clone_error, if_found, is_resource_exhausted},
-    files::{disk::Disk, index::TICKS_TO_SAVE_ENDS, replay::Failures, start::start},
+    files::{
+        disk::{Disk, SAVES_PER_TICK},
+        index::TICKS_TO_SAVE_ENDS,
+        replay::Failures,
+        start::start,
+    },
     formats::paths::ShardKey,
     log::shard_log::{Done, Job, Queues, Removed, ShardLog},
 };
-
-/// Maximum number of state files that one tick requests. Each costs two syncs, so thousands of slow shards would otherwise delay
-/// the commits.
-const SAVES_PER_TICK: usize = 32;
 
 pub(super) struct VolumeWorker {
     disk: Arc<Disk>,
@@ -96,6 +103,7 @@ impl VolumeWorker {
         }
         self.disk.store.index().tick();
         self.queues.request_settling();
+        self.disk.saves_left.store(SAVES_PER_TICK, Relaxed);
         let ticked = self.logs.values().map(|log| (log.tick(), log));
         let mut quiet: Vec<_> = ticked.filter(|(quiet_for, _)| *quiet_for > 0).collect();
         quiet.sort_by_key(|(quiet_for, _)| Reverse(*quiet_for));

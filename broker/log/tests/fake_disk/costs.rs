@@ -1,6 +1,6 @@
 //! Tests of what shared files cost: file operations, written bytes, space, memory, and the reads of a start.
 
-use felix_log::{Retention, Sizes};
+use felix_log::{BatchKind, Retention, Sizes, Worker};
 
 use crate::{
     broker::{Broker, ProcessExit},
@@ -61,8 +61,15 @@ fn a_commit_of_many_shards_takes_one_write_and_one_sync_also_if_it_begins_segmen
         );
         assert!(publish(&broker, 0..64, 200));
         for _ in 0..3 {
-            let operations = operations_of(&broker, || assert!(publish(&broker, 0..64, 200)));
+            let operations = operations_of(&broker, || {
+                for shard in &broker.shards {
+                    shard.produce(0, vec![200]);
+                    shard.send(0, BatchKind::Records, false);
+                }
+                while broker.volume().step(Worker::Journal) {}
+            });
             assert_eq!(operations, ["write", "sync file"]);
+            assert!(broker.shards.iter().all(|shard| shard.clients().have_all_acks()));
         }
         assert!(
             broker.shards[0].log.size().later_bytes > 0,

@@ -98,7 +98,11 @@ impl Storage {
     /// Whether logs can reserve no more space for records.
     pub(crate) fn is_full(&self) -> bool {
         let space = self.space();
-        space.free < self.kept_bytes(space)
+        // Dead bytes are erased before any record is refused.
+        let dead = self
+            .volume()
+            .map_or(0, |volume| volume.journal_status().bytes.dead);
+        space.free + dead < self.kept_bytes(space)
     }
 
     /// Whether records have less space left than the margin, so that a large batch may be refused.

@@ -1,6 +1,9 @@
 //! The group commit: the queued batches of all logs and their hard states are written to the journal, and share one sync.
 
-use std::{io, mem, sync::Arc};
+use std::{
+    io, mem,
+    sync::{Arc, atomic::Ordering::Relaxed},
+};
 
 use super::{Queues, ShardLog, ShardState, queues::Waiting, requests::serve_requests};
 use crate::{
@@ -185,8 +188,15 @@ impl ShardLog {
             .iter()
             .map(|framed| framed.batch.len() as u64)
             .sum::<u64>();
-        // This bounds what a start has to read.
-        shared.is_save_due |= has_closed && shared.unsaved_bytes >= self.disk.sizes.largest_segment / 4;
+        // The state file bounds what a start has to read, and lets a replica repair damage without being rebuilt.
+        let take_turn = || {
+            self.disk
+                .saves_left
+                .fetch_update(Relaxed, Relaxed, |left| left.checked_sub(1))
+                .is_ok()
+        };
+        shared.is_save_due |=
+            has_closed && (shared.unsaved_bytes >= self.disk.sizes.largest_segment / 4 || take_turn());
         let is_due = has_closed
             && shared.state == ShardState::Open
             && (shared.is_save_due

@@ -13,10 +13,12 @@ pub(super) fn serve_requests<'a>(disk: &Disk, logs: impl Iterator<Item = &'a Arc
     let waiting = Vec::from_iter(logs.filter(|log| mem::take(&mut log.shared().inbox.needs_space)));
     let requested = |log: &&Arc<ShardLog>| BatchKind::ALL.map(|kind| log.shared().inbox.requested(kind));
     let wanted = waiting.iter().flat_map(requested).sum::<u64>();
-    // This also brings the counter of the space up to date. Errors are ignored: the requests and the commit meet them too.
-    let spare = disk.spare_bytes().unwrap_or(0);
     let step = disk.sizes.reservation;
-    if (is_busy || wanted > 0) && disk.capacity.figures().unpromised() < wanted + step / 2 && spare > 0 {
+    // Errors are ignored: the requests and the commit meet them too.
+    if (is_busy || wanted > 0)
+        && disk.capacity.figures().unpromised() < wanted + step / 2
+        && let Ok(spare @ 1..) = disk.spare_bytes()
+    {
         disk.reserve(spare.min(wanted + step)).ok();
     }
     for log in waiting {
@@ -45,8 +47,8 @@ impl ShardLog {
     /// Returns whether there is reserved space for `bytes` now. No batch is refused while dead bytes could make room for it.
     fn grant(&self, bytes: u64, kind: BatchKind) -> io::Result<bool> {
         loop {
-            let space = self.disk.space()?;
-            let may_take = self.may_take(&self.shared(), space, bytes, kind);
+            let figures = self.disk.figures()?;
+            let may_take = self.may_take(&self.shared(), figures, bytes, kind);
             if may_take && self.disk.reserve(bytes)? {
                 return Ok(true);
             }

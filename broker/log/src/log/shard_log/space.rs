@@ -9,14 +9,14 @@
 //! | parts of a snapshot | an eighth of the margin. A round plans to leave a quarter, because its followers may have less space |
 //! | other control batches | nothing |
 //!
-//! All but the last also leave the size of a shared file, for settling.
+//! Records also leave the size of a shared file for settling, and the next two rows as much as the open file has.
 
 use std::{io, sync::Arc};
 
 use felix_wire::Offset;
 
 use super::{BatchKind, ShardLog, Shared};
-use crate::{base::machine::Space, log::segments::Segments};
+use crate::{files::capacity::Figures, log::segments::Segments};
 
 /// After this many ticks without a new part, the parts so far no longer count towards the next snapshot, because their round may have
 /// been given up.
@@ -147,16 +147,15 @@ impl ShardLog {
 
     /// How much a round may write. Blocks.
     pub fn snapshot_space(&self) -> io::Result<SnapshotSpace> {
-        let mut space = self.disk.space()?;
+        let figures = self.disk.figures()?;
         // A batch that needs the space of dead slices gets it.
-        space.free += self.disk.store.index().bytes().dead;
+        let dead = self.disk.store.index().bytes().dead;
+        let (space, urgent_free) = (figures.space(), figures.urgent_free() + dead);
         let margin = self.disk.sizes.margin;
         Ok(SnapshotSpace {
-            spare: space
-                .free
-                .saturating_sub(margin + self.disk.kept.bytes(space.size)),
-            whole: space.free.saturating_sub(margin / 4),
-            partial: space.free.saturating_sub(margin / 2),
+            spare: (space.free + dead).saturating_sub(margin + self.disk.kept.bytes(space.size)),
+            whole: urgent_free.saturating_sub(margin / 4),
+            partial: urgent_free.saturating_sub(margin / 2),
         })
     }
 
@@ -249,24 +248,24 @@ impl ShardLog {
         }
     }
 
-    /// Whether a batch of this kind may take `bytes` of this space.
-    pub(super) fn may_take(&self, shared: &Shared, space: Space, bytes: u64, kind: BatchKind) -> bool {
+    /// Whether a batch of this kind may take `bytes`.
+    pub(super) fn may_take(&self, shared: &Shared, figures: Figures, bytes: u64, kind: BatchKind) -> bool {
         if kind == BatchKind::Control {
             return true;
         }
+        let space = figures.space();
         let margin = self.disk.sizes.margin;
         let kept = self.disk.kept.bytes(space.size);
         let own_snapshot = shared
             .next_snapshot
             .max_missing_bytes(&shared.segments, space.free);
-        let left_free = match kind {
-            _ if shared.is_learner => 2 * margin + kept,
-            BatchKind::Records => margin + kept.max(own_snapshot),
-            BatchKind::Deletions | BatchKind::Replicated => margin / 2,
-            BatchKind::Snapshot => margin / 8,
-            BatchKind::Control => 0,
-        };
-        space.free >= bytes + left_free
+        match kind {
+            _ if shared.is_learner => space.free >= bytes + 2 * margin + kept,
+            BatchKind::Records => space.free >= bytes + margin + kept.max(own_snapshot),
+            BatchKind::Deletions | BatchKind::Replicated => figures.urgent_free() >= bytes + margin / 2,
+            BatchKind::Snapshot => figures.urgent_free() >= bytes + margin / 8,
+            BatchKind::Control => true,
+        }
     }
 }
 

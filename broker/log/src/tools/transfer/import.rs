@@ -139,7 +139,7 @@ impl Import {
 
 /// Twice the margin must stay free, so that the import never makes the volume's own logs refuse records.
 fn check_space(disk: &Disk, bytes: u64) -> io::Result<()> {
-    if disk.space()?.free.saturating_sub(2 * disk.sizes.margin) < bytes {
+    if disk.figures()?.space().free.saturating_sub(2 * disk.sizes.margin) < bytes {
         let message = "the volume has no space for the log; enlarge it, or shorten the retention of a stream";
         return Err(io::Error::new(io::ErrorKind::StorageFull, message));
     }
