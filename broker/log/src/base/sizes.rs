@@ -52,7 +52,7 @@ impl Sizes {
             // Such an extent keeps 1.3 times its size when its neighbours are punched. Kafka's default batch is just larger.
             smallest_extent: 14 << 10,
             entries: (memory / 4 / BYTES_PER_ENTRY).min(128 << 10) as usize,
-            // Commits wait for settling only at twice this number.
+            // Commits help with settling only at twice this number.
             slices: ((memory / 4).min(64 << 20) / BYTES_PER_SLICE) as usize,
         }
     }

@@ -14,7 +14,7 @@ use crate::{
             FILES, is_replayed,
             read::{Contents, LastUse, last_use, read},
         },
-        markers::{self, marked_file},
+        markers::{self, late_marked_file, marked_file},
         paths::ShardKey,
         shared::{
             footer::Footer,
@@ -99,7 +99,17 @@ impl<'a> Audit<'a> {
                 audit.report(&name, Fault::Missing, PossibleLoss::Records);
             }
         }
+        for name in audit.lost_files() {
+            audit.report(&name.to_string(), Fault::Missing, PossibleLoss::OlderRecords);
+        }
         Ok(audit)
+    }
+
+    /// The shared files of which only a late marker is left.
+    pub(crate) fn lost_files(&self) -> Vec<FileName> {
+        let marked = self.names.iter().filter_map(|name| late_marked_file(name));
+        let absent = marked.filter(|name| self.names.binary_search(&(*name).to_owned()).is_err());
+        absent.filter_map(FileName::parse).collect()
     }
 
     /// The names of the files of which only the marker is left.
@@ -149,7 +159,7 @@ impl<'a> Audit<'a> {
         }
         let scanned = scan(file, length, name.salt)?;
         if let Some(fault) = scanned.fault {
-            // A file loses its marker when all its logs have saved how far they are synced, and `notes` has that.
+            // A marker becomes a late one when all its logs have saved how far they are synced, and `notes` has that.
             let possible_loss = if self.is_marked(name) {
                 PossibleLoss::Records
             } else {

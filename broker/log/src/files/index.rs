@@ -20,7 +20,7 @@ use crate::{
         shared::slice::{self, SegmentId, Slice},
     },
 };
-pub(crate) use plan::Step;
+pub(crate) use plan::{BYTES_PER_STEP, SLICES_PER_STEP, Step};
 pub(crate) use shared_file::{HardStatesIn, SharedFile, Stage};
 
 /// The bytes of batches in the shared files.

@@ -8,7 +8,7 @@ mod open_file;
 use std::{
     io,
     sync::{
-        Mutex,
+        Mutex, OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -51,6 +51,8 @@ pub(crate) struct Journal {
     pub(crate) is_finalized: AtomicBool,
     /// Whether the files of the previous process are in the index. No file is created before that.
     pub(crate) has_started: AtomicBool,
+    /// The files that the start has found missing. Their late markers stay until the logs have saved what they have lost.
+    pub(crate) lost_files: OnceLock<Vec<FileName>>,
     pub(crate) is_progress_due: AtomicBool,
 }
 
@@ -144,7 +146,7 @@ impl Disk {
         file.finish();
         self.capacity.set_open_file(0, 0);
         let mut index = self.store.index();
-        let unmark_at = index.ends_saved_at();
+        let mark_late_at = index.ends_saved_at();
         index.change(file.name.number, |closed| {
             // A scan would take a footer in the padding before a failed commit for a hole.
             let unit = if has_failed { BLOCK as u64 } else { 1 };
@@ -152,7 +154,7 @@ impl Disk {
             if has_failed {
                 closed.note_unlisted();
             }
-            closed.unmark_at = Some(unmark_at);
+            closed.mark_late_at = Some(mark_late_at);
         });
     }
 

@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
     sync::{
-        Mutex,
+        Mutex, MutexGuard,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -24,11 +24,12 @@ use crate::{
         machine::{Access, if_found, is_out_of_space},
     },
     files::{
+        capacity::cost,
         disk::Disk,
         index::{HardStatesIn, Index, SharedFile, Stage, Step},
     },
     formats::{
-        frame::Location,
+        frame::{FramedBatch, Location},
         journal::header::{PROGRESS_AT, STOPPED, encode_progress},
         paths::ShardKey,
         shared::{footer::Footer, name::FileName, slice::Slice},
@@ -46,7 +47,18 @@ type Durable = BTreeMap<ShardKey, Offset>;
 pub(crate) struct Settling {
     /// Held during a step.
     durable: Mutex<Durable>,
+    /// Held while a thread waits for `durable`, so that one which does step after step cannot keep it out.
+    next: Mutex<()>,
+    /// The steps that commits owe.
+    owed: Mutex<f64>,
     pub(crate) settled_bytes: AtomicU64,
+}
+
+impl Settling {
+    fn take_turn(&self) -> MutexGuard<'_, Durable> {
+        let _next = lock(&self.next);
+        lock(&self.durable)
+    }
 }
 
 impl Disk {
@@ -61,16 +73,22 @@ impl Disk {
         self.try_step(Index::plan_freeing)
     }
 
-    /// Does the work that has fallen so far behind that commits have to wait for it.
-    pub(crate) fn catch_up(&self) {
-        while self.try_step(|index| index.plan_catching_up(&self.sizes)) {}
+    /// If the work has fallen behind, does the share of a commit with these batches.
+    pub(crate) fn catch_up(&self, batches: &[FramedBatch]) {
+        let bytes = batches.iter().map(|framed| cost(framed.batch.len())).sum();
+        let mut owed = lock(&self.settling.owed);
+        *owed += self.store.index().steps_owed(bytes, batches.len(), &self.sizes);
+        while *owed >= 1.0 {
+            let has_worked = self.try_step(|index| index.plan_catching_up(&self.sizes));
+            *owed = if has_worked { *owed - 1.0 } else { 0.0 };
+        }
     }
 
     /// Settles the slices of a log that reach beyond `from`, in the segments below `below`. Afterwards their files may be changed, because no
     /// start finds those slices again.
     pub(crate) fn take_out(&self, shard: ShardKey, from: Location, below: Offset) -> io::Result<()> {
         let last = self.close_open_file();
-        let mut durable = lock(&self.settling.durable);
+        let mut durable = self.settling.take_turn();
         let index = self.store.index();
         let slices = index.slices(shard, from.segment..below).filter(|(file, slice)| {
             file.name.number <= last && (slice.id.1 > from.segment || slice.positions.end > from.position)
@@ -93,7 +111,7 @@ impl Disk {
     pub(crate) fn kill_logs(&self, is_meant: impl Fn(ShardKey) -> bool) -> u64 {
         let last = self.close_open_file();
         // Wait for a step that writes to the folders of these logs.
-        let _durable = lock(&self.settling.durable);
+        let _durable = self.settling.take_turn();
         let mut index = self.store.index();
         for shard in Vec::from_iter(index.shards().filter(|shard| is_meant(*shard))) {
             index.kill_below(shard, Offset(u64::MAX), Duration::ZERO);
@@ -102,27 +120,18 @@ impl Disk {
     }
 
     fn purge(&self, shard: ShardKey, last: u64) -> io::Result<()> {
-        while self.purge_next(last, |key| key == shard, true)? {}
+        while self.purge_next(last, |key| key == shard)? {}
         Ok(())
     }
 
     /// Does a step after which no file up to the number `last` has dead bytes or hard states of these logs. Returns whether one was needed.
-    pub(crate) fn purge_next(
-        &self,
-        last: u64,
-        is_meant: impl Fn(ShardKey) -> bool,
-        is_urgent: bool,
-    ) -> io::Result<bool> {
-        let mut durable = lock(&self.settling.durable);
-        let Some((number, step)) = self.store.index().plan_purge(last, &is_meant, is_urgent) else {
+    pub(crate) fn purge_next(&self, last: u64, is_meant: impl Fn(ShardKey) -> bool) -> io::Result<bool> {
+        let mut durable = self.settling.take_turn();
+        let Some((number, step)) = self.store.index().plan_purge(last, &is_meant) else {
             durable.retain(|shard, _| !is_meant(*shard));
             return Ok(false);
         };
-        let is_needed = self.inspect(number, SharedFile::step_to_erase) == Some(step);
-        match self.step(&mut durable, number, step) {
-            Err(error) if is_needed => Err(error),
-            Ok(()) | Err(_) => Ok(true),
-        }
+        self.step(&mut durable, number, step).map(|()| true)
     }
 
     /// Work that fails is logged, and tried again after the next tick.
@@ -131,7 +140,7 @@ impl Disk {
         if plan(&self.store.index()).is_none() {
             return false;
         }
-        let mut durable = lock(&self.settling.durable);
+        let mut durable = self.settling.take_turn();
         let Some((number, step)) = plan(&self.store.index()) else {
             return false;
         };
@@ -163,9 +172,9 @@ impl Disk {
             Step::WriteFooter => self.write_footer(name),
             Step::Erase => self.erase(name),
             Step::Remove => self.remove_file(name),
-            Step::Unmark => self
-                .unmark(&path)
-                .map(|()| self.store.index().change(number, |file| file.unmark_at = None)),
+            Step::MarkLate => self
+                .mark_late(&path)
+                .map(|()| self.store.index().change(number, |file| file.mark_late_at = None)),
         };
         if done.is_err() && matches!(if_found(self.machine.info(&path)), Ok(None)) && step != Step::Remove {
             tracing::error!(file = %path.display(), "a shared file is missing, so its records are lost");
@@ -228,11 +237,7 @@ impl Disk {
 
     fn remove_file(&self, name: FileName) -> io::Result<()> {
         self.save_hard_states_of(name)?;
-        let path = name.path(&self.root);
-        if self.inspect(name.number, |file| file.unmark_at.is_some()) == Some(true) {
-            self.unmark(&path)?;
-        }
-        if_found(self.machine.remove(&path))?;
+        self.remove_marked(&name.path(&self.root))?;
         self.machine.sync_folder(&self.root)?;
         self.count_sync();
         self.store.index().remove(name.number);

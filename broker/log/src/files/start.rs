@@ -81,6 +81,7 @@ pub(crate) fn start(disk: &Disk, failures: &mut Failures) -> io::Result<()> {
         disk.journal.is_finalized.fetch_or(!file.name.is_held, Relaxed);
         disk.store.index().insert(file);
     }
+    disk.journal.lost_files.get_or_init(|| audit.lost_files());
     disk.journal.has_started.store(true, Relaxed);
     Ok(())
 }
@@ -104,7 +105,7 @@ fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<S
         }
     }
     let mut file = found.into_file(name, &disk.sizes);
-    file.unmark_at = is_marked.then(|| disk.store.index().ends_saved_at());
+    file.mark_late_at = is_marked.then(|| disk.store.index().ends_saved_at());
     // Otherwise the previous process may have ended between the syncs of the footer.
     if !is_marked {
         file.finish_footer();

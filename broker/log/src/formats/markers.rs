@@ -9,6 +9,8 @@ use crate::formats::paths::ShardKey;
 
 /// The prefix of a marker `has-NAME`, which stands for the file `NAME`.
 const HAS: &str = "has-";
+/// The prefix of a *late marker* `had-NAME`. It stands for a shared file whose loss costs only the records in it.
+const HAD: &str = "had-";
 /// The prefix of a marker `first-OFFSET`, which stands for the first segment of a log.
 const FIRST: &str = "first-";
 
@@ -16,6 +18,17 @@ const FIRST: &str = "first-";
 pub(crate) fn of(path: &Path) -> PathBuf {
     let name = path.file_name().unwrap_or_default();
     path.with_file_name(format!("{HAS}{}", name.display()))
+}
+
+/// The path of a shared file's late marker.
+pub(crate) fn late(path: &Path) -> PathBuf {
+    let name = path.file_name().unwrap_or_default();
+    path.with_file_name(format!("{HAD}{}", name.display()))
+}
+
+/// If `name` is that of a late marker, the name of the file that it stands for.
+pub(crate) fn late_marked_file(name: &str) -> Option<&str> {
+    name.strip_prefix(HAD)
 }
 
 /// The path of the marker for a log's first segment.

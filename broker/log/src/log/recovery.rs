@@ -76,7 +76,7 @@ pub(crate) fn recover(
     finish_removals(disk, shard, &folder)?;
     let hard_state = disk.hard_states.of(shard);
     folder.replica_watermark = listener.is_replicated().then_some(hard_state.synced_to);
-    let mut scan = replay(&folder, &mut state, hard_state.synced_to, listener, stops)?;
+    let mut scan = replay(&folder, &mut state, hard_state.synced_to, listener, &stops)?;
     // A damaged journal does not count for a log that has never had a segment: it had nothing to lose.
     let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
@@ -101,6 +101,10 @@ pub(crate) fn recover(
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
     segments.take_recovered(state.hints, state.control_runs);
     // Nobody reads the old records of a follower, so it would never notice that it has to repair these.
+    if listener.is_replicated() && disk.journal.lost_files.get().is_some_and(|lost| !lost.is_empty()) {
+        let in_files = folder.holes_in_files(scan.end.offset, &stops)?;
+        folder.holes.extend(in_files);
+    }
     let is_new = |hole: &Range<Offset>| {
         !state
             .damaged

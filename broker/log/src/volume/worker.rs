@@ -18,7 +18,7 @@ use crate::{
         start::start,
     },
     formats::paths::ShardKey,
-    log::shard_log::{Done, Job, Queues, Removed, ShardLog},
+    log::shard_log::{Done, Job, Queues, Removed, ShardLog, ShardState},
 };
 
 pub(super) struct VolumeWorker {
@@ -130,7 +130,7 @@ impl VolumeWorker {
     }
 
     fn purge(&self, removed: Removed, last: u64, done: Done) {
-        match self.disk.purge_next(last, |key| removed.has(key), false) {
+        match self.disk.purge_next(last, |key| removed.has(key)) {
             Ok(true) => self.queues.jobs.push(Job::Purge(removed, last, done)),
             Ok(false) => done(self.disk.hard_states.forget(&self.disk, |key| removed.has(key))),
             Err(error) => done(Err(error)),
@@ -140,7 +140,14 @@ impl VolumeWorker {
     /// Closes all logs. While `has_time` returns true, it also writes state files and finishes the work on the shared files, which
     /// shortens the next start.
     pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
+        let were_all_recovered = self.logs.values().all(|log| log.state() != ShardState::Opening);
         self.logs.values().for_each(|log| log.close(has_time()));
+        if were_all_recovered && has_time() {
+            for name in self.disk.journal.lost_files.get().into_iter().flatten() {
+                // An error is ignored: the next start only reads the replicas again.
+                self.disk.unmark(&name.path(&self.disk.root)).ok();
+            }
+        }
         self.disk.close_open_file();
         // The state files have the ends of the logs now.
         (0..TICKS_TO_SAVE_ENDS).for_each(|_| self.disk.store.index().tick());

@@ -239,3 +239,34 @@ fn the_index_stays_bounded_with_many_shards() {
     broker.restart(POWER_LOSS);
     read_all(&broker);
 }
+
+#[test]
+fn a_commit_does_only_its_share_of_the_settling_that_has_fallen_behind() {
+    const SHARDS: usize = 128;
+    let sizes = Sizes {
+        reservation: 1 << 18,
+        shared_file: 1 << 20,
+        entries: SHARDS,
+        slices: SHARDS,
+        ..SETTLING
+    };
+    let broker = broker(SHARDS as u32, sizes);
+    assert!(publish(&broker, 0..SHARDS, SMALL));
+    // The thread that settles never runs, and each commit has one batch.
+    let (mut most_syncs, mut most_files) = (0, 0);
+    for shard in broker.shards.iter().cycle().take(8 * SHARDS) {
+        let before = broker.machine.state().syncs;
+        shard.produce(0, vec![SMALL]);
+        while !shard.clients().have_all_acks() {
+            shard.send(0, BatchKind::Records, false);
+            assert!(broker.volume().step(Worker::Journal));
+        }
+        most_syncs = most_syncs.max(broker.machine.state().syncs - before);
+        most_files = most_files.max(broker.volume().journal_status().bytes.live / 200 / SHARDS as u64);
+    }
+    assert!(broker.volume().journal_status().settled_bytes > 0);
+    assert!(
+        most_syncs < SHARDS as u64 / 2 && most_files <= 3,
+        "{most_syncs} syncs, {most_files} files"
+    );
+}

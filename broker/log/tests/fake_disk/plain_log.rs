@@ -4,7 +4,7 @@ use std::{
     ops::Range,
     sync::{
         Arc, Mutex,
-        atomic::{AtomicU64, Ordering::Relaxed},
+        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
 };
 
@@ -29,8 +29,9 @@ const KEY: ShardKey = ShardKey {
 
 #[derive(Default)]
 struct Listener {
-    /// A replica here never learns that Raft has committed anything.
     is_replicated: bool,
+    /// Whether Raft has committed all batches of a replica. Otherwise it has committed none.
+    is_committed: AtomicBool,
     deleted_below: AtomicU64,
     first_unfinished: AtomicU64,
     /// The offsets of the unfinished batches.
@@ -58,7 +59,7 @@ impl LogListener for Listener {
     }
 
     fn is_committed(&self, _: End) -> bool {
-        !self.is_replicated
+        !self.is_replicated || self.is_committed.load(Relaxed)
     }
 
     fn first_unfinished(&self) -> Option<Offset> {
@@ -116,6 +117,11 @@ impl PlainLog {
             sizes,
             listener,
         }
+    }
+
+    /// Lets a replica write its state file.
+    pub(crate) fn commit_all(&self) {
+        self.listener.is_committed.store(true, Relaxed);
     }
 
     /// The batch is synced once the broker has settled.

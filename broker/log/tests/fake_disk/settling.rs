@@ -172,6 +172,7 @@ fn work_that_keeps_failing_waits_for_the_next_tick_and_holds_up_no_commit() {
         ("cut", "/shared-"),
         ("remove", "/shared-"),
         ("remove", "/has-shared-"),
+        ("rename", "/had-shared-"),
     ];
     for (operation, path) in faults {
         for (kind, can_punch) in [

@@ -4,6 +4,8 @@ use std::ops::Range;
 
 use bytes::Buf;
 use crc_fast::CrcAlgorithm;
+use std::time::Duration;
+
 use felix_log::{OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
 use felix_wire::Offset;
 use memchr::memmem;
@@ -14,7 +16,8 @@ use crate::{
     each_call::at_each_call,
     file_system::BLOCK,
     model::FRAME,
-    scenarios::{FOR_EVER, POWER_LOSS, SHARING, SMALL, broker, publish, read_all, tick},
+    plain_log::{PlainLog, records},
+    scenarios::{FOR_EVER, POWER_LOSS, SHARING, SIZES, SMALL, broker, publish, read_all, tick},
     stored::{batches, damaged, files, holders, shared_files},
 };
 
@@ -311,4 +314,36 @@ fn a_footer_has_the_specified_bytes() {
             .map(|shard| [0, 1, 2, 3].map(|offset| (shard, offset)))
             .concat()
     );
+}
+
+#[test]
+fn a_replica_finds_the_hole_of_a_lost_file_before_batches_that_were_settled() {
+    let sizes = Sizes {
+        smallest_segment: 1 << 20,
+        largest_segment: 1 << 20,
+        smallest_extent: 2000,
+        entries: 2,
+        ..SIZES
+    };
+    let mut plain = PlainLog::replica(sizes, FOR_EVER);
+    plain.commit_all();
+    for length in [2000, 2000, 2000, 2000, 10, 10] {
+        plain.append(records(1, length));
+        plain.broker.settle();
+    }
+    plain.broker.volume().stop(Duration::MAX);
+    let lost = shared_files(&plain.broker)[1].clone();
+    plain.broker.machine.state().files.sync_all();
+    Corruption::Missing.apply(&mut plain.broker.machine.state().files, &lost);
+    let plain = plain.restart(ProcessExit::Kill);
+    assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
+    let names_loss = |plain: &PlainLog| {
+        let found = check_shared_files(&plain.broker.machine, ROOT.as_ref()).unwrap();
+        found.iter().any(|damage| lost.ends_with(&damage.name))
+    };
+    assert!(names_loss(&plain));
+    plain.commit_all();
+    let plain = plain.restart(ProcessExit::Stop);
+    assert!(!names_loss(&plain));
+    assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
 }

@@ -10,7 +10,7 @@ use crate::{
     files::formats::Formats,
     formats::{
         frame::SegmentKey,
-        markers::{first_offsets, of, of_first},
+        markers::{first_offsets, late, of, of_first},
         paths::ShardKey,
         segment_format::FormatMarker,
     },
@@ -28,9 +28,16 @@ impl Disk {
         if_found(self.machine.remove(path)).map(drop)
     }
 
-    /// Removes the marker of a file in the volume's folder.
+    /// Removes both kinds of marker of a file in the volume's folder.
     pub(crate) fn unmark(&self, path: &Path) -> io::Result<()> {
         if_found(self.machine.remove(&of(path)))?;
+        if_found(self.machine.remove(&late(path)))?;
+        self.machine.sync_folder(&self.root)
+    }
+
+    /// Turns the marker of a shared file into a late one.
+    pub(crate) fn mark_late(&self, path: &Path) -> io::Result<()> {
+        if_found(self.machine.rename(&of(path), &late(path)))?;
         self.machine.sync_folder(&self.root)
     }
 

@@ -5,8 +5,14 @@ use std::time::Duration;
 use super::{Index, SharedFile, Stage};
 use crate::{base::sizes::Sizes, formats::paths::ShardKey};
 
-/// Commits wait while more closed files than this have no footer, because their tables take memory and a start has to scan them.
+/// Commits slow down while more closed files than this have no footer, because their tables take memory and a start has to scan them.
 const MAX_WITHOUT_FOOTER: usize = 2;
+
+/// A step of settling ends after about this many bytes or slices, so that other work need not wait long for it.
+pub(crate) const BYTES_PER_STEP: u64 = 8 << 20;
+pub(crate) const SLICES_PER_STEP: usize = 16;
+/// The steps that a file needs beside settling, for its footer, its erasure and its removal.
+const OTHER_STEPS: f64 = 3.0;
 
 /// A piece of work on one file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,12 +26,12 @@ pub(crate) enum Step {
     /// Punches out the dead slices.
     Erase,
     Remove,
-    Unmark,
+    MarkLate,
 }
 
 impl SharedFile {
     /// The next step towards a file from which no start can take dead batches. Small slices need not be settled for that.
-    pub(crate) fn step_to_erase(&self) -> Step {
+    fn step_to_erase(&self) -> Step {
         match self.stage {
             Stage::Open => Step::Close,
             _ if self.live().next().is_none() => Step::Remove,
@@ -46,7 +52,7 @@ impl SharedFile {
             | Step::WriteFooter
             | Step::Erase
             | Step::Remove
-            | Step::Unmark) => Some(step),
+            | Step::MarkLate) => Some(step),
         }
     }
 
@@ -60,7 +66,9 @@ impl SharedFile {
         if self.awaits_footer() || is_empty || is_due || !self.to_settle.is_empty() {
             return self.step_to_free();
         }
-        self.unmark_at.filter(|tick| *tick <= ticks).map(|_| Step::Unmark)
+        self.mark_late_at
+            .filter(|tick| *tick <= ticks)
+            .map(|_| Step::MarkLate)
     }
 }
 
@@ -92,7 +100,25 @@ impl Index {
         Some((file.name.number, step))
     }
 
-    /// The step that the next commit has to wait for, so that the memory stays bounded.
+    /// The steps that a commit of so many bytes and batches owes while the work is behind. They are twice those that it causes, so the
+    /// work catches up, and no commit waits for much more than its own share.
+    pub(crate) fn steps_owed(&self, bytes: u64, batches: usize, sizes: &Sizes) -> f64 {
+        let Some(newest) = self.files().next_back() else {
+            return 0.0;
+        };
+        let file_bytes = if newest.name.is_held {
+            sizes.held_file
+        } else {
+            sizes.shared_file
+        };
+        let part_of_file = (bytes as f64 / file_bytes as f64)
+            .max(batches as f64 / sizes.entries as f64)
+            .min(1.0);
+        let steps_per_file = OTHER_STEPS + self.logs.len() as f64 / SLICES_PER_STEP as f64;
+        2.0 * (part_of_file * steps_per_file + bytes as f64 / BYTES_PER_STEP as f64)
+    }
+
+    /// The next step, if the work is so far behind that commits have to help. That keeps the memory bounded.
     pub(crate) fn plan_catching_up(&self, sizes: &Sizes) -> Option<(u64, Step)> {
         let closed = self.workable().filter(|file| file.stage == Stage::Closed);
         let mut steps = closed.map(|file| (file.name.number, file.step_to_erase()));
@@ -101,18 +127,11 @@ impl Index {
         oldest.or_else(|| self.plan_fewer_slices(sizes.slices.saturating_mul(2)))
     }
 
-    /// The next step after which no file up to the number `last` may bring back anything of these logs. If `is_urgent` is not set, small
-    /// slices are settled first.
-    pub(crate) fn plan_purge(
-        &self,
-        last: u64,
-        is_meant: impl Fn(ShardKey) -> bool,
-        is_urgent: bool,
-    ) -> Option<(u64, Step)> {
+    /// The next step after which no file up to the number `last` may bring back anything of these logs.
+    pub(crate) fn plan_purge(&self, last: u64, is_meant: impl Fn(ShardKey) -> bool) -> Option<(u64, Step)> {
         let mut files = self.files().take_while(|file| file.name.number <= last);
         let file = files.find(|file| file.may_revive(&is_meant))?;
-        let thorough = file.step_to_free().filter(|_| !is_urgent);
-        Some((file.name.number, thorough.unwrap_or_else(|| file.step_to_erase())))
+        Some((file.name.number, file.step_to_erase()))
     }
 
     /// Dead slices go first, and then the newest files. If the oldest did, every byte of a long log would be copied.

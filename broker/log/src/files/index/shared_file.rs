@@ -53,8 +53,8 @@ pub(crate) struct SharedFile {
     pub(crate) erase_at: Option<Duration>,
     /// Whether it may have dead bytes of slices that are not in the list.
     pub(crate) has_unlisted: bool,
-    /// The tick from which on its marker may be removed. `None` if it has none, or is open.
-    pub(crate) unmark_at: Option<u64>,
+    /// The tick from which on its marker may become a late one. `None` if that is done, or the file is open.
+    pub(crate) mark_late_at: Option<u64>,
     /// Whether all of it was read ahead for settling.
     pub(crate) is_prefetched: bool,
     /// Whether work on it has failed since the last tick.
@@ -78,7 +78,7 @@ impl SharedFile {
             is_indivisible: name.is_held,
             erase_at: None,
             has_unlisted: false,
-            unmark_at: None,
+            mark_late_at: None,
             is_prefetched: false,
             is_paused: false,
         }

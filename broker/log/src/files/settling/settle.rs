@@ -8,7 +8,11 @@ use std::{
 use super::{Durable, ERASURE_DELAY};
 use crate::{
     base::machine::{Access, File, if_found, is_resource_exhausted},
-    files::{disk::Disk, store::read_rows},
+    files::{
+        disk::Disk,
+        index::{BYTES_PER_STEP, SLICES_PER_STEP},
+        store::read_rows,
+    },
     formats::segment_format::FormatMarker,
     formats::shared::{
         name::FileName,
@@ -16,9 +20,6 @@ use crate::{
     },
 };
 
-/// A step ends after about this many bytes or slices, so that other work need not wait long for it.
-const BYTES_PER_STEP: u64 = 8 << 20;
-const SLICES_PER_STEP: usize = 16;
 /// About this many bytes are in memory at a time.
 const COPIED_AT_ONCE: u64 = 512 << 10;
 
@@ -98,6 +99,8 @@ impl Disk {
                 durable.insert(shard, base);
             }
             let segment = self.machine.open(&path, Access::Write)?;
+            // XFS would otherwise allocate far beyond the end of a file that grows, and keep that for minutes.
+            segment.reserve(start, bytes)?;
             self.copy(name, id, &*segment, prefetches)?;
             // After a restart, the age of a closed segment comes from this time. An error is ignored: it is then only kept for longer.
             segment

@@ -13,6 +13,7 @@ use crate::{
     base::machine::FileInfo,
     files::{formats::Formats, state_file::StateFile, store::Store},
     formats::{
+        frame::Location,
         markers,
         offset_epoch::start_of_offset_epoch,
         paths::{ShardKey, segment_base, spare_base},
@@ -103,6 +104,39 @@ impl<'a> LogFolder<'a> {
             marked_first,
             replica_watermark: None,
         })
+    }
+
+    /// The offsets that are missing in the segments that have a file, below `end`. It reads those segments.
+    pub(super) fn holes_in_files(
+        &self,
+        end: Offset,
+        stops: impl Fn() -> bool,
+    ) -> io::Result<Vec<Range<Offset>>> {
+        let mut holes = Vec::new();
+        let limits = self.segments.iter().skip(1).map(|(base, _)| *base).chain([end]);
+        for (&(base, info), limit) in self.segments.iter().zip(limits) {
+            if stops() {
+                return Err(io::Error::other("the broker stops"));
+            }
+            if !self.files.contains_key(&base) {
+                continue;
+            }
+            let segment = self.formats.store.open((self.formats.shard, base))?;
+            let mut scanner = self
+                .formats
+                .scanner(segment, Location::start_of(base), info.length)?;
+            let mut next = base;
+            while let Some(framed) = scanner.next()?
+                && framed.batch.next_offset() <= limit
+            {
+                holes.extend(Some(next..framed.batch.base_offset()).filter(|hole| !hole.is_empty()));
+                next = next.max(framed.batch.next_offset());
+            }
+            holes.extend(
+                Some(next..limit).filter(|hole| !hole.is_empty() && limit != start_of_offset_epoch(limit)),
+            );
+        }
+        Ok(holes)
     }
 
     /// The first offset of the first segment, if its marker exists and the segment does not.

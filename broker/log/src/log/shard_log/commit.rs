@@ -47,12 +47,12 @@ fn commit(disk: &Disk, queues: &Queues, mut taken: Taken) -> bool {
     // This comes after the batches are taken, so a held file never gets those that were taken for a finalized volume.
     if disk.tend_open_file() {
         queues.request_settling();
-        disk.catch_up();
     }
     let hard_states = queues.hard_states.take_all();
     // The shards of a stream are mostly removed together, and then leave few and large holes.
     taken.sort_by_key(|(log, _)| log.key);
     let batches = Vec::from_iter(taken.iter().flat_map(|(_, own)| own).cloned());
+    disk.catch_up(&batches);
     let has_work = !batches.is_empty() || !hard_states.is_empty();
     serve_requests(disk, taken.iter().map(|(log, _)| log), has_work);
     let written = write(disk, hard_states, &batches);
