@@ -1,5 +1,6 @@
-//! What all layers use: the interface to the operating system, a work queue, and the sizes of files.
+//! What all layers use: the interface to the operating system, a work queue, a fair mutex, and the sizes of files.
 
+pub(crate) mod fair_mutex;
 pub(crate) mod machine;
 pub(crate) mod queue;
 pub(crate) mod sizes;

@@ -8,14 +8,14 @@ mod open_file;
 use std::{
     io,
     sync::{
-        Mutex, OnceLock,
+        OnceLock,
         atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
 };
 
 use crate::{
-    base::{lock, machine::is_out_of_space},
+    base::{fair_mutex::FairMutex, machine::is_out_of_space},
     files::{disk::Disk, index::SharedFile},
     formats::{
         frame::FramedBatch,
@@ -43,7 +43,7 @@ pub struct GroupCommit {
 #[derive(Debug, Default)]
 pub(crate) struct Journal {
     /// Held during a commit.
-    open: Mutex<Option<OpenFile>>,
+    open: FairMutex<Option<OpenFile>>,
     pub(crate) direct: DirectWriter,
     /// The number of the newest file.
     pub(crate) last_number: AtomicU64,
@@ -61,7 +61,7 @@ impl Disk {
     /// too full for that.
     pub(crate) fn reserve(&self, bytes: u64) -> io::Result<bool> {
         let wanted = self.capacity.figures().promised + bytes;
-        match self.make_room(&mut lock(&self.journal.open), wanted) {
+        match self.make_room(&mut self.journal.open.lock(), wanted) {
             Err(error) if is_out_of_space(&error) => Ok(false),
             reserved => reserved.map(|_| true),
         }
@@ -75,7 +75,7 @@ impl Disk {
             .map(|framed| super::capacity::cost(framed.batch.len()));
         let hard_state_bytes = (hard_states.len() * (HARD_STATE_ENTRY_LEN + size_of::<u64>())) as u64;
         let needed = costs.sum::<u64>() + hard_state_bytes;
-        let mut open = lock(&self.journal.open);
+        let mut open = self.journal.open.lock();
         // Hard states and padding should not take the space of batches that are still queued.
         let wanted = needed.max(self.capacity.figures().promised + hard_state_bytes);
         self.make_room(&mut open, wanted).ok();
@@ -111,7 +111,7 @@ impl Disk {
 
     /// The work between two commits. Returns whether it has closed the file.
     pub(crate) fn tend_open_file(&self) -> bool {
-        let mut open = lock(&self.journal.open);
+        let mut open = self.journal.open.lock();
         let is_progress_due = self.journal.is_progress_due.swap(false, Relaxed);
         let Some(file) = &mut *open else { return false };
         if is_progress_due {
@@ -128,7 +128,7 @@ impl Disk {
 
     /// Closes the open file, if there is one. Returns the number of the newest file.
     pub(crate) fn close_open_file(&self) -> u64 {
-        let mut open = lock(&self.journal.open);
+        let mut open = self.journal.open.lock();
         self.close_file(&mut open);
         self.journal.last_number.load(Relaxed)
     }

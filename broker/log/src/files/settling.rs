@@ -10,7 +10,7 @@ use std::{
     collections::BTreeMap,
     io::{self, IoSlice},
     sync::{
-        Mutex, MutexGuard,
+        Mutex,
         atomic::{AtomicU64, Ordering::Relaxed},
     },
     time::Duration,
@@ -20,6 +20,7 @@ use felix_wire::Offset;
 
 use crate::{
     base::{
+        fair_mutex::FairMutex,
         lock,
         machine::{Access, if_found, is_out_of_space},
     },
@@ -46,19 +47,10 @@ type Durable = BTreeMap<ShardKey, Offset>;
 #[derive(Debug, Default)]
 pub(crate) struct Settling {
     /// Held during a step.
-    durable: Mutex<Durable>,
-    /// Held while a thread waits for `durable`, so that one which does step after step cannot keep it out.
-    next: Mutex<()>,
+    durable: FairMutex<Durable>,
     /// The steps that commits owe.
     owed: Mutex<f64>,
     pub(crate) settled_bytes: AtomicU64,
-}
-
-impl Settling {
-    fn take_turn(&self) -> MutexGuard<'_, Durable> {
-        let _next = lock(&self.next);
-        lock(&self.durable)
-    }
 }
 
 impl Disk {
@@ -88,7 +80,7 @@ impl Disk {
     /// start finds those slices again.
     pub(crate) fn take_out(&self, shard: ShardKey, from: Location, below: Offset) -> io::Result<()> {
         let last = self.close_open_file();
-        let mut durable = self.settling.take_turn();
+        let mut durable = self.settling.durable.lock();
         let index = self.store.index();
         let slices = index.slices(shard, from.segment..below).filter(|(file, slice)| {
             file.name.number <= last && (slice.id.1 > from.segment || slice.positions.end > from.position)
@@ -111,7 +103,7 @@ impl Disk {
     pub(crate) fn kill_logs(&self, is_meant: impl Fn(ShardKey) -> bool) -> u64 {
         let last = self.close_open_file();
         // Wait for a step that writes to the folders of these logs.
-        let _durable = self.settling.take_turn();
+        let _durable = self.settling.durable.lock();
         let mut index = self.store.index();
         for shard in Vec::from_iter(index.shards().filter(|shard| is_meant(*shard))) {
             index.kill_below(shard, Offset(u64::MAX), Duration::ZERO);
@@ -126,7 +118,7 @@ impl Disk {
 
     /// Does a step after which no file up to the number `last` has dead bytes or hard states of these logs. Returns whether one was needed.
     pub(crate) fn purge_next(&self, last: u64, is_meant: impl Fn(ShardKey) -> bool) -> io::Result<bool> {
-        let mut durable = self.settling.take_turn();
+        let mut durable = self.settling.durable.lock();
         let Some((number, step)) = self.store.index().plan_purge(last, &is_meant) else {
             durable.retain(|shard, _| !is_meant(*shard));
             return Ok(false);
@@ -140,7 +132,7 @@ impl Disk {
         if plan(&self.store.index()).is_none() {
             return false;
         }
-        let mut durable = self.settling.take_turn();
+        let mut durable = self.settling.durable.lock();
         let Some((number, step)) = plan(&self.store.index()) else {
             return false;
         };

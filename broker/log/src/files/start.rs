@@ -110,7 +110,6 @@ fn take_over(disk: &Disk, name: FileName, audit: &mut Audit<'_>) -> io::Result<S
     if !is_marked {
         file.finish_footer();
     }
-
     Ok(file)
 }
 

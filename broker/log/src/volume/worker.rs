@@ -117,6 +117,8 @@ impl VolumeWorker {
     fn remove(&mut self, removed: Removed) -> io::Result<u64> {
         let logs = self.logs.extract_if(.., |key, _| removed.has(*key));
         logs.for_each(|(_, log)| log.close(false));
+        // That commit may have taken hard states of these logs, which must be in the journal before they are erased from it.
+        self.queues.await_commit();
         let last = self.disk.kill_logs(|key| removed.has(key));
         // Remove the folders even if the start has failed, because it may need their space.
         let Disk { machine, root, .. } = &*self.disk;

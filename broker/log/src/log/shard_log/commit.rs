@@ -24,7 +24,7 @@ pub(crate) fn commit_queued(disk: &Disk, queues: &Queues) -> bool {
     let Some(first) = queues.commits.pop() else {
         return false;
     };
-    let _alone = lock(&queues.committing);
+    let _alone = queues.committing.lock();
     let mut budget = disk.sizes.largest_commit;
     let mut taken = Taken::new();
     let mut next = Some(first);
@@ -109,7 +109,12 @@ fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
 impl ShardLog {
     /// Commits all batches that the log has accepted. Blocks.
     pub(super) fn commit_accepted(self: &Arc<Self>) -> io::Result<()> {
-        let _alone = lock(&self.queues.committing);
+        let shared = self.shared();
+        if !shared.inbox.has_batches() && !shared.inbox.is_committing {
+            return Ok(());
+        }
+        drop(shared);
+        let _alone = self.queues.committing.lock();
         while self.shared().inbox.has_batches() {
             let taken = self.take_batches(&mut { self.disk.sizes.largest_commit });
             if taken.1.is_empty() || !commit(&self.disk, &self.queues, vec![taken]) {

@@ -154,8 +154,6 @@ impl ShardLog {
         }
         self.end_writing();
         self.queues.hard_states.remove(self.key);
-        // A running commit may have taken a hard state, which must be in the journal before the log is erased from it.
-        drop(lock(&self.queues.committing));
         self.disk.kept.set_snapshot(self.key, 0);
         // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();

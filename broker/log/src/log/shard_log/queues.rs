@@ -13,7 +13,7 @@ use felix_wire::Incarnation;
 
 use super::{ShardLog, Truncation};
 use crate::{
-    base::{lock, queue::Queue},
+    base::{fair_mutex::FairMutex, lock, queue::Queue},
     formats::{
         hard_state::{HardState, HardStateEntry},
         paths::ShardKey,
@@ -26,7 +26,7 @@ pub(crate) struct Queues {
     /// Logs with batches, or with requests for space. `None` wakes the thread without a log, for queued hard states.
     pub(crate) commits: Queue<Option<Arc<ShardLog>>>,
     /// Held during a commit, from taking its batches to their confirmation.
-    pub(super) committing: Mutex<()>,
+    pub(super) committing: FairMutex<()>,
     /// Logs with work that no commit should wait for: recovery, state files and retention.
     pub(crate) maintenance: Queue<Arc<ShardLog>>,
     /// Jobs that concern the whole volume.
@@ -38,6 +38,11 @@ pub(crate) struct Queues {
 }
 
 impl Queues {
+    /// Waits for the commit that is running.
+    pub(crate) fn await_commit(&self) {
+        drop(self.committing.lock());
+    }
+
     /// Lets the volume's worker look for work on the shared files.
     pub(crate) fn request_settling(&self) {
         if !self.is_settling_queued.swap(true, Relaxed) {
