@@ -7,10 +7,7 @@ mod open_file;
 
 use std::{
     io,
-    sync::{
-        OnceLock,
-        atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
-    },
+    sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed},
     time::Duration,
 };
 
@@ -51,8 +48,8 @@ pub(crate) struct Journal {
     pub(crate) is_finalized: AtomicBool,
     /// Whether the files of the previous process are in the index. No file is created before that.
     pub(crate) has_started: AtomicBool,
-    /// The files that the start has found missing. Their late markers stay until the logs have saved what they have lost.
-    pub(crate) lost_files: OnceLock<Vec<FileName>>,
+    /// See [`LOST_RECORDS`](crate::formats::markers::LOST_RECORDS).
+    pub(crate) has_lost_records: AtomicBool,
     pub(crate) is_progress_due: AtomicBool,
 }
 

@@ -18,6 +18,7 @@ use crate::{
         damage::PossibleLoss,
         hard_state::{self, HardStateEntry},
         journal::header::{PROGRESS_AT, encode_progress},
+        markers::LOST_RECORDS,
         segment_header::{BLOCK, ZEROS},
         shared::{
             footer,
@@ -67,11 +68,22 @@ pub(crate) fn start(disk: &Disk, failures: &mut Failures) -> io::Result<()> {
     } else if !replayed_hard_states.is_empty() {
         save_hard_states(disk, &replayed_hard_states)?;
     }
+    let lost_records = disk.root.join(LOST_RECORDS);
+    let is_new_loss = audit
+        .damage
+        .iter()
+        .any(|damage| damage.possible_loss == PossibleLoss::OlderRecords);
+    if is_new_loss || if_found(disk.machine.info(&lost_records))?.is_some() {
+        disk.journal.has_lost_records.store(true, Relaxed);
+        disk.make_marker(&lost_records)?;
+        disk.machine.sync_folder(&disk.root)?;
+    }
+    let lost = audit.lost_files().into_iter().map(|name| name.to_string());
     let absent = audit
         .marked_but_absent()
         .into_iter()
         .filter(|name| is_journal(name));
-    for name in audit.replayed_files().into_iter().chain(absent) {
+    for name in audit.replayed_files().into_iter().chain(absent).chain(lost) {
         disk.remove_marked(&disk.root.join(name))?;
     }
     // This sync also covers files that a killed process created or removed.
@@ -81,7 +93,6 @@ pub(crate) fn start(disk: &Disk, failures: &mut Failures) -> io::Result<()> {
         disk.journal.is_finalized.fetch_or(!file.name.is_held, Relaxed);
         disk.store.index().insert(file);
     }
-    disk.journal.lost_files.get_or_init(|| audit.lost_files());
     disk.journal.has_started.store(true, Relaxed);
     Ok(())
 }

@@ -11,6 +11,8 @@ use crate::formats::paths::ShardKey;
 const HAS: &str = "has-";
 /// The prefix of a *late marker* `had-NAME`. It stands for a shared file whose loss costs only the records in it.
 const HAD: &str = "had-";
+/// This marker says that a start has found older records of the journal lost, and that some replicas may not have looked for theirs yet.
+pub(crate) const LOST_RECORDS: &str = "lost-records";
 /// The prefix of a marker `first-OFFSET`, which stands for the first segment of a log.
 const FIRST: &str = "first-";
 

@@ -7,7 +7,7 @@ mod formats;
 mod offset_jump;
 mod scan;
 
-use std::{io, ops::Range, time::Duration};
+use std::{io, ops::Range, sync::atomic::Ordering::Relaxed, time::Duration};
 
 use felix_wire::Offset;
 
@@ -101,7 +101,7 @@ pub(crate) fn recover(
     let mut segments = Segments::new(with_ages(disk, shard, &folder.segments)?, scan.end);
     segments.take_recovered(state.hints, state.control_runs);
     // Nobody reads the old records of a follower, so it would never notice that it has to repair these.
-    if listener.is_replicated() && disk.journal.lost_files.get().is_some_and(|lost| !lost.is_empty()) {
+    if listener.is_replicated() && disk.journal.has_lost_records.load(Relaxed) {
         let in_files = folder.holes_in_files(scan.end.offset, &stops)?;
         folder.holes.extend(in_files);
     }

@@ -17,7 +17,7 @@ use crate::{
         replay::Failures,
         start::start,
     },
-    formats::paths::ShardKey,
+    formats::{markers::LOST_RECORDS, paths::ShardKey},
     log::shard_log::{Done, Job, Queues, Removed, ShardLog, ShardState},
 };
 
@@ -139,16 +139,29 @@ impl VolumeWorker {
         }
     }
 
+    fn are_all_logs_open(&self) -> bool {
+        let is_open = |key| {
+            self.logs
+                .get(&key)
+                .is_some_and(|log| matches!(log.state(), ShardState::Open | ShardState::Full))
+        };
+        let names = self.disk.machine.list(&self.disk.root);
+        names.is_ok_and(|names| {
+            names
+                .iter()
+                .filter_map(|name| ShardKey::of_folder(name))
+                .all(is_open)
+        })
+    }
+
     /// Closes all logs. While `has_time` returns true, it also writes state files and finishes the work on the shared files, which
     /// shortens the next start.
     pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
-        let were_all_recovered = self.logs.values().all(|log| log.state() != ShardState::Opening);
+        let has_searched = self.disk.journal.has_lost_records.load(Relaxed) && self.are_all_logs_open();
         self.logs.values().for_each(|log| log.close(has_time()));
-        if were_all_recovered && has_time() {
-            for name in self.disk.journal.lost_files.get().into_iter().flatten() {
-                // An error is ignored: the next start only reads the replicas again.
-                self.disk.unmark(&name.path(&self.disk.root)).ok();
-            }
+        if has_searched && has_time() {
+            // An error is ignored: the next start only reads the replicas again.
+            self.disk.machine.remove(&self.disk.root.join(LOST_RECORDS)).ok();
         }
         self.disk.close_open_file();
         // The state files have the ends of the logs now.

@@ -4,8 +4,6 @@ use std::ops::Range;
 
 use bytes::Buf;
 use crc_fast::CrcAlgorithm;
-use std::time::Duration;
-
 use felix_log::{OFFSET_JUMP, PossibleLoss, Sizes, check_shared_files};
 use felix_wire::Offset;
 use memchr::memmem;
@@ -325,25 +323,24 @@ fn a_replica_finds_the_hole_of_a_lost_file_before_batches_that_were_settled() {
         entries: 2,
         ..SIZES
     };
-    let mut plain = PlainLog::replica(sizes, FOR_EVER);
-    plain.commit_all();
-    for length in [2000, 2000, 2000, 2000, 10, 10] {
-        plain.append(records(1, length));
-        plain.broker.settle();
+    for corruption in [Corruption::Missing, Corruption::TruncatedAt(0)] {
+        let mut plain = PlainLog::replica(sizes, FOR_EVER);
+        plain.commit_all();
+        for length in [2000, 2000, 2000, 2000, 10, 10] {
+            plain.append(records(1, length));
+            plain.broker.settle();
+        }
+        plain.broker.end(ProcessExit::Stop);
+        let lost = shared_files(&plain.broker)[1].clone();
+        plain.broker.machine.state().files.sync_all();
+        corruption.apply(&mut plain.broker.machine.state().files, &lost);
+        // This process stops before it opens the replica.
+        assert!(plain.broker.start());
+        let plain = plain.restart(ProcessExit::Stop);
+        assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
+        plain.commit_all();
+        let plain = plain.restart(ProcessExit::Stop);
+        assert!(!plain.broker.machine.state().files.has("logs/lost-records"));
+        assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
     }
-    plain.broker.volume().stop(Duration::MAX);
-    let lost = shared_files(&plain.broker)[1].clone();
-    plain.broker.machine.state().files.sync_all();
-    Corruption::Missing.apply(&mut plain.broker.machine.state().files, &lost);
-    let plain = plain.restart(ProcessExit::Kill);
-    assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
-    let names_loss = |plain: &PlainLog| {
-        let found = check_shared_files(&plain.broker.machine, ROOT.as_ref()).unwrap();
-        found.iter().any(|damage| lost.ends_with(&damage.name))
-    };
-    assert!(names_loss(&plain));
-    plain.commit_all();
-    let plain = plain.restart(ProcessExit::Stop);
-    assert!(!names_loss(&plain));
-    assert_eq!(plain.log.status().damaged, [Offset(2)..Offset(4)]);
 }

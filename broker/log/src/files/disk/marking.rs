@@ -76,7 +76,7 @@ impl Disk {
     }
 
     /// A full disk must not keep a log from opening. So without space the marker is not created, and the next start tries again.
-    fn make_marker(&self, marker: &Path) -> io::Result<bool> {
+    pub(crate) fn make_marker(&self, marker: &Path) -> io::Result<bool> {
         let make = || {
             let is_new = if_found(self.machine.info(marker))?.is_none();
             if is_new {
