@@ -115,8 +115,9 @@ pub(crate) fn recover(
     find_jumps(disk, shard, &mut segments)?;
     let is_saved = scan.end == state.end && scan.damaged.is_empty();
     for range in state.damaged.into_iter().chain(scan.damaged) {
-        tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
-        segments.record_damage(range);
+        if segments.record_damage(range.clone()) {
+            tracing::error!(%shard, from = range.start.0, to = range.end.0, "records of the log are damaged");
+        }
     }
     Ok(Recovered {
         is_direct: key_of_last(disk, shard, &segments)?.is_some(),
