@@ -234,6 +234,7 @@ fn reset_segments(
     disk.sync_folder(shard)?;
     disk.unmark_first(shard)?;
     folder.files = [(state.end.offset, 0)].into();
+    folder.holes.clear();
     for (base, _) in folder.segments.drain(..) {
         disk.machine.remove(&shard.segment(&disk.root, base))?;
     }
