@@ -17,7 +17,10 @@ use crate::{
     formats::{
         frame::FramedBatch,
         hard_state::HardStateEntry,
-        journal::entry::{ENTRY_HEADER_LEN, HARD_STATE_ENTRY_LEN},
+        journal::{
+            entry::{ENTRY_HEADER_LEN, HARD_STATE_ENTRY_LEN},
+            header::new_salt,
+        },
         segment_header::BLOCK,
         shared::name::FileName,
     },
@@ -115,7 +118,7 @@ impl Disk {
             file.record_progress();
             file.checkpoint(self);
         }
-        let is_outdated = file.name.is_held && self.journal.is_finalized.load(Relaxed);
+        let is_outdated = file.name.is_held && !self.is_held();
         let closes = is_outdated || file.is_full(&self.sizes);
         if closes {
             self.close_file(&mut open);
@@ -172,8 +175,8 @@ impl Disk {
         }
         let name = FileName {
             number: self.journal.last_number.fetch_add(1, Relaxed) + 1,
-            salt: self.machine.random().clamp(1, u64::MAX - 1).to_le_bytes(),
-            is_held: !self.journal.is_finalized.load(Relaxed),
+            salt: new_salt(self.machine.random()),
+            is_held: self.is_held(),
         };
         let file = OpenFile::create(self, name, room)?;
         self.store.index().insert(SharedFile::new(name, Vec::new()));

@@ -54,7 +54,7 @@ pub(super) fn replay(disk: &Disk, entries: &[FramedBatch], failures: &mut Failur
 /// Creates a journal file that holds exactly these batches.
 fn keep(disk: &Disk, batches: &[FramedBatch]) -> io::Result<()> {
     let name = format!("{KEPT}{:016x}", disk.machine.random());
-    let salt = disk.machine.random().clamp(1, u64::MAX - 1).to_le_bytes();
+    let salt = header::new_salt(disk.machine.random());
     let end = HEADER_LEN as u64 + entry_bytes(batches);
     let length = end + COPY_LEN as u64;
     disk.replace(&disk.root.join(name), |file| {
@@ -63,10 +63,7 @@ fn keep(disk: &Disk, batches: &[FramedBatch]) -> io::Result<()> {
             entry_header(salt, framed.location, framed.frame(None))
         })?;
         file.write_at(end, &mut [IoSlice::new(&header::encode_copy(salt, length))])?;
-        file.write_at(
-            PROGRESS_AT as u64,
-            &mut [IoSlice::new(&header::encode_progress(salt, end))],
-        )
+        header::write_position(file, PROGRESS_AT, salt, end)
     })
 }
 

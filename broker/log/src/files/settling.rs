@@ -31,7 +31,7 @@ use crate::{
     },
     formats::{
         frame::{FramedBatch, Location},
-        journal::header::{PROGRESS_AT, STOPPED, encode_progress},
+        journal::header::{PROGRESS_AT, STOPPED, write_position},
         paths::ShardKey,
         shared::{footer::Footer, name::FileName, slice::Slice},
     },
@@ -188,10 +188,7 @@ impl Disk {
         file.truncate(states.footer_end())?;
         file.sync()?;
         // If the footer is damaged later, this tells a scan that holes may have been punched.
-        file.write_at(
-            PROGRESS_AT as u64,
-            &mut [IoSlice::new(&encode_progress(name.salt, STOPPED))],
-        )?;
+        write_position(&*file, PROGRESS_AT, name.salt, STOPPED)?;
         file.sync()?;
         self.count_sync();
         self.store.index().change(name.number, SharedFile::finish_footer);

@@ -17,7 +17,7 @@ use crate::{
     formats::{
         damage::PossibleLoss,
         hard_state::{self, HardStateEntry},
-        journal::header::{PROGRESS_AT, encode_progress},
+        journal::header::{PROGRESS_AT, write_position},
         markers::LOST_RECORDS,
         segment_header::{BLOCK, ZEROS},
         shared::{
@@ -144,10 +144,7 @@ fn sync_last_commit(file: &dyn File, name: FileName, scanned: &Scanned) -> io::R
     file.sync()?;
     if scanned.fault.is_none() {
         // Logs go on after these entries, so damage to them must not look like a torn write any more.
-        file.write_at(
-            PROGRESS_AT as u64,
-            &mut [IoSlice::new(&encode_progress(name.salt, end))],
-        )?;
+        write_position(file, PROGRESS_AT, name.salt, end)?;
         file.sync()?;
     }
     Ok(())

@@ -236,12 +236,8 @@ impl OpenFile {
     /// Records in the header how far the file is synced, so that damage to the last entries is not mistaken for a torn write. The
     /// next commit syncs the header. An error is ignored: the next tick tries again, and the next commit notices a failed disk.
     pub(super) fn record_progress(&mut self) {
-        let progress = header::encode_progress(self.name.salt, self.end);
         if self.progress < self.end
-            && self
-                .file
-                .write_at(PROGRESS_AT as u64, &mut [IoSlice::new(&progress)])
-                .is_ok()
+            && header::write_position(&*self.file, PROGRESS_AT, self.name.salt, self.end).is_ok()
         {
             self.progress = self.end;
         }
@@ -254,11 +250,7 @@ impl OpenFile {
         let (ticks, ends_saved_at) = (index.ticks, index.ends_saved_at());
         drop(index);
         if let Some((position, _)) = self.next_checkpoint.take_if(|(_, due)| *due <= ticks) {
-            let bytes = header::encode_progress(self.name.salt, position);
-            let write = |()| {
-                self.file
-                    .write_at(CHECKPOINT_AT as u64, &mut [IoSlice::new(&bytes)])
-            };
+            let write = |()| header::write_position(&*self.file, CHECKPOINT_AT, self.name.salt, position);
             if disk.hard_states.save(disk).and_then(write).is_ok() {
                 self.checkpoint = position;
             }

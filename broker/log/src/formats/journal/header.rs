@@ -1,9 +1,11 @@
 //! The header of a journal file: its salt, its length, and how far it is known to be synced. Release 0.2.0 wrote only the salt
 //! and the tag after it, and zeros in place of the rest.
 
+use std::io::{self, IoSlice};
+
 use bytes::{Buf, BufMut};
 
-use crate::formats::frame::checksum;
+use crate::{base::machine::File, formats::frame::checksum};
 
 pub(crate) const SALT_LEN: usize = 8;
 /// The first entry begins here.
@@ -24,6 +26,11 @@ const SECOND_COPY_AT: usize = 512;
 const ENTRY_CHECKSUMS_TAG: &[u8] = b"SEAL";
 
 pub(crate) type Salt = [u8; SALT_LEN];
+
+/// Neither the salt nor its commit marker may be all zeros.
+pub(crate) fn new_salt(random: u64) -> Salt {
+    random.clamp(1, u64::MAX - 1).to_le_bytes()
+}
 
 /// One copy of the header.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -120,7 +127,12 @@ pub(crate) fn encode_copy(salt: Salt, length: u64) -> [u8; COPY_LEN] {
     copy
 }
 
-pub(crate) fn encode_progress(salt: Salt, position: u64) -> Vec<u8> {
+/// Writes the progress or the checkpoint, without a sync.
+pub(crate) fn write_position(file: &dyn File, at: usize, salt: Salt, position: u64) -> io::Result<()> {
+    file.write_at(at as u64, &mut [IoSlice::new(&encode_progress(salt, position))])
+}
+
+fn encode_progress(salt: Salt, position: u64) -> Vec<u8> {
     let position = position.to_le_bytes();
     [
         &position[..],
