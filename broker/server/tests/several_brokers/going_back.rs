@@ -86,10 +86,11 @@ fn contents(volume: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
 }
 
 /// Starts the last release on a finalized volume, and waits until it refuses that.
-async fn assert_refused(released: &Path, volume: &Path, flags: &[String], refusals: &[&str]) {
+async fn assert_refused(released: &Path, volume: &Path, flags: &[String]) {
     assert!(!logs::names(volume, "shared-").is_empty());
     let before = contents(volume);
-    first_line_with(command(released, volume, flags), refusals).await;
+    let refusal = "use the version that wrote it";
+    first_line_with(command(released, volume, flags), &[refusal]).await;
     let mut after = contents(volume);
     for (path, bytes) in before {
         assert!(
@@ -98,11 +99,7 @@ async fn assert_refused(released: &Path, volume: &Path, flags: &[String], refusa
             path.display()
         );
     }
-    // A member of a cluster may learn of the finalization only from its peers. By then it has created its empty journal.
-    for path in after.keys() {
-        let is_journal = path.to_string_lossy().contains("journal");
-        assert!(is_journal && !flags.is_empty(), "{} was created", path.display());
-    }
+    assert!(after.is_empty(), "{:?} were created", after.keys());
 }
 
 #[tokio::test]
@@ -130,7 +127,7 @@ async fn last_release_opens_the_held_logs_of_a_single_broker_and_refuses_finaliz
     until_finalized(&broker, CURRENT_RELEASE).await;
     orders.check(&broker).await;
     broker.kill().await;
-    assert_refused(&released, volume, &[], &["use the version that wrote it"]).await;
+    assert_refused(&released, volume, &[]).await;
     orders.check(&start(&current, &[]).await).await;
 }
 
@@ -192,12 +189,7 @@ async fn last_release_refuses_the_finalized_logs_of_a_cluster() {
     until(async || logs::names(&volume, "journal-kept-"), Vec::is_empty).await;
     cluster.kill(owner).await;
 
-    // It finds the level in its Raft snapshot or in a later change.
-    let refusals = [
-        "a later version has written it",
-        "this version does not understand",
-    ];
-    assert_refused(&released, &volume, &cluster.arguments(owner), &refusals).await;
+    assert_refused(&released, &volume, &cluster.arguments(owner)).await;
     cluster.start(owner).await;
     cluster.until_healthy().await;
     orders.check(&cluster[owner]).await;

@@ -11,7 +11,7 @@ use std::{
     path::{Path, PathBuf},
 };
 
-use felix_catalogue::{Catalogue, FileStore};
+use felix_catalogue::{Catalogue, FileStore, with_reserve};
 use serde::{Deserialize, Serialize};
 
 use crate::base::files::{self, PRIVATE};
@@ -53,6 +53,8 @@ const KNOWN: [&str; 14] = [
 /// Maximum number of unknown entries that are logged.
 pub(crate) const NAMES_LOGGED: usize = 16;
 const FORMAT: u32 = 1;
+/// The identity's format after [`lock_out_older_releases`]. Its fields are the same.
+const FINALIZED_FORMAT: u32 = 2;
 /// Length of a key file in bytes: the block of SHA-256, longer keys gain nothing.
 const KEY_BYTES: usize = 64;
 
@@ -266,6 +268,25 @@ pub(crate) fn read_identity(directory: &Path) -> io::Result<Identity> {
     Ok(serde_json::from_slice(&fs::read(directory.join(IDENTITY))?)?)
 }
 
+/// Makes release 0.7.0 and older ones refuse the directory before they open its logs. Blocks.
+///
+/// A single broker's `catalogue.json` does that already. A member's stored catalogue can lag behind, so that such a release would
+/// learn of the finalization only from its peers.
+pub(crate) fn lock_out_older_releases(directory: &Path) -> io::Result<()> {
+    if !damage::is_member(directory) {
+        return Ok(());
+    }
+    let mut identity = read_identity(directory)?;
+    if identity.format == FINALIZED_FORMAT {
+        return Ok(());
+    }
+    identity.format = FINALIZED_FORMAT;
+    let bytes = serde_json::to_vec(&identity)?;
+    with_reserve(directory, || {
+        files::write_atomic(&directory.join(IDENTITY), &bytes, PRIVATE)
+    })
+}
+
 fn read_or_create_identity(directory: &Path, cluster_id: Option<&str>) -> Result<Identity, DataDirError> {
     let path = directory.join(IDENTITY);
     if path.exists() || damage::is_member(directory) {
@@ -288,7 +309,7 @@ fn read_or_create_identity(directory: &Path, cluster_id: Option<&str>) -> Result
         reason,
     };
     let identity: Identity = serde_json::from_slice(&bytes).map_err(|error| damaged(error.to_string()))?;
-    if identity.format != FORMAT {
+    if !(FORMAT..=FINALIZED_FORMAT).contains(&identity.format) {
         return Err(damaged(format!(
             "it has format {}; use the version that wrote it",
             identity.format
@@ -339,6 +360,24 @@ mod tests {
     use std::os::unix::fs::PermissionsExt;
 
     use super::*;
+
+    #[test]
+    fn a_member_that_has_locked_out_older_releases_keeps_its_ids() {
+        const SAMPLE: &[u8] = include_bytes!("../../../../tests/released/identity-2/identity.json");
+        let top = tempfile::tempdir().unwrap();
+        let path = top.path().join(IDENTITY);
+        let before = br#"{"format":1,"clusterId":"c","brokerId":"b"}"#;
+        fs::write(&path, before).unwrap();
+        lock_out_older_releases(top.path()).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), before, "a single broker's file stays");
+
+        fs::create_dir(top.path().join(CLUSTER)).unwrap();
+        fs::write(top.path().join(CLUSTER).join(GROUP), "").unwrap();
+        lock_out_older_releases(top.path()).unwrap();
+        assert_eq!(fs::read(&path).unwrap(), SAMPLE);
+        let opened = DataDir::open(top.path(), Some("c")).unwrap();
+        assert_eq!(opened.identity().broker_id, "b");
+    }
 
     #[test]
     fn identity_and_keys_outlive_the_process_and_are_private() {

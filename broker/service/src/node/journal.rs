@@ -18,7 +18,12 @@ pub(crate) async fn manage(context: &BrokerContext) {
             .await
             .is_ok()
         {
-            storage.finalize();
+            while let Err(error) = storage.finalize().await {
+                let message =
+                    format!("identity.json cannot be written, so the logs hold their formats: {error}");
+                context.warn("finalize_logs", message);
+                sleep(POLL_INTERVAL).await;
+            }
         }
     };
     let count_memory = async {

@@ -23,7 +23,7 @@ use tokio::{
 
 use super::slot::CreditSignals;
 use crate::base::{
-    data_dir::{LOGS, NAMES_LOGGED, damage, offset_jumps::OffsetJumps},
+    data_dir::{LOGS, NAMES_LOGGED, damage, lock_out_older_releases, offset_jumps::OffsetJumps},
     metrics::LogMetrics,
 };
 
@@ -74,10 +74,13 @@ impl Storage {
         self.volume.get().map(|(volume, _)| volume)
     }
 
-    /// See [`Volume::finalize`]. It also holds for a volume that is opened later.
-    pub(crate) fn finalize(&self) {
+    /// See [`Volume::finalize`]. It also holds for a volume that is opened later. After an error the formats are still held.
+    pub(crate) async fn finalize(&self) -> io::Result<()> {
+        let data_dir = self.data_dir.clone();
+        spawn_blocking(move || lock_out_older_releases(&data_dir)).await??;
         *self.is_finalized.lock() = true;
         self.volume().inspect(|volume| volume.finalize());
+        Ok(())
     }
 
     /// The signals that all compacted shards on the volume share.
@@ -117,7 +120,8 @@ impl Storage {
         let this = Arc::clone(self);
         let has_logs = catalogue.has_logs();
         if catalogue.is_finalized() {
-            self.finalize();
+            // A full disk must not fail the start. The broker tries again while it runs.
+            self.finalize().await.ok();
         }
         spawn_blocking(move || {
             if has_logs || this.data_dir.join(LOGS).is_dir() {
