@@ -77,6 +77,7 @@ struct Shared {
     segments: Segments,
     retention: Retention,
     retention_changed_at: Nanos,
+    sync_interval: Option<Duration>,
     is_sealed: bool,
     is_learner: bool,
     next_snapshot: NextSnapshot,
@@ -217,6 +218,7 @@ impl ShardLog {
             segments: Segments::default(),
             retention,
             retention_changed_at: Nanos(0),
+            sync_interval: None,
             is_sealed: false,
             is_learner: false,
             next_snapshot: NextSnapshot::default(),
@@ -335,6 +337,16 @@ impl ShardLog {
             shared.retention_changed_at = now;
         }
         shared.retention = retention;
+    }
+
+    /// For how long an acknowledged batch may stay unsynced. With `None`, each batch is synced before its ack.
+    pub fn sync_interval(&self) -> Option<Duration> {
+        self.shared().sync_interval
+    }
+
+    /// Changes the [`Self::sync_interval`] of a log without replicas, at any time.
+    pub fn set_sync_interval(&self, interval: Option<Duration>) {
+        self.shared().sync_interval = interval;
     }
 
     /// When the retention has last changed in this process; 0 if it has not.
