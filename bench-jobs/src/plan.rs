@@ -170,6 +170,8 @@ pub(crate) struct Case {
     pub(crate) content: Content,
     /// Felix: the codec of the stream that is created.
     pub(crate) compression: Option<Codec>,
+    /// Felix: the sync interval of the stream that is created.
+    pub(crate) sync_interval_seconds: Option<u64>,
     /// Run id, which distinguishes this run's records from all others.
     pub(crate) run: u32,
     /// The pod of this process, which has its share of the publishers and subscribers.
@@ -207,6 +209,7 @@ impl Case {
         let mut spec = FullStreamSpec {
             shards: self.keyed.shards as u16,
             compression: self.compression.unwrap_or(Codec::None).into(),
+            sync_interval_seconds: self.sync_interval_seconds,
             ..self.retention.spec(self.class)
         };
         if self.pattern == Pattern::Keyed
@@ -443,6 +446,7 @@ mod tests {
             retention: Retention::default(),
             content: Content::Random,
             compression: None,
+            sync_interval_seconds: None,
             run: 7,
             place: Place::ALONE,
         }

@@ -208,17 +208,26 @@ impl FelixBenchmark {
 
 /// The stream of a run.
 #[derive(KubeSchema, Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-#[x_kube(validation = Rule::new("!has(self.like) || !(has(self.class) || has(self.shards) || has(self.compression))").message(
-    "stream.like: leave out class, shards and compression, which are copied"
+#[x_kube(validation = Rule::new("!has(self.like) || !(has(self.class) || has(self.syncInterval) || has(self.shards) || has(self.compression))").message(
+    "stream.like: leave out class, syncInterval, shards and compression, which are copied"
 ))]
+#[x_kube(validation = Rule::new("!has(self.syncInterval) || (has(self.class) && self.class == 'durable')").message(
+    "stream.syncInterval: leave it out, or write `class: durable`"
+))]
+#[serde(rename_all = "camelCase")]
 pub struct BenchmarkStreamSpec {
-    /// A FelixStream of the same namespace whose class, shards, compression, partitioner and ring are copied. Nothing is written to it.
+    /// A FelixStream of the same namespace whose class, sync interval, shards, compression, partitioner and ring are copied. Nothing
+    /// is written to it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 253))]
     pub like: Option<String>,
     /// By default that of a new FelixStream: quorum with several brokers, and otherwise durable. The sweep requests takes memory.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StreamClass>,
+    /// With this, a durable stream acknowledges records before their sync: 1s to 60s.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "crate::stream::sync_interval")]
+    pub sync_interval: Option<String>,
     /// Number of shards. 1 by default, and 12 in the sweeps open-messaging and backlog.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
@@ -226,6 +235,13 @@ pub struct BenchmarkStreamSpec {
     /// The codec. none by default. With a codec, the records are JSON events instead of random bytes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub compression: Option<Compression>,
+}
+
+impl BenchmarkStreamSpec {
+    /// The value of `syncInterval` in seconds. `None` if it is absent or invalid.
+    pub fn sync_interval_seconds(&self) -> Option<u64> {
+        Some(crate::retention::parse_age(self.sync_interval.as_deref()?)?.as_secs())
+    }
 }
 
 /// A FelixStream in the same namespace.

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kube::{CustomResource, KubeSchema};
-use schemars::{JsonSchema, Schema, SchemaGenerator};
+use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::{Deserialize, Serialize};
 
 use crate::{
@@ -130,6 +130,19 @@ const NOT_MEMORY: &str = "!has(self.class) || self.class != 'memory'";
 ).message(
     "maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both"
 ))]
+#[x_kube(validation = Rule::new("!has(self.syncInterval) || (has(self.class) && self.class == 'durable')").message(
+    "syncInterval: leave it out, or write `class: durable`"
+))]
+#[x_kube(validation = Rule::new(
+    "!has(self.syncInterval) || (!has(self.deduplicationWindow) && !(has(self.compacted) && self.compacted))"
+).message(
+    "syncInterval: leave out either it, or compacted and deduplicationWindow, which need a sync before each ack"
+))]
+#[x_kube(validation = Rule::new(
+    "has(self.syncInterval) ? has(oldSelf.syncInterval) && self.syncInterval == oldSelf.syncInterval : !has(oldSelf.syncInterval)"
+).message(
+    "syncInterval cannot change: create another FelixStream instead"
+))]
 pub struct FelixStreamSpec {
     /// The FelixCluster that holds the stream. It cannot change.
     #[x_kube(validation = Rule::new("self == oldSelf").message(
@@ -153,11 +166,17 @@ pub struct FelixStreamSpec {
     ))]
     pub stream_name: Option<String>,
     /// Durability of an acknowledged record. quorum: it is synced on two of three replicas, and the stream stays available when one
-    /// broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker. memory: it is lost when
-    /// the broker stops. By default a new stream is quorum if its cluster has several brokers, and otherwise durable. The class never
-    /// changes, also not when the cluster gets more brokers. status.class shows it.
+    /// broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker, unless there is a
+    /// syncInterval. memory: it is lost when the broker stops. By default a new stream is quorum if its cluster has several brokers,
+    /// and otherwise durable. The class never changes, also not when the cluster gets more brokers. status.class shows it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StreamClass>,
+    /// With this, a durable stream acknowledges and delivers records before their sync, so a crash can lose those of about this
+    /// time: 1s to 60s. By default each ack follows the sync. It rules out compaction, ids, conditions, transactions and holding dead
+    /// letters. It cannot change.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(schema_with = "sync_interval")]
+    pub sync_interval: Option<String>,
     /// Number of shards (partitions), among which records are divided by their keys. 1 by default. It can rise to a multiple, or
     /// to any number with partitioner kafka or class memory. A memory stream then loses its records, and needs the annotation
     /// felix.dev/discard-records-for-shards with the new number.
@@ -232,6 +251,11 @@ pub struct FelixStreamSpec {
 }
 
 impl FelixStreamSpec {
+    /// The value of `syncInterval` in seconds. `None` if it is absent or invalid.
+    pub fn sync_interval_seconds(&self) -> Option<u64> {
+        Some(parse_age(self.sync_interval.as_deref()?)?.as_secs())
+    }
+
     /// The value of `deletionRetention`. `None` if it is absent or invalid.
     pub fn max_deletion_age(&self) -> Option<Duration> {
         parse_age(self.deletion_retention.as_deref()?)
@@ -398,6 +422,10 @@ pub struct FelixStreamStatus {
     /// Class of the stream, also if spec.class is left out.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub class: Option<StreamClass>,
+    /// Present if the stream acknowledges records before their sync, which follows within this time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = 40))]
+    pub sync_interval: Option<String>,
     /// Number of shards that the stream has. While it differs from spec.shards, the condition Ready says why.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 256))]
@@ -454,6 +482,17 @@ fn eight_mebibytes() -> i64 {
 
 fn sixty_four_mebibytes() -> i64 {
     64 << 20
+}
+
+pub(crate) fn sync_interval(_: &mut SchemaGenerator) -> Schema {
+    json_schema!({
+        "type": "string",
+        "maxLength": 40,
+        "x-kubernetes-validations": [{
+            "rule": "self.matches('^([1-9]s|[1-5][0-9]s|60s|1m)$')",
+            "message": "syncInterval: write whole seconds from 1s to 60s, or leave it out for a sync before each ack",
+        }],
+    })
 }
 
 fn ring(_: &mut SchemaGenerator) -> Schema {

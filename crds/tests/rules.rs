@@ -616,6 +616,26 @@ fn what_a_stream_is_made_of_cannot_change() {
 }
 
 #[test]
+fn a_sync_interval_is_for_plain_durable_streams_and_cannot_change() {
+    let synced = with(small_stream(), "/class", json!("durable"));
+    let periodic = with(synced.clone(), "/syncInterval", json!("1s"));
+    check_update(&stream(&periodic), &stream(&periodic)).unwrap();
+    change_refused(&stream(&periodic), &stream(&synced), "syncInterval cannot change");
+    for (pointer, value, message) in [
+        ("/syncInterval", json!("2s"), "syncInterval cannot change"),
+        ("/syncInterval", Value::Null, "syncInterval cannot change"),
+        ("/syncInterval", json!("500ms"), "from 1s to 60s"),
+        ("/syncInterval", json!("61s"), "from 1s to 60s"),
+        ("/class", Value::Null, "write `class: durable`"),
+        ("/compacted", json!(true), "need a sync before each ack"),
+        ("/deduplicationWindow", json!(1), "need a sync before each ack"),
+    ] {
+        let changed = with(periodic.clone(), pointer, value);
+        change_refused(&stream(&changed), &stream(&periodic), message);
+    }
+}
+
+#[test]
 fn the_class_may_be_dropped_and_added_while_the_stream_stays_the_same() {
     let of = |class: Option<&str>, held: Option<&str>| FelixStream {
         status: Some(serde_json::from_value(json!({ "class": held })).unwrap()),

@@ -717,7 +717,9 @@ spec:
                     - lz4
                     type: string
                   like:
-                    description: A FelixStream of the same namespace whose class, shards, compression, partitioner and ring are copied. Nothing is written to it.
+                    description: |-
+                      A FelixStream of the same namespace whose class, sync interval, shards, compression, partitioner and ring are copied. Nothing
+                      is written to it.
                     maxLength: 253
                     minLength: 1
                     type: string
@@ -727,10 +729,19 @@ spec:
                     maximum: 256.0
                     minimum: 1.0
                     type: integer
+                  syncInterval:
+                    description: 'With this, a durable stream acknowledges records before their sync: 1s to 60s.'
+                    maxLength: 40
+                    type: string
+                    x-kubernetes-validations:
+                    - message: 'syncInterval: write whole seconds from 1s to 60s, or leave it out for a sync before each ack'
+                      rule: self.matches('^([1-9]s|[1-5][0-9]s|60s|1m)$')
                 type: object
                 x-kubernetes-validations:
-                - message: 'stream.like: leave out class, shards and compression, which are copied'
-                  rule: '!has(self.like) || !(has(self.class) || has(self.shards) || has(self.compression))'
+                - message: 'stream.like: leave out class, syncInterval, shards and compression, which are copied'
+                  rule: '!has(self.like) || !(has(self.class) || has(self.syncInterval) || has(self.shards) || has(self.compression))'
+                - message: 'stream.syncInterval: leave it out, or write `class: durable`'
+                  rule: '!has(self.syncInterval) || (has(self.class) && self.class == ''durable'')'
                 - message: 'stream cannot change: create another FelixBenchmark instead'
                   rule: self == oldSelf
               streamRef:

@@ -116,9 +116,9 @@ spec:
               class:
                 description: |-
                   Durability of an acknowledged record. quorum: it is synced on two of three replicas, and the stream stays available when one
-                  broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker. memory: it is lost when
-                  the broker stops. By default a new stream is quorum if its cluster has several brokers, and otherwise durable. The class never
-                  changes, also not when the cluster gets more brokers. status.class shows it.
+                  broker fails; the cluster needs 3 brokers or more. durable: it is synced to the volume of one broker, unless there is a
+                  syncInterval. memory: it is lost when the broker stops. By default a new stream is quorum if its cluster has several brokers,
+                  and otherwise durable. The class never changes, also not when the cluster gets more brokers. status.class shows it.
                 enum:
                 - memory
                 - durable
@@ -322,6 +322,16 @@ spec:
                   rule: '!self.matches(''^([.][.]?|_others|__(consumer_offsets|transaction_state|kafka_groups(_durable)?|felix_.*))$'')'
                 - message: 'streamName cannot change: create another FelixStream instead'
                   rule: self == oldSelf
+              syncInterval:
+                description: |-
+                  With this, a durable stream acknowledges and delivers records before their sync, so a crash can lose those of about this
+                  time: 1s to 60s. By default each ack follows the sync. It rules out compaction, ids, conditions, transactions and holding dead
+                  letters. It cannot change.
+                maxLength: 40
+                type: string
+                x-kubernetes-validations:
+                - message: 'syncInterval: write whole seconds from 1s to 60s, or leave it out for a sync before each ack'
+                  rule: self.matches('^([1-9]s|[1-5][0-9]s|60s|1m)$')
             required:
             - clusterRef
             type: object
@@ -346,6 +356,12 @@ spec:
               rule: '!has(self.class) || self.class != ''memory'' || !has(self.maxBytes)'
             - message: 'maxBytes: set either it, which refuses new records, or retention.bytes, which deletes old ones; only a compacted stream takes both'
               rule: '!has(self.maxBytes) || !has(self.retention) || !has(self.retention.bytes) || (has(self.compacted) && self.compacted)'
+            - message: 'syncInterval: leave it out, or write `class: durable`'
+              rule: '!has(self.syncInterval) || (has(self.class) && self.class == ''durable'')'
+            - message: 'syncInterval: leave out either it, or compacted and deduplicationWindow, which need a sync before each ack'
+              rule: '!has(self.syncInterval) || (!has(self.deduplicationWindow) && !(has(self.compacted) && self.compacted))'
+            - message: 'syncInterval cannot change: create another FelixStream instead'
+              rule: 'has(self.syncInterval) ? has(oldSelf.syncInterval) && self.syncInterval == oldSelf.syncInterval : !has(oldSelf.syncInterval)'
           status:
             default:
               observedGeneration: 0
@@ -503,6 +519,10 @@ spec:
               streamName:
                 description: Name of the stream for clients.
                 maxLength: 255
+                type: string
+              syncInterval:
+                description: Present if the stream acknowledges records before their sync, which follows within this time.
+                maxLength: 40
                 type: string
               team:
                 description: The budget of the stream's team, and what all its streams use.

@@ -64,6 +64,9 @@ impl Outcome {
         if case.idle_connections > 0 {
             object["idleConnections"] = case.idle_connections.into();
         }
+        if let Some(seconds) = case.sync_interval_seconds {
+            object["syncIntervalSeconds"] = seconds.into();
+        }
         if let Some(codec) = case.compression {
             object["compression"] = json!(codec);
             object["compressionRatio"] = self.compression_ratio.into();

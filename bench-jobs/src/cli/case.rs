@@ -25,8 +25,9 @@ const FLUSH_EVERY: u64 = 1024;
 const NOT_ON_IP_PATH: [&str; 6] = ["lost", "late", "twice", "cluster", "server_ip", "clients_network"];
 
 /// Flags for the servers that a case starts, and for the path to them.
-const NOT_WITH_ADDRESS: [&str; 16] = [
+const NOT_WITH_ADDRESS: [&str; 17] = [
     "class",
+    "sync_interval",
     "shards",
     "compression",
     "retention_mib",
@@ -43,6 +44,12 @@ const NOT_WITH_ADDRESS: [&str; 16] = [
     "packet_delay",
     "mtu",
 ];
+
+/// The broker checks the bounds.
+fn sync_interval(text: &str) -> Result<u64, &'static str> {
+    let seconds = text.strip_suffix('s').unwrap_or(text);
+    seconds.parse().map_err(|_| "write whole seconds, such as 1s")
+}
 
 /// A process of a case.
 #[derive(Clone, Debug, Args)]
@@ -90,6 +97,9 @@ pub struct CaseArgs {
     /// their uncompressed bytes.
     #[arg(long, value_enum, value_name = "CODEC", ignore_case = true)]
     pub compression: Option<Codec>,
+    /// Felix: the sync interval of a durable stream, such as 1s. Its acks then come before the sync.
+    #[arg(long, value_name = "SECONDS", value_parser = sync_interval)]
+    pub sync_interval: Option<u64>,
     /// Records per batch.
     #[arg(long, value_name = "RECORDS", default_value_t = 1, value_parser = clap::value_parser!(u64).range(1..=65536))]
     pub batch: u64,
@@ -255,6 +265,7 @@ impl CaseArgs {
             retention: self.retention,
             content: self.compression.map_or(Content::Random, |_| Content::Events),
             compression: self.compression,
+            sync_interval_seconds: self.sync_interval,
             run: rand::random(),
         }
     }
@@ -307,6 +318,9 @@ impl CaseArgs {
         }
         if self.compression.is_some() && !is_felix {
             return Err("--compression needs --target felix".into());
+        }
+        if self.sync_interval.is_some() && (!is_felix || self.class != Class::Durable) {
+            return Err("--sync-interval needs --target felix and --class durable".into());
         }
         if self.cluster == Some(Way::PassedOn) && self.copies > 1 {
             return Err("--copies needs clients that reach each leader: use --cluster direct".into());

@@ -161,6 +161,9 @@ pub struct PutOptions<'a> {
 pub struct StreamSpec {
     /// What an ack means. Cannot change.
     pub class: StreamClass,
+    /// If set, a durable stream acknowledges and delivers records before their sync, which follows within this time. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_interval_seconds: Option<u64>,
     /// Number of shards. It can only rise.
     pub shards: u32,
     /// How keys are placed. Cannot change.
@@ -204,6 +207,7 @@ impl Default for StreamSpec {
     fn default() -> Self {
         Self {
             class: StreamClass::default(),
+            sync_interval_seconds: None,
             shards: 1,
             partitioner: Partitioner::default(),
             ring_bytes: None,
@@ -328,7 +332,7 @@ pub enum Compression {
 pub enum StreamClass {
     /// The record is in the broker's memory.
     Memory,
-    /// The record is synced to the broker's disk.
+    /// The record is synced to the broker's disk, unless the stream has a sync interval.
     Durable,
     /// The record is synced to the disks of two of the shard's three replicas.
     Quorum,

@@ -320,6 +320,12 @@ fn spec(entry: &Entry, options: &RestoreOptions) -> Result<Value, Error> {
     if let Some(class) = &options.class {
         spec["class"] = json!(class);
     }
+    // A quorum stream syncs before each ack.
+    if is_quorum(&spec)
+        && let Some(fields) = spec.as_object_mut()
+    {
+        fields.remove("syncIntervalSeconds");
+    }
     Ok(spec)
 }
 
@@ -362,6 +368,20 @@ async fn fill(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stream_keeps_its_sync_interval_unless_it_becomes_a_quorum_stream() {
+        let entry = Entry {
+            spec: json!({ "class": "durable", "syncIntervalSeconds": 1 }),
+            ..Entry::default()
+        };
+        assert_eq!(spec(&entry, &RestoreOptions::default()).unwrap(), entry.spec);
+        let options = RestoreOptions {
+            class: Some(StreamClass::Quorum),
+            ..RestoreOptions::default()
+        };
+        assert_eq!(spec(&entry, &options).unwrap(), json!({ "class": "quorum" }));
+    }
 
     #[test]
     fn a_retention_for_all_streams_shortens_none() {

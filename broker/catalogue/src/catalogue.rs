@@ -315,6 +315,11 @@ impl Catalogue {
         self.check_version(put.expected_version)?;
         check_owner(put.owner)?;
         put.spec.check()?;
+        if put.spec.sync_interval_seconds.is_some() && !self.is_finalized() {
+            return Err(ChangeError::NotFinalized {
+                field: "spec.syncIntervalSeconds",
+            });
+        }
         if let Some(rules) = &put.spec.access {
             self.check_access(put.name, rules)?;
         }

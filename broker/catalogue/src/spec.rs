@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use felix_access::Rule;
-use felix_fields::{MAX_AGE_SECONDS, STREAM_FIELDS, history_warning};
+use felix_fields::{MAX_AGE_SECONDS, MAX_SYNC_INTERVAL_SECONDS, STREAM_FIELDS, history_warning};
 use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 
@@ -39,7 +39,7 @@ const DEFAULT_WINDOW_BYTES: u64 = 8 * 1024 * 1024;
 pub enum StreamClass {
     /// The record is in the broker's memory.
     Memory,
-    /// The record is synced to the broker's disk.
+    /// The record is synced to the broker's disk, unless the stream has a sync interval.
     #[default]
     Durable,
     /// The record is synced to the disks of two of the three brokers that have its shard.
@@ -188,6 +188,9 @@ pub struct StreamSpec {
     /// What an acknowledgement means. Cannot change.
     #[serde(deserialize_with = "class_or_null")]
     pub class: StreamClass,
+    /// If set, a durable stream acknowledges and delivers records before their sync, which follows within this time. Cannot change.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub sync_interval_seconds: Option<u64>,
     /// Number of ordered logs, 1 to [`MAX_SHARDS`]. It can only rise.
     pub shards: u16,
     /// How keys are placed. Cannot change.
@@ -234,6 +237,7 @@ impl Default for StreamSpec {
     fn default() -> Self {
         Self {
             class: StreamClass::default(),
+            sync_interval_seconds: None,
             shards: 1,
             partitioner: Partitioner::default(),
             ring_bytes: DEFAULT_RING_BYTES,
@@ -292,6 +296,16 @@ impl StreamSpec {
         }
     }
 
+    /// How long an acknowledged record of a durable stream may wait for its sync. `None` if the sync comes first.
+    pub fn sync_interval(&self) -> Option<Duration> {
+        self.sync_interval_seconds.map(Duration::from_secs)
+    }
+
+    /// Whether an acknowledged record survives a crash. Each feature whose promise rests on that asks here.
+    pub const fn syncs_before_ack(&self) -> bool {
+        self.class.has_logs() && self.sync_interval_seconds.is_none()
+    }
+
     /// For how long a durable or quorum stream keeps all its records.
     pub fn retention_age(&self) -> Duration {
         let retention = self.retention.unwrap_or_default();
@@ -348,10 +362,31 @@ impl StreamSpec {
             let message = format!("is {ids}, must be 1 to {MAX_DEDUPLICATION_WINDOW}, or left out");
             return invalid("spec.deduplicationWindow", message);
         }
+        self.check_sync_interval()?;
         match self.class {
             StreamClass::Memory => self.check_memory(),
             StreamClass::Durable | StreamClass::Quorum => self.check_durable(),
         }
+    }
+
+    fn check_sync_interval(&self) -> Result<(), SpecError> {
+        let Some(seconds) = self.sync_interval_seconds else {
+            return Ok(());
+        };
+        let message = if !(1..=MAX_SYNC_INTERVAL_SECONDS).contains(&seconds) {
+            &format!(
+                "is {seconds}, must be 1 to {MAX_SYNC_INTERVAL_SECONDS}; leave it out for a sync before each ack"
+            )
+        } else if self.class != StreamClass::Durable {
+            "is only for durable streams; leave it out, or name the class durable"
+        } else if self.compaction.is_some() {
+            "is not for compacted streams, in which a crash would bring back replaced values; leave it out"
+        } else if self.deduplication_window.is_some() {
+            "rules out deduplicationWindow, because a record that a crash has lost would be delivered twice; set only one of the two"
+        } else {
+            return Ok(());
+        };
+        invalid("spec.syncIntervalSeconds", message)
     }
 
     fn check_durable(&self) -> Result<(), SpecError> {
@@ -517,6 +552,29 @@ mod tests {
             ),
         ] {
             assert_eq!(refused("durable", rest), field, "{rest}");
+        }
+    }
+
+    #[test]
+    fn a_sync_interval_has_bounds_and_rules_out_what_needs_the_sync() {
+        for (class, seconds, rest, reason) in [
+            ("durable", 0, "", "must be 1 to 60"),
+            ("durable", 61, "", "must be 1 to 60"),
+            ("memory", 1, "", "name the class durable"),
+            ("quorum", 1, "", "name the class durable"),
+            ("durable", 1, r#","compaction":{}"#, "compacted"),
+            (
+                "durable",
+                60,
+                r#","deduplicationWindow":1"#,
+                "deduplicationWindow",
+            ),
+        ] {
+            let text = format!(r#"{{"class":"{class}","syncIntervalSeconds":{seconds}{rest}}}"#);
+            let spec: StreamSpec = serde_json::from_str(&text).unwrap();
+            let error = spec.check().unwrap_err();
+            assert_eq!(error.field, "spec.syncIntervalSeconds");
+            assert!(error.message.contains(reason), "{text}: {error}");
         }
     }
 

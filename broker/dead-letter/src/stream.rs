@@ -10,6 +10,9 @@ pub enum UnsuitableStream {
         "it is compacted, so it keeps only the last dead letter of each key; use a dead-letter stream that is not compacted"
     )]
     Compacted,
+    /// It acknowledges a letter before the sync.
+    #[error("it has a syncInterval, so a crash can lose dead letters; use a dead-letter stream without one")]
+    PeriodicSync,
     /// It loses records that the stream of the jobs would keep.
     #[error(
         "it is a {class} stream, which can lose what a {needed} stream keeps; use a dead-letter stream of the class {needed}"
@@ -32,6 +35,8 @@ pub fn check_stream(
     let (strength, class) = strength_and_name(letters);
     if is_compacted {
         Err(UnsuitableStream::Compacted)
+    } else if letters == StreamClass::PeriodicSync {
+        Err(UnsuitableStream::PeriodicSync)
     } else if strength < needed_strength {
         Err(UnsuitableStream::Weaker { class, needed })
     } else {
@@ -43,7 +48,7 @@ pub fn check_stream(
 fn strength_and_name(class: StreamClass) -> (u8, &'static str) {
     if class == StreamClass::Memory {
         (0, "memory")
-    } else if class == StreamClass::Durable {
+    } else if class == StreamClass::Durable || class == StreamClass::PeriodicSync {
         (1, "durable")
     } else {
         (2, "quorum")
@@ -53,6 +58,19 @@ fn strength_and_name(class: StreamClass) -> (u8, &'static str) {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_stream_with_a_sync_interval_has_jobs_but_takes_no_letters() {
+        let periodic = StreamClass::PeriodicSync;
+        for jobs in [StreamClass::Memory, periodic, StreamClass::Durable] {
+            assert_eq!(
+                check_stream(jobs, periodic, false),
+                Err(UnsuitableStream::PeriodicSync)
+            );
+        }
+        assert_eq!(check_stream(periodic, StreamClass::Durable, false), Ok(()));
+        assert!(check_stream(periodic, StreamClass::Memory, false).is_err());
+    }
 
     #[test]
     fn only_a_weaker_or_compacted_stream_is_refused() {

@@ -56,6 +56,8 @@ pub type Changes = Vec<(String, Operation)>;
 pub struct StreamFacts {
     /// `memory`, `durable` or `quorum`.
     pub class: &'static str,
+    /// The time within which it syncs, if its acks do not wait for that.
+    pub sync_interval_seconds: Option<u64>,
     /// `felix` or `kafka`.
     pub partitioner: &'static str,
     /// Whether it stores batches as their producers have compressed them.

@@ -47,6 +47,16 @@ def test_without_a_class_a_new_stream_is_durable_and_an_existing_one_is_accepted
     assert admin.create_stream("prices").stream_class == "memory"
 
 
+def test_a_sync_interval_is_whole_seconds_and_is_never_taken_by_accident(broker: Broker) -> None:
+    admin = broker.admin()
+    assert admin.create_stream("clicks", sync_interval=2).sync_interval == timedelta(seconds=2)
+    assert admin.update_stream("clicks", retention_age=3600).sync_interval == timedelta(seconds=2)
+    with pytest.raises(felix.FinalError, match="exists with sync_interval=2"):
+        admin.create_stream("clicks")
+    with pytest.raises(ValueError, match="1 to 60 whole seconds"):
+        admin.create_stream("views", sync_interval=0.5)
+
+
 def test_none_removes_a_deduplication_window(broker: Broker) -> None:
     admin = broker.admin()
     admin.create_stream("payments", deduplication_window=10)

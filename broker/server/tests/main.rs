@@ -50,6 +50,7 @@ mod slow_subscriptions;
 mod stored_groups;
 mod stored_logs_open;
 mod support;
+mod sync_interval_settings;
 mod syncs_hang_or_fail;
 mod times_in_other_units;
 mod unread_durable_subscriptions;

@@ -162,7 +162,7 @@ errors! {
     Conflict = 0x022b;
     /// The broker can no longer tell whether the key has changed since the version; read the key again.
     VersionExpired = 0x022c;
-    /// Kafka's producers may write a key to any shard of this stream, so no condition can be checked; use a stream with one shard or with `partitioner: felix`.
+    /// The stream has a `syncInterval`, or Kafka's producers may write a key to any of its shards; for conditions, use a stream without `syncInterval` that has one shard or `partitioner: felix`.
     ConditionsNotAllowed = 0x022d;
     /// The stream is not compacted, and its oldest records are gone; give the table a compacted stream.
     NotCompacted = 0x022e;

@@ -160,7 +160,7 @@ impl Throttled {
 /// The durability of a stored batch. A level that this version does not know is read as the next weaker one that it does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Reached {
-    /// In the leader's memory.
+    /// In the leader's memory. A stream with a sync interval syncs it later.
     InMemory,
     /// Synced to the leader's disk.
     Synced,

@@ -164,6 +164,8 @@ pub enum StreamClass {
     Durable,
     /// Synced by the leader and a follower.
     Quorum,
+    /// In the leader's memory, and synced to its disk soon after: a durable stream with a sync interval.
+    PeriodicSync,
     /// A class that this version does not know.
     Unlisted(u8),
 }
@@ -174,6 +176,7 @@ impl StreamClass {
             Self::Memory => 0,
             Self::Durable => 1,
             Self::Quorum => 2,
+            Self::PeriodicSync => 3,
             Self::Unlisted(number) => number,
         }
     }
@@ -183,6 +186,7 @@ impl StreamClass {
             0 => Self::Memory,
             1 => Self::Durable,
             2 => Self::Quorum,
+            3 => Self::PeriodicSync,
             other => Self::Unlisted(other),
         }
     }

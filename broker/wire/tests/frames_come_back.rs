@@ -111,6 +111,7 @@ fn session() -> impl Strategy<Value = Frame> {
         StreamClass::Memory,
         StreamClass::Durable,
         StreamClass::Quorum,
+        StreamClass::PeriodicSync,
         StreamClass::Unlisted(9),
     ]);
     prop_oneof![

@@ -23,6 +23,7 @@ const MANY_SHARDS: i32 = 12;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Settings {
     pub(super) class: StreamClass,
+    sync_interval_seconds: Option<u64>,
     shards: i32,
     compression: Option<Compression>,
     partitioner: Option<Partitioner>,
@@ -41,6 +42,7 @@ impl Settings {
         if let Some(original) = original {
             return Self {
                 class: original.class().unwrap_or(usual_class),
+                sync_interval_seconds: original.spec.sync_interval_seconds(),
                 shards: original.spec.shards,
                 compression: original.spec.compression,
                 partitioner: original.spec.partitioner,
@@ -51,6 +53,7 @@ impl Settings {
         let is_wide = matches!(sweep, Some("open-messaging" | "backlog"));
         Self {
             class: named.class.unwrap_or(usual_class),
+            sync_interval_seconds: named.sync_interval_seconds(),
             shards: named.shards.unwrap_or(if is_wide { MANY_SHARDS } else { 1 }),
             compression: named.compression,
             partitioner: None,
@@ -187,6 +190,7 @@ pub(super) fn spec(run: &ValidatedRun, sizes: Sizes) -> FelixStreamSpec {
         },
         stream_name: None,
         class: Some(settings.class),
+        sync_interval: settings.sync_interval_seconds.map(RetentionSpec::format_age),
         shards: settings.shards,
         partitioner: settings.partitioner,
         compacted: None,

@@ -41,6 +41,7 @@ pub(crate) fn stream_spec(spec: &FelixStreamSpec) -> StreamSpec {
     let deletion_seconds = spec.max_deletion_age().map(|age| age.as_secs());
     StreamSpec {
         class: spec.class.map_or(StreamClass::Durable, class),
+        sync_interval_seconds: spec.sync_interval_seconds(),
         shards: spec.shards.unsigned_abs(),
         partitioner: match spec.partitioner {
             None | Some(crds::Partitioner::Felix) => Partitioner::Felix,

@@ -90,6 +90,11 @@ fn fixed_differences(stream: &FelixStream, wanted: &StreamSpec, held: &StreamSpe
     let fields = [
         ("class", held.class != wanted.class, json!(held.class)),
         (
+            "syncInterval",
+            held.sync_interval_seconds != wanted.sync_interval_seconds,
+            json!(held.sync_interval_seconds.map(exact_age)),
+        ),
+        (
             "partitioner",
             held.partitioner != wanted.partitioner,
             json!(held.partitioner),

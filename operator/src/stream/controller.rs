@@ -493,6 +493,7 @@ fn ready(
         incarnation: held.incarnation,
         losses: held.losses,
         is_restored: held.restored_at.is_some(),
+        sync_interval: held.spec.sync_interval_seconds,
         retention_age: (held.spec.class != StreamClass::Memory).then(|| held.spec.retention_age()),
         default_retention_bytes: held.default_retention_bytes,
         default_max_bytes: held.default_max_bytes,

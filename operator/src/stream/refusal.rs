@@ -2,7 +2,7 @@
 
 use felix_admin::{ErrorBody, StreamSpec};
 use felix_crds::FelixStream;
-use felix_fields::Field;
+use felix_fields::{Field, Kind, exact_age};
 use serde_json::json;
 
 use super::{
@@ -45,7 +45,10 @@ pub(super) fn cannot_change(stream: &FelixStream, refusal: &ErrorBody, held: &St
     let field = known
         .map_or(path, |field| field.resource_path)
         .trim_start_matches("spec.");
-    let value = known.map(|field| field.read(&json!(held))).unwrap_or_default();
+    let mut value = known.map(|field| field.read(&json!(held))).unwrap_or_default();
+    if known.is_some_and(|field| field.kind == Kind::Seconds) {
+        value = json!(value.as_u64().map(exact_age));
+    }
     let delete = if stream.team().is_some() {
         format!(
             "first replace this FelixStream by one with {field}: {value} and deletionPolicy: Delete, and delete that once it is ready"

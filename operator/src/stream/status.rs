@@ -42,6 +42,8 @@ pub(crate) enum Outcome {
         losses: Option<u64>,
         /// Whether this incarnation was restored from a backup.
         is_restored: bool,
+        /// Its sync interval in seconds.
+        sync_interval: Option<u64>,
         /// For how many seconds it keeps records, unless it is a memory stream.
         retention_age: Option<u64>,
         /// The cluster's default, if that applies in place of `spec.retention.bytes`.
@@ -238,6 +240,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         class,
         shards,
         losses,
+        sync_interval,
         retention_age,
         default_retention_bytes,
         default_max_bytes,
@@ -253,6 +256,7 @@ pub(crate) fn next_status(stream: &FelixStream, outcome: &Outcome, now: &str) ->
         status.class = convert::class_in_status(class);
         status.shards = (*shards).try_into().ok();
         status.incarnation = Some(incarnation.clone());
+        status.sync_interval = sync_interval.map(RetentionSpec::format_age);
         status.retention_age = retention_age.map(RetentionSpec::format_age);
         status.default_retention_bytes = default_retention_bytes.and_then(|bytes| bytes.try_into().ok());
         status.default_max_bytes = default_max_bytes.and_then(|bytes| bytes.try_into().ok());
@@ -339,6 +343,7 @@ mod tests {
             waiting: None,
             losses: None,
             is_restored: false,
+            sync_interval: None,
             retention_age: None,
             default_retention_bytes: None,
             default_max_bytes: None,

@@ -12,6 +12,7 @@ mod old_brokers;
 mod partitioner;
 mod recovery;
 mod several_brokers;
+mod sync_interval;
 mod teams;
 mod waiting;
 

@@ -34,6 +34,8 @@ pub enum Scope {
     WithLog,
     /// Compacted streams.
     Compacted,
+    /// Durable streams that have a sync interval.
+    PeriodicSync,
 }
 
 /// The kind of a field's values.

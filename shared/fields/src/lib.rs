@@ -15,4 +15,4 @@ pub use benchmark::{benchmark_stream, is_benchmark_stream};
 pub use charge::{log_charge, state_allowance};
 pub use field::{Field, Kind, Scope};
 pub use release::Release;
-pub use stream::{MAX_AGE_SECONDS, STREAM_FIELDS};
+pub use stream::{MAX_AGE_SECONDS, MAX_SYNC_INTERVAL_SECONDS, STREAM_FIELDS};

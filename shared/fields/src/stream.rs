@@ -5,9 +5,17 @@ use crate::{Field, Kind, Scope};
 /// Longest retention in seconds: a hundred leap years.
 pub const MAX_AGE_SECONDS: u64 = 36_600 * 24 * 60 * 60;
 
+/// Longest sync interval in seconds. A longer one gains nothing, and is more likely a mistaken unit than intended.
+pub const MAX_SYNC_INTERVAL_SECONDS: u64 = 60;
+
 /// Every field of a stream's spec, in the order in which messages list them.
 pub const STREAM_FIELDS: &[Field] = &[
     Field::new("spec.class", Kind::Name).flag("--class").immutable(),
+    Field::new("spec.syncIntervalSeconds", Kind::Seconds)
+        .in_resource("spec.syncInterval")
+        .flag("--sync-interval")
+        .only(Scope::PeriodicSync)
+        .immutable(),
     Field::new("spec.shards", Kind::Number).flag("--shards"),
     Field::new("spec.partitioner", Kind::Word { default: "felix" })
         .flag("--partitioner")

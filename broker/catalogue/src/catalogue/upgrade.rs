@@ -95,7 +95,7 @@ mod tests {
     use serde_json::{Value, json};
 
     use super::*;
-    use crate::Contact;
+    use crate::{ChangeError, Contact, PutOutcome, PutStream};
 
     const BOOT_ID: u64 = 70;
 
@@ -214,5 +214,25 @@ mod tests {
         assert_eq!(levels(&catalogue), json!([15, true, 8, null]));
         catalogue.bootstrap(7, 1, contact(1));
         assert_eq!(levels(&catalogue), json!([4, true, 8, 8]));
+    }
+
+    #[test]
+    fn a_sync_interval_waits_for_the_upgrade() {
+        let field = "spec.syncIntervalSeconds";
+        for (release, expected) in [
+            (Release::PREVIOUS, Err(ChangeError::NotFinalized { field })),
+            (Release::CURRENT, Ok(PutOutcome::Created)),
+        ] {
+            let spec = serde_json::from_value(json!({"syncIntervalSeconds": 1})).unwrap();
+            let outcome = Catalogue::with_formats("c", release).put_stream(PutStream {
+                name: "clicks",
+                owner: "o",
+                expected_version: None,
+                spec,
+                incarnation: "1",
+                now_ms: 0,
+            });
+            assert_eq!(outcome, expected);
+        }
     }
 }

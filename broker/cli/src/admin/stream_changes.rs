@@ -168,6 +168,10 @@ pub(crate) async fn report_created(
     };
     let mut json = json!({ "stream": name, "created": is_new, "class": spec.class, "shards": spec.shards });
     let mut class = crate::json::text(&json["class"]).to_owned();
+    if let Some(seconds) = spec.sync_interval_seconds {
+        json["syncIntervalSeconds"] = json!(seconds);
+        class = format!("{class}, synced up to {seconds}s after the ack");
+    }
     if spec.compaction.is_some() {
         json["compacted"] = json!(true);
         class += ", compacted";

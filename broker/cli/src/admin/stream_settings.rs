@@ -17,12 +17,16 @@ pub(super) fn render(stream: &Stream) -> String {
         Scope::Memory => spec.class == StreamClass::Memory,
         Scope::WithLog => spec.class != StreamClass::Memory,
         Scope::Compacted => spec.compaction.is_some(),
+        Scope::PeriodicSync => spec.sync_interval_seconds.is_some(),
     });
     let mut rows = Vec::from_iter(fields.filter_map(|field| row(field, &in_force)));
     if stream.spec.keeps_unfinished()
         && let Some(age) = rows.iter_mut().find(|row| row[0] == "retention-age")
     {
         age[1] += ", and longer for unfinished records";
+    }
+    if let Some(interval) = rows.iter_mut().find(|row| row[0] == "sync-interval") {
+        interval[1] += ", so an ack comes before the sync";
     }
     table::render(&["SETTING", "VALUE"], rows.into_iter())
 }
@@ -61,7 +65,10 @@ mod tests {
         );
         let spec = json!({"class": "quorum", "compaction": {}, "team": "shop"});
         let compacted = rows(json!({"spec": spec, "defaultRetentionBytes": 1 << 30}));
-        let names = memory.iter().chain(&compacted).map(|row| row.split(' ').next());
+        let periodic = rows(json!({"spec": {"class": "durable", "syncIntervalSeconds": 1}}));
+        assert_eq!(periodic[1], "sync-interval 1s, so an ack comes before the sync");
+        let all = memory.iter().chain(&compacted).chain(&periodic);
+        let names = all.map(|row| row.split(' ').next());
         assert_eq!(BTreeSet::from_iter(names).len(), STREAM_FIELDS.len());
         let [memory, compacted] = [memory.join(", "), compacted.join(", ")];
         assert!(

@@ -181,9 +181,10 @@ fn committed(subscriptions: &[Subscription], shard: usize) -> String {
 
 fn stream_row(stream: &Stream, shards: &[Shard], now: Timestamp) -> Vec<String> {
     let compacted = stream.spec.compaction.map_or("", |_| ",compacted");
+    let periodic = stream.spec.sync_interval_seconds.map_or("", |_| ",periodic-sync");
     let mut row = vec![
         stream.name.clone(),
-        cell(&json!(stream.spec.class)) + compacted,
+        cell(&json!(stream.spec.class)) + compacted + periodic,
         stream.spec.shards.to_string(),
     ];
     if shards.is_empty() {

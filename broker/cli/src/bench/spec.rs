@@ -42,6 +42,7 @@ pub(super) fn like(model: StreamSpec, room: Room) -> Result<StreamSpec, Failure>
     let ring_bytes = (for_rings / shards).min(model.ring_bytes.unwrap_or(RING_BYTES));
     let mut spec = StreamSpec {
         class: model.class,
+        sync_interval_seconds: model.sync_interval_seconds,
         shards: model.shards,
         partitioner: model.partitioner,
         compression: model.compression,

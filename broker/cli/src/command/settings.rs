@@ -5,7 +5,7 @@ use clap::{
     builder::{PossibleValue, TypedValueParser},
 };
 use felix_admin::{Compaction, Compression, Partitioner, Retention, SlowSubscriber, StreamClass, StreamSpec};
-use felix_fields::{Kind, MAX_AGE_SECONDS, STREAM_FIELDS};
+use felix_fields::{Kind, MAX_AGE_SECONDS, STREAM_FIELDS, Scope};
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 
@@ -21,6 +21,9 @@ pub(crate) struct Settings {
     /// Where records are stored: memory keeps them in memory until the broker stops, durable on one broker's disk, and quorum replicates them to three brokers [default: quorum in a cluster, and durable on a single broker]
     #[arg(long, ignore_case = true, value_parser = class())]
     class: Option<StreamClass>,
+    /// Let a durable stream acknowledge and deliver records before their sync. A crash can then lose those of about this time, 1s to 60s [default: a sync before each ack]
+    #[arg(long, value_name = "DURATION", value_parser = values::sync_interval)]
+    sync_interval: Option<u64>,
     /// Number of shards. Records with the same key go to the same shard. The number can rise later, but not fall
     #[arg(long, alias = "partitions", default_value_t = 1, value_name = "NUMBER", value_parser = values::shards)]
     shards: u32,
@@ -79,6 +82,7 @@ impl Settings {
     pub(crate) fn spec(&self) -> StreamSpec {
         let mut spec = StreamSpec {
             class: self.class.clone().unwrap_or_default(),
+            sync_interval_seconds: self.sync_interval,
             shards: self.shards,
             partitioner: self.partitioner.clone().unwrap_or_default(),
             ring_bytes: self.ring_bytes,
@@ -125,14 +129,19 @@ impl Settings {
             let Some(flag) = field.flag else { continue };
             let wanted = self.value_of(flag);
             let found = field.read(&in_force);
-            if wanted.is_null() || wanted == found {
+            // A missing --sync-interval asks for a sync before each ack.
+            let takes_any = wanted.is_null() && field.scope != Scope::PeriodicSync;
+            if takes_any || wanted == found {
                 continue;
             }
             if !field.can_change {
-                let with = if found == false { "without" } else { "with" };
+                let held = if found == false || found.is_null() {
+                    format!("without {flag}")
+                } else {
+                    format!("with {}", argument(flag, field.kind, &found))
+                };
                 return Err(Failure::permanent(format!(
-                    "the stream {name} exists {with} {}, which cannot change; choose another name",
-                    argument(flag, field.kind, &found)
+                    "the stream {name} exists {held}, which cannot change; choose another name"
                 )));
             }
             differing.push(argument(flag, field.kind, &wanted));
@@ -233,6 +242,20 @@ mod tests {
         let message = refused.unwrap_err().message;
         let remedy = format!("run `{}`", flags(|field| field.can_change));
         assert!(message.ends_with(&remedy), "{message}");
+    }
+
+    #[test]
+    fn a_stream_that_syncs_otherwise_is_not_taken_for_the_wanted_one() {
+        let synced: Settings = parse("--class durable");
+        let periodic: Settings = parse("--class durable --sync-interval 1s");
+        for (wanted, existing, expected) in [
+            (&synced, &periodic, "exists with --sync-interval 1s,"),
+            (&periodic, &synced, "exists without --sync-interval,"),
+        ] {
+            let refused = wanted.check_existing("a", &existing.spec(), str::to_owned);
+            let message = refused.unwrap_err().message;
+            assert!(message.contains(expected), "{message}");
+        }
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 pub(crate) use felix_fields::exact_age;
-use felix_fields::{Kind, MAX_AGE_SECONDS};
+use felix_fields::{Kind, MAX_AGE_SECONDS, MAX_SYNC_INTERVAL_SECONDS};
 use felix_wire::{StreamName, SubscriptionName};
 use jiff::{Span, SpanRelativeTo, Timestamp};
 use serde_json::Value;
@@ -82,6 +82,16 @@ pub(crate) fn seconds(text: &str) -> Result<u64, &'static str> {
         Err(_) => {
             Err("write a duration above 0 with its unit, such as 36h or 365d, or forever; m means minutes")
         }
+    }
+}
+
+/// A fraction of a second is refused, and not rounded.
+pub(crate) fn sync_interval(text: &str) -> Result<u64, &'static str> {
+    match duration(text) {
+        Ok(interval) if interval.subsec_nanos() == 0 && interval.as_secs() <= MAX_SYNC_INTERVAL_SECONDS => {
+            Ok(interval.as_secs())
+        }
+        Ok(_) | Err(_) => Err("write whole seconds from 1s to 60s"),
     }
 }
 

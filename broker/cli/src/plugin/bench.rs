@@ -71,7 +71,7 @@ async fn stream_settings(kubectl: &Kubectl, flags: &Bench) -> Result<Value, Fail
     };
     let model = kubectl.get(&[STREAMS, name]).await?;
     // The status has what the brokers have chosen for a spec that leaves it open.
-    let fields = ["class", "shards", "compression"]
+    let fields = ["class", "syncInterval", "shards", "compression"]
         .into_iter()
         .filter_map(|field| {
             let value = model["status"].get(field).or_else(|| model["spec"].get(field))?;

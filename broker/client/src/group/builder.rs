@@ -190,8 +190,8 @@ impl GroupBuilder {
     /// Publishes a record that has failed `max_attempts` times to `stream`, and then acknowledges it. Without this, a failing
     /// record is redelivered for ever. Give all members of a group the same setting.
     ///
-    /// `stream` must not be compacted, nor have a weaker class than the group's stream. Otherwise the member fails to open. If it becomes
-    /// such a stream later, failed records stay in the group.
+    /// `stream` must not be compacted, have a sync interval, or have a weaker class than the group's stream. Otherwise the member fails to
+    /// open. If it becomes such a stream later, failed records stay in the group.
     ///
     /// The dead letter has the record's key, value, timestamp and headers. Its header `felix.dead-letter` adds a line of JSON with
     /// `stream`, `shard`, `incarnation`, `offset`, `group`, `attempts`, `reason`, and the time `failed_at`.

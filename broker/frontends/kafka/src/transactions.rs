@@ -7,7 +7,7 @@ pub(super) mod awaited_offsets;
 
 use felix_access::Right;
 use felix_broker_service::access::Action;
-use felix_catalogue::{Catalogue, StreamClass};
+use felix_catalogue::Catalogue;
 use felix_kafka_protocol::{
     ApiKey, ErrorCode, Refusal,
     messages::{
@@ -197,10 +197,10 @@ fn check_topic(client: &Client, catalogue: &Catalogue, topic: &str) -> Result<i3
         .streams()
         .get(topic)
         .ok_or(ErrorCode::UnknownTopicOrPartition)?;
-    if entry.spec.class == StreamClass::Memory {
+    if !entry.spec.syncs_before_ack() {
         let id = &client.id;
         let message = format_args!(
-            "a transaction of the Kafka client {id} cannot write to the memory stream {name}; use a durable or quorum stream, or remove transactional.id"
+            "a transaction of the Kafka client {id} cannot write to {name}, which does not sync before an ack; use a durable stream without syncInterval or a quorum stream, or remove transactional.id"
         );
         client.context.warn("transactions", message);
         return Err(ErrorCode::PolicyViolation);

@@ -8,6 +8,7 @@ use crate::messages::describe_configs::{Config, Source};
 const DAY: u64 = 86_400;
 const QUORUM: StreamFacts = StreamFacts {
     class: "quorum",
+    sync_interval_seconds: None,
     partitioner: "kafka",
     has_compression: true,
     replicas_per_ack: 2,
@@ -424,6 +425,21 @@ fn a_longer_history_in_the_spec_keeps_the_lag() {
     topic.cleanup.age_seconds = Some(14 * DAY);
     let lowered = change(&stored(&topic), RETENTION_MS, Operation::Set("60000".to_owned())).unwrap();
     assert_eq!(lowered.cleanup.age_seconds, Some(90_000));
+}
+
+#[test]
+fn a_sync_interval_is_described_as_flush_ms() {
+    let facts = StreamFacts {
+        class: "durable",
+        sync_interval_seconds: Some(2),
+        ..QUORUM
+    };
+    let described = TopicSettings::default().describe(&facts);
+    let of_flush = described
+        .iter()
+        .filter(|config| config.name.starts_with("flush."));
+    let values = Vec::from_iter(of_flush.map(|config| config.value.as_str()));
+    assert_eq!(values, ["9223372036854775807", "2000"]);
 }
 
 #[test]

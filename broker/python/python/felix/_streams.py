@@ -52,6 +52,8 @@ class StreamSettings(StreamChanges, total=False):
 
     stream_class: StreamClass
     """Unless it is given, a new stream is quorum in a cluster and durable on a single broker."""
+    sync_interval: Seconds | None
+    """1 to 60 seconds. A durable stream then acknowledges records before their sync, so a crash can lose those of about that time."""
     partitioner: Partitioner
     compacted: bool
     team: str
@@ -89,6 +91,8 @@ class Stream:
     """The size at which a shard refuses records. It deletes nothing."""
     team: str | None = None
     """The team whose budget the stream is charged to."""
+    sync_interval: timedelta | None = None
+    """How long an acknowledged record of a durable stream may wait for its sync. None if the sync comes first."""
 
 
 @dataclass(frozen=True, slots=True)
@@ -147,6 +151,13 @@ def _whole_seconds(name: str, value: object) -> int:
     return math.ceil(seconds)
 
 
+def _sync_interval(name: str, value: object) -> int:
+    seconds = check.seconds(name, value)
+    if seconds not in range(1, 61):
+        raise ValueError(f"{name} must be 1 to 60 whole seconds, not {value!r}; leave it out for a sync before each ack")
+    return int(seconds)
+
+
 def _text(name: str, value: object) -> str:
     if not isinstance(value, str):
         raise TypeError(f"{name} must be a str, not {type(value).__name__}")
@@ -193,6 +204,7 @@ class _Switch(_Field):
 
 _FIELDS = {
     "stream_class": _Field("class", _one_of("memory", "durable", "quorum")),
+    "sync_interval": _Field("syncIntervalSeconds", _sync_interval),
     "shards": _Field("shards", default=1),
     "partitioner": _Field("partitioner", _one_of("felix", "kafka"), "felix"),
     "deletion_retention": _Field("compaction.deletionRetentionSeconds", _whole_seconds, FOREVER_SECONDS),
@@ -267,8 +279,8 @@ def _in_force(found: Json) -> Json:
 
 
 def check_existing(existing: Json, settings: Json) -> None:
-    """Raises unless a stream that was to be created has the given settings. The shards always count."""
-    wanted = {"shards": 1} | {name: value for name, value in settings.items() if value is not None}
+    """Raises unless a stream that was to be created has the given settings. The shards and the sync interval always count."""
+    wanted = {"shards": 1, "sync_interval": None} | {name: value for name, value in settings.items() if value is not None}
     in_force = _in_force(existing)
     other = {name: in_force[name] for name, value in wanted.items() if in_force[name] != value}
     # A program that creates its stream at each start must go on working after a growth.
@@ -308,7 +320,7 @@ def stream(found: Json) -> Stream:
     fields = _in_force(found)
     if fields["deletion_retention"] == FOREVER_SECONDS:
         fields["deletion_retention"] = None
-    for name in _AGES:
+    for name in (*_AGES, "sync_interval"):
         fields[name] = fields[name] and timedelta(seconds=fields[name])
     return Stream(found["name"], **fields)
 

@@ -300,13 +300,16 @@ async fn a_batch_with_the_sequence_of_an_aborted_one_ends_its_transaction_at_onc
 }
 
 #[tokio::test]
-async fn no_partition_is_added_beside_a_missing_one_or_a_memory_stream() {
+async fn no_partition_is_added_beside_a_missing_one_or_one_that_is_not_synced() {
     let (broker, mut producer, _) = broker_with_producer().await;
     put_spec(&broker, "fast", json!({})).await;
+    let periodic = json!({"class": "durable", "syncIntervalSeconds": 1});
+    put_spec(&broker, "periodic", periodic).await;
     let errors = [
         ResponseError::OperationNotAttempted,
         ResponseError::UnknownTopicOrPartition,
         ResponseError::UnknownTopicOrPartition,
+        ResponseError::PolicyViolation,
         ResponseError::PolicyViolation,
         ResponseError::InvalidTopicException,
     ];
@@ -315,10 +318,11 @@ async fn no_partition_is_added_beside_a_missing_one_or_a_memory_stream() {
         (STREAM, 1),
         ("missing", 0),
         ("fast", 0),
+        ("periodic", 0),
         ("__kafka_groups_durable", 0),
     ];
     assert_eq!(producer.add_all(&partitions).await, errors.map(Some));
-    for topic in [STREAM, "fast"] {
+    for topic in [STREAM, "fast", "periodic"] {
         producer.member.kafka.topic = topic;
         producer.sequence = 0;
         assert_eq!(producer.produce(0..1).await, Err(ResponseError::InvalidTxnState));

@@ -133,6 +133,7 @@ impl ShardSlot {
         slot.memory.register(Arc::<Self>::downgrade(&slot));
         slot.set_rate_limit(spec);
         slot.size_limit.store(SizeLimit::of(spec).map(Arc::new));
+        log.set_sync_interval(spec.sync_interval());
         volume.open(&log);
         (slot, log)
     }

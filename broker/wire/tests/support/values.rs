@@ -129,6 +129,7 @@ fn session(frame: &Frame) -> Value {
                 StreamClass::Memory => 0,
                 StreamClass::Durable => 1,
                 StreamClass::Quorum => 2,
+                StreamClass::PeriodicSync => 3,
                 StreamClass::Unlisted(number) => number,
                 other => panic!("{other:?} has no number here"),
             },

@@ -105,10 +105,10 @@ async fn check_dead_letter_topic(client: &Client, topic: &StreamName) -> Result<
     try_catch_up(client).await;
     let catalogue = client.broker.catalogue().current();
     let spec = catalogue.streams().get(topic.as_str()).map(|entry| &entry.spec);
-    let keeps_all = spec.is_some_and(|spec| spec.class.has_logs() && spec.compaction.is_none());
+    let keeps_all = spec.is_some_and(|spec| spec.syncs_before_ack() && spec.compaction.is_none());
     if !keeps_all || !client.session.may(topic, Action::Metadata) {
         let message = format!(
-            "errors.deadletterqueue.topic.name: {topic} has to be a durable or quorum stream that is not compacted; create it first"
+            "errors.deadletterqueue.topic.name: {topic} has to be a durable or quorum stream that is not compacted and has no syncInterval; create it first"
         );
         return Err(Refusal::new(ErrorCode::InvalidConfig, message));
     }

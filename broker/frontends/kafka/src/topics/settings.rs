@@ -82,6 +82,7 @@ pub(crate) fn facts(client: &Client, spec: &StreamSpec, default_retention_bytes:
     let max_message_bytes = client.context.max_message_bytes(spec);
     StreamFacts {
         class,
+        sync_interval_seconds: spec.sync_interval_seconds,
         partitioner: match spec.partitioner {
             Partitioner::Felix => "felix",
             Partitioner::Kafka => "kafka",

@@ -150,6 +150,7 @@ fn change_settings(body: &mut Reader, version: i16) {
     };
     let facts = StreamFacts {
         class: "durable",
+        sync_interval_seconds: None,
         partitioner: "kafka",
         has_compression: true,
         replicas_per_ack: 1,

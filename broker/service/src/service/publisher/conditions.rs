@@ -2,7 +2,7 @@
 
 use std::{sync::atomic::Ordering::Relaxed, time::Duration};
 
-use felix_wire::{ErrorCode, IncomingBatch, Offset, Refusal};
+use felix_wire::{ErrorCode, IncomingBatch, Offset, Refusal, StreamClass};
 use tokio::time::{Instant, timeout_at};
 
 use super::ShardPublisher;
@@ -34,8 +34,8 @@ impl ShardPublisher {
         self.context.metrics.conditions.inc();
         let allowed = session.check(self.stream.name(), Action::Subscribe);
         allowed.map_err(|_| Refusal::CONDITION_FORBIDDEN)?;
-        // This shard knows nothing of the key's records in the others.
-        if self.stream.has_kafka_partitioner() {
+        // This shard knows nothing of the key's records in the others. Without the sync, a crash would let a second writer win too.
+        if self.stream.has_kafka_partitioner() || self.stream.class() == StreamClass::PeriodicSync {
             return Err(ErrorCode::ConditionsNotAllowed.into());
         }
         Ok(())

@@ -79,13 +79,6 @@ pub(super) enum Logs<'a> {
 }
 
 impl Logs<'_> {
-    const fn reached(self) -> Reached {
-        match self {
-            Self::InMemory => Reached::InMemory,
-            Self::On(..) => Reached::Synced,
-        }
-    }
-
     fn open_slot(self, config: ShardConfig, spec: &StreamSpec, memory: ShardMemory) -> Arc<ShardSlot> {
         let Self::On(volume, credit_signals) = self else {
             let slot = ShardSlot::in_memory(config, memory);
@@ -134,10 +127,12 @@ impl Stream {
         self.incarnation
     }
 
-    /// Where it keeps its records.
+    /// Where it keeps its records, and what an ack means.
     pub fn class(&self) -> StreamClass {
-        match self.spec.load().class {
+        let spec = self.spec.load();
+        match spec.class {
             felix_catalogue::StreamClass::Memory => StreamClass::Memory,
+            felix_catalogue::StreamClass::Durable if !spec.syncs_before_ack() => StreamClass::PeriodicSync,
             felix_catalogue::StreamClass::Durable => StreamClass::Durable,
             felix_catalogue::StreamClass::Quorum => StreamClass::Quorum,
         }
@@ -368,7 +363,11 @@ impl Stream {
                     incarnation: self.incarnation_of(wanted.incarnation_version),
                     shard: ShardId(number),
                     term: Term(u64::from(wanted.term)),
-                    reached: logs.reached(),
+                    reached: if entry.spec.syncs_before_ack() {
+                        Reached::Synced
+                    } else {
+                        Reached::InMemory
+                    },
                     ring_bytes: entry.spec.ring_bytes,
                     limits: limits(&entry.spec),
                 };
