@@ -16,7 +16,7 @@ const MAGIC: &[u8] = b"FLXN\x01\0\0\0";
 /// Maximum number of bytes that are read from the file. It is enough for a million logs.
 const MAX_BYTES: u64 = 64 << 20;
 
-/// The persistent Raft state of a replica. A log without replicas uses only `synced_to`.
+/// The persistent Raft state of a replica. A log without replicas uses only `synced_to`, and `vote` for two marks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct HardState {
     /// The id of the replica that the log belongs to, or 0.
@@ -37,6 +37,8 @@ impl HardState {
     pub const LOST: u64 = u64::MAX;
     /// This value of `vote` means that the journal has lost entries since the log was last opened.
     pub(crate) const END_LOST: u64 = u64::MAX;
+    /// This value of `vote` means that the log may have acknowledged batches that are not synced.
+    pub(crate) const ACKS_EARLY: u64 = u64::MAX - 1;
 
     /// Whether the volume has lost hard states, so that the log's replica id, term and vote are unknown.
     pub const fn is_invalidated(&self) -> bool {
@@ -46,6 +48,11 @@ impl HardState {
     /// Whether the log may have acknowledged more than its files show.
     pub(crate) const fn is_end_lost(&self) -> bool {
         self.vote == Self::END_LOST
+    }
+
+    /// Whether it has the mark [`Self::ACKS_EARLY`].
+    pub(crate) const fn acks_early(&self) -> bool {
+        self.replica == 0 && self.vote == Self::ACKS_EARLY
     }
 }
 

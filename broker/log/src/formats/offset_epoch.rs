@@ -20,6 +20,15 @@ pub const OFFSET_JUMP: u64 = 1 << 32;
 /// stand among the first offsets of one.
 pub const MIN_OFFSET_JUMP: u64 = OFFSET_JUMP / 2;
 
+/// After a crash, a log that has acknowledged batches before their sync continues at a multiple of this. So its name tells the next
+/// segment from one that follows damage.
+pub(crate) const CRASH_JUMP_UNIT: u64 = 10_000_000_000;
+
+/// Whether the offsets that a log without replicas lacks before `offset` were skipped after such a crash.
+pub(crate) const fn is_end_of_crash_jump(offset: Offset) -> bool {
+    offset.0.is_multiple_of(CRASH_JUMP_UNIT)
+}
+
 /// Whether these offsets are so many that they count as an offset jump if they have no record.
 pub const fn is_offset_jump(from: Offset, to: Offset) -> bool {
     from.distance_to(to) >= MIN_OFFSET_JUMP

@@ -10,7 +10,8 @@ pub trait LogListener: Send + Sync {
     fn replay(&self, replayed: Replayed<'_>);
     /// Recovery is done. The log accepts batches from `end` on, and everything before `end` is synced.
     fn opened(&self, end: End);
-    /// The log is synced up to `offset`.
+    /// The log is synced up to `offset`. With a [sync interval](crate::ShardLog::sync_interval), the batches may only be released for their
+    /// acks, and `offset` may be lower than one that an append has returned.
     fn synced_to(&self, offset: Offset);
     /// The log could not be opened, or accepts no more batches. Batches that were not yet synced may or may not be stored.
     fn failed(&self);

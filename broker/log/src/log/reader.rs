@@ -1,4 +1,4 @@
-//! Reads the synced batches of a log, by offset, log index or time. Every function here blocks, unless it says otherwise.
+//! Reads the synced and the released batches of a log, by offset, log index or time. Every function here blocks, unless it says otherwise.
 
 mod by_index;
 mod conversion;
@@ -11,7 +11,7 @@ use crate::{
     formats::{
         frame::Location,
         hints::Hint,
-        offset_epoch::{is_offset_jump, lost_between},
+        offset_epoch::{is_end_of_crash_jump, is_offset_jump, lost_between, start_of_offset_epoch},
     },
     log::{
         segments::{SegmentRange, Segments},
@@ -74,6 +74,9 @@ impl Reader {
 
     /// Reads from the offset `from` on: at most `bytes`, but at least one batch.
     pub fn read(&mut self, from: Offset, bytes: usize) -> io::Result<Read> {
+        if let Some(batches) = self.read_released(from, bytes) {
+            return Ok(Read::Batches(batches));
+        }
         let mut missing_to = from;
         let known = self.known_before(from);
         if let Some(span) = self.log.segments(|segments| segments.find(from, known)) {
@@ -108,6 +111,20 @@ impl Reader {
                 Lost::AtMost(from.distance_to(to))
             },
         }))
+    }
+
+    /// Like [`Self::read`], if the batch at `from` was acknowledged and is not yet synced.
+    fn read_released(&self, from: Offset, bytes: usize) -> Option<Vec<Batch>> {
+        let mut sum = 0;
+        self.log.read_released(from, |batch| {
+            let limit = if sum == 0 {
+                self.conversion.max_first_batch.unwrap_or(usize::MAX)
+            } else {
+                bytes
+            };
+            sum += self.conversion.bytes_of(batch.len(), &batch.header());
+            sum <= limit
+        })
     }
 
     /// The nearest location before `from` that this reader or a recent one has found.
@@ -216,17 +233,14 @@ impl Reader {
     /// The offset after the last batch that is known to be older than `time`. A reader that starts there gets a gap for all
     /// missing records that might be of that time or later.
     pub fn find_time(&mut self, time: Nanos) -> io::Result<Offset> {
-        let (end, bases) = self
+        let bases = self.log.segments(Segments::indexed_offsets);
+        let (end, last_time) = self.log.readable_end();
+        let ends_in_damage = self
             .log
-            .segments(|segments| (segments.end(), segments.indexed_offsets()));
-        let ends_in_damage = self.log.segments(|segments| {
-            segments
-                .damaged()
-                .last()
-                .is_some_and(|last| last.end == end.offset)
-        });
-        if Nanos(0) < end.time && end.time < time && !ends_in_damage {
-            return Ok(end.offset);
+            .segments(|segments| segments.damaged().last().is_some_and(|last| last.end == end));
+        let follows_crash = is_end_of_crash_jump(end) && end != start_of_offset_epoch(end);
+        if Nanos(0) < last_time && last_time < time && !ends_in_damage && !follows_crash {
+            return Ok(end);
         }
         let mut found = Offset::ZERO;
         let mut candidates = &bases[..];
@@ -239,9 +253,9 @@ impl Reader {
             }
         }
         let mut from = found;
-        while from < end.offset {
+        while from < end {
             match self.read(from, SEARCHED_AT_ONCE)? {
-                Read::Gap(gap) => from = gap.to.unwrap_or(end.offset),
+                Read::Gap(gap) => from = gap.to.unwrap_or(end),
                 Read::Batches(batches) => {
                     for batch in batches {
                         if batch.append_time() >= time {

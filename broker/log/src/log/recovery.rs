@@ -1,4 +1,4 @@
-//! Opens the log of a shard. A clean stop leaves no mark, so every opening is a crash recovery.
+//! Opens the log of a shard. Every opening is a crash recovery, also after a clean stop.
 
 mod beginning;
 mod earlier_jumps;
@@ -20,6 +20,7 @@ use crate::{
     formats::{
         frame::{Location, SegmentKey},
         hints::Hint,
+        offset_epoch::{CRASH_JUMP_UNIT, is_end_of_crash_jump},
         paths::ShardKey,
         segment_header::HEADER_BYTES,
     },
@@ -50,6 +51,7 @@ pub(crate) fn recover(
     disk: &Disk,
     shard: ShardKey,
     listener: &dyn LogListener,
+    has_sync_interval: bool,
     stops: impl Fn() -> bool,
 ) -> io::Result<Recovered> {
     // Folders are created before their stream, so a missing folder means a lost log and not a new one.
@@ -81,14 +83,22 @@ pub(crate) fn recover(
     let is_end_lost = scan.ends_in_damage()
         || folder.missing_last(&state).is_some()
         || (hard_state.is_end_lost() && !folder.segments.is_empty());
+    // The mark may have been lost with the hard states.
+    let has_acked_early = hard_state.acks_early()
+        || (has_sync_interval && hard_state.is_invalidated() && !folder.segments.is_empty());
     if scan.ends_in_damage() {
         truncate_old_contents(disk, shard, &mut folder, scan.location)?;
     } else {
         truncate_torn_write(disk, shard, &mut folder, &scan)?;
     }
     if is_end_lost && !listener.is_replicated() {
-        jump_offsets(disk, shard, &mut folder, &mut scan)?;
+        jump_offsets(disk, shard, &mut folder, &mut scan, 1)?;
         listener.replay(Replayed::Hole);
+    } else if has_acked_early {
+        let from = scan.end.offset.0;
+        jump_offsets(disk, shard, &mut folder, &mut scan, CRASH_JUMP_UNIT)?;
+        listener.replay(Replayed::Hole);
+        tracing::warn!(%shard, from, to = scan.end.offset.0, "the broker may have lost records that it acknowledged before their sync, so the offsets jump");
     } else if scan.ends_in_damage() {
         // The name of a new segment prevents the damaged offsets from being used again.
         add_segment(disk, shard, &mut folder, scan.end.offset)?;
@@ -112,6 +122,9 @@ pub(crate) fn recover(
             .any(|known| known.start <= hole.start && hole.end <= known.end)
     };
     scan.damaged.extend(folder.holes.into_iter().filter(is_new));
+    if !listener.is_replicated() {
+        scan.damaged.retain(|range| !is_end_of_crash_jump(range.end));
+    }
     find_jumps(disk, shard, &mut segments)?;
     let is_saved = scan.end == state.end && scan.damaged.is_empty();
     for range in state.damaged.into_iter().chain(scan.damaged) {

@@ -3,6 +3,7 @@
 
 mod commit;
 mod damage;
+mod early_acks;
 mod failure;
 mod inbox;
 mod maintenance;
@@ -12,6 +13,7 @@ mod requests;
 mod seal;
 mod space;
 mod stall;
+mod sync_interval;
 mod truncate;
 mod unfinished;
 
@@ -32,9 +34,13 @@ use crate::{
         state_file::{StateFile, put_control_runs},
         trails::Layout,
     },
-    formats::{control_runs::ControlRuns, hard_state::HardState, hints::Hint, paths::ShardKey},
+    formats::{
+        control_runs::ControlRuns, hard_state::HardState, hints::Hint, offset_epoch::is_end_of_crash_jump,
+        paths::ShardKey,
+    },
     log::{listener::LogListener, retention::Retention, segments::Segments},
 };
+use early_acks::EarlyAcks;
 use inbox::Inbox;
 use space::NextSnapshot;
 use stall::Stall;
@@ -74,10 +80,10 @@ struct Shared {
     inbox: Inbox,
     /// The offset after the last accepted batch, synced or not.
     accepted_to: Offset,
+    early_acks: EarlyAcks,
     segments: Segments,
     retention: Retention,
     retention_changed_at: Nanos,
-    sync_interval: Option<Duration>,
     is_sealed: bool,
     is_learner: bool,
     next_snapshot: NextSnapshot,
@@ -146,9 +152,9 @@ pub struct Status {
     pub failure: Option<String>,
     /// If the log is stalled, the error of the operation that it retries: disk space, file descriptors or memory ran out.
     pub stall_reason: Option<String>,
-    /// The offsets that are retained and synced.
+    /// The offsets that are retained and can be read.
     pub offsets: Range<Offset>,
-    /// The length of its segments in bytes.
+    /// The length of its segments in bytes, with the batches that were acknowledged before their sync.
     pub bytes: u64,
     /// The offsets that recovery or a reader has found damaged.
     pub damaged: Vec<Range<Offset>>,
@@ -170,14 +176,18 @@ pub struct AppendPermit<'a> {
 
 impl AppendPermit<'_> {
     /// Appends the batch that the space was reserved for. It panics unless its offsets follow those of the previous batch.
-    pub fn append(mut self, batch: Batch) {
+    ///
+    /// A log with a [sync interval](ShardLog::sync_interval) may return an offset. The caller then treats it as if
+    /// [`LogListener::synced_to`] had reported it, before it lets the log call [`LogListener::summary`].
+    pub fn append(mut self, batch: Batch) -> Option<Offset> {
         assert_eq!(
             batch.base_offset(),
             self.shared.accepted_to,
             "a log has neither a hole nor an overlap"
         );
         self.shared.accepted_to = batch.next_offset();
-        if self.kind == BatchKind::Snapshot && batch.is_control() {
+        let is_control = batch.is_control();
+        if self.kind == BatchKind::Snapshot && is_control {
             self.log.count_part(&mut self.shared, batch.len() as u64);
         }
         let ShardLog { disk, .. } = &**self.log;
@@ -194,7 +204,13 @@ impl AppendPermit<'_> {
             retention.segment_bytes(closed_bytes, &disk.sizes),
             |span| retention.closes(span),
         );
-        self.log.request_commit(self.shared);
+        let released = if is_control {
+            None
+        } else {
+            self.log.release_accepted(&mut self.shared)
+        };
+        self.log.request_or_defer_commit(self.shared);
+        released
     }
 }
 
@@ -215,10 +231,10 @@ impl ShardLog {
             removing: None,
             inbox: Inbox::default(),
             accepted_to: Offset::ZERO,
+            early_acks: EarlyAcks::default(),
             segments: Segments::default(),
             retention,
             retention_changed_at: Nanos(0),
-            sync_interval: None,
             is_sealed: false,
             is_learner: false,
             next_snapshot: NextSnapshot::default(),
@@ -339,16 +355,6 @@ impl ShardLog {
         shared.retention = retention;
     }
 
-    /// For how long an acknowledged batch may stay unsynced. With `None`, each batch is synced before its ack.
-    pub fn sync_interval(&self) -> Option<Duration> {
-        self.shared().sync_interval
-    }
-
-    /// Changes the [`Self::sync_interval`] of a log without replicas, at any time.
-    pub fn set_sync_interval(&self, interval: Option<Duration>) {
-        self.shared().sync_interval = interval;
-    }
-
     /// When the retention has last changed in this process; 0 if it has not.
     pub fn retention_changed_at(&self) -> Nanos {
         self.shared().retention_changed_at
@@ -391,8 +397,8 @@ impl ShardLog {
             state,
             failure: shared.failure.clone(),
             stall_reason: shared.stall.as_ref().map(|stall| stall.error.to_string()),
-            offsets: shared.segments.first_offset()..shared.segments.end().offset,
-            bytes: shared.segments.bytes(),
+            offsets: shared.segments.first_offset()..shared.readable_to(),
+            bytes: shared.segments.bytes() + shared.early_acks.bytes(),
             damaged: shared.segments.damaged().to_vec(),
         }
     }
@@ -411,6 +417,9 @@ impl ShardLog {
 
     /// Records damage that a reader has found.
     pub(crate) fn record_damage(&self, range: Range<Offset>) {
+        if is_end_of_crash_jump(range.end) && !self.is_replicated() {
+            return;
+        }
         let mut shared = self.shared();
         if shared.segments.record_damage(range.clone()) {
             shared.unsaved_for.get_or_insert(0);

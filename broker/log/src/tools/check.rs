@@ -13,7 +13,9 @@ use crate::{
         state_file::{Loaded, StateFile},
         store::Store,
     },
-    formats::{damage::FileDamage, hard_state::HardState, paths::ShardKey},
+    formats::{
+        damage::FileDamage, hard_state::HardState, offset_epoch::is_end_of_crash_jump, paths::ShardKey,
+    },
     log::recovery::folder::LogFolder,
 };
 
@@ -143,6 +145,7 @@ fn check_log(
     let lost = scan
         .damaged
         .iter()
+        .filter(|damaged| hard_state.replica > 0 || !is_end_of_crash_jump(damaged.end))
         .flat_map(|damaged| without(damaged.clone(), &in_journal.offsets));
     let lost: Vec<_> = lost.collect();
     let is_end_unknown = scan.is_end_unknown && lost.last().is_some_and(|last| last.end == scan.end.offset);

@@ -116,7 +116,9 @@ impl VolumeWorker {
     /// Closes logs and removes their folders. Returns the number of the last shared file that may have anything of them.
     fn remove(&mut self, removed: Removed) -> io::Result<u64> {
         let logs = self.logs.extract_if(.., |key, _| removed.has(*key));
-        logs.for_each(|(_, log)| log.close(false));
+        for (_, log) in logs {
+            log.close(false);
+        }
         // That commit may have taken hard states of these logs, which must be in the journal before they are erased from it.
         self.queues.await_commit();
         let last = self.disk.kill_logs(|key| removed.has(key));
@@ -158,7 +160,13 @@ impl VolumeWorker {
     /// shortens the next start.
     pub(super) fn stop(&self, has_time: impl Fn() -> bool) {
         let has_searched = self.disk.journal.has_lost_records.load(Relaxed) && self.are_all_logs_open();
-        self.logs.values().for_each(|log| log.close(has_time()));
+        let mut has_new_hard_states = false;
+        for log in self.logs.values() {
+            has_new_hard_states |= log.close(has_time());
+        }
+        if has_new_hard_states && let Err(error) = self.disk.hard_states.save(&self.disk) {
+            tracing::warn!(%error, "the orderly stop cannot be recorded, so streams with a sync interval may get a gap");
+        }
         if has_searched && has_time() {
             // An error is ignored: the next start only reads the replicas again.
             self.disk.machine.remove(&self.disk.root.join(LOST_RECORDS)).ok();

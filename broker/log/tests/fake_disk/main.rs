@@ -36,5 +36,6 @@ mod settling;
 mod shard;
 mod shared_damage;
 mod stored;
+mod sync_interval;
 mod truncation;
 mod unfinished_records;

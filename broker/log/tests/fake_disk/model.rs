@@ -15,6 +15,8 @@ pub(crate) struct Entry {
     pub(crate) origin: Origin,
     /// When the log accepted it, by the monotonic clock.
     taken_at: Duration,
+    /// When it was first acknowledged.
+    acked_at: Option<Duration>,
     /// Whether it was damaged, or may have been lost with other batches. Only then may it be reported as damaged.
     pub(crate) is_flipped: bool,
     /// Whether its segment went missing. Its offsets then belong to the previous segment, and expire with that one.
@@ -39,6 +41,12 @@ pub(crate) struct Model {
     pub(crate) retention: Retention,
     /// Whether a start has followed a jump of the clock. The log cannot know the age of its segments then.
     pub(crate) ages_are_unknown: bool,
+    /// The log's setting.
+    pub(crate) sync_interval: Option<Duration>,
+    /// Whether the log has accepted a batch with a sync interval since its last orderly stop.
+    pub(crate) may_lose_early_acks: bool,
+    /// The records below this offset must survive a crash, although they may have been acknowledged before their sync.
+    pub(crate) synced: Offset,
 }
 
 impl Model {
@@ -53,6 +61,9 @@ impl Model {
             removed: Offset::ZERO,
             retention,
             ages_are_unknown: false,
+            sync_interval: None,
+            may_lose_early_acks: false,
+            synced: Offset::ZERO,
         }
     }
 
@@ -85,11 +96,11 @@ impl Model {
         &self.entries[from..to]
     }
 
-    fn promise(&mut self, base: Offset) -> &Entry {
+    fn promise(&mut self, base: Offset) -> &mut Entry {
         let found = self
             .entries
             .binary_search_by_key(&base, |entry| entry.offsets.start);
-        let entry = &self.entries[found.expect("a batch begins at the offset")];
+        let entry = &mut self.entries[found.expect("a batch begins at the offset")];
         self.promised = self.promised.max(entry.offsets.end);
         entry
     }
@@ -104,22 +115,30 @@ impl Model {
             "a retry is stored twice: {origin:?}"
         );
         assert_eq!(offsets.start, self.end(), "offsets are not dense");
+        self.may_lose_early_acks |= self.sync_interval.is_some();
         self.entries.push(Entry {
             batch,
             offsets,
             origin,
             taken_at: now,
+            acked_at: None,
             is_flipped: false,
             is_missing: false,
         });
     }
 
-    pub(crate) fn acknowledged(&mut self, origin: Origin, base: Offset) {
-        assert_eq!(
-            self.promise(base).origin,
-            origin,
-            "an ack names the offset of another batch"
-        );
+    pub(crate) fn acknowledged(&mut self, origin: Origin, base: Offset, now: Duration) {
+        let entry = self.promise(base);
+        assert_eq!(entry.origin, origin, "an ack names the offset of another batch");
+        if entry.acked_at.is_some() {
+            return;
+        }
+        entry.acked_at = Some(now);
+        // A new ack proves that all acks which are older than the interval are synced.
+        let interval = self.sync_interval.unwrap_or_default();
+        let is_due = |entry: &&Entry| entry.acked_at.is_some_and(|then| then + interval <= now);
+        let due = self.within(self.synced..self.end()).iter().rfind(is_due);
+        self.synced = due.map_or(self.synced, |due| due.offsets.end);
     }
 
     pub(crate) fn delivered(&mut self, from: Offset, batch: &Batch) {
@@ -156,6 +175,15 @@ impl Model {
         if is_in_window {
             self.promised = end.offset;
             self.resumed_at = Some(end.offset);
+        } else if end.offset > self.end() && self.may_lose_early_acks {
+            for entry in self
+                .entries
+                .iter_mut()
+                .filter(|entry| entry.offsets.end > self.synced)
+            {
+                (entry.is_flipped, entry.is_missing) = (true, true);
+            }
+            self.resumed_at = Some(end.offset);
         } else if end.offset > self.end() {
             assert!(self.may_jump, "offsets jump without damage");
             for entry in &mut self.entries {
@@ -171,7 +199,7 @@ impl Model {
         );
         self.entries.retain(|entry| entry.offsets.end <= end.offset);
         assert_eq!(end.offset, self.end(), "the log ends where no batch does");
-        self.promised = end.offset;
+        (self.promised, self.synced) = (end.offset, end.offset);
         let count = self.entries.len() as u64;
         assert!(end.index >= count, "the number of a batch is used again");
         if self.is_whole()

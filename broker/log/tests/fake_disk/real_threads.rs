@@ -130,7 +130,7 @@ fn a_busy_log_keeps_what_it_has_confirmed() {
         loop {
             let before = listener.wait_until(|_| true).events;
             match log.reserve(batch.len(), BatchKind::Records) {
-                Ok(permit) => break permit.append(batch),
+                Ok(permit) => break assert_eq!(permit.append(batch), None),
                 Err(error) => assert_eq!(error, ReserveError::Pending, "{:?}", log.status()),
             }
             listener.wait_until(|heard| heard.events > before);

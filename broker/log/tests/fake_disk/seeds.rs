@@ -81,6 +81,7 @@ struct Counts {
     punched_holes: usize,
     kept_files: usize,
     settled_bytes: usize,
+    jumps_after_early_acks: usize,
 }
 
 impl Counts {
@@ -101,6 +102,7 @@ impl Counts {
             self.punched_holes,
             self.kept_files,
             self.settled_bytes,
+            self.jumps_after_early_acks,
         ];
         assert!(!counts.contains(&0), "the seeds miss a case: {self:?}");
     }
@@ -119,6 +121,8 @@ struct Run {
     has_corrupted_file: bool,
     /// Whether some log has not been recovered since a file was last corrupted.
     awaits_recovery: bool,
+    /// Whether logs get a sync interval. Such a run damages no file, so each gap has to come from an early ack.
+    has_sync_intervals: bool,
     counts: Counts,
 }
 
@@ -153,6 +157,7 @@ impl Run {
             has_flipped_journal: false,
             has_corrupted_file: false,
             awaits_recovery: false,
+            has_sync_intervals: seed % 7 == 6,
             dice,
             counts,
         }
@@ -167,14 +172,19 @@ impl Run {
             (5, Self::tick),
             (2, Self::restart),
         ];
+        let [corrupt_file, flip]: [Action; 2] = if self.has_sync_intervals {
+            [Self::change_sync_interval; 2]
+        } else {
+            [Self::corrupt_file, Self::flip]
+        };
         // Each run leaves out some of these, so that one kind of fault does not always hide another.
         let faults: [Action; 11] = [
             Self::finalize,
-            Self::corrupt_file,
+            corrupt_file,
             Self::plan_fault,
             Self::plan_fault,
             Self::evict,
-            Self::flip,
+            flip,
             Self::fill,
             Self::free,
             Self::change_retention,
@@ -266,6 +276,10 @@ impl Run {
                 !is_opening && (status.failure.is_none() || has_reason),
                 "{status:?}"
             );
+            assert!(
+                !self.has_sync_intervals || status.damaged.is_empty(),
+                "{status:?}"
+            );
             status
                 .damaged
                 .into_iter()
@@ -301,11 +315,15 @@ impl Run {
         let served: Vec<_> = shards.into_iter().filter(|shard| shard.is_served()).collect();
         self.broker.end(ending);
         let state = self.broker.machine.state();
-        let is_saved = matches!(ending, ProcessExit::Stop)
+        let is_orderly = matches!(ending, ProcessExit::Stop | ProcessExit::HastyStop)
             && state.failures + state.exhausted_calls == 0
             && state.capacity == VOLUME;
         drop(state);
-        if is_saved && !self.damages_state_files && !served.is_empty() {
+        for shard in served.iter().filter(|_| is_orderly) {
+            shard.clients().model.may_lose_early_acks = false;
+        }
+        let is_saved = is_orderly && matches!(ending, ProcessExit::Stop);
+        if is_saved && !self.damages_state_files && !self.has_sync_intervals && !served.is_empty() {
             let shard = self.dice.pick(&served);
             let end = shard.clients().model.promised;
             self.flip_batch_below(&shard, end);
@@ -530,6 +548,16 @@ impl Run {
     fn create(&mut self) {
         let retention = self.retention();
         self.broker.create(self.dice.pick(&[1, 1, 2, 3, 6]), retention);
+        if self.has_sync_intervals && !self.broker.shards.is_empty() {
+            (0..3).for_each(|_| self.change_sync_interval());
+        }
+    }
+
+    fn change_sync_interval(&mut self) {
+        let interval = (!self.dice.one_in(4)).then_some(Duration::from_secs(2));
+        let shard = self.dice.pick(&self.broker.shards);
+        self.trace(format_args!("{} gets the sync interval {interval:?}", shard.key));
+        shard.set_sync_interval(interval);
     }
 
     fn change_streams(&mut self) {
@@ -580,6 +608,9 @@ impl Run {
         self.free();
         for shard in &self.broker.shards {
             shard.read_whole_log().unwrap();
+            if self.has_sync_intervals {
+                self.counts.jumps_after_early_acks += shard.log.jumps().len();
+            }
             let entries = &shard.clients().model.entries;
             self.counts.batches += entries.len();
             self.counts.compressed_batches +=

@@ -5,6 +5,7 @@ use std::{
     collections::VecDeque,
     io,
     sync::{Arc, Mutex, MutexGuard, Weak},
+    time::Duration,
 };
 
 use bytes::BytesMut;
@@ -122,6 +123,8 @@ impl Served {
                 }),
             }
         });
+        let interval = served.clients().model.sync_interval;
+        served.log.set_sync_interval(interval);
         volume.open(&served.log);
         served
     }
@@ -149,6 +152,11 @@ impl Served {
     pub(crate) fn set_retention(&self, retention: Retention) {
         self.clients().model.retention = retention;
         self.log.set_retention(retention);
+    }
+
+    pub(crate) fn set_sync_interval(&self, interval: Option<Duration>) {
+        self.clients().model.sync_interval = interval;
+        self.log.set_sync_interval(interval);
     }
 
     /// Gives a producer a batch with values of these lengths, unless it has too many.
@@ -195,14 +203,16 @@ impl Served {
                 let published = state
                     .core
                     .publish(publisher, batch, self.machine.wall_time(), effects);
-                if let Some(Effect::Write(batch)) = effects
+                let write = effects
                     .extract_if(.., |effect| matches!(effect, Effect::Write(_)))
-                    .next()
-                {
+                    .next();
+                if let Some(Effect::Write(batch)) = write {
                     self.clients()
                         .model
                         .taken(batch.clone(), self.machine.monotonic_time());
-                    slot.append(batch);
+                    if let Some(released) = slot.append(batch) {
+                        state.core.synced_to(released, effects);
+                    }
                 }
                 return !matches!(published, felix_core::Publish::Wait(_));
             }
@@ -234,7 +244,7 @@ impl Served {
         let Clients { model, producers } = &mut *self.clients();
         let producer = &mut producers[producer];
         match entry.map_err(|refusal| refusal.code) {
-            Ok(ack) => model.acknowledged(origin, ack.base_offset),
+            Ok(ack) => model.acknowledged(origin, ack.base_offset, self.machine.monotonic_time()),
             Err(ErrorCode::DuplicateForgotten) => assert!(model.has(origin) && !model.is_whole()),
             Err(ErrorCode::UnknownProducer) if origin.epoch == producer.next.epoch => {
                 let has_stored = model

@@ -30,15 +30,19 @@ pub(super) fn replace_first_segment(
     Ok(Some(base..next))
 }
 
-/// Makes the log continue beyond all offsets that it can have acknowledged.
+/// Makes the log continue beyond all offsets that it can have acknowledged, at a multiple of `unit`.
 pub(super) fn jump_offsets(
     disk: &Disk,
     shard: ShardKey,
     folder: &mut LogFolder<'_>,
     scan: &mut Scan,
+    unit: u64,
 ) -> io::Result<()> {
     let end = scan.end.offset;
-    let after = end.0.checked_add(OFFSET_JUMP).map(Offset);
+    let after = end.0.checked_add(OFFSET_JUMP);
+    let after = after
+        .and_then(|least| least.checked_next_multiple_of(unit))
+        .map(Offset);
     let after =
         after.ok_or_else(|| io::Error::other("the shard has no offsets left; create its stream anew"))?;
     // Create this segment first. After a crash, the other new segments alone would hide that the end was lost.

@@ -5,7 +5,7 @@ use std::{
     sync::{Arc, atomic::Ordering::Relaxed},
 };
 
-use super::{Queues, ShardLog, ShardState, queues::Waiting, requests::serve_requests};
+use super::{Queues, ShardLog, ShardState, Shared, queues::Waiting, requests::serve_requests};
 use crate::{
     base::{
         lock,
@@ -25,6 +25,7 @@ pub(crate) fn commit_queued(disk: &Disk, queues: &Queues) -> bool {
         return false;
     };
     let _alone = queues.committing.lock();
+    queues.end_deferrals();
     let mut budget = disk.sizes.largest_commit;
     let mut taken = Taken::new();
     let mut next = Some(first);
@@ -37,7 +38,7 @@ pub(crate) fn commit_queued(disk: &Disk, queues: &Queues) -> bool {
     for log in logs {
         let mut shared = log.shared();
         shared.commit_requested_at = None;
-        log.request_commit(shared);
+        log.request_or_defer_commit(shared);
     }
     true
 }
@@ -109,13 +110,16 @@ fn report_hard_states(hard_states: &Waiting, failure: Option<&io::Error>) {
 impl ShardLog {
     /// Commits all batches that the log has accepted. Blocks.
     pub(super) fn commit_accepted(self: &Arc<Self>) -> io::Result<()> {
-        let shared = self.shared();
-        if !shared.inbox.has_batches() && !shared.inbox.is_committing {
+        self.commit_while(|shared| shared.inbox.has_batches() || shared.inbox.is_committing)
+    }
+
+    /// Commits the log's batches for as long as `is_needed` holds. Blocks.
+    pub(super) fn commit_while(self: &Arc<Self>, is_needed: impl Fn(&Shared) -> bool) -> io::Result<()> {
+        if !is_needed(&self.shared()) {
             return Ok(());
         }
-        drop(shared);
         let _alone = self.queues.committing.lock();
-        while self.shared().inbox.has_batches() {
+        while is_needed(&self.shared()) {
             let taken = self.take_batches(&mut { self.disk.sizes.largest_commit });
             if taken.1.is_empty() || !commit(&self.disk, &self.queues, vec![taken]) {
                 let status = self.status();
@@ -188,6 +192,8 @@ impl ShardLog {
                 .extend(own, [age(&own[0]), age(&own[own.len() - 1])]);
         }
         shared.inbox.is_committing = false;
+        shared.early_acks.synced_to(end.offset);
+        let released = self.release(&mut shared, now.monotonic);
         shared.unsaved_for = Some(0);
         shared.unsaved_bytes += written
             .iter()
@@ -210,7 +216,7 @@ impl ShardLog {
                     .expired(&shared.retention, now.monotonic)
                     .is_some());
         drop(shared);
-        self.notify(|listener| listener.synced_to(end.offset));
+        self.notify(|listener| listener.synced_to(released.unwrap_or(end.offset)));
         drop(confirming);
         self.end_stall();
         if is_due {

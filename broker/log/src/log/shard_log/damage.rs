@@ -8,8 +8,8 @@ use std::{
 
 use felix_wire::Offset;
 
-use super::ShardLog;
-use crate::{base::lock, formats::hard_state::HardState, log::segments::Segments};
+use super::{ShardLog, early_acks::Mark};
+use crate::{base::lock, log::segments::Segments};
 
 impl ShardLog {
     /// Whether there are other replicas from which the log can be repaired.
@@ -22,16 +22,18 @@ impl ShardLog {
     /// Saves the end of an open log in its hard state, so that a later loss of its last batches is not mistaken for a torn write.
     /// This does nothing for a replica, which saves its own hard states.
     pub(super) fn save_end(self: &Arc<Self>) {
-        let hard_state = HardState {
-            synced_to: self.segments(|segments| segments.end().offset),
-            ..HardState::default()
-        };
         if self
             .listener
             .upgrade()
-            .is_some_and(|listener| !listener.is_replicated())
-            && self.hard_state() != hard_state
+            .is_none_or(|listener| listener.is_replicated())
         {
+            return;
+        }
+        // The lock keeps the hard states in the order in which their mark has changed.
+        let shared = self.shared();
+        let hard_state = shared.own_hard_state();
+        // Nothing else repeats a mark that could not be written.
+        if self.hard_state() != hard_state || matches!(shared.early_acks.mark, Mark::Saving(_)) {
             self.save_hard_state(hard_state);
         }
     }

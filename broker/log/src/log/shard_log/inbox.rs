@@ -2,7 +2,7 @@
 
 use std::{collections::VecDeque, time::Duration};
 
-use felix_wire::{Batch, Nanos};
+use felix_wire::{Batch, Nanos, Offset};
 
 use crate::{
     files::capacity::cost,
@@ -109,6 +109,15 @@ impl Inbox {
 
     pub(super) fn has_batches(&self) -> bool {
         !self.batches.is_empty()
+    }
+
+    /// The waiting batches from the one that begins at `offset` on. There are none if a commit has taken that one.
+    pub(super) fn starting_at(&self, offset: Offset) -> impl Iterator<Item = &Batch> {
+        let found = self
+            .batches
+            .binary_search_by_key(&offset, |framed| framed.batch.base_offset());
+        let from = found.unwrap_or(self.batches.len());
+        self.batches.range(from..).map(|framed| &framed.batch)
     }
 
     /// Takes batches until they have used up `budget` bytes. With `stops_at_segment`, only the first may begin a segment.

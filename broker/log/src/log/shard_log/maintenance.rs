@@ -46,6 +46,7 @@ impl ShardLog {
             .map_or(0, |ticks| mem::replace(ticks, ticks.saturating_add(1)));
         let delay = u32::try_from(shared.summary_bytes / SUMMARY_BYTES_PER_TICK).unwrap_or(u32::MAX);
         shared.inbox.needs_space |= shared.inbox.is_full();
+        shared.early_acks.clear_mark_if_quiet(now);
         let is_due = shared.segments.is_close_due(&shared.retention, now)
             || shared.segments.expired(&shared.retention, now).is_some()
             || shared.segments.needs_age_probe(&shared.retention, now).is_some();
@@ -104,9 +105,13 @@ impl ShardLog {
             is_direct,
             is_saved,
             saved_to,
-        } = recover(&self.disk, self.key, &*listener, || {
-            self.queues.maintenance.is_closed() || self.state() != ShardState::Opening
-        })?;
+        } = recover(
+            &self.disk,
+            self.key,
+            &*listener,
+            self.sync_interval().is_some(),
+            || self.queues.maintenance.is_closed() || self.state() != ShardState::Opening,
+        )?;
         segments.opened = ClockReading::now(&*self.disk.machine);
         segments.layout = self.disk.trails.new_layout();
         // Clear the stall first: the listener may save a hard state at once, which may stall the log again.
@@ -137,8 +142,9 @@ impl ShardLog {
         Ok(())
     }
 
-    /// Syncs all accepted batches, and accepts no more. If `saves` is set, the state file is brought up to date.
-    pub(crate) fn close(self: &Arc<Self>, saves: bool) {
+    /// Syncs all accepted batches, and accepts no more. If `saves` is set, the state file is brought up to date. Returns whether the
+    /// log has a new hard state, which the caller has to save.
+    pub(crate) fn close(self: &Arc<Self>, saves: bool) -> bool {
         // This state makes a running recovery give up. A recovery that has just finished opens the log again, so the state is set
         // once more under the lock.
         self.shared().state = ShardState::Failed;
@@ -152,12 +158,14 @@ impl ShardLog {
             tracing::error!(shard = %self.key, %error, "the log failed while it was closed");
             self.shared().failure = (!is_resource_exhausted(&error)).then(|| error.to_string());
         }
+        let has_new_hard_state = self.clear_mark();
         self.end_writing();
         self.queues.hard_states.remove(self.key);
         self.disk.kept.set_snapshot(self.key, 0);
         // The files may be removed from now on. Forget the segments, so that no reader mistakes that for damage.
         let mut shared = self.shared();
         shared.segments = Segments::new(Vec::new(), shared.segments.end());
+        has_new_hard_state
     }
 
     /// Begins a segment without a batch: the first one, or one that lets retention remove the last. Only such a segment needs a file at
@@ -199,7 +207,7 @@ impl ShardLog {
         Ok(())
     }
 
-    fn save_if_due(&self) -> io::Result<()> {
+    fn save_if_due(self: &Arc<Self>) -> io::Result<()> {
         let is_due = mem::take(&mut self.shared().is_save_due);
         if is_due {
             self.save()
@@ -209,7 +217,7 @@ impl ShardLog {
     }
 
     /// Brings the state file up to date, as far as Raft has committed the log.
-    pub(super) fn save(&self) -> io::Result<()> {
+    pub(super) fn save(self: &Arc<Self>) -> io::Result<()> {
         // A state that has waited for its Raft commit comes first. Under steady load the newest state is never committed, so replacing
         // that one would mean that none is ever written.
         if self.is_replicated() {
@@ -218,6 +226,12 @@ impl ShardLog {
                 return Ok(());
             }
         }
+        // An error is ignored: the commit has stalled or failed the log, and the state file stays due.
+        self.while_released_are_synced(|| self.prepare_state_file()).ok();
+        self.write_state_file()
+    }
+
+    fn prepare_state_file(&self) {
         self.notify(|listener| {
             let _confirming = lock(&self.confirming);
             let summary = listener.summary();
@@ -227,7 +241,6 @@ impl ShardLog {
             shared.unsaved_for = None;
             shared.unsaved_bytes = 0;
         });
-        self.write_state_file()
     }
 
     fn write_state_file(&self) -> io::Result<()> {

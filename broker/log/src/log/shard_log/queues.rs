@@ -2,7 +2,7 @@
 
 use std::{
     collections::BTreeMap,
-    io, mem,
+    io, iter, mem,
     sync::{
         Arc, Mutex, Weak,
         atomic::{AtomicBool, Ordering::Relaxed},
@@ -25,6 +25,8 @@ use crate::{
 pub(crate) struct Queues {
     /// Logs with batches, or with requests for space. `None` wakes the thread without a log, for queued hard states.
     pub(crate) commits: Queue<Option<Arc<ShardLog>>>,
+    /// Logs whose batches nobody waits for. They wake no thread, and go with the next commit.
+    pub(crate) deferred: Queue<Arc<ShardLog>>,
     /// Held during a commit, from taking its batches to their confirmation.
     pub(super) committing: FairMutex<()>,
     /// Logs with work that no commit should wait for: recovery, state files and retention.
@@ -41,6 +43,13 @@ impl Queues {
     /// Waits for the commit that is running.
     pub(crate) fn await_commit(&self) {
         drop(self.committing.lock());
+    }
+
+    /// Queues the deferred logs for a commit. Returns whether there were any.
+    pub(crate) fn end_deferrals(&self) -> bool {
+        let logs = Vec::from_iter(iter::from_fn(|| self.deferred.pop()));
+        logs.iter().for_each(ShardLog::end_deferral);
+        !logs.is_empty()
     }
 
     /// Lets the volume's worker look for work on the shared files.

@@ -1,6 +1,6 @@
 //! Retention at work: removes the oldest segments of a log.
 
-use std::{io, ops::Range, time::Duration};
+use std::{io, ops::Range, sync::Arc, time::Duration};
 
 use felix_wire::Offset;
 
@@ -44,7 +44,7 @@ impl ShardLog {
         }
     }
 
-    pub(super) fn remove_expired(&self) -> io::Result<()> {
+    pub(super) fn remove_expired(self: &Arc<Self>) -> io::Result<()> {
         let Some(listener) = self.listener.upgrade() else {
             return Ok(());
         };

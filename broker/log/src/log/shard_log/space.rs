@@ -78,7 +78,7 @@ pub struct SnapshotSpace {
     pub partial: u64,
 }
 
-/// The synced bytes of a log, for a caller that limits its size.
+/// The bytes of a log that can be read, for a caller that limits its size.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct LogSize {
     /// The length of all segments.
@@ -134,14 +134,15 @@ impl ShardLog {
     /// The present size of the log.
     pub fn size(&self) -> LogSize {
         let shared = self.shared();
-        let bytes = shared.segments.bytes();
+        let bytes = shared.segments.bytes() + shared.early_acks.bytes();
         let mut segments = shared.segments.starting_at(Offset::ZERO);
         let oldest_bytes = segments.next().map_or(0, |oldest| oldest.bytes);
+        let second = segments.next();
         LogSize {
             bytes,
             new_snapshot_bytes: shared.next_snapshot.written_bytes.min(bytes),
-            second_segment: segments.next().map_or(shared.accepted_to, |second| second.base),
-            later_bytes: bytes - oldest_bytes,
+            second_segment: second.map_or(shared.accepted_to, |second| second.base),
+            later_bytes: second.map_or(0, |_| bytes - oldest_bytes),
         }
     }
 

@@ -80,6 +80,7 @@ impl ShardLog {
     /// Reports that the hard state with this serial number is synced.
     pub(crate) fn hard_state_synced(self: &Arc<Self>, serial: u64) {
         let mut shared = self.shared();
+        shared.early_acks.hard_state_synced(serial);
         let stall = shared.stall.as_mut();
         if stall.is_some_and(|stall| {
             stall

@@ -1,4 +1,5 @@
-//! The backend of a durable stream's shard: a batch is acknowledged when this broker's log has synced it.
+//! The backend of a durable stream's shard: a batch is acknowledged when this broker's log has synced it, or has released it
+//! under a sync interval.
 
 use std::sync::Arc;
 
@@ -48,8 +49,10 @@ impl DurableBackend {
         let reserved = self.log.reserve(batch.len(), published_kind(&self.log, &batch));
         let (published, write) =
             reserve_and_publish(&mut self.core, publisher, batch, now, &mut self.effects, reserved);
-        if let Some((reservation, batch)) = write {
-            reservation.append(batch);
+        if let Some((reservation, batch)) = write
+            && let Some(released) = reservation.append(batch)
+        {
+            self.core.synced_to(released, &mut self.effects);
         }
         published
     }
