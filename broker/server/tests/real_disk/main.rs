@@ -23,6 +23,7 @@ mod pinned;
 mod quorum;
 #[path = "../support/mod.rs"]
 mod support;
+mod sync_interval;
 mod teams;
 #[path = "../several_brokers/test_cluster.rs"]
 #[allow(dead_code, reason = "only a part of it is used")]
