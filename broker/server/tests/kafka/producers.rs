@@ -120,6 +120,30 @@ async fn a_memory_stream_lets_a_producer_go_on_that_it_does_not_know() {
     assert_eq!(kafka.read_all().await, [7, 8]);
 }
 
+/// A crash makes such a stream forget all producers, and librdkafka would then fail for good.
+#[tokio::test]
+async fn a_stream_with_a_sync_interval_lets_a_forgotten_producer_go_on_with_any_batch() {
+    let directory = tempfile::tempdir().unwrap();
+    let start = || {
+        start(|config| {
+            plaintext(config);
+            config.data_dir = Some(directory.path().to_owned());
+        })
+    };
+    let broker = start().await;
+    put_stream(&broker, json!({"class": "durable", "syncIntervalSeconds": 1})).await;
+    assert_eq!(Kafka::of(&broker).await.produce(&batch(0..1, 8)).await, Ok(0));
+    within(broker.shutdown()).await;
+
+    let broker = start().await;
+    let records = idempotent(0, 5..7).into_iter();
+    let old = Vec::from_iter(records.map(|record| Record {
+        timestamp: 1,
+        ..record
+    }));
+    assert_eq!(Kafka::of(&broker).await.produce(&old).await, Ok(1));
+}
+
 /// After a restart a durable shard cannot tell a producer that it has forgotten from one that it has never seen.
 #[tokio::test]
 async fn a_forgotten_producer_goes_on_with_a_batch_that_cannot_be_a_retry() {

@@ -16,6 +16,7 @@ use felix_kafka_protocol::{
 };
 use felix_wire::{
     Incarnation, IncomingBatch, OpenPublish, Origin, ProducerEpoch, ProducerId, Sequence, ShardId,
+    StreamClass,
 };
 use parking_lot::Mutex;
 use tokio::{time, time::Instant};
@@ -85,7 +86,7 @@ impl Publishers {
 
     /// Lets a producer go on with this batch if its shard has forgotten it, or its topic was created anew. Kafka does so too, and several
     /// clients cannot begin again. A shard with a log must be sure that it has not stored the batch already. A memory shard does not
-    /// promise that.
+    /// promise that, and neither does one with a sync interval, which forgets all producers in a crash.
     pub(super) fn adopt_if_unknown(
         &self,
         publisher: &Publisher,
@@ -119,7 +120,12 @@ impl Publishers {
                 .inner
                 .forgotten_until()
                 .is_none_or(|until| batch.is_newer_than(until, now));
-        if is_new || publisher.partition.reader.is_in_memory() {
+        if is_new
+            || matches!(
+                reader.stream().class(),
+                StreamClass::Memory | StreamClass::PeriodicSync
+            )
+        {
             publisher.inner.adopt(Sequence(producer.sequence.into()));
         } else {
             self.adoptions.lock().record_unadopted(key, producer, read_at);
