@@ -17,6 +17,7 @@
 //! `shared-1` was killed. Its segment's file has the records 0 and 1. A shared file with a footer has 2 and 3, beside the punched slice of a
 //! deleted stream. The open shared file has 4 before its checkpoint, and 5 after it. Each record is a letter from `a` on, repeated.
 //! `shared-held-1` was killed while it held the formats of 0.7.0. It has the same records: 0 and 1 in the segment's file, the others in a held file.
+//! `sync-interval-1` was killed twice while it had a sync interval, with `a` before the first kill and `b` before the second.
 
 use std::{
     fs,
@@ -189,6 +190,26 @@ async fn shared_files_open_with_and_without_the_state_file() {
                 "offset {offset} of {sample}"
             );
         }
+    }
+}
+
+#[tokio::test]
+async fn a_log_that_has_acknowledged_early_jumps_and_is_not_damaged() {
+    const JUMP: u64 = 10_000_000_000;
+    let directory = copy("sync-interval-1");
+    assert!(felix_broker::check(directory.path(), &mut Vec::new()).unwrap());
+    let broker = sample_clock::start(directory.path()).await;
+    let client = broker.client().await;
+    let mut all = within(client.subscribe(STREAM).start(Start::Earliest).open())
+        .await
+        .unwrap();
+    for (offset, value) in [(0, "a"), (JUMP, "b")] {
+        let (Delivery::Record(record), Delivery::Gap(gap)) = (next(&mut all).await, next(&mut all).await)
+        else {
+            panic!("no record and gap at {offset}")
+        };
+        assert!(record.offset == offset && record.value == value);
+        assert_eq!((gap.from, gap.to), (offset + 1, Some(offset + JUMP)));
     }
 }
 

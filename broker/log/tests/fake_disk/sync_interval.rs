@@ -126,6 +126,32 @@ fn a_control_batch_and_what_follows_it_wait_for_the_sync() {
 }
 
 #[test]
+fn a_move_takes_the_records_that_are_not_yet_synced() {
+    let mut plain = PlainLog::new(sizes(), RETENTION);
+    plain.log.set_sync_interval(Some(INTERVAL));
+    let batches = [(); 2].map(|()| {
+        plain.broker.settle();
+        plain.append(records(1, 1))
+    });
+    assert_eq!(plain.moved().read_all(), batches);
+}
+
+#[test]
+fn a_state_file_covers_all_that_its_summary_has() {
+    let mut broker = broker();
+    // The second tick finds the log idle, and asks for its state file.
+    for _ in 0..2 {
+        broker.settle();
+        broker.tick_after(Duration::from_secs(1));
+        while broker.volume().step(Worker::Journal) || broker.volume().step(Worker::Volume) {}
+    }
+    assert!(is_acked_at_once(&broker, 0, 1));
+    while broker.volume().step(Worker::Maintenance) {}
+    broker.restart(POWER_LOSS);
+    assert_eq!(broker.shards[0].log.jumps(), [Offset(2)..AFTER_CRASH]);
+}
+
+#[test]
 fn an_orderly_stop_loses_nothing_and_leaves_no_gap() {
     for ending in [ProcessExit::Stop, ProcessExit::HastyStop] {
         let mut broker = broker();
