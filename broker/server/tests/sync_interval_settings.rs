@@ -14,16 +14,16 @@ use crate::{
 #[tokio::test]
 async fn a_stored_stream_keeps_its_sync_interval() {
     let directory = tempfile::tempdir().unwrap();
-    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/catalogue-sync-interval");
+    let sample = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../tests/released/sync-interval-1");
     for file in ["catalogue.json", "identity.json"] {
         fs::copy(sample.join(file), directory.path().join(file)).unwrap();
     }
-    // The log has no file yet, and git keeps no empty folder.
+    // Only the catalogue matters here, so the log is empty.
     let stored: Value = serde_json::from_slice(&fs::read(sample.join("catalogue.json")).unwrap()).unwrap();
-    let incarnation = stored["streams"]["page-views"]["incarnation"].as_str().unwrap();
+    let incarnation = stored["streams"]["orders"]["incarnation"].as_str().unwrap();
     fs::create_dir_all(directory.path().join(format!("logs/{incarnation}-0"))).unwrap();
     let broker = start(|config| config.data_dir = Some(directory.path().to_owned())).await;
-    let stream = get(&broker, "streams/page-views").await["stream"].take();
+    let stream = get(&broker, "streams/orders").await["stream"].take();
     assert_eq!(stream["spec"]["syncIntervalSeconds"], 1);
     for spec in [
         json!({"class": "durable"}),
@@ -31,7 +31,7 @@ async fn a_stored_stream_keeps_its_sync_interval() {
         json!({"syncIntervalSeconds": 1, "deduplicationWindow": 10}),
     ] {
         let body = json!({"owner": stream["owner"], "spec": spec});
-        let (_, refusal) = put(&broker, "streams/page-views", body).await;
+        let (_, refusal) = put(&broker, "streams/orders", body).await;
         assert_eq!(refusal["field"], "spec.syncIntervalSeconds", "{spec}");
     }
 }

@@ -53,7 +53,7 @@ class StreamSettings(StreamChanges, total=False):
     stream_class: StreamClass
     """Unless it is given, a new stream is quorum in a cluster and durable on a single broker."""
     sync_interval: Seconds | None
-    """1 to 60 seconds. A durable stream then acknowledges records before their sync, so a crash can lose those of about that time."""
+    """1 to 60 seconds. A durable stream then acknowledges records before their sync, so a crash can lose the latest."""
     partitioner: Partitioner
     compacted: bool
     team: str
