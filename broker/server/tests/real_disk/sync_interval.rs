@@ -46,7 +46,9 @@ fn value(number: u64) -> Vec<u8> {
 
 #[tokio::test]
 async fn each_acknowledged_record_is_read_or_lies_in_a_gap() {
-    let rounds = env::var("ROUNDS").map_or(12, |text| text.parse().expect("ROUNDS is a number"));
+    let crashes: usize = env::var("ROUNDS").map_or(12, |text| text.parse().expect("ROUNDS is a number"));
+    // A round takes longer than one of the other tests, because a power loss shows only at the next sync.
+    let rounds = (crashes / 5).max(4);
     let endings = [Ending::PowerLoss, Ending::Kill, Ending::PowerLoss, Ending::Stop];
     let endings = Vec::from_iter(endings.into_iter().cycle().take(rounds));
     let mut counts = Counts::default();

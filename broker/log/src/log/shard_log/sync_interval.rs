@@ -159,10 +159,8 @@ impl ShardLog {
     /// The offset after the last batch that can be read, and the append time of that batch.
     pub(crate) fn readable_end(&self) -> (Offset, Nanos) {
         let shared = self.shared();
-        let released = shared.early_acks.last().map(Batch::append_time);
-        (
-            shared.readable_to(),
-            released.unwrap_or(shared.segments.end().time),
-        )
+        let synced = shared.segments.end();
+        let time = shared.early_acks.last().map_or(synced.time, Batch::append_time);
+        (shared.readable_to(), time)
     }
 }
