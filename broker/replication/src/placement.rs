@@ -24,7 +24,8 @@ pub struct Placement {
     pub preferred: ReplicaId,
     /// If so, no leader transfers the shard back to the preferred replica, for example because its broker is being drained.
     pub leader_stays: bool,
-    /// The highest id that the catalogue has assigned. A leader with a higher one in its group knows that its catalogue is stale.
+    /// The highest id that the catalogue has assigned. It rises with each change of `wanted`. A leader with a higher one in its group
+    /// knows that its catalogue is stale.
     pub highest: ReplicaId,
     /// The replica that takes over the files on its broker and bootstraps the group by force, because an administrator has asked for
     /// that.

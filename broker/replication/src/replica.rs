@@ -113,6 +113,12 @@ impl Replica {
         if placement.id != self.local.placement.id {
             self.leave(Role::Opening);
         }
+        // The wanted replicas may have changed and changed back, which only `highest` shows.
+        if placement.highest != self.local.placement.highest
+            && let Stage::Member(group) = &mut self.stage
+        {
+            group.on_wanted_changed();
+        }
         self.local.placement = placement;
         self.advance(out);
     }

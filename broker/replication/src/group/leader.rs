@@ -26,6 +26,8 @@ pub(super) struct LeaderState {
     pub(super) transfer: Transfer,
     /// The tick since which retention has waited for a follower.
     pub(super) retains_since: Option<u64>,
+    /// The log index of the first batch since the catalogue last changed the wanted replicas in this term, or 0.
+    placed_index: u64,
 }
 
 impl Group {
@@ -240,17 +242,39 @@ impl Group {
                 .all(|id| id <= local.placement.highest)
     }
 
+    /// Notes that the catalogue has changed the wanted replicas.
+    pub(crate) fn on_wanted_changed(&mut self) {
+        let next_index = self.log_state().end().index + 1;
+        if let Some(leader_state) = &mut self.leader_state {
+            leader_state.placed_index = next_index;
+        }
+    }
+
+    /// Whether it leads the wanted replicas, and has committed a batch since it learned of them. Without such a batch it may have
+    /// been deposed long ago, and have the wanted members only because a move that it has missed was reverted.
+    fn leads_wanted(&self, local: &Local) -> bool {
+        let log_state = self.log_state();
+        self.leader_state.as_ref().is_some_and(|leader_state| {
+            log_state.members.are_exactly(&local.placement.wanted)
+                && log_state.members_index >= leader_state.placed_index
+        })
+    }
+
     /// The members to propose now.
     pub(crate) fn next_members(&self, local: &Local) -> Option<Members> {
         let members = &self.log_state().members;
         let wanted = &local.placement.wanted;
         if self.leader_state.is_none()
-            || members.are_exactly(wanted)
+            || self.leads_wanted(local)
             || wanted.is_empty()
             || !self.may_change_members(local)
             || self.is_transferring()
         {
             return None;
+        }
+        if members.are_exactly(wanted) {
+            // Committing them again shows that this replica still leads.
+            return Some(members.clone());
         }
         // A change that needs an absent replica for its majority would stop the shard.
         let is_available = |id| {
@@ -270,9 +294,7 @@ impl Group {
             .followers()
             .map(|(_, follower)| follower.saved_commit)
             .fold(local.writes.synced_hard_state.committed, u64::min);
-        self.may_change_members(local)
-            && log_state.members.are_exactly(&local.placement.wanted)
-            && saved_commit >= log_state.members_index
+        self.may_change_members(local) && self.leads_wanted(local) && saved_commit >= log_state.members_index
     }
 
     pub(crate) fn progress(&self) -> Vec<Progress> {

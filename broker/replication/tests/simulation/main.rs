@@ -50,6 +50,7 @@ mod network;
 mod producer;
 mod replica;
 mod restores;
+mod reverted_moves;
 mod scenarios;
 mod seeds;
 mod truncations;
