@@ -55,6 +55,11 @@ impl RaftStorage {
         before((last + 1).saturating_sub(self.first_recent())) - before(0)
     }
 
+    /// The same for those after the log index `last`.
+    pub(crate) fn bytes_after(&self, last: u64) -> u64 {
+        self.bytes_to(self.log_state.end().index) - self.bytes_to(last)
+    }
+
     pub(crate) fn push(&mut self, batch: &Batch) {
         let end = self.log_state.end();
         assert_eq!(

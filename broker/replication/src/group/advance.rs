@@ -68,6 +68,7 @@ impl Group {
             let Some(ready) = ready else { break };
             self.node.on_persist_ready(ready);
         }
+        self.resize_windows();
         self.release_batches();
         self.ask_for_reads(local, out);
     }
@@ -209,7 +210,9 @@ impl Group {
         if let Some(needed) = self.first_needed() {
             let store = self.node.mut_store();
             store.release(applied.min(needed - 1), 0);
-            store.release(applied, self.share.cache_allowance());
+            // A larger cache does not help a follower that has to be fed from the log anyway.
+            let borrows = needed >= store.first_recent();
+            store.release(applied, self.share.cache_allowance(borrows));
             self.share.count(0, store.bytes_to(applied));
         } else {
             let store = self.node.mut_store();

@@ -123,6 +123,25 @@ impl Group {
         }
         self.node.raft.bcast_append();
         self.take_ready(&[batch], local, out);
+        self.resize_windows();
+    }
+
+    /// Limits the bytes in flight to each follower. The library only counts messages.
+    pub(super) fn resize_windows(&mut self) {
+        let Some(leader_state) = &self.leader_state else {
+            return;
+        };
+        for id in leader_state.followers.keys() {
+            let lacking_bytes = self.node.store().bytes_after(self.matched(*id));
+            let window = self.share.budget.limits.window(lacking_bytes);
+            if let Some(progress) = self.node.raft.mut_prs().get_mut(id.0) {
+                // Only the newest messages decide when the window opens. If all are lost, one heartbeat's response has to open it.
+                while progress.ins.count() > window {
+                    progress.ins.free_first_one();
+                }
+                progress.ins.set_cap(window);
+            }
+        }
     }
 
     pub(super) fn tick_leader(&mut self, peers: Peers<'_>, local: &Local, out: &mut Output) {

@@ -114,6 +114,7 @@ impl Cluster {
             limits: Limits {
                 message_bytes: dice.pick(&[1, 1000, 4000]),
                 messages_in_flight: dice.pick(&[2, 16]),
+                bytes_in_flight: 2000,
                 unsynced_bytes: dice.pick(&[3000, 30_000]),
                 cached_bytes: dice.pick(&[0, 8000]),
             },

@@ -42,6 +42,7 @@ mod ids;
 mod inheritance;
 #[path = "../../../core/tests/groups/model/keys.rs"]
 mod key_model;
+mod late_followers;
 #[path = "../../../log/tests/fake_disk/machine.rs"]
 #[allow(dead_code, reason = "the tests of the log use the rest")]
 mod machine;

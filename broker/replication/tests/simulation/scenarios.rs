@@ -22,6 +22,7 @@ const DAY_NANOS: u64 = 24 * 3600 * 1_000_000_000;
 
 pub(crate) fn without_failures(seed: u64, brokers: usize, shards: usize) -> Cluster {
     let mut cluster = Cluster::new(Dice::new(seed), brokers, shards);
+    cluster.limits.bytes_in_flight = 1 << 20;
     cluster.limits.unsynced_bytes = 1 << 20;
     cluster.limits.message_bytes = 4000;
     cluster.sizes.smallest_segment = 4000;

@@ -212,6 +212,8 @@ impl Listener for LocalReplicas {
             let peer = |broker| self.context.peer_status(broker, replica.key);
             replica.drive(|driver| driver.tick(&mut tick, peer));
         }
+        self.budget
+            .set_lendable_bytes(memory.state_limits().unused_bytes());
         let held = self.budget.held_bytes();
         memory.change(self.counted.swap(held, Relaxed), held);
         memory.reclaim();

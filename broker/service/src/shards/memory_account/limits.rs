@@ -147,6 +147,11 @@ pub(crate) struct StateLimits {
 }
 
 impl StateLimits {
+    /// What the state leaves of its ceiling at the moment.
+    pub(crate) const fn unused_bytes(&self) -> u64 {
+        shares::STATE.of(self.budget).saturating_sub(self.state.held)
+    }
+
     /// How many more bytes the control state of a shard may take.
     pub(crate) fn control_room(&self) -> u64 {
         // In a quorum shard each byte counts twice.
