@@ -97,7 +97,8 @@ impl Message {
         !self.is_urgent() || self.head.msg_type == MessageType::MsgHeartbeat
     }
 
-    pub(crate) fn accepts_batches(&self) -> bool {
+    /// Whether it is a follower's response that it has synced batches. Nearly all urgent messages of a busy shard are such.
+    pub fn accepts_batches(&self) -> bool {
         self.head.msg_type == MessageType::MsgAppendResponse && !self.head.reject
     }
 

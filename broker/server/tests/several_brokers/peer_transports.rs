@@ -142,6 +142,25 @@ async fn once_tcp_answers_it_carries_records_catching_up_and_moves() {
     assert!(moved >= 170 * RECORD_BYTES, "{moved}");
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn slow_test_the_responses_of_followers_take_tcp() {
+    /// Those of about a hundred records. The pings of idle connections would take minutes for that.
+    const RESPONSE_BYTES: usize = 30_000;
+    let proxied = Proxied::with_three_brokers(Tcp::Passes).await;
+    let cluster = &proxied.cluster;
+    cluster.put_stream(0, STREAM, json!({"class": "quorum"})).await;
+    let leader = cluster.stable_leaders(STREAM).await[0];
+    let publisher = publisher(&cluster[leader].client().await, STREAM).await;
+    until_all_links(cluster, true).await;
+    let before = proxied.tcp_bytes_to(leader);
+    let mut records = 0;
+    while proxied.tcp_bytes_to(leader) - before < RESPONSE_BYTES {
+        assert!(records < 1000, "the leader gets no responses over TCP");
+        send(&publisher, records..records + 1, 8).await;
+        records += 1;
+    }
+}
+
 #[tokio::test]
 async fn a_broker_whose_tcp_port_is_taken_gets_its_records_over_udp() {
     let mut cluster = TestCluster::new();

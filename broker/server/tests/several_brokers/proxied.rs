@@ -44,7 +44,8 @@ struct Faults {
 pub(super) struct Proxied {
     pub(super) cluster: TestCluster,
     faults: watch::Sender<Faults>,
-    tcp_bytes: Arc<AtomicUsize>,
+    /// By the number of the broker that was dialled.
+    tcp_bytes: Vec<Arc<AtomicUsize>>,
     _tasks: JoinSet<()>,
 }
 
@@ -57,15 +58,14 @@ impl Proxied {
             tcp,
             without_udp: None,
         });
-        let tcp_bytes = Arc::default();
+        let tcp_bytes: Vec<_> = (0..MAX_BROKERS).map(|_| Arc::default()).collect();
         let mut tasks = JoinSet::new();
-        for number in 0..MAX_BROKERS {
+        for (number, received) in (0..).zip(&tcp_bytes) {
             // Clients are sent to the advertised address too, and meet no fault.
             let for_clients = (CLIENT_PORT, watch::channel(Faults::default()).1, Arc::default());
-            for (port, faults, tcp_bytes) in [
-                for_clients,
-                (PEER_PORT, faults.subscribe(), Arc::clone(&tcp_bytes)),
-            ] {
+            for (port, faults, tcp_bytes) in
+                [for_clients, (PEER_PORT, faults.subscribe(), Arc::clone(received))]
+            {
                 let near = cluster.address(PROXY + number, port);
                 let broker = cluster.address(number, port);
                 let relay = Relay {
@@ -111,7 +111,12 @@ impl Proxied {
 
     /// The bytes that brokers have sent over the TCP connections that they have dialled.
     pub(super) fn tcp_bytes(&self) -> usize {
-        self.tcp_bytes.load(Relaxed)
+        (0..MAX_BROKERS).map(|number| self.tcp_bytes_to(number)).sum()
+    }
+
+    /// The part of them that was sent to one broker.
+    pub(super) fn tcp_bytes_to(&self, number: u8) -> usize {
+        self.tcp_bytes[usize::from(number)].load(Relaxed)
     }
 }
 

@@ -1,8 +1,8 @@
 //! The transport for quorum shards between brokers: the Raft messages of their replicas, heartbeats, and claims to lead.
 //!
-//! A link has two QUIC streams for this, and the urgent one overtakes the one for data. Where it can, data goes [`over_tcp`] instead.
-//! Messages are dropped while there is no link or the outbox is full, and replicas retransmit what matters. No method for sending blocks
-//! or calls the listener, so they may be used under a lock.
+//! A link has two QUIC streams for this, and the urgent one overtakes the one for data. Where they can, data and the responses to it go
+//! [`over_tcp`] instead. Messages are dropped while there is no link or the outbox is full, and replicas retransmit what matters. No method
+//! for sending blocks or calls the listener, so they may be used under a lock.
 
 pub(crate) mod frames;
 mod lease;
@@ -109,12 +109,15 @@ impl ReplicationTransport {
     /// Sends the message that `encode` appends, ahead of all data.
     pub(crate) fn send_urgent(&self, to: u64, encode: impl FnOnce(&mut Vec<u8>)) {
         if let Some(sender) = self.senders().get(&to) {
-            sender.add_urgent(|outbox| {
-                outbox.push_message(|out| {
-                    encode(out);
-                    None
-                });
-            });
+            sender.add_urgent(|outbox| outbox.push_head(encode));
+        }
+    }
+
+    /// Sends the response to data that `encode` appends. It takes TCP, which costs less, unless it would wait behind data there. So
+    /// responses may overtake each other.
+    pub(crate) fn send_response(&self, to: u64, encode: impl FnOnce(&mut Vec<u8>)) {
+        if let Some(sender) = self.senders().get(&to) {
+            sender.add_response(|outbox| outbox.push_head(encode));
         }
     }
 

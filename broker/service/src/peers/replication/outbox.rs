@@ -33,6 +33,14 @@ impl Outbox {
         self.bytes += self.open.len() - start;
     }
 
+    /// Adds a message without batches, which `encode` appends.
+    pub(super) fn push_head(&mut self, encode: impl FnOnce(&mut Vec<u8>)) {
+        self.push_message(|out| {
+            encode(out);
+            None
+        });
+    }
+
     /// Adds a message. `encode` appends its head and returns its batches.
     pub(super) fn push_message<B: IntoIterator<Item = Bytes>>(
         &mut self,

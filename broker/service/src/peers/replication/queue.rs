@@ -5,7 +5,7 @@ use std::sync::{
     atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
 };
 
-use felix_quic::{FrameClass, SendStream};
+use felix_quic::{FrameClass, SendStream, tcp::MAX_DATAGRAM_BYTES};
 use tokio::sync::Notify;
 
 use super::{frames::Frame, outbox::Outbox};
@@ -36,6 +36,11 @@ impl Queue {
     /// The bytes that are not written yet.
     pub(super) fn bytes(&self) -> usize {
         self.bytes.load(Relaxed)
+    }
+
+    /// Whether less than one TCP packet waits.
+    pub(super) fn is_short(&self) -> bool {
+        self.bytes() < usize::from(MAX_DATAGRAM_BYTES)
     }
 
     /// Returns whether something was added to the empty queue since the last call.

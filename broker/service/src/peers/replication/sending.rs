@@ -47,6 +47,14 @@ impl LinkSender {
         }
     }
 
+    /// All responses take the first TCP connection that is free, so that those of one sync share a packet.
+    pub(super) fn add_response(&self, fill: impl FnOnce(&mut Outbox)) {
+        match self.over_tcp.load().iter().find(|queue| queue.is_short()) {
+            Some(queue) => queue.add(fill),
+            None => self.add_urgent(fill),
+        }
+    }
+
     /// Adds data of any size unless `limit` bytes wait already. Data of the same `flow` keeps its order while the transport stays.
     pub(super) fn add_data(&self, flow: usize, limit: usize, fill: impl FnOnce(&mut Outbox)) {
         if self.data_bytes() < limit {

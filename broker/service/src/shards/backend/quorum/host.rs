@@ -34,7 +34,11 @@ impl Host for BrokerHost {
     /// The message is dropped if there is no link, or if its outbox is full. The Raft group repeats what matters.
     fn send(&mut self, broker: u64, message: Message) {
         let replication = &self.context.replication;
-        if message.is_urgent() {
+        if message.accepts_batches() {
+            replication.send_response(broker, |head| {
+                message.encode(head);
+            });
+        } else if message.is_urgent() {
             replication.send_urgent(broker, |head| {
                 message.encode(head);
             });
