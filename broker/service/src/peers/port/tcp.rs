@@ -14,7 +14,7 @@ use std::{
 
 use anyhow::Context;
 use felix_quic::{
-    Connection, ConnectionId, Endpoint, ServerConfig, TransportConfig, VarInt,
+    Connection, ConnectionId, Endpoint, ServerConfig, TransportConfig, VarInt, ack_frequency,
     crypto::rustls::QuicServerConfig,
     tcp::{self, Greeting},
 };
@@ -46,6 +46,11 @@ pub(crate) const RECORDS_WINDOW: u32 = 8 * STREAM_WINDOW;
 const INCOMING_BYTES: u64 = 4 << 10;
 /// The longest time that a socket stays open after its handshake has failed.
 const CLOSE_TIMEOUT: Duration = Duration::from_millis(500);
+/// A peer acknowledges at once when it has received more packets than this. The send window holds only a few times as many large ones.
+const ACK_THRESHOLD: u32 = 4;
+/// It acknowledges fewer packets this late. TCP loses none, and a short delay would cost each lone batch and each response a packet and
+/// two wake-ups.
+const MAX_ACK_DELAY: Duration = Duration::from_millis(25);
 
 pub(crate) struct TcpPort {
     tls: Arc<PeerTls>,
@@ -187,6 +192,9 @@ impl Drop for Socket {
 fn transport() -> TransportConfig {
     let mut transport = between_peers(0);
     tcp::configure(&mut transport);
+    let mut acks = ack_frequency(ACK_THRESHOLD);
+    acks.max_ack_delay(Some(MAX_ACK_DELAY));
+    transport.ack_frequency_config(Some(acks));
     transport
 }
 
