@@ -90,7 +90,7 @@ async fn a_leader_repairs_what_it_cannot_read_for_a_follower() {
     let mut stored = fill(&cluster, leader).await;
     // These push the first records out of the leader's memory, so it has to read them however soon the follower is back.
     let orders = publisher(&cluster[leader].client().await, STREAM).await;
-    stored.extend(send(&orders, 20..80, RECORD_BYTES).await);
+    stored.extend(send(&orders, 20..130, RECORD_BYTES).await);
     damage(&cluster, leader, 2).await;
     cluster.start(behind).await;
     cluster.until_metric(leader, REPAIRED, 1).await;
