@@ -25,7 +25,7 @@ use crate::{
     net::udp::Buffers,
     shards::{
         catalogue::CatalogueService, disk_reads::DiskReads, key_searches::KeySearches,
-        memory_account::MemoryAccount, streams::Stream, unpacker::Unpacker,
+        memory_account::MemoryAccount, readers_share::ReadersShare, streams::Stream, unpacker::Unpacker,
     },
 };
 
@@ -46,6 +46,7 @@ pub struct BrokerContext {
     /// Whether this process has found a catalogue that was older than the previous release.
     pub(crate) has_found_older_catalogue: bool,
     pub(crate) disk_reads: Arc<DiskReads>,
+    pub(crate) readers_share: ReadersShare,
     pub(crate) unpacker: Unpacker,
     pub(crate) key_searches: Arc<KeySearches>,
     pub(crate) metrics: Arc<Metrics>,

@@ -12,6 +12,7 @@ mod mailbox;
 pub(crate) mod memory_account;
 pub(crate) mod memory_report;
 pub(crate) mod rate_limiter;
+pub(crate) mod readers_share;
 pub(crate) mod replicas;
 pub(crate) mod replies;
 mod searched;

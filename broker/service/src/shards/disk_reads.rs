@@ -2,7 +2,14 @@
 //!
 //! A subscription that is far behind has its next chunk read while it sends this one. The kernel's own read-ahead works beneath that.
 
-use std::{io, sync::Arc};
+use std::{
+    io,
+    sync::{
+        Arc,
+        atomic::{AtomicU64, Ordering::Relaxed},
+    },
+    time::{Duration, Instant},
+};
 
 use felix_core::{CutoffFilter, SnapshotCursor};
 use felix_log::{Read, Reader, ShardLog};
@@ -57,12 +64,22 @@ pub struct DiskReads {
     unsent: Pool,
     threads: Handle,
     memory: MemoryAccount,
+    /// See [`Self::scheduling_delay`].
+    delay_nanoseconds: AtomicU64,
+}
+
+/// The result of a read on a blocking thread, with the times that show how long it has waited for threads.
+struct Timed<T> {
+    result: T,
+    start_delay: Duration,
+    ended_at: Instant,
 }
 
 /// The read of a subscription's next chunk. Its bytes count in the budget until this is dropped.
 pub(crate) struct ReadAhead<'a> {
+    reads: &'a DiskReads,
     from: Offset,
-    reading: JoinHandle<Option<(Vec<Batch>, Reader)>>,
+    reading: JoinHandle<Timed<Option<(Vec<Batch>, Reader)>>>,
     _counted: HeldByWrite<'a>,
 }
 
@@ -74,7 +91,7 @@ impl ReadAhead<'_> {
             return None;
         }
         let batches;
-        (batches, *reader) = self.reading.await.ok()??;
+        (batches, *reader) = self.reads.join(self.reading).await.ok()??;
         Some(Read::Batches(batches))
     }
 }
@@ -87,6 +104,7 @@ impl DiskReads {
             unsent: Pool::new(usize::MAX),
             threads,
             memory,
+            delay_nanoseconds: AtomicU64::new(0),
         }
     }
 
@@ -98,12 +116,34 @@ impl DiskReads {
         let bytes = credit.min(most);
         let _counted = self.memory.hold(bytes);
         let mut moved = reader.clone();
-        let reading = self
-            .threads
-            .spawn_blocking(move || (moved.read(from, bytes as usize), moved, permit));
-        let (read, moved, _permit) = reading.await?;
+        let reading = self.spawn(move || (moved.read(from, bytes as usize), moved, permit));
+        let (read, moved, _permit) = self.join(reading).await?;
         *reader = moved;
         read
+    }
+
+    /// How long the last read has waited for its thread to run, and then for its lane. It grows when the lane is busy, when the cores
+    /// are, and when a CPU quota is used up, but not with a slow disk.
+    pub(crate) fn scheduling_delay(&self) -> Duration {
+        Duration::from_nanos(self.delay_nanoseconds.load(Relaxed))
+    }
+
+    fn spawn<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> JoinHandle<Timed<T>> {
+        let spawned_at = Instant::now();
+        self.threads.spawn_blocking(move || Timed {
+            start_delay: spawned_at.elapsed(),
+            result: read(),
+            ended_at: Instant::now(),
+        })
+    }
+
+    async fn join<T>(&self, reading: JoinHandle<Timed<T>>) -> io::Result<T> {
+        // A read ahead may have ended long before its subscriber wants it.
+        let wanted_at = Instant::now();
+        let timed = reading.await?;
+        let delay = timed.start_delay + timed.ended_at.max(wanted_at).elapsed();
+        self.delay_nanoseconds.store(delay.as_nanos() as u64, Relaxed);
+        Ok(timed.result)
     }
 
     /// The most bytes to read at once, while memory is full or slow subscribers hold much of it. With small reads, it takes thousands
@@ -146,9 +186,10 @@ impl DiskReads {
                 .then_some((batches, reader))
         };
         Some(ReadAhead {
+            reads: self,
             from,
             _counted: self.memory.hold(bytes),
-            reading: self.threads.spawn_blocking(read),
+            reading: self.spawn(read),
         })
     }
 
@@ -222,7 +263,7 @@ impl DiskReads {
     }
 }
 
-fn bytes_of(batches: &[Batch]) -> u64 {
+pub(crate) fn bytes_of(batches: &[Batch]) -> u64 {
     batches.iter().map(|batch| batch.len() as u64).sum()
 }
 

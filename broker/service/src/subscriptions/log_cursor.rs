@@ -3,7 +3,7 @@
 
 mod cutoff;
 
-use std::{io, mem, sync::Arc};
+use std::{io, mem, sync::Arc, time::Instant};
 
 use felix_core::{
     Delivery, Isolation, LogStart, Plan, Snapshot, SnapshotCursor, Source, cut_history, empty_delivery,
@@ -15,7 +15,8 @@ use crate::{
     base::{request_error::RequestError, shutdown::Phase},
     context::BrokerContext,
     shards::{
-        disk_reads::{ReadAhead, ReadState},
+        disk_reads::{ReadAhead, ReadState, bytes_of},
+        readers_share::LogRead,
         shard::ShardHandle,
     },
     subscriptions::{cursor::ReadCredit, disasters, divergence, restore_gaps::RestoreGaps},
@@ -37,6 +38,8 @@ pub(crate) struct LogCursor<'a> {
     snapshot_frame: felix_wire::Snapshot,
     is_frame_due: bool,
     is_counted: bool,
+    /// The broker reads for itself, so no publisher waits for this cursor.
+    is_internal: bool,
     isolation: Isolation,
     /// Whether a transaction was open at the last poll.
     pub(super) has_met_transaction: bool,
@@ -123,6 +126,7 @@ impl<'a> LogCursor<'a> {
             },
             is_frame_due: false,
             is_counted: true,
+            is_internal: false,
             isolation: Isolation::Committed,
             has_met_transaction: false,
             left_out_below: Offset::ZERO,
@@ -163,6 +167,7 @@ impl<'a> LogCursor<'a> {
     ) -> Self {
         let mut cursor = Self::at(context, shard, ReadState::new(log, snapshots), next);
         cursor.is_counted = false;
+        cursor.is_internal = true;
         cursor
     }
 
@@ -354,7 +359,7 @@ impl<'a> LogCursor<'a> {
         let (Isolation::Committed, Some(log)) = (self.isolation, self.shard.disk_log()) else {
             return Ok(Some(self.shard.deliveries_of(self.next, batches).collect()));
         };
-        let bytes = batches.iter().map(|batch| batch.len() as u64).sum();
+        let bytes = bytes_of(&batches);
         let mut committed = self
             .shard
             .try_read_core(|core| core.committed_read(self.next, batches))?;
@@ -461,6 +466,16 @@ impl<'a> LogCursor<'a> {
         };
         self.shard.check_served()?;
         let read = self.unless_repairable(read.map_err(unreadable)?);
+        if let Some(Read::Batches(batches)) = &read
+            && !self.is_internal
+        {
+            let read = LogRead {
+                bytes: bytes_of(batches),
+                scheduling_delay: disk_reads.scheduling_delay(),
+            };
+            let share = &self.context.readers_share;
+            share.record_read(self.shard.incarnation, read, Instant::now());
+        }
         if let Some(Read::Batches(batches)) = &read
             && let Some(last) = batches.last()
             && self
