@@ -7,20 +7,27 @@ from statistics import fmean
 import matplotlib
 from matplotlib.figure import Figure
 
+from periods import LAST, SECOND, SIXTHS
 from samples import Run, Series
-from verdict import LAST, MEASURES, SECOND, SIXTHS, Measure
+from verdict import MEASURES, Measure
 
 POINTS = 120
-PANELS = (*MEASURES, Measure("rate", "records delivered a second"))
+PANELS = (
+    *MEASURES,
+    Measure("rate", "records delivered a second"),
+    Measure("cpu_seconds", "processor time so far, s"),
+    Measure("processor_us", "reference: computing, µs"),
+    Measure("sync_us", "reference: a sync, µs"),
+)
 
 
 def draw(run: Run, path: Path) -> None:
     matplotlib.rc("svg", fonttype="none", hashsalt="soak")
     matplotlib.rc("font", size=9, **{"sans-serif": ["Helvetica", "Arial", "DejaVu Sans"]})
     minutes = run.seconds / 60
-    figure = Figure(figsize=(8, 4.4), layout="constrained")
+    figure = Figure(figsize=(8, 6.4), layout="constrained")
     for index, measure in enumerate(PANELS):
-        axes = figure.add_subplot(2, 3, index + 1)
+        axes = figure.add_subplot(3, 3, index + 1)
         sources = run.series.get(measure.name, {})
         for source, series in sources.items():
             axes.plot(*thinned(series, run.seconds), label=source, linewidth=1, color="#444c56" if len(sources) == 1 else None)

@@ -1,7 +1,6 @@
 """Runs the loads on three brokers, and writes samples.jsonl and the brokers' logs to a folder. report.py judges the samples."""
 
 import argparse
-import os
 import re
 import signal
 import tempfile
@@ -12,15 +11,17 @@ from functools import partial
 from pathlib import Path
 
 import main_load
+import reference
 import side_loads
 from brokers import DEADLINE_SECONDS, Brokers
 from clients import felix_program
+from periods import SIXTHS
 from pods import MIB, disk_bytes, limited_brokers, usage
 from processes import RunError
 from samples import Recorder
 from scene import Scene
 from stream_codecs import metrics
-from verdict import MAX_DATA_GB, SIXTHS
+from verdict import MAX_DATA_GB
 
 SAMPLE_SECONDS = 5
 LEAST_SAMPLES = 60
@@ -99,15 +100,9 @@ def sample(brokers: Brokers, recorder: Recorder) -> None:
         used = usage(brokers, number)
         recorder.sample(f"broker {number}", **used)
         data_bytes += used["disk_mib"] * MIB
-    recorder.sample("all", data_gb=data_bytes / 1e9, stolen_seconds=stolen_seconds())
+    recorder.sample("all", data_gb=data_bytes / 1e9, **reference.measure(brokers.folder / "reference"))
     if data_bytes / 1e9 >= MAX_DATA_GB:
         raise RunError("it ends early, so that the disk does not fill")
-
-
-def stolen_seconds() -> float:
-    """The steal time of an average core so far. The host of a virtual machine raises the p99 with it."""
-    ticks = int(Path("/proc/stat").read_text().split()[8])
-    return ticks / os.sysconf("SC_CLK_TCK") / (os.cpu_count() or 1)
 
 
 def keep_metrics(brokers: Brokers, recorder: Recorder, results: Path, sixth: int) -> None:

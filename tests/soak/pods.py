@@ -57,6 +57,8 @@ def usage(brokers: Brokers, number: int) -> dict[str, float]:
     try:
         files = len(os.listdir(f"/proc/{process.pid}/fd"))
         status = dict(re.findall(r"(\w+):\s+(\d+)", Path(f"/proc/{process.pid}/status").read_text()))
+        io = dict(re.findall(r"(\w+): (\d+)", Path(f"/proc/{process.pid}/io").read_text()))
+        user_ticks, system_ticks = Path(f"/proc/{process.pid}/stat").read_text().rpartition(")")[2].split()[11:13]
     except (FileNotFoundError, ProcessLookupError):
         status = {}
     if "RssAnon" not in status:
@@ -66,6 +68,8 @@ def usage(brokers: Brokers, number: int) -> dict[str, float]:
         "files": files,
         "threads": int(status["Threads"]),
         "disk_mib": disk_bytes(brokers.folder / str(number)) / MIB,
+        "cpu_seconds": (int(user_ticks) + int(system_ticks)) / os.sysconf("SC_CLK_TCK"),
+        "written_bytes": int(io["write_bytes"]),
     }
 
 

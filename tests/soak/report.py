@@ -3,9 +3,10 @@
 import sys
 from pathlib import Path
 
+import dips
 import graphs
 from samples import Run, parse
-from verdict import LAST, SECOND, Verdict, judge, peak, stolen_share
+from verdict import Verdict, judge, peak
 
 
 def text(run: Run, verdict: Verdict) -> str:
@@ -20,12 +21,21 @@ def text(run: Run, verdict: Verdict) -> str:
     lines += ["", f"All data took at most {peak(run, 'data_gb'):.1f} GB. Verified rounds: {rounds}."]
     delivered = sum(records for series in run.series.get("delivered", {}).values() for _, records in series)
     lines.append(f"The main load has delivered {delivered:,.0f} records.")
-    lines.append(
-        f"Steal time was {stolen_share(run, SECOND):.0%} in the second sixth, and {stolen_share(run, LAST):.0%} in the last."
-    )
+    lines += ["", *periods_table(run), ""]
+    lines += [f"The host was slow: {finding}" for finding in verdict.of_host]
     lines += [f"Error: {complaint}" for complaint in verdict.complaints]
     lines.append("0 passed, 1 failed" if verdict.complaints else "1 passed, 0 failed")
     return "\n".join(lines)
+
+
+def periods_table(run: Run) -> list[str]:
+    lines = ["| sixth | records/s | CPU, µs/record | written, B/record | reference: computing, µs | a sync, µs | steal |"]
+    lines += ["|------:|----------:|---------------:|------------------:|-------------------------:|-----------:|------:|"]
+    for one in dips.periods(run):
+        brokers = f"{one.rate:9,.0f} | {one.cpu_us:14,.1f} | {one.written_bytes:17,.0f}"
+        host = f"{one.processor_us:24,.0f} | {one.sync_us:10,.0f} | {one.stolen_share:5.0%}"
+        lines.append(f"| {one.sixth + 1:5} | {brokers} | {host} |")
+    return lines
 
 
 def main(path: Path) -> int:

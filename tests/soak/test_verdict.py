@@ -7,7 +7,7 @@ from collections.abc import Callable
 import pytest
 
 from samples import Recorder, Run, parse
-from verdict import LAST, SECOND, judge, stolen_share
+from verdict import judge
 
 HOUR = 3600
 # The mean and the standard deviation of each measure.
@@ -21,7 +21,11 @@ STEADY = {
     "data_gb": (7, 0),
     "rounds": (1, 0),
     "untrimmed_shards": (0, 0),
+    "processor_us": (4000, 200),
+    "sync_us": (3000, 500),
 }
+# By how much each counter grows in a second.
+COUNTERS = {"cpu_seconds": 1, "written_bytes": 3e7, "stolen_seconds": 0.01}
 
 
 def hour(seed: int = 0, **additions: Callable[[float], float]) -> Run:
@@ -30,6 +34,9 @@ def hour(seed: int = 0, **additions: Callable[[float], float]) -> Run:
     for name, (mean, deviation) in STEADY.items():
         added = additions.get(name, lambda _: 0)
         run.series[name] = {"it": [(at, chance.gauss(mean, deviation) + added(at)) for at in range(0, HOUR, 5)]}
+    for name, each_second in COUNTERS.items():
+        added = additions.get(name, lambda _: 0)
+        run.series[name] = {"it": [(at, each_second * at + added(at)) for at in range(0, HOUR, 5)]}
     return run
 
 
@@ -82,10 +89,49 @@ def test_samples_that_end_early_or_are_missing_fail(name: str, expected: str) ->
     assert judge(run).complaints == [f"there is no sample of {name}"]
 
 
-def test_each_sixth_has_its_own_steal_time() -> None:
-    run = hour()
-    run.series["stolen_seconds"] = {"all": [(at, 50 + max(0, at - 1800) / 4) for at in range(0, HOUR, 5)]}
-    assert [stolen_share(run, sixth) for sixth in (SECOND, LAST)] == [0, 0.25]
+def during(sixth: int, added: float) -> Callable[[float], float]:
+    return lambda at: added * (at // 600 == sixth)
+
+
+def counted_during(sixth: int, each_second: float) -> Callable[[float], float]:
+    return lambda at: each_second * min(max(at - 600 * sixth, 0), 600)
+
+
+@pytest.mark.parametrize(
+    "host",
+    [{"processor_us": during(3, 1000)}, {"sync_us": during(3, 1000)}, {"stolen_seconds": counted_during(3, 0.2)}],
+    ids=["processor", "disk", "steal"],
+)
+def test_a_dip_that_the_reference_shows_too_is_reported_as_the_hosts(host: dict[str, Callable[[float], float]]) -> None:
+    verdict = judge(hour(0, rate=during(3, -1100), **host))
+    assert verdict.complaints == []
+    (finding,) = verdict.of_host
+    assert "of 10,000 records a second in sixth 4; the reference took" in finding
+
+
+@pytest.mark.parametrize(
+    ("more", "expected"),
+    [
+        pytest.param({}, "does not explain", id="the brokers alone"),
+        pytest.param({"sync_us": during(2, 1000)}, "does not explain", id="the host is slow at another time"),
+        pytest.param({"sync_us": lambda at: 1000 * (at >= 1800)}, "does not explain", id="the brokers cope with it later"),
+        pytest.param({"sync_us": lambda at: 1e6 * (at == 2000)}, "does not explain", id="one sync stalls"),
+        pytest.param({"sync_us": during(3, 1000), "rate": during(3, -5000)}, "does not explain", id="the dip is deeper"),
+        pytest.param({"sync_us": during(3, 1000), "cpu_seconds": counted_during(3, 0.5)}, "processor time", id="they spin"),
+        pytest.param({"sync_us": during(3, 1000), "written_bytes": counted_during(3, 3e7)}, "wrote more", id="they write"),
+        pytest.param({"sync_us": during(3, 1000), "rate": lambda _: -1100}, "no sixth", id="always"),
+    ],
+)
+def test_any_other_dip_fails(more: dict[str, Callable[[float], float]], expected: str) -> None:
+    verdict = judge(hour(0, **{"rate": during(3, -1100)} | more))
+    assert verdict.of_host == []
+    assert expected in verdict.complaints[0]
+
+
+def test_a_slow_host_explains_the_p99_of_its_dip_and_no_leak() -> None:
+    verdict = judge(hour(0, rate=during(5, -1100), sync_us=during(5, 1000), p99_ms=during(5, 900), files=during(5, 50)))
+    assert verdict.complaints == ["it has become worse in open files"]
+    assert verdict.of_host[1:] == ["it has become worse in p99, ms"]
 
 
 def test_the_file_keeps_samples_and_failures_and_shows_that_it_was_cut_off() -> None:

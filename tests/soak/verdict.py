@@ -8,14 +8,12 @@ second sixth. A steady leak cannot hide in its own noise, since it raises the le
 from dataclasses import dataclass
 from statistics import fmean
 
-from samples import Run, Series
+import dips
+from periods import LAST, SECOND, SIXTHS, block_means, without_extremes
+from samples import Run
 
-SIXTHS = 6
-SECOND, LAST = 1, 5
-BLOCKS = 10
 LEAST_BLOCKS = 5
 MAX_DATA_GB = 20
-LEAST_SHARE_OF_RATE = 0.95
 
 
 @dataclass(frozen=True)
@@ -28,13 +26,14 @@ class Measure:
     amount: float = 0
 
 
+# The speed of a machine drifts more within an hour than within ten minutes.
+P99 = Measure("p99_ms", "p99, ms", share=0.2)
 MEASURES = (
     Measure("memory_mib", "memory, MiB", share=0.02),
     Measure("files", "open files", amount=3),
     Measure("threads", "threads", amount=1),
     Measure("disk_mib", "disk use, MiB", share=0.01),
-    # The speed of a machine drifts more within an hour than within ten minutes.
-    Measure("p99_ms", "p99, ms", share=0.2),
+    P99,
 )
 
 
@@ -54,10 +53,14 @@ class Comparison:
 class Verdict:
     comparisons: list[Comparison]
     complaints: list[str]
+    # What a slow host has caused. It is reported, and does not fail the test.
+    of_host: list[str]
 
 
 def judge(run: Run) -> Verdict:
-    complaints = [*run.failures, *load_complaints(run)]
+    found = dips.find(run)
+    of_host = [dip.text for dip in found if dip.is_hosts]
+    complaints = [*run.failures, *load_complaints(run), *(dip.text for dip in found if not dip.is_hosts)]
     if not run.has_ended:
         complaints.append("the run has not reached its end")
     if peak(run, "data_gb") >= MAX_DATA_GB:
@@ -71,11 +74,15 @@ def judge(run: Run) -> Verdict:
             if min(len(second), len(last)) < LEAST_BLOCKS:
                 complaints.append(f"{source} has too few samples of {measure.name}")
                 continue
-            second, last = sorted(second)[1:-1], sorted(last)[1:-1]
+            second, last = without_extremes(second), without_extremes(last)
             noise = max(second[-1] - second[0], measure.share * fmean(second), measure.amount)
             comparisons.append(Comparison(measure.title, source, fmean(second), fmean(last), noise))
-    complaints += [f"{each.source} has become worse in {each.title}" for each in comparisons if each.is_worse()]
-    return Verdict(comparisons, complaints)
+    # Records wait during a dip, so its p99 has the same cause.
+    is_last_hosts = any(dip.is_hosts and dip.sixth == LAST for dip in found)
+    for each in filter(Comparison.is_worse, comparisons):
+        findings = of_host if is_last_hosts and each.title == P99.title else complaints
+        findings.append(f"{each.source} has become worse in {each.title}")
+    return Verdict(comparisons, complaints, of_host)
 
 
 def load_complaints(run: Run) -> list[str]:
@@ -85,34 +92,12 @@ def load_complaints(run: Run) -> list[str]:
         for source, series in run.series.get("rounds", {}).items():
             if not block_means(series, run.seconds, sixth):
                 complaints.append(f"{source} has finished no round in sixth {sixth + 1}")
-        for source, series in run.series.get("rate", {}).items():
-            rate = fmean(block_means(series, run.seconds, sixth) or [0])
-            if rate < LEAST_SHARE_OF_RATE * run.rate:
-                complaints.append(f"{source} has delivered {rate:,.0f} of {run.rate:,} records a second in sixth {sixth + 1}")
     for series in run.series.get("untrimmed_shards", {}).values():
         if any(shards > 0 for at, shards in series if at >= run.seconds * SECOND / SIXTHS):
             complaints.append(
                 "retention was not at work in all shards after the first sixth; raise --minutes or lower --retention-mib"
             )
     return complaints
-
-
-def block_means(series: Series, seconds: float, sixth: int) -> list[float]:
-    """Of the blocks that have samples. Sixths are counted from 0."""
-    blocks: dict[int, list[float]] = {}
-    for at, value in series:
-        blocks.setdefault(int(at * SIXTHS * BLOCKS / seconds), []).append(value)
-    return [fmean(values) for block, values in blocks.items() if block // BLOCKS == sixth]
-
-
-def stolen_share(run: Run, sixth: int) -> float:
-    """The share of the processors' time that the host has taken. It explains a verdict, and does not change it."""
-    series = run.series.get("stolen_seconds", {}).get("all", [])
-    within = [sample for sample in series if int(sample[0] * SIXTHS / run.seconds) == sixth]
-    if len(within) < 2:
-        return 0
-    (first_at, first), (last_at, last) = within[0], within[-1]
-    return (last - first) / (last_at - first_at)
 
 
 def peak(run: Run, measure: str) -> float:
