@@ -37,12 +37,12 @@ class GroupClient:
         cleanup.callback(self._kill)
 
     @contextmanager
-    def opened(self, address: str, topic: str, shards: int) -> Iterator[None]:
+    def opened(self, address: str, topic: str, shards: int, in_flight_bytes: int = IN_FLIGHT_BYTES) -> Iterator[None]:
         """After an error, the next run gets a new process."""
         shape = self._shape
         clients = (shape.publishers, min(shape.consumers, shards))
         try:
-            self.ask("open", address, topic, shards, *clients, shape.keys, shape.payload, IN_FLIGHT_BYTES // shape.payload)
+            self.ask("open", address, topic, shards, *clients, shape.keys, shape.payload, in_flight_bytes // shape.payload)
             yield
             self.ask("close")
         except RunError:

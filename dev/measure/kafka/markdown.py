@@ -4,6 +4,7 @@ from itertools import product
 from typing import get_args
 
 import compressed
+import target_rows
 import wide_targets
 from plan import BROKERS
 from results import (
@@ -70,6 +71,8 @@ WIDE_COLUMNS: dict[Figure, tuple[str, int]] = {
 
 def report(results: Results) -> str:
     setup = results.setup
+    if setup.rows:
+        return report_of_targets(results)
     baseline = f" The baseline is {setup.baseline}." if setup.baseline else ""
     has_kafka = not (setup.shape and setup.baseline)
     kafka = f" and Kafka {setup.kafka} with {setup.java}" if has_kafka else ""
@@ -79,6 +82,18 @@ def report(results: Results) -> str:
         f"Felix {setup.felix}{kafka}, on {setup.machine}.{baseline} "
         f"Medians of {setup.rounds} rounds, with their ranges. A ratio is taken in each round.",
         *tables(results),
+        jit_table(results),
+        bullets(results.notes + warnings(results)),
+    )
+
+
+def report_of_targets(results: Results) -> str:
+    header = [name.removesuffix(":") for name in target_rows.HEADER]
+    return paragraphs(
+        "# Felix's targets",
+        *verdict(results),
+        target_rows.method(results),
+        markdown_table(header, (name.endswith(":") for name in target_rows.HEADER), target_rows.all_cells(results)),
         jit_table(results),
         bullets(results.notes + warnings(results)),
     )

@@ -79,6 +79,7 @@ def read_options(add_options: AddOptions) -> argparse.Namespace:
     sides.add_argument("--transactions", action="store_true")
     sides.add_argument("--shares", action="store_true")
     sides.add_argument("--wide", action="store_true")
+    sides.add_argument("--targets", action="store_true")
     add_options(parser)
     parser.add_argument("--warm-up", type=float)
     parser.add_argument("--data-dir", type=Path, default=Path("/var/tmp"))
@@ -86,13 +87,13 @@ def read_options(add_options: AddOptions) -> argparse.Namespace:
         parser.add_argument(f"--{form}", dest="form", action="store_const", const=form, default="default")
     options = parser.parse_args()
     if options.baseline and (options.only_listener or options.transactions or options.shares):
-        parser.error("--baseline goes only with --wide, or with no other choice of what to measure")
+        parser.error("--baseline goes only with --wide or --targets, or with no other choice of what to measure")
     for flag, folder in (("--programs", options.programs), ("--baseline", options.baseline)):
         if folder and not all(os.access(folder / name, os.X_OK) for name in ("felix-bench", "felix-broker")):
             parser.error(f"{flag} {folder} needs felix-bench and felix-broker")
     if options.results.exists() or not os.access(options.results.parent, os.W_OK):
         parser.error(f"--results {options.results} must be a new file in a folder that you can write to")
-    disk_bytes = WIDE_DISK_BYTES if options.wide and options.form != "tiny" else DISK_BYTES
+    disk_bytes = WIDE_DISK_BYTES if (options.wide or options.targets) and options.form != "tiny" else DISK_BYTES
     if not options.data_dir.is_dir() or shutil.disk_usage(options.data_dir).free < disk_bytes:
         parser.error(f"--data-dir {options.data_dir} must be a folder with {disk_bytes >> 30} GiB free")
     return options

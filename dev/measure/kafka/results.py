@@ -6,7 +6,8 @@ from dataclasses import asdict, dataclass, field
 from typing import Literal, get_args
 
 ShareLoad = Literal["large polls", "single polls", "idle workers"]
-Load = Literal["throughput", "latency", "transactions", "highest rate", "low rate", "half rate", "backlog", "replay", ShareLoad]
+WideLoad = Literal["highest rate", "low rate", "half rate", "backlog", "replay"]
+Load = Literal["throughput", "latency", "transactions", "overload", "requests", "periodic sync", WideLoad, ShareLoad]
 TransactionFigure = Literal[
     "transactions_per_second", "commit_to_consumer_p50_microseconds", "commit_to_consumer_p99_microseconds"
 ]
@@ -15,6 +16,7 @@ BacklogFigure = Literal["backlog_seconds", "backlog_records_per_second", "backlo
 # The processor time of the log's threads in all brokers, and what the disk writes for each byte that a replica stores.
 CostFigure = Literal["log_microseconds_per_record", "written_per_byte"]
 ReplayFigure = Literal["replay_one_per_second", "replay_all_per_second"]
+OverloadFigure = Literal["delivered_per_second", "acked_per_second"]
 # The bytes are those by which a broker's logs grow for each accepted job.
 LargePollFigure = Literal["large_polls_per_second", "large_polls_log_bytes"]
 SinglePollFigure = Literal["single_polls_per_second", "single_polls_log_bytes"]
@@ -44,6 +46,10 @@ Figure = Literal[
     BacklogFigure,
     CostFigure,
     ReplayFigure,
+    # Only the table of targets has these.
+    OverloadFigure,
+    "replies_per_second",
+    "acks_per_second",
 ]
 
 LOAD_OF: dict[Figure, Load] = {figure: "latency" if figure.startswith("ack_") else "throughput" for figure in get_args(Figure)}
@@ -53,6 +59,8 @@ LOAD_OF.update(dict.fromkeys(get_args(HalfRateFigure), "half rate"))
 LOAD_OF.update(dict.fromkeys(get_args(BacklogFigure), "backlog"))
 LOAD_OF.update(dict.fromkeys(get_args(CostFigure), "highest rate"))
 LOAD_OF.update(dict.fromkeys(get_args(ReplayFigure), "replay"))
+LOAD_OF.update(dict.fromkeys(get_args(OverloadFigure), "overload"))
+LOAD_OF.update({"replies_per_second": "requests", "acks_per_second": "periodic sync"})
 LOAD_OF.update(dict.fromkeys(get_args(LargePollFigure), "large polls"))
 LOAD_OF.update(dict.fromkeys(get_args(SinglePollFigure), "single polls"))
 LOAD_OF.update(dict.fromkeys(get_args(IdleWorkerFigure), "idle workers"))
@@ -117,6 +125,9 @@ class Setup:
     java: str
     machine: str
     shape: Shape | None = None
+    # Only the table of targets has these: the names of its rows, and the version of NATS.
+    rows: list[str] | None = None
+    nats: str | None = None
 
 
 @dataclass(frozen=True)

@@ -2,8 +2,10 @@
 
 import argparse
 import sys
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import asdict, fields, replace
+from functools import partial
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
@@ -29,7 +31,7 @@ from wide_plan import (
     rival,
     turns,
 )
-from wide_runs import KafkaClientRuns, OwnClientRuns, jit_share
+from wide_runs import KafkaClientRuns, OwnClientRuns, fill_logs, jit_share
 from wide_sites import Felix, Kafka, disk_bytes
 
 # The options that take a number, with the least one.
@@ -61,6 +63,25 @@ def client_command(name: str, options: argparse.Namespace, tools: Tools) -> Comm
     return [options.client, "-mode=group"]
 
 
+def warm_kafka(kafka: Kafka, clients: list[GroupClient], shape: Shape, goes_on: Callable[[list[float], float], bool]) -> str:
+    """Returns a note. A cycle is a short turn at a low rate, which makes many requests and leaves time for the compilers.
+
+    `goes_on` gets the JIT's share of each cycle, and the seconds so far.
+    """
+    shape = replace(shape, seconds=min(shape.seconds, 3), backlog_mib=min(shape.backlog_mib, 256))
+    shares: list[float] = []
+    began = elapsed()
+    while goes_on(shares, elapsed() - began):
+        client = clients[len(shares) % len(clients)]
+        with kafka.turn(shape.shards) as site, client.opened(site.address, site.topic, site.shards):
+            runs, cpu = KafkaClientRuns(client, site, shape), site.cpu_seconds()
+            runs.fill(shape.backlog_mib << 20)
+            runs.half_rate_and_backlog(LOW_RATE)
+            shares.append(jit_share(site, cpu))
+        say(f"Kafka: the JIT has {shares[-1]:.0%} of the processor time")
+    return f"Kafka: after {elapsed() - began:.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
+
+
 class Comparison:
     def __init__(self, options: argparse.Namespace, tools: Tools, shape: Shape, data: Path, cleanup: ExitStack) -> None:
         self._shape, self._data, self._bench = shape, data, options.programs / "felix-bench"
@@ -74,29 +95,15 @@ class Comparison:
         self.most_disk_bytes = 0
 
     def fill_felix(self) -> None:
-        """Until retention removes segments. That also warms Java's client."""
+        """That also warms Java's client."""
         client = self._clients.get("java") or self._clients["franz-go"]
         for shards in (1, self._shape.shards):
             self._felix.create_stream(shards, retention_bytes(self._shape, shards))
-            with self._felix.turn(shards) as site, client.opened(site.address, site.topic, shards):
-                KafkaClientRuns(client, site, self._shape).fill(shards * retention_bytes(self._shape, shards) * 9 / 8)
+            fill_logs(self._felix, client, self._shape, shards)
         say("Felix's logs are full")
 
     def warm_kafka(self, limit: float) -> str:
-        """Returns a note. A cycle is a short turn at a low rate, which makes many requests and leaves time for the compilers."""
-        shape = replace(self._shape, seconds=min(self._shape.seconds, 3), backlog_mib=min(self._shape.backlog_mib, 256))
-        clients = list(self._clients.values())
-        shares: list[float] = []
-        began = elapsed()
-        while needs_warming(shares, elapsed() - began, limit):
-            client = clients[len(shares) % len(clients)]
-            with self._kafka.turn(shape.shards) as site, client.opened(site.address, site.topic, site.shards):
-                runs, cpu = KafkaClientRuns(client, site, shape), site.cpu_seconds()
-                runs.fill(shape.backlog_mib << 20)
-                runs.half_rate_and_backlog(LOW_RATE)
-                shares.append(jit_share(site, cpu))
-            say(f"Kafka: the JIT has {shares[-1]:.0%} of the processor time")
-        return f"Kafka: after {elapsed() - began:.0f} s of warming up, the JIT had {shares[-1]:.1%} of the processor time."
+        return warm_kafka(self._kafka, list(self._clients.values()), self._shape, partial(needs_warming, limit=limit))
 
     def take(self, turn: Turn, number: int) -> list[Run]:
         """A turn that fails is kept and not repeated, because that would hide a loss."""

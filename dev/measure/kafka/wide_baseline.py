@@ -11,7 +11,7 @@ from measure import say, settle
 from processes import RunError
 from results import Load, Run, Sample, Shape
 from wide_plan import REPLICAS, ROWS, Row, WideSide, retention_bytes
-from wide_runs import KafkaClientRuns, OwnClientRuns, cold_replay
+from wide_runs import OwnClientRuns, cold_replay, fill_logs
 from wide_sites import Felix
 
 
@@ -25,10 +25,8 @@ class Pair:
         hold = [f"--hold-formats-at={release}"] if row.is_held else []
         for side, programs, flags in zip(row.sides(shape.shards), (options.programs, options.baseline), (hold, []), strict=True):
             felix = Felix(programs / "felix-broker", data / str(len(self._clusters)), cleanup, flags)
-            kept = retention_bytes(shape, side.shards)
-            felix.create_stream(side.shards, kept if row.has_retention else None)
-            with felix.turn(side.shards) as site, filler.opened(site.address, site.topic, side.shards):
-                KafkaClientRuns(filler, site, shape).fill(side.shards * kept * 9 / 8)
+            felix.create_stream(side.shards, retention_bytes(shape, side.shards) if row.has_retention else None)
+            fill_logs(felix, filler, shape, side.shards)
             say(f"{side.name()}: the logs are full")
             self._clusters[side] = felix
 

@@ -15,8 +15,8 @@ from measure import settle
 from processes import RunError, output_of
 from results import Figure, Load, Sample, Shape
 from sides import BATCH_RECORDS
-from wide_plan import IN_FLIGHT_BYTES, LOW_RATE, REPLICAS, overload_warnings, warmup_seconds
-from wide_sites import Site
+from wide_plan import IN_FLIGHT_BYTES, LOW_RATE, REPLICAS, overload_warnings, retention_bytes, warmup_seconds
+from wide_sites import Felix, Site
 
 # Consumers have caught up when they lag by the records of this time, as in `felix-bench case`.
 CAUGHT_UP_SECONDS = 0.25
@@ -38,6 +38,16 @@ class KafkaClientRuns:
     def highest_rate(self) -> Sample:
         seen, sample = self._window(HIGHEST_RATE)
         return replace(sample, figures={"records_per_second": seen.delivery_rate()})
+
+    def overload(self) -> Sample:
+        """The session must let the publishers get ahead of the consumers without a limit."""
+        seen, sample = self._window(HIGHEST_RATE)
+        return replace(sample, figures={"delivered_per_second": seen.delivery_rate(), "acked_per_second": seen.ack_rate()})
+
+    def backlog(self, rate: int) -> Sample:
+        self.fill(self.shape.backlog_mib << 20)
+        self.client.ask("rate", rate)
+        return self._backlog(rate)
 
     def fill(self, total_bytes: float) -> None:
         """Publishes until the session has sent so much, and leaves the brokers at rest."""
@@ -91,6 +101,12 @@ class KafkaClientRuns:
         if not seen.delivery_rate() or not seen.ack_rate():
             raise RunError("nothing arrived in the window")
         return Sample(jit_share=jit_share(self.site, cpu_before) if self.site.compilers else None)
+
+
+def fill_logs(felix: Felix, client: GroupClient, shape: Shape, shards: int) -> None:
+    """Until retention removes segments."""
+    with felix.turn(shards) as site, client.opened(site.address, site.topic, shards):
+        KafkaClientRuns(client, site, shape).fill(shards * retention_bytes(shape, shards) * 9 / 8)
 
 
 def jit_share(site: Site, cpu_before: tuple[float, float]) -> float:
@@ -178,11 +194,15 @@ class OwnClientRuns:
         shape = self.shape
         flags = ["--target=felix", "--transport=auto", f"--payload={shape.payload}"]
         flags += [f"--address={self.brokers.address(1, 'quic')}", f"--ca={self.brokers.ca}", f"--stream={self.site.topic}"]
-        flags += ["--write-into-stream", f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
-        seen: dict[str, Any] = json.loads(output_of([self.bench, "case", *flags, *more]).splitlines()[-1])
-        if not seen["deliveriesPerSecond"]:
-            raise RunError("nothing arrived in the window")
-        return seen
+        flags += [f"--warmup={warmup_seconds(shape)}", f"--seconds={shape.seconds}"]
+        return case(self.bench, *flags, *more)
+
+
+def case(bench: Path, *flags: str) -> dict[str, Any]:
+    seen: dict[str, Any] = json.loads(output_of([bench, "case", *flags]).splitlines()[-1])
+    if not seen["deliveriesPerSecond"]:
+        raise RunError("nothing arrived in the window")
+    return seen
 
 
 def warnings_of(seen: dict[str, Any], rate: int) -> list[str]:

@@ -3,7 +3,7 @@
 import os
 from collections.abc import Iterator, Sequence
 from contextlib import ExitStack, contextmanager, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from brokers import running, wait_for
@@ -109,7 +109,8 @@ class Kafka:
 
     @contextmanager
     def turn(self, shards: int) -> Iterator[Site]:
-        with self._cluster.turn(REPLICAS) as admin, ExitStack() as afterwards:
+        with self._cluster.turn(REPLICAS) as client, ExitStack() as afterwards:
+            admin = replace(client, topic=f"shards-{shards}")
 
             def empty(interrupt: type[BaseException] | None, *_: object) -> None:
                 if interrupt is not KeyboardInterrupt:

@@ -62,9 +62,15 @@ class Target:
 def quotient(results: Results, dividend: Term, divisor: Term) -> Quotient | None:
     """There is none if the runs of either term must not be published."""
     terms = (dividend, divisor)
-    above, below = (side.series(results, figure) for side, figure in terms)
+    if any(results.refusals_of(side.name(), REPLICAS, LOAD_OF[figure]) for side, figure in terms):
+        return None
+    return quotient_of(*(side.series(results, figure) for side, figure in terms))
+
+
+def quotient_of(above: dict[int, float], below: dict[int, float]) -> Quotient | None:
+    """Both are by round."""
     spread, rounds = ratio(above, below), above.keys() & below.keys()
-    if not spread or any(results.refusals_of(side.name(), REPLICAS, LOAD_OF[figure]) for side, figure in terms):
+    if not spread:
         return None
     return Quotient(statistics.median(above[n] for n in rounds), statistics.median(below[n] for n in rounds), spread, len(rounds))
 

@@ -6,10 +6,12 @@ import compressed
 import many_shards
 import matrix
 import sweeps
+import target_rows
 from comparisons import Comparison
 from measured import Measured, cell
 from method import LATER, NOT_MEASURED
 from overview import KAFKA_TCP, KAFKA_UDP, ONE_KAFKA_UDP, TCP, UDP, codec_tables, disturbed, label, mark
+from tables import bullets
 from text import amount, digits, factor, listed, paragraphs, table
 from wide_plan import OWN
 
@@ -36,6 +38,7 @@ def of_files(measured: Measured) -> dict[str, dict[str, str]]:
     return {
         "README.md": {"table": apart(speed_table(measured)), "defeats": defeats(measured), "latency": latency(measured)},
         "docs/src/introduction.md": {"latency": latency(measured), "memory": memory(measured), "quorum": quorum(measured)},
+        "docs/src/measurements.md": {"targets": apart(targets(measured))},
         "docs/internals/measurements.md": {
             "bounds": apart(missed_bounds(measured)),
             "compression": apart(compression_targets(measured)),
@@ -98,6 +101,13 @@ def codecs(measured: Measured) -> str:
 def wide_targets(measured: Measured) -> str:
     results = measured.wide
     return paragraphs(many_shards.targets_table(results), many_shards.warnings(results)) if results else ""
+
+
+def targets(measured: Measured) -> str:
+    if not (results := measured.targets):
+        return ""
+    rows = table(target_rows.HEADER[1:], (cells[1:] for cells in target_rows.all_cells(results)))
+    return paragraphs(target_rows.method(results), rows, bullets(results.notes), many_shards.warnings(results))
 
 
 def defeats(measured: Measured) -> str:

@@ -25,6 +25,7 @@ class Measured:
     kafka: Results | None = None
     # The comparison with Kafka that has many shards.
     wide: Results | None = None
+    targets: Results | None = None
     # By the names of their files, without the ending.
     tables: dict[str, list[Row]] = field(default_factory=dict)
     charts: set[str] = field(default_factory=set)
@@ -60,7 +61,8 @@ def read(folder: Path) -> Measured:
                 comparisons.append(of_disk(path.stem, parsed))
     firsts = first_of_each_origin(lines)
     comparisons += [of_line(line, firsts[0]) for line in lines if line["kind"] == "comparison" and line["measured"]]
-    kafka, wide = (Results.from_json(files[name]) if name in files else None for name in ("kafka.json", "wide.json"))
+    names = ("kafka.json", "wide.json", "targets.json")
+    kafka, wide, targets = (Results.from_json(files[name]) if name in files else None for name in names)
     comparisons += of_kafka(kafka) if kafka else []
     comparisons += many_shards.comparisons(wide) if wide else []
     return Measured(
@@ -69,6 +71,7 @@ def read(folder: Path) -> Measured:
         comparisons=comparisons,
         kafka=kafka,
         wide=wide,
+        targets=targets,
         tables={path.stem: list(csv.DictReader(path.read_text("utf-8").splitlines())) for path in folder.glob("*.csv")},
         charts={path.stem for path in folder.glob("*.svg")},
     )

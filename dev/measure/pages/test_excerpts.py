@@ -7,6 +7,7 @@ import many_shards
 import overview
 from measured import Measured
 from test_pages import SETUP, compared, plain, requests
+from test_targets import made_up_targets
 from test_wide import made_up_wide
 
 
@@ -29,6 +30,11 @@ def test_a_defeat_with_many_shards_is_in_the_table_and_among_the_defeats() -> No
     told = plain(excerpts.speed_table(measured))
     assert "| 40,000 records/s | 80,000 records/s, Kafka with default settings | **0.50** |" in told
     assert "Kafka is up to 2.0 times as fast." in excerpts.defeats(measured)
+
+
+def test_the_manual_has_the_table_of_targets() -> None:
+    told = plain(excerpts.targets(Measured(SETUP, targets=made_up_targets())))
+    assert "| 4 publishers on 100 shards | 300/s | 200/s | Kafka | 1.50 (1.50–1.50), **missed** | 3 | ≥ 2 |" in told
 
 
 def test_the_defeats_give_the_largest_advantage_of_each_side() -> None:

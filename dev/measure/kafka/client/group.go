@@ -27,6 +27,8 @@ const (
 	// Stands for the next number of each key after a rewind.
 	anyNumber = math.MaxUint32
 	pause     = 500 * time.Microsecond
+	// Under overload, only this limit holds a publisher back.
+	maxBufferedRecords = 32768
 )
 
 type histogram [1000]atomic.Int64
@@ -160,7 +162,7 @@ func (s *session) close() {
 
 func (s *session) publish(ctx context.Context, publisher uint32) {
 	client := newClusterClient(s.address, kgo.DefaultProduceTopic(s.topic), kgo.ProducerLinger(time.Millisecond),
-		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(int(s.inFlight)))
+		kgo.ProducerBatchCompression(kgo.NoCompression()), kgo.MaxBufferedRecords(int(min(s.inFlight, maxBufferedRecords))))
 	defer client.Close()
 	values := sync.Pool{New: func() any { return new(make([]byte, s.payload)) }}
 	numbers := make([]uint32, s.keys)
