@@ -70,6 +70,7 @@ impl PublisherSet {
             ));
             links.waiting().add(Arc::downgrade(&shard));
             window.add(&shard);
+            if *super::mux::IS_ON { lock(&super::mux::SHARDS).push(Arc::downgrade(&shard)); }
             shards.push(shard);
         }
         Arc::new(Self {

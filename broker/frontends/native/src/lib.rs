@@ -7,6 +7,7 @@ mod control;
 mod forward;
 mod frames;
 mod get;
+mod many;
 mod member;
 mod open;
 mod publish;
