@@ -4,7 +4,6 @@
 //! seals the batch and writes it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals
 //! what they have appended. So concurrent senders share batches without a timer. Only a publisher with a linger waits for one.
 
-mod mux;
 mod replies;
 mod retiring;
 mod set;
@@ -111,8 +110,6 @@ pub(crate) struct ShardPublisher {
 }
 
 struct State {
-    mux: Option<(Arc<mux::Mux>, u32)>,
-    is_dirty: bool,
     outbox: Outbox,
     claim: Claim,
     /// Since when the task has tried to open the publisher.
@@ -190,8 +187,6 @@ impl ShardPublisher {
             window,
             state: Mutex::new(State {
                 outbox,
-                mux: None,
-                is_dirty: false,
                 claim: Claim::default(),
                 opening_since: None,
                 replies: Replies::default(),
@@ -473,9 +468,7 @@ impl State {
             .outbox
             .push(record, Instant::now)
             .inspect_err(|_| self.note_waiting_sender())?;
-        if self.mux.is_some() {
-            if self.outbox.is_due() || self.outbox.next_frame().is_some() { self.wake_task(); }
-        } else if self.stream.is_some() && self.outbox.nothing_in_flight() && self.outbox.seal_due() {
+        if self.stream.is_some() && self.outbox.nothing_in_flight() && self.outbox.seal_due() {
             self.write_now();
         } else {
             self.wake_task();
@@ -531,10 +524,6 @@ impl State {
     }
 
     fn wake_task(&mut self) {
-        if let Some((mux, shard)) = &self.mux {
-            if !std::mem::replace(&mut self.is_dirty, true) { mux.mark(*shard); }
-            if !self.closing { return; }
-        }
         if let Some(task) = self.task.take() {
             task.wake();
         }
@@ -555,7 +544,7 @@ impl State {
 
     /// Writes as much as flow control allows. Then it seals the open batch if that should be sent, and writes it too.
     fn advance(&mut self, cx: &mut Context<'_>) -> Result<(), StreamEnd> {
-        if self.moving || self.mux.is_some() {
+        if self.moving {
             return Ok(());
         }
         while self.write(cx)?.is_ready() && self.seal_gathered(cx) {}
@@ -564,7 +553,6 @@ impl State {
 
     /// Writes as much as flow control allows now, and leaves the rest to the task.
     fn write_now(&mut self) {
-        if self.mux.is_some() { return self.wake_task(); }
         let done = self.write(&Context::from_waker(Waker::noop()));
         if !matches!(done, Ok(Poll::Ready(()))) {
             self.wake_task();

@@ -70,7 +70,6 @@ impl PublisherSet {
             ));
             links.waiting().add(Arc::downgrade(&shard));
             window.add(&shard);
-            if *super::mux::IS_ON { lock(&super::mux::SHARDS).push(Arc::downgrade(&shard)); }
             shards.push(shard);
         }
         Arc::new(Self {

@@ -100,8 +100,6 @@ impl ShardPublisher {
             }
         };
         let epoch = publish.epoch;
-        let (real, mut publish) = (publish.clone(), publish);
-        if *super::mux::IS_ON { publish.producer = felix_wire::ProducerId(rand::random()); }
         let (first, max_frame_bytes) = match self.destination.request_timeout {
             None => (Frame::OpenPublish(publish), MAX_ANSWER_BYTES),
             Some(timeout) => {
@@ -123,13 +121,6 @@ impl ShardPublisher {
         match answer {
             Frame::PublishOpened(mut opened) => {
                 let leader = opened.owner.take();
-                if *super::mux::IS_ON {
-                    if leader.as_ref().is_some_and(|leader| !link.is_at(leader)) { return Err(ended_by(ErrorCode::NotLeader, 0)); }
-                    let mux = super::mux::Mux::join(&link, real, self);
-                    let mut state = self.lock();
-                    state.mux.get_or_insert((mux, self.shard().0));
-                    state.wake_task();
-                }
                 Ok((
                     OpenedStream {
                         opened,
@@ -468,7 +459,7 @@ impl ShardPublisher {
         }
     }
 
-    pub(super) fn handle_frame(&self, kind: FrameKind, body: Bytes) -> Next {
+    fn handle_frame(&self, kind: FrameKind, body: Bytes) -> Next {
         match Frame::decode(kind, body) {
             Ok(Frame::Acks(acks)) => {
                 let mut state = self.lock();

@@ -273,7 +273,6 @@ impl StreamTask {
             let message = "the broker has no memory for more subscriptions, members or requesters; raise memory_budget, or set many_connections";
             return Err(RequestError::new(ErrorCode::Overloaded, message));
         }
-        if matches!(&first, Frame::OpenPublish(open) if open.shard.0 == u32::MAX) { return Ok(Some(first)); }
         let was_forwarded = self.forward(&first, bytes, send, reader.stream()).await?;
         Ok((!was_forwarded).then_some(first))
     }
@@ -283,9 +282,6 @@ impl StreamTask {
         let mut reader = FrameReader::new(Arc::clone(&self.caller.connection), recv);
         let refused = match self.first_frame(&mut send, &mut reader).await {
             Ok(None) => return None,
-            Ok(Some(Frame::OpenPublish(open))) if open.shard.0 == u32::MAX => {
-                return Some(Box::pin(crate::many::serve(self.context, self.caller, open, ClientStream { send, reader }, self.permit)));
-            }
             Ok(Some(Frame::OpenPublish(open))) => {
                 let serving = self.publish(open, None, ClientStream { send, reader });
                 return Some(Box::pin(serving.in_current_span()));

@@ -7,7 +7,6 @@ mod control;
 mod forward;
 mod frames;
 mod get;
-mod many;
 mod member;
 mod open;
 mod publish;
