@@ -143,7 +143,7 @@ def test_no_condition_outlasts_the_growth_of_a_stream_with_kafkas_partitioner(br
     versions = {key: client.get("seats", key).version for key in keys}
     broker.admin(timeout=120).update_stream("seats", shards=2)
     for key, version in versions.items():
-        with pytest.raises(felix.FinalError, match="one shard or with `partitioner: felix`"):
+        with pytest.raises(felix.FinalError, match="one shard or `partitioner: felix`"):
             publisher.publish("2", key=key, if_unchanged=version)
     publisher.publish("2", key=keys[0])
     assert [client.get("seats", key).value for key in keys] == [b"2"] + [b"1"] * 7
