@@ -135,6 +135,7 @@ async fn until_stalled(
             if let Some(reason) = connection.close_reason() {
                 return reason.into();
             }
+            queue.tick();
             match detector.tick(connection.stats().frame_rx.acks, queue.take_was_filled()) {
                 Verdict::Wait => {}
                 Verdict::Ping => queue.wake(),

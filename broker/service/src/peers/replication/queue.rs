@@ -2,7 +2,7 @@
 
 use std::sync::{
     Mutex,
-    atomic::{AtomicBool, AtomicUsize, Ordering::Relaxed},
+    atomic::{AtomicBool, AtomicU8, AtomicUsize, Ordering::Relaxed},
 };
 
 use felix_quic::{FrameClass, SendStream, tcp::MAX_DATAGRAM_BYTES};
@@ -11,11 +11,16 @@ use tokio::sync::Notify;
 use super::{frames::Frame, outbox::Outbox};
 use crate::{base::fatal, peers::links::Peers};
 
+/// A write of a whole TCP packet counts as waiting for this many ticks. QUIC takes a send window at once, and does not say when that has left.
+const BULK_TICKS: u8 = 5;
+
 #[derive(Default)]
 pub(super) struct Queue {
     outbox: Mutex<Outbox>,
     /// A copy of [`Outbox::bytes`], because each batch needs the sum over all queues of a link.
     bytes: AtomicUsize,
+    /// What is left of [`BULK_TICKS`].
+    bulk_ticks: AtomicU8,
     was_filled: AtomicBool,
     filled: Notify,
 }
@@ -38,9 +43,17 @@ impl Queue {
         self.bytes.load(Relaxed)
     }
 
-    /// Whether less than one TCP packet waits.
+    /// Whether less than one TCP packet waits, here or in QUIC.
     pub(super) fn is_short(&self) -> bool {
-        self.bytes() < usize::from(MAX_DATAGRAM_BYTES)
+        self.bulk_ticks.load(Relaxed) == 0
+    }
+
+    /// Only the queue of a TCP connection needs ticks.
+    pub(super) fn tick(&self) {
+        self.change(|_| {
+            let left = self.bulk_ticks.load(Relaxed).saturating_sub(1);
+            self.bulk_ticks.store(left, Relaxed);
+        });
     }
 
     /// Returns whether something was added to the empty queue since the last call.
@@ -78,6 +91,9 @@ impl Queue {
         let mut outbox = self.outbox.lock().unwrap_or_else(fatal::poisoned);
         let result = change(&mut outbox);
         self.bytes.store(outbox.bytes(), Relaxed);
+        if outbox.bytes() >= usize::from(MAX_DATAGRAM_BYTES) {
+            self.bulk_ticks.store(BULK_TICKS, Relaxed);
+        }
         result
     }
 }
@@ -85,6 +101,21 @@ impl Queue {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_queue_is_short_again_only_some_ticks_after_a_large_write() {
+        let queue = Queue::default();
+        queue.add(|outbox| outbox.push_message(|_| [vec![0; 2000].into()]));
+        assert!(queue.is_short());
+        queue.add(|outbox| outbox.push_message(|_| [vec![0; 900_000].into()]));
+        queue.tick();
+        queue.change(|outbox| *outbox = Outbox::default());
+        for _ in 0..BULK_TICKS {
+            assert!(!queue.is_short());
+            queue.tick();
+        }
+        assert!(queue.is_short());
+    }
 
     #[test]
     fn bytes_count_until_they_are_written() {
