@@ -99,7 +99,7 @@ impl ReadersShare {
         let rule = state.for_readers.get_mut(&stream)?;
         let wait = rule.poll_wait(now);
         rule.record_held(bytes as u64, now);
-        (!wait.is_zero()).then_some(wait)
+        (!wait.is_zero()).then(|| wait.mul_f64(rule.part_of_wait(bytes as u64)))
     }
 }
 
@@ -166,6 +166,13 @@ mod tests {
             None
         );
         share.admit_batch(READ_STREAM, large, || unreachable!("no log is read"));
+    }
+
+    #[test]
+    fn a_smaller_batch_waits_only_for_its_part() {
+        let (share, now) = after_batches(READ_STREAM, 4 << 20);
+        let [large, small] = [4 << 20, 16 << 10].map(|bytes| share.admit_batch(READ_STREAM, bytes, || now));
+        assert!(small.unwrap() < large.unwrap() / 50, "{small:?} and {large:?}");
     }
 
     #[test]

@@ -87,6 +87,8 @@ struct Hold {
 struct Tally {
     since: Instant,
     held_bytes: u64,
+    /// The sum of the squares of the sizes that make up `held_bytes`.
+    held_squares: f64,
     favoured_bytes: u64,
     delays: u32,
     sum_of_delays: Duration,
@@ -130,6 +132,7 @@ impl Rule {
     pub(super) fn record_held(&mut self, bytes: u64, now: Instant) {
         self.advance(now);
         self.tally.held_bytes += bytes;
+        self.tally.held_squares += (bytes as f64).powi(2);
         if let Phase::Holding(hold) = &mut self.phase {
             let least = hold.free.held * MIN_KEPT_RATIO;
             let pace = least.max(self.tally.rates(now).favoured * self.terms.held_per_favoured);
@@ -146,6 +149,14 @@ impl Rule {
             Phase::Holding(hold) => hold.allowed_at.saturating_duration_since(now),
             Phase::Watching | Phase::Resting(_) => Duration::ZERO,
         }
+    }
+
+    /// The part of a wait that is due for these bytes, once they are recorded. A publisher sends its batches one after another, so
+    /// one with small batches would otherwise wait far longer for each byte than those that flood the stream.
+    pub(super) fn part_of_wait(&self, bytes: u64) -> f64 {
+        // Weighted by bytes, so that many small batches do not lower it.
+        let usual_bytes = self.tally.held_squares / self.tally.held_bytes as f64;
+        (bytes as f64 / usual_bytes).min(1.0)
     }
 
     fn advance(&mut self, now: Instant) {
@@ -197,6 +208,7 @@ impl Tally {
         Self {
             since,
             held_bytes: 0,
+            held_squares: 0.0,
             favoured_bytes: 0,
             delays: 0,
             sum_of_delays: Duration::ZERO,
