@@ -63,6 +63,8 @@ pub(crate) struct Disk {
     pub(crate) kept: KeptSpace,
     /// Counts the times that a log has found no space for a batch.
     pub(crate) refusals: AtomicU64,
+    /// See [`Volume::crash_jumps`](crate::Volume::crash_jumps).
+    pub(crate) crash_jumps: AtomicU64,
     /// How many more state files small segments may cause before the next tick.
     pub(crate) saves_left: AtomicUsize,
     observer: Observer,
@@ -86,6 +88,7 @@ impl Disk {
             progress: AtomicU64::new(1),
             kept: KeptSpace::default(),
             refusals: AtomicU64::new(0),
+            crash_jumps: AtomicU64::new(0),
             saves_left: AtomicUsize::new(SAVES_PER_TICK),
             observer,
             retry_logged_at: Mutex::default(),

@@ -96,7 +96,10 @@ pub(crate) fn recover(
         listener.replay(Replayed::Hole);
     } else if has_acked_early {
         let from = scan.end.offset.0;
+        // A range of missing offsets ends with its segment. So this one keeps damage before the jump apart from the jump.
+        add_segment(disk, shard, &mut folder, scan.end.offset)?;
         jump_offsets(disk, shard, &mut folder, &mut scan, CRASH_JUMP_UNIT)?;
+        disk.crash_jumps.fetch_add(1, Relaxed);
         listener.replay(Replayed::Hole);
         tracing::warn!(%shard, from, to = scan.end.offset.0, "the broker may have lost records that it acknowledged before their sync, so the offsets jump");
     } else if scan.ends_in_damage() {

@@ -4,6 +4,7 @@ use std::{iter, time::Duration};
 
 use felix_log::{BatchKind, Read, Reader, Retention, Sizes, Worker};
 use felix_wire::{IncomingBatch, Lost, Nanos, Offset, Stamp};
+use memchr::memmem;
 
 use crate::{
     broker::{Broker, ProcessExit, ROOT},
@@ -74,6 +75,28 @@ fn a_lone_record_is_acknowledged_and_read_without_a_sync_and_the_next_tick_syncs
     assert_eq!((gap.to, gap.lost), (Some(AFTER_CRASH), Lost::Unknown));
     assert_eq!(log.jumps(), [Offset(2)..AFTER_CRASH]);
     assert!(log.status().damaged.is_empty() && !broker.check_names_damage());
+    assert_eq!(broker.volume().crash_jumps(), 1);
+}
+
+#[test]
+fn damage_directly_before_a_jump_is_reported() {
+    let mut broker = broker();
+    let last = stored::batches(&broker, 0).remove(0);
+    broker.restart(POWER_LOSS);
+    broker.end(ProcessExit::Stop);
+    for (path, file) in stored::files(&broker, "") {
+        for position in memmem::find_iter(&file, last.bytes()) {
+            stored::write(&broker, &path, position, b"damaged");
+        }
+    }
+    broker.resume();
+
+    let mut reader = Reader::new(broker.shards[0].log.clone());
+    for (from, to) in [(Offset(0), Offset(1)), (Offset(1), AFTER_CRASH)] {
+        assert!(matches!(reader.read(from, 0).unwrap(), Read::Gap(gap) if gap.to == Some(to)));
+    }
+    assert_eq!(stored::damaged(&broker, 0), [(0, 1)]);
+    assert!(broker.check_names_damage());
 }
 
 #[test]
@@ -160,6 +183,7 @@ fn an_orderly_stop_loses_nothing_and_leaves_no_gap() {
         broker.machine.state().lose_power(Loss::All);
         broker.resume();
         assert_eq!(ends(&broker), [Offset(2), Offset(1)]);
+        assert_eq!(broker.volume().crash_jumps(), 0);
     }
 }
 
