@@ -239,6 +239,14 @@ groups:
           runbook_url: docs/src/alerts.md#felixlogsdamaged
           summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} has damaged records in {{ $value }} shards
           description: Subscribers get gaps in their place. The condition LogsIntact of the FelixStreams names the shards. Check the disk.
+      - alert: FelixCrashLostRecords
+        expr: felix_log_crashed_shards > 0 and felix_uptime_seconds < 3600
+        labels:
+          severity: warning
+        annotations:
+          runbook_url: docs/src/alerts.md#felixcrashlostrecords
+          summary: Broker {{ $labels.pod }} in {{ $labels.namespace }} may have lost acknowledged records of {{ $value }} shards in a crash
+          description: Their streams have a sync interval, and subscribers get a gap. The broker's log names the shards. Find the cause of the crash.
       - alert: FelixCompactionFails
         expr: increase(felix_compaction_failures_total[30m]) >= 2
         labels:

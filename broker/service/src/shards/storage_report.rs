@@ -14,6 +14,8 @@ pub(crate) struct StorageReport {
     /// Whether some shard refuses records for lack of space, or would do so.
     pub(crate) is_full: bool,
     pub(crate) damaged_shards: u64,
+    /// See [`Volume::crash_jumps`].
+    pub(crate) crashed_shards: u64,
     pub(crate) journal: JournalStatus,
     /// The bytes of the largest streams, and of all others together.
     pub(crate) bytes: Vec<(String, u64)>,
@@ -27,6 +29,7 @@ impl StorageReport {
         let mut report = Self {
             space,
             kept_bytes: streams.storage().kept_bytes(space),
+            crashed_shards: volume.map_or(0, Volume::crash_jumps),
             journal: volume.map(Volume::journal_status).unwrap_or_default(),
             ..Self::default()
         };

@@ -161,6 +161,8 @@ metrics! {
     TEAM_LOG_BYTES = "gauge" "felix_team_log_bytes" ["team"] "Bytes in this broker's logs of a team's streams";
     LOG_SHARDS = "gauge" "felix_log_shards" ["state"] "Durable shards by state: opening, open, full, failed or unreadable";
     DAMAGED_SHARDS = "gauge" "felix_log_damaged_shards" [""] "Durable shards in which damaged records were found";
+    CRASHED_SHARDS = "gauge" "felix_log_crashed_shards" [""]
+        "Shards with a sync interval that may have lost acknowledged records in a crash before this start";
     DEFERRING_SHARDS = "gauge" "felix_log_shards_deferring_failures" [""]
         "Shards whose groups are near their reserved space in the log, and store failures and delays less often";
     COMPACTION_ROUNDS = "counter" "felix_compaction_rounds_total" [""] "Snapshots that were written for compacted shards";

@@ -30,6 +30,7 @@ pub(super) fn register_storage(registry: &mut Registry, counted: &LogMetrics, re
     let states = ShardState::ALL.map(|state| ([("state", state.name())], report.shards_that_are(state)));
     register(registry, &LOG_SHARDS, gauges(states));
     register(registry, &DAMAGED_SHARDS, gauge(report.damaged_shards));
+    register(registry, &CRASHED_SHARDS, gauge(report.crashed_shards));
     register(registry, &DEFERRING_SHARDS, counted.deferring_shards.clone());
     register_compaction(registry, counted);
     register_journal(registry, report.journal);
