@@ -126,7 +126,7 @@ fn reason(reason: GapReason) -> (&'static str, &'static str) {
         ),
         GapReason::Damaged => (
             "damaged",
-            "they are damaged, or a restore has skipped their offsets",
+            "they are damaged, or a crash or a restore has skipped their offsets",
         ),
         GapReason::Unlisted(_) | _ => ("other", "of a reason that this version does not know"),
     }
