@@ -43,7 +43,7 @@ pub(crate) enum Content {
 pub struct Verified {
     /// The number of intact records.
     pub records: u64,
-    /// The number of spans whose records no run could copy. An offset jump alone is no gap.
+    /// The number of spans whose records no run could copy. An offset jump alone is no gap, unless it follows a crash.
     pub gaps: u64,
     /// The number of objects that are damaged or missing.
     pub damaged: u64,
@@ -99,7 +99,7 @@ pub async fn verify(store: &Store, backups: &Backups) -> Result<Verified, Error>
                         .map(|batch| u64::from(batch.record_count()))
                         .sum::<u64>();
                 }
-                Content::Gap => gaps.add_gap(offsets),
+                Content::Gap => gaps.add_gap(backups.newest(), offsets),
                 Content::Damaged(what) => {
                     verified.damaged += 1;
                     verified.first_damage.get_or_insert(what);

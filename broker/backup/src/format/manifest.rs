@@ -311,6 +311,10 @@ impl Entry {
         !self.spec["compression"].is_null()
     }
 
+    pub(crate) fn has_sync_interval(&self) -> bool {
+        !self.spec["syncIntervalSeconds"].is_null()
+    }
+
     fn has_compressed_batches(&self) -> bool {
         self.shards.iter().any(|shard| shard.compressed_below.is_some())
     }

@@ -448,7 +448,7 @@ pub(super) async fn gap_notes(store: &Store, point: &Point, number: usize, log: 
         let objects = store.objects(&section.folder).await.unwrap();
         for (offsets, object) in coverage::cover(&objects, section.offsets.clone()) {
             if offsets.start < log.offsets.end && object.is_some_and(|object| object.is_gap) {
-                gaps.add_gap(offsets.clone());
+                gaps.add_gap(&point.entry, offsets.clone());
             }
             for (_, record) in log.records.range(offsets) {
                 gaps.add_batch(Nanos(record.as_nanosecond() as u64));

@@ -31,7 +31,7 @@ pub(crate) fn shard(
     shard.first = first.max(previous.first).min(kept.end);
     shard.first_copied = previous.first_copied;
     shard.loss = previous.loss;
-    if offsets::has_jumped(previous.end, kept.end) && previous.bytes > 0 {
+    if offsets::has_lost_volume(entry, previous.end, kept.end) && previous.bytes > 0 {
         shard.loss = Some(Loss {
             end: previous.end,
             bytes: previous.bytes,

@@ -152,7 +152,7 @@ impl History {
         let has_lost = |(backed_up, shard): (&Shard, &felix_admin::Shard)| {
             let mut damaged = shard.damaged.iter();
             let has_lost_volume = if is_own {
-                keeps_lost_records || offsets::has_jumped(backed_up.end, shard.next_offset)
+                keeps_lost_records || offsets::has_lost_volume(&entry, backed_up.end, shard.next_offset)
             } else {
                 // Release 0.4.0 records a restore as a loss, so a loss proves a lost volume only beside a recorded restore.
                 existing.restored_at.is_some() && existing.losses.is_some()

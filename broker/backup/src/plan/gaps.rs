@@ -1,6 +1,7 @@
 //! Collects the offsets of a shard whose records a backup lacks, with the times of the batches around them.
 //!
 //! The store has an offset jump as a gap too, but those offsets never had records. [`super::losses`] knows which jumps follow a lost volume.
+//! The jump after a crash counts, because its first offsets may have had records.
 
 use std::ops::Range;
 
@@ -8,6 +9,7 @@ use felix_wire::Nanos;
 use jiff::Timestamp;
 
 use super::offsets;
+use crate::format::manifest::Entry;
 
 /// The gaps of one shard. It takes the shard's batches and gaps in the order of their offsets.
 #[derive(Debug, Default)]
@@ -21,6 +23,8 @@ struct Gap {
     offsets: Range<u64>,
     /// Whether the store has lost the records. Otherwise no run has copied them.
     is_damaged: bool,
+    /// See [`offsets::has_crash`].
+    has_crash: bool,
     /// The time of the batch before it.
     from: Option<Timestamp>,
     /// The time of the batch after it.
@@ -48,26 +52,29 @@ impl Gaps {
         }
     }
 
-    /// Adds a gap that a run has stored.
-    pub(crate) fn add_gap(&mut self, offsets: Range<u64>) {
-        if had_records(&offsets) {
-            self.add(offsets, false);
+    /// Adds a gap that a run has stored for the stream of `entry`.
+    pub(crate) fn add_gap(&mut self, entry: &Entry, offsets: Range<u64>) {
+        let has_crash = offsets::has_crash(entry, &offsets);
+        if has_crash || had_records(&offsets) {
+            self.add(offsets, false, has_crash);
         }
     }
 
     /// Adds the offsets of an object that is damaged or missing.
     pub(crate) fn add_damaged(&mut self, offsets: Range<u64>) {
-        self.add(offsets, true);
+        self.add(offsets, true, false);
     }
 
-    fn add(&mut self, offsets: Range<u64>, is_damaged: bool) {
+    fn add(&mut self, offsets: Range<u64>, is_damaged: bool, has_crash: bool) {
         match self.gaps.last_mut() {
             Some(last) if last.offsets.end == offsets.start && last.is_damaged == is_damaged => {
-                last.offsets.end = offsets.end
+                last.offsets.end = offsets.end;
+                last.has_crash |= has_crash;
             }
             Some(_) | None => self.gaps.push(Gap {
                 offsets,
                 is_damaged,
+                has_crash,
                 from: self.last_time,
                 to: None,
             }),
@@ -83,6 +90,11 @@ impl Gaps {
         self.gaps.iter().map(move |gap| {
             let Range { start, end } = gap.offsets;
             let span = span(gap.from, gap.to.unwrap_or(time));
+            if gap.has_crash {
+                return format!(
+                    "shard {number} may lack records that were stored from offset {start} on {span}, because its broker has crashed, and the stream has a sync interval"
+                );
+            }
             let cause = if gap.is_damaged {
                 "the backup has a damaged or missing object there. If you repair the store, delete the stream and restore it again"
             } else {
@@ -95,19 +107,40 @@ impl Gaps {
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
+
+    #[test]
+    fn the_jump_of_a_crash_is_named_and_that_of_a_restore_is_not() {
+        const CRASH: u64 = 10_000_000_000;
+        let entry = Entry {
+            spec: json!({ "syncIntervalSeconds": 1 }),
+            ..Entry::default()
+        };
+        let mut gaps = Gaps::default();
+        gaps.add_gap(&entry, 3..CRASH);
+        gaps.add_gap(&entry, CRASH + 5..1_000_000_000_000_000);
+        let notes = Vec::from_iter(gaps.notes(0, Timestamp::UNIX_EPOCH));
+        assert_eq!(notes.len(), 1);
+        assert!(
+            notes[0].contains("from offset 3 on") && notes[0].contains("crashed"),
+            "{notes:?}"
+        );
+    }
 
     #[test]
     fn each_gap_is_named_with_the_times_around_it_and_no_jump_is() {
         const JUMP: u64 = 1 << 32;
+        let entry = Entry::default();
         let mut gaps = Gaps::default();
-        gaps.add_gap(0..2);
+        gaps.add_gap(&entry, 0..2);
         gaps.add_batch(Nanos(1_000_000_000));
-        gaps.add_gap(3..5);
-        gaps.add_gap(5..7);
-        gaps.add_gap(7..JUMP);
+        gaps.add_gap(&entry, 3..5);
+        gaps.add_gap(&entry, 5..7);
+        gaps.add_gap(&entry, 7..JUMP);
         gaps.add_batch(Nanos(2_000_000_000));
-        gaps.add_gap(JUMP + 1..2 * JUMP);
+        gaps.add_gap(&entry, JUMP + 1..2 * JUMP);
         gaps.add_damaged(2 * JUMP..3 * JUMP);
         assert_eq!(gaps.count(), 3);
         let expected = [

@@ -1,6 +1,6 @@
 //! Finds the spans of time whose records may have been lost with a volume before a run could copy them.
 //!
-//! A restore makes its offset jump before the stream's first backup. So a jump between two backups is always a loss.
+//! A restore makes its offset jump before the stream's first backup. So a jump between two backups is a lost volume, unless crashes have made it.
 
 use jiff::Timestamp;
 
@@ -38,7 +38,7 @@ impl LostSpan {
             && let Some(earlier) = previous.copied(number)
         {
             let from = earlier.as_of.unwrap_or(previous.time);
-            return offsets::has_jumped(earlier.end, shard.end).then(|| since(earlier.end, from));
+            return offsets::has_lost_volume(entry, earlier.end, shard.end).then(|| since(earlier.end, from));
         }
         // A shard that has lost its volume before its first backup begins with an epoch.
         let first = shard.first_copied.unwrap_or(shard.first);
@@ -80,7 +80,9 @@ impl Backups {
         let mut spans = Vec::new();
         for (number, shard) in entry.shards.iter().enumerate() {
             let mut known = self.losses.clone();
-            known.retain(|span| span.shard == number && offsets::has_jumped(span.offset, shard.end));
+            known.retain(|span| {
+                span.shard == number && offsets::has_lost_volume(entry, span.offset, shard.end)
+            });
             if known.is_empty() {
                 // The join with the origin's backup may have shown one.
                 known.extend(LostSpan::recorded(entry, number));
@@ -121,11 +123,15 @@ mod tests {
 
     /// The backups of a shard that has had these offsets at these seconds. Its retention is 100 s.
     fn runs(kept: &[(i64, Range<u64>)]) -> Vec<Entry> {
+        runs_with(None, kept)
+    }
+
+    fn runs_with(sync_interval: Option<u64>, kept: &[(i64, Range<u64>)]) -> Vec<Entry> {
         let mut entries = Vec::<Entry>::new();
         for (second, offsets) in kept {
             let mut entry = Entry {
                 time: at(*second),
-                spec: json!({ "retention": { "ageSeconds": 100 } }),
+                spec: json!({ "retention": { "ageSeconds": 100 }, "syncIntervalSeconds": sync_interval }),
                 ..Entry::default()
             };
             let previous = entries.last().map(|previous| &previous.shards[0]);
@@ -161,6 +167,15 @@ mod tests {
         assert_eq!(named(&entries, Some(10)), []);
         let pruned = &entries[1..];
         assert_eq!(named(pruned, None), [(None, 20), (Some(20), 30)]);
+    }
+
+    #[test]
+    fn crashes_of_a_stream_with_a_sync_interval_are_no_lost_volume() {
+        let kept = [(10, 0..5), (20, 0..40_000_000_005), (30, EPOCH..EPOCH + 5)];
+        let periodic = runs_with(Some(1), &kept);
+        assert_eq!(periodic[1].shards[0].loss, None);
+        assert_eq!(named(&periodic, None), [(Some(20), 30)]);
+        assert_eq!(named(&runs(&kept), None), [(Some(10), 20), (Some(20), 30)]);
     }
 
     #[test]

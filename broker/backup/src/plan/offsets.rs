@@ -1,6 +1,9 @@
 //! What backups know about offset jumps. A shard skips offsets after a restore or a lost volume, so that none is used twice.
+//! With a sync interval, it does so after a crash too.
 
 use std::ops::Range;
+
+use crate::format::manifest::Entry;
 
 /// A durable shard jumps to the next multiple of this.
 const OFFSETS_PER_EPOCH: u64 = 1_000_000_000_000_000;
@@ -15,6 +18,29 @@ pub(super) const fn is_jump(from: u64, to: u64) -> bool {
 /// Whether a shard must have jumped between these two offsets, however many records it has taken.
 pub(crate) const fn has_jumped(from: u64, to: u64) -> bool {
     is_jump(from.saturating_add(MAX_RECORDS_BETWEEN_BACKUPS), to)
+}
+
+/// Whether a shard of this stream has lost its volume between these two offsets. The jumps of a few crashes are as long as that of a
+/// quorum shard, but they stay in their epoch.
+pub(super) fn has_lost_volume(entry: &Entry, from: u64, to: u64) -> bool {
+    has_jumped(from, to) && !(entry.has_sync_interval() && is_same_epoch(from, to))
+}
+
+/// Whether this gap has the jump of a crash, which may have lost acknowledged records. Its end need not be that of the jump, because
+/// retention may have removed the records after it.
+pub(crate) fn has_crash(entry: &Entry, gap: &Range<u64>) -> bool {
+    entry.has_sync_interval() && is_jump(gap.start, gap.end) && !begins_epoch(gap.end)
+}
+
+/// The gaps that a restore uploads for one in the store. A new reader passes a jump silently, so the first offset of a crash's jump
+/// becomes a gap of its own. More offsets would count as records in each lag.
+pub(crate) fn uploaded_gaps(entry: &Entry, gap: Range<u64>) -> Vec<Range<u64>> {
+    if has_crash(entry, &gap) {
+        let second = gap.start + 1;
+        vec![gap.start..second, second..gap.end]
+    } else {
+        vec![gap]
+    }
 }
 
 /// An offset that no lost record has reached, if a shard has jumped between these two. It is not beyond the end of that jump.
@@ -57,6 +83,8 @@ pub(crate) fn jump_in(hole: Range<u64>, is_compacted: bool) -> Option<Range<u64>
 
 #[cfg(test)]
 mod tests {
+    use serde_json::json;
+
     use super::*;
 
     const EPOCH: u64 = OFFSETS_PER_EPOCH;
@@ -67,6 +95,22 @@ mod tests {
     fn a_busy_day_is_no_jump() {
         assert!(!has_jumped(3, 100_000 * 86_400));
         assert!(has_jumped(3, JUMP) && has_jumped(3, EPOCH));
+    }
+
+    #[test]
+    fn only_the_jump_of_a_crash_is_uploaded_with_a_short_gap_before_it() {
+        const CRASH: u64 = 10_000_000_000;
+        let periodic = Entry {
+            spec: json!({ "syncIntervalSeconds": 1 }),
+            ..Entry::default()
+        };
+        for end in [CRASH, CRASH + 50, EPOCH + CRASH] {
+            assert_eq!(uploaded_gaps(&periodic, 3..end), [3..4, 4..end]);
+            assert_eq!(uploaded_gaps(&Entry::default(), 3..end).len(), 1);
+        }
+        for end in [5000, EPOCH] {
+            assert_eq!(uploaded_gaps(&periodic, 3..end).len(), 1);
+        }
     }
 
     #[test]

@@ -148,7 +148,8 @@ impl Point {
     pub(crate) fn spans_loss(&self, number: usize, end: u64) -> bool {
         let shard = &self.entry.shards[number];
         let earlier_end = self.earlier_ends[number];
-        shard.loss.is_some() || (earlier_end > 0 && offsets::has_jumped(earlier_end, end.min(shard.end)))
+        shard.loss.is_some()
+            || (earlier_end > 0 && offsets::has_lost_volume(&self.entry, earlier_end, end.min(shard.end)))
     }
 
     fn whole(entry: &Entry) -> Self {

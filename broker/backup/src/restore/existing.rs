@@ -13,6 +13,7 @@ use crate::{
         coverage::{Part, cover},
         existing::{Difference, RestoreEvidence},
         gaps::{Gaps, had_records},
+        offsets::has_crash,
         point::Point,
         transactions,
     },
@@ -150,8 +151,10 @@ async fn find_gaps(store: &Store, point: &Point, number: usize, skip_damaged: bo
     let shard = &point.entry.shards[number];
     let source = ShardSource::list(store, &point.sections[number], number).await?;
     let mut gaps = Gaps::default();
-    let is_gap =
-        |(offsets, object): Part<'_>| object.is_some_and(|object| object.is_gap) && had_records(&offsets);
+    let is_gap = |(offsets, object): Part<'_>| {
+        object.is_some_and(|object| object.is_gap)
+            && (had_records(&offsets) || has_crash(&point.entry, &offsets))
+    };
     let sections = source.sections.iter();
     let has_gap = sections
         .flat_map(|(section, objects)| cover(objects, section.offsets.clone()))
@@ -170,7 +173,7 @@ async fn find_gaps(store: &Store, point: &Point, number: usize, skip_damaged: bo
                     }
                 }
             }
-            Content::Gap => gaps.add_gap(offsets),
+            Content::Gap => gaps.add_gap(&point.entry, offsets),
             Content::Damaged(_) if skip_damaged => gaps.add_damaged(offsets),
             // The earlier restore would have failed, so the damage is newer.
             Content::Damaged(_) => {}

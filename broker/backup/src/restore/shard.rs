@@ -146,10 +146,12 @@ impl ShardUpload<'_> {
                 Content::Damaged(what) if !self.options.skip_damaged => return Err(Error::Damaged(what)),
                 Content::Gap | Content::Damaged(_) => {
                     self.encode_jump(pieces_end..offsets.start, &mut chunk);
-                    Piece::Gap(offsets.clone()).encode(&mut chunk);
+                    for gap in offsets::uploaded_gaps(self.entry, offsets.clone()) {
+                        Piece::Gap(gap).encode(&mut chunk);
+                    }
                     pieces_end = offsets.end;
                     if matches!(content, Content::Gap) {
-                        uploaded.gaps.add_gap(offsets.clone());
+                        uploaded.gaps.add_gap(self.entry, offsets.clone());
                     } else {
                         uploaded.gaps.add_damaged(offsets.clone());
                     }
