@@ -9,7 +9,7 @@ pub(crate) mod table;
 mod totals;
 mod traffic;
 
-use std::sync::Arc;
+use std::sync::{Arc, atomic::AtomicU64};
 
 use felix_log::Read;
 use felix_wire::{ErrorCode, Gap};
@@ -35,8 +35,7 @@ pub struct Metrics {
     pub(crate) refused: Family<ResultLabel, Counter>,
     pub(crate) publish_records: Counter,
     pub(crate) publish_bytes: Counter,
-    pub(crate) publish_held_back_seconds: Counter<f64>,
-    pub(crate) subscribe_held_back_seconds: Counter<f64>,
+    pub(crate) held_back_seconds: Counter<f64, AtomicU64>,
     pub(crate) subscribe_records: Counter,
     pub(crate) subscribe_bytes: Counter,
     pub(crate) unpacked_bytes: Counter,

@@ -1,6 +1,6 @@
 //! Creates the parts of a node from the bottom up.
 
-use std::{sync::Arc, time::Instant};
+use std::sync::Arc;
 
 use arc_swap::ArcSwap;
 use felix_catalogue::Store;
@@ -246,7 +246,7 @@ impl Node {
             cluster,
             sessions,
             disk_reads,
-            readers_share: ReadersShare::new(Instant::now()),
+            readers_share: ReadersShare::default(),
             unpacker,
             key_searches: KeySearches::new(&memory, metrics.key_search_bytes.clone(), clock),
             limits: Limits::new(Arc::clone(&metrics), clock),
