@@ -75,11 +75,13 @@ struct Timed<T> {
     ended_at: Instant,
 }
 
+type TimedRead<T> = JoinHandle<Timed<T>>;
+
 /// The read of a subscription's next chunk. Its bytes count in the budget until this is dropped.
 pub(crate) struct ReadAhead<'a> {
     reads: &'a DiskReads,
     from: Offset,
-    reading: JoinHandle<Timed<Option<(Vec<Batch>, Reader)>>>,
+    reading: TimedRead<Option<(Vec<Batch>, Reader)>>,
     _counted: HeldByWrite<'a>,
 }
 
@@ -128,7 +130,7 @@ impl DiskReads {
         Duration::from_nanos(self.delay_nanoseconds.load(Relaxed))
     }
 
-    fn spawn<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> JoinHandle<Timed<T>> {
+    fn spawn<T: Send + 'static>(&self, read: impl FnOnce() -> T + Send + 'static) -> TimedRead<T> {
         let spawned_at = Instant::now();
         self.threads.spawn_blocking(move || Timed {
             start_delay: spawned_at.elapsed(),
@@ -137,7 +139,7 @@ impl DiskReads {
         })
     }
 
-    async fn join<T>(&self, reading: JoinHandle<Timed<T>>) -> io::Result<T> {
+    async fn join<T>(&self, reading: TimedRead<T>) -> io::Result<T> {
         // A read ahead may have ended long before its subscriber wants it.
         let wanted_at = Instant::now();
         let timed = reading.await?;

@@ -1,6 +1,6 @@
 //! Gives readers that have fallen behind their share of a saturated broker, by holding back the publishers of their stream.
 //!
-//! Each stream whose log is read has its own [`Rule`], so a reader never slows down a stream that it does not read.
+//! Each stream whose log is read has its own [`Rule`], so only the batches of that stream wait.
 
 mod rule;
 
