@@ -4,7 +4,7 @@ use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
 
-use felix_client::{Nanos, PushBatchError, Record, TrySendError, Version, VersionedAck};
+use felix_client::{Nanos, PushBatchError, Reached, Record, TrySendError, Version, VersionedAck};
 use pyo3::exceptions::PyValueError;
 use pyo3::prelude::*;
 use pyo3::pybacked::{PyBackedBytes, PyBackedStr};
@@ -180,7 +180,7 @@ impl Ack {
 
 #[pymethods]
 impl Ack {
-    /// Waits for shard, offset, whether the record was a duplicate, and the version.
+    /// Waits for shard, offset, whether the record was a duplicate, the version, and the durability.
     fn result(&self) -> PyResult<Operation> {
         let (ack, engine) = self.0.get()?;
         let ack = ack.clone();
@@ -193,6 +193,11 @@ impl Ack {
                 receipt.offset,
                 receipt.duplicate,
                 receipt.version.to_string(),
+                match receipt.reached {
+                    Reached::InMemory => "memory",
+                    Reached::Synced => "synced",
+                    Reached::Quorum => "quorum",
+                },
             ))
         }))
     }

@@ -28,6 +28,12 @@ def test_a_record_comes_back_as_it_was_published(client: felix.Client) -> None:
     assert [(each.key, each.deletes) for each in islice(orders, 3)] == [(None, False), (b"", False), ("ü".encode(), True)]
 
 
+def test_a_receipt_says_what_its_ack_means(broker: Broker, client: felix.Client) -> None:
+    broker.put_stream("clicks", {"class": "durable", "syncIntervalSeconds": 1})
+    broker.put_stream("payments", {"class": "durable"})
+    assert [client.publisher(name).publish("x").reached for name in ("clicks", "payments")] == ["memory", "synced"]
+
+
 def test_pipelined_records_of_a_key_keep_their_order(broker: Broker, client: felix.Client) -> None:
     broker.put_stream("wide", {"shards": 4})
     with client.publisher("wide") as publisher:

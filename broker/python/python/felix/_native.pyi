@@ -1,5 +1,5 @@
 from types import GenericAlias
-from typing import Any, Generic, TypeAlias, TypeVar, final
+from typing import Any, Generic, Literal, TypeAlias, TypeVar, final
 
 __all__ = [
     "Ack",
@@ -105,7 +105,7 @@ class Publisher:
 
 @final
 class Ack:
-    def result(self) -> Operation[tuple[int, int, bool, str]]: ...
+    def result(self) -> Operation[tuple[int, int, bool, str, Literal["memory", "synced", "quorum"]]]: ...
 
 @final
 class Subscription:

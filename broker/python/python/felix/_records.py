@@ -7,6 +7,8 @@ from typing import Any, Literal
 EPOCH = datetime(1970, 1, 1, tzinfo=timezone.utc)
 DELIVER_AT_HEADER = "felix.deliver-at"
 
+Reached = Literal["memory", "synced", "quorum"]
+
 
 class StoredTime(int):
     """The `timestamp_ns` of a record from early 1970. A copy of the record may have it, although it looks like another unit."""
@@ -64,9 +66,9 @@ class Gap:
 
 
 class _OfStream:
-    """Holds a receipt's stream and version. They are no fields, because programs compare receipts and return them as JSON."""
+    """Holds a receipt's stream, version and durability. They are no fields, because programs compare receipts and return them as JSON."""
 
-    __slots__ = ("_stream", "_version")
+    __slots__ = ("_reached", "_stream", "_version")
 
 
 @dataclass(frozen=True, slots=True)
@@ -84,6 +86,14 @@ class Receipt(_OfStream):
         return getattr(self, "_stream", None)
 
     @property
+    def reached(self) -> Reached | None:
+        """What the ack means: the record is in the leader's memory, synced to its disk, or synced by a quorum of replicas.
+
+        None unless the receipt comes straight from a publisher.
+        """
+        return getattr(self, "_reached", None)
+
+    @property
     def version(self) -> str:
         """The version right after the record or batch, for `if_unchanged`. Only a receipt straight from a publisher has it."""
         version: str | None = getattr(self, "_version", None)
@@ -92,11 +102,12 @@ class Receipt(_OfStream):
         return version
 
 
-def receipt_of(stream: str, fields: tuple[int, int, bool, str]) -> Receipt:
-    shard, offset, duplicate, version = fields
+def receipt_of(stream: str, fields: tuple[int, int, bool, str, Reached]) -> Receipt:
+    shard, offset, duplicate, version, reached = fields
     receipt = Receipt(shard, offset, duplicate)
     object.__setattr__(receipt, "_stream", stream)
     object.__setattr__(receipt, "_version", version)
+    object.__setattr__(receipt, "_reached", reached)
     return receipt
 
 
