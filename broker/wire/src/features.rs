@@ -13,6 +13,9 @@ pub const FEATURE_LEADERS: u64 = 1 << 3;
 /// The feature bit of a client that takes batches with [`Codec::Kafka`](crate::Codec::Kafka) in deliver frames, as a backup does.
 pub const FEATURE_KAFKA_PAYLOADS: u64 = 1 << 12;
 
+/// The feature bit of shared QUIC streams, which begin with [`OpenChannel`](crate::OpenChannel).
+pub const FEATURE_CHANNELS: u64 = 1 << 24;
+
 /// Whether a hello or a welcome with these bits has all [`REQUIRED_FEATURES`].
 pub const fn has_required_features(features: u64) -> bool {
     features & REQUIRED_FEATURES == REQUIRED_FEATURES

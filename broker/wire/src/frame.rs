@@ -5,6 +5,7 @@ use bytes::{Buf, BufMut, Bytes, BytesMut};
 
 use crate::{
     batch_error::BatchError,
+    channel::{ChannelId, Evicted, OpenChannel, ResetChannel},
     condition::Version,
     deliver_at::Retention,
     error::ErrorCode,
@@ -110,6 +111,16 @@ frame_kinds! {
     Reserved = 0x1a,
     /// The [`Version`] that is the condition of the next batch, client to broker.
     Condition = 0x1b,
+    /// [`OpenChannel`], client to broker.
+    OpenChannel = 0x70,
+    /// The [`ChannelId`] that the next frames belong to, either way.
+    Channel = 0x71,
+    /// The [`ChannelId`] of a channel that ends, client to broker.
+    CloseChannel = 0x72,
+    /// [`Evicted`], broker to client.
+    Evicted = 0x73,
+    /// [`ResetChannel`], broker to client.
+    ResetChannel = 0x74,
     /// [`Subscribe`], client to broker.
     Subscribe = 0x20,
     /// [`Subscribed`], broker to client.
@@ -356,6 +367,16 @@ pub enum Frame {
     Reserve(Reserve),
     /// The publisher may send the bytes that it has asked for.
     Reserved,
+    /// Opens a publisher on a shared QUIC stream.
+    OpenChannel(OpenChannel),
+    /// The next frames belong to this channel.
+    Channel(ChannelId),
+    /// The client wants no further frames of this channel.
+    CloseChannel(ChannelId),
+    /// A publisher has to leave the shared QUIC stream.
+    Evicted(Evicted),
+    /// The broker has ended a channel.
+    ResetChannel(ResetChannel),
     /// A frame to skip.
     Optional {
         /// Its number on the wire.
@@ -427,6 +448,11 @@ impl Frame {
             FrameKind::Skipped => Self::Skipped(Skipped::decode(body)?),
             FrameKind::Reserve => Self::Reserve(Reserve::decode(body)?),
             FrameKind::Reserved => Self::Reserved,
+            FrameKind::OpenChannel => Self::OpenChannel(OpenChannel::decode(body)?),
+            FrameKind::Channel => Self::Channel(ChannelId::decode(body)?),
+            FrameKind::CloseChannel => Self::CloseChannel(ChannelId::decode(body)?),
+            FrameKind::Evicted => Self::Evicted(Evicted::decode(body)?),
+            FrameKind::ResetChannel => Self::ResetChannel(ResetChannel::decode(body)?),
             FrameKind::Optional(kind) => Self::Optional { kind, body },
         })
     }
@@ -492,6 +518,11 @@ impl Frame {
             Self::Skipped(_) => FrameKind::Skipped,
             Self::Reserve(_) => FrameKind::Reserve,
             Self::Reserved => FrameKind::Reserved,
+            Self::OpenChannel(_) => FrameKind::OpenChannel,
+            Self::Channel(_) => FrameKind::Channel,
+            Self::CloseChannel(_) => FrameKind::CloseChannel,
+            Self::Evicted(_) => FrameKind::Evicted,
+            Self::ResetChannel(_) => FrameKind::ResetChannel,
             Self::Optional { kind, .. } => FrameKind::Optional(*kind),
         }
     }
@@ -558,6 +589,10 @@ impl Frame {
             Self::RateLimit(frame) => frame.encode(out),
             Self::Skipped(frame) => frame.encode(out),
             Self::Reserve(frame) => frame.encode(out),
+            Self::OpenChannel(frame) => frame.encode(out),
+            Self::Channel(channel) | Self::CloseChannel(channel) => channel.encode(out),
+            Self::Evicted(frame) => frame.encode(out),
+            Self::ResetChannel(frame) => frame.encode(out),
             Self::Optional { body, .. } => out.put_slice(body),
         }
         let head = FrameHead {

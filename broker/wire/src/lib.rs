@@ -36,6 +36,7 @@ extern crate alloc;
 mod batch;
 mod batch_error;
 mod builder;
+mod channel;
 mod codec;
 mod compressed;
 mod condition;
@@ -75,6 +76,7 @@ mod waiting;
 pub use batch::{Batch, IncomingBatch};
 pub use batch_error::BatchError;
 pub use builder::{BatchBuilder, PushError, SealedBatch};
+pub use channel::{ChannelId, Evicted, OpenChannel, ResetChannel};
 pub use compressed::{Codec, Compression, Received, UncheckedBatch, Unpack};
 pub use condition::{Condition, ParseVersionError, Version};
 pub use cut::{Cut, Cutter};
@@ -83,7 +85,8 @@ pub use deliver_at::{
 };
 pub use error::{ErrorCode, ErrorKind};
 pub use features::{
-    FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, REQUIRED_FEATURES, has_required_features,
+    FEATURE_CHANNELS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, REQUIRED_FEATURES,
+    has_required_features,
 };
 pub use filter::{FilterError, KeyFilter, KeyPattern};
 pub use frame::{DecodeError, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, take_frame};

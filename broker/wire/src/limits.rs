@@ -7,6 +7,9 @@ pub const MAX_FRAME_BYTES: usize = 16 << 20;
 /// That is a range and at most 64 KiB of selection, a byte for each of [`MAX_BATCH_RECORDS`].
 pub const MAX_BATCH_BYTES: usize = MAX_FRAME_BYTES - (128 << 10);
 
+/// Maximum size of a batch on a shared QUIC stream. A larger one gains nothing there, and would hold up the other shards.
+pub const MAX_CHANNEL_BATCH_BYTES: usize = 128 << 10;
+
 /// Maximum length in bytes of the body of a hello or a token renewal. The longest token and the longest text fit.
 pub const MAX_HELLO_BYTES: usize = 32 << 10;
 
