@@ -13,7 +13,7 @@ use felix_broker_service::{
     sockets::FIRST_STREAMS,
 };
 use felix_quic::{Connection, RecvStream, SendStream, wake_affinity};
-use felix_wire::{ErrorCode, Frame, Get, JoinGroup, MAX_REQUEST_BYTES, OpenPublish, Subscribe};
+use felix_wire::{ErrorCode, Frame, Get, JoinGroup, MAX_REQUEST_BYTES, OpenChannel, OpenPublish, Subscribe};
 use futures::future::BoxFuture;
 use tokio::{task::JoinSet, time};
 use tracing::{Instrument as _, debug_span};
@@ -179,6 +179,14 @@ impl StreamTask {
         .await;
     }
 
+    async fn publish_to_many(self, first: OpenChannel, mut stream: ClientStream) {
+        let _task = self.context.stopping().publisher_tasks.token();
+        let _permit = self.permit;
+        let span = debug_span!("publisher", stream = %first.publish.stream);
+        let serving = publish::serve_shared(&self.context, self.caller, first, &mut stream);
+        serving.instrument(span).await;
+    }
+
     async fn join(self, request: JoinGroup, stream: ClientStream) {
         let _task = self.context.stopping().subscription_tasks.token();
         let Subscribe {
@@ -266,7 +274,7 @@ impl StreamTask {
                 Err(FrameError::End | FrameError::Read(_)) => return Ok(None),
                 Err(error @ (FrameError::Cut | FrameError::Decode(_))) => return Err(error.into()),
             };
-        if !matches!(first, Frame::OpenPublish(_))
+        if !matches!(first, Frame::OpenPublish(_) | Frame::OpenChannel(_))
             && !self.caller.connection.try_admit_reader(&mut self.permit)
         {
             self.context.limits().record_refusal(Limit::Streams);
@@ -284,6 +292,10 @@ impl StreamTask {
             Ok(None) => return None,
             Ok(Some(Frame::OpenPublish(open))) => {
                 let serving = self.publish(open, None, ClientStream { send, reader });
+                return Some(Box::pin(serving.in_current_span()));
+            }
+            Ok(Some(Frame::OpenChannel(first))) => {
+                let serving = self.publish_to_many(first, ClientStream { send, reader });
                 return Some(Box::pin(serving.in_current_span()));
             }
             Ok(Some(Frame::OpenRequest(open))) => {

@@ -18,7 +18,7 @@ use std::{
 
 use bytes::Bytes;
 use felix_broker_service::{
-    memory::{Budget, OWN_BYTES, Overcommit, Permit, Pool, STREAM_BYTES, shares},
+    memory::{Budget, MAX_QUIC_STREAMS, OWN_BYTES, Overcommit, Permit, Pool, STREAM_BYTES, shares},
     publish::WakeGroup,
     settings::MIN_MEMORY_BUDGET,
     sockets::Lane,
@@ -122,6 +122,7 @@ pub struct ConnectionState {
     in_flight: Pool,
     purpose: Purpose,
     own_streams: Pool,
+    channels: Pool,
     pub(super) slice_turns: SliceTurns,
     pub(super) paused_requesters: PausedRequesters,
     wake_group: WakeGroup,
@@ -186,6 +187,7 @@ impl Connections {
                 .part(shares::IN_FLIGHT_OF_ONE.of_usize(self.in_flight.limit())),
             purpose,
             own_streams: Pool::new(OWN_BYTES),
+            channels: Pool::new(MAX_QUIC_STREAMS as usize),
             slice_turns: SliceTurns::new(),
             paused_requesters: PausedRequesters::default(),
             wake_group: WakeGroup::default(),
@@ -471,6 +473,11 @@ impl ConnectionState {
         let shared = &self.connections.permits.share.open_shards;
         let own = self.own_streams.try_acquire_many(STREAM_BYTES);
         own.or_else(|| shared.try_acquire_many(STREAM_BYTES))
+    }
+
+    /// Counts a channel of a shared QUIC stream, unless the connection has as many as it may have QUIC streams.
+    pub(crate) fn channel_permit(&self) -> Option<Permit> {
+        self.channels.try_acquire()
     }
 
     /// Turns a [`Self::stream_permit`] into that of a reader, if there is room for another one.

@@ -12,8 +12,8 @@ use felix_broker_service::{
 };
 use felix_quic::{Connection, SendStream};
 use felix_wire::{
-    ErrorCode, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, Frame, FrameKind, GoAway,
-    GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, Partitioner,
+    ErrorCode, FEATURE_CHANNELS, FEATURE_KAFKA_PAYLOADS, FEATURE_LEADERS, FEATURE_ROUTES, Frame, FrameKind,
+    GoAway, GrownMetadata, Hello, MAX_HELLO_BYTES, MAX_REQUEST_BYTES, Metadata, MetadataRequest, Partitioner,
     REQUIRED_FEATURES, RenewToken, VERSION, Welcome, has_required_features,
 };
 use tokio::time;
@@ -65,7 +65,8 @@ pub(super) async fn handshake(
         None => context.cluster(),
     };
     let of_cluster = cluster.map_or(0, |_| FEATURE_ROUTES | FEATURE_LEADERS);
-    let features = hello.features & (REQUIRED_FEATURES | FEATURE_KAFKA_PAYLOADS | of_cluster);
+    let features =
+        hello.features & (REQUIRED_FEATURES | FEATURE_CHANNELS | FEATURE_KAFKA_PAYLOADS | of_cluster);
     let welcome = Frame::Welcome(Welcome {
         version,
         features,

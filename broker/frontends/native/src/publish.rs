@@ -8,6 +8,7 @@ mod lease;
 mod pacing;
 mod reading;
 mod replies;
+mod shared;
 mod throttling;
 mod validation;
 
@@ -30,7 +31,8 @@ use felix_broker_service::{
 };
 use felix_quic::SendStream;
 use felix_wire::{
-    AckEntry, Compression, ErrorCode, Frame, HEADER_LEN, OpenPublish, PublishOpened, Refusal, Version,
+    AckEntry, Compression, ErrorCode, Frame, HEADER_LEN, Incarnation, OpenPublish, PublishOpened, Refusal,
+    Version,
 };
 use tokio::time;
 
@@ -49,6 +51,7 @@ use replies::Requests;
 use throttling::RateWaits;
 
 pub(super) use reading::read_body;
+pub(super) use shared::serve as serve_shared;
 
 /// When the broker stops, it still accepts batches for this long, because some are under way.
 const SHUTDOWN_GRACE: Duration = Duration::from_millis(100);
@@ -123,18 +126,7 @@ async fn open_and_serve(
     if let Err(refused) = unsealed {
         return refuse(context, send, reader.stream(), refused).await;
     }
-    let opened = Frame::PublishOpened(PublishOpened {
-        incarnation,
-        max_batch_bytes: u32::try_from(publisher.max_batch_bytes).unwrap_or(u32::MAX),
-        max_record_bytes: u32::try_from(publisher.max_record_bytes).unwrap_or(u32::MAX),
-        owner: context.as_owner(),
-        knows_ids: true,
-        deduplication_window: publisher.inner.stream().spec().deduplication_window.unwrap_or(0),
-        retention_seconds: publisher.retention.map_or(0, |age| age.as_secs()),
-        compression: publisher.compression,
-        is_compacted: publisher.inner.stream().is_compacted(),
-        knows_conditions: true,
-    });
+    let opened = publisher.opened_frame(incarnation);
     // The limit comes first, so that the client knows it before it takes a record.
     if let Some(limit) = publisher.take_changed_limit()
         && !write_frame(context, send, &limit).await
@@ -170,16 +162,20 @@ async fn open_and_serve(
         Err(refused) => refuse(context, send, reader.stream(), refused).await,
     }
     if is_revoked || context.stopping().has_reached(Phase::Leaving) {
-        // The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is
-        // closed, because QUIC retransmits nothing after that.
-        let round_trips = send.connection().stats().path.rtt * LAST_ACKS_ROUND_TRIPS;
-        let timeout = round_trips.clamp(*LAST_ACKS_TIMEOUT.start(), *LAST_ACKS_TIMEOUT.end());
-        time::timeout(timeout, send.stopped()).await.ok();
+        until_acks_have_arrived(send).await;
     }
     if is_revoked {
         // With this code a client still reads its last acks, however late they come.
         reader.stream().stop(close_code(ErrorCode::Forbidden));
     }
+}
+
+/// The last acks have to arrive before the QUIC stream is dropped, which stops the client, and before the connection is closed, because
+/// QUIC retransmits nothing after that.
+async fn until_acks_have_arrived(send: &mut SendStream) {
+    let round_trips = send.connection().stats().path.rtt * LAST_ACKS_ROUND_TRIPS;
+    let timeout = round_trips.clamp(*LAST_ACKS_TIMEOUT.start(), *LAST_ACKS_TIMEOUT.end());
+    time::timeout(timeout, send.stopped()).await.ok();
 }
 
 async fn open_for_publisher(
@@ -260,6 +256,21 @@ impl Publisher {
             pacing: Pacing::default(),
             requests: None,
         }
+    }
+
+    fn opened_frame(&self, incarnation: Incarnation) -> Frame {
+        Frame::PublishOpened(PublishOpened {
+            incarnation,
+            max_batch_bytes: u32::try_from(self.max_batch_bytes).unwrap_or(u32::MAX),
+            max_record_bytes: u32::try_from(self.max_record_bytes).unwrap_or(u32::MAX),
+            owner: self.inner.context().as_owner(),
+            knows_ids: true,
+            deduplication_window: self.inner.stream().spec().deduplication_window.unwrap_or(0),
+            retention_seconds: self.retention.map_or(0, |age| age.as_secs()),
+            compression: self.compression,
+            is_compacted: self.inner.stream().is_compacted(),
+            knows_conditions: true,
+        })
     }
 
     /// Serves the QUIC stream until it ends and all its batches are acknowledged or refused.

@@ -30,7 +30,7 @@ const ACKS_GATHERED: usize = MAX_ACKS_PER_FRAME / 2;
 /// Approximate bytes of an ack or of an empty reply, in a frame of its own.
 pub(super) const ENTRY_BYTES: usize = 32;
 /// Timeout for the log's last syncs when a publisher ends.
-const LOG_TIMEOUT: Duration = BATCH_TIMEOUT;
+pub(super) const LOG_TIMEOUT: Duration = BATCH_TIMEOUT;
 /// How long a requester that hardly reads may make responders wait. It is short, because other requests time out meanwhile.
 const REPLIES_GRACE: Duration = Duration::from_secs(2);
 
@@ -110,11 +110,17 @@ impl PendingAcks {
 
     /// Removes the gathered acks, and encodes them in as many frames as they need. The buffer has room for `more_bytes` behind them.
     pub(super) fn encode(&mut self, more_bytes: usize) -> BytesMut {
+        let mut bytes = BytesMut::with_capacity(self.gathered.len() * ENTRY_BYTES + more_bytes);
+        self.encode_into(&mut bytes);
+        bytes
+    }
+
+    /// Removes the gathered acks, and appends their frames to `out`.
+    pub(super) fn encode_into(&mut self, out: &mut BytesMut) {
         let acks = &mut self.gathered;
-        let mut bytes = BytesMut::with_capacity(acks.len() * ENTRY_BYTES + more_bytes);
         while !acks.is_empty() {
             let frame = Frame::Acks(Acks::take_from(acks));
-            frame.encode(&mut bytes);
+            frame.encode(out);
             if acks.is_empty()
                 && let Frame::Acks(encoded) = frame
             {
@@ -126,7 +132,6 @@ impl PendingAcks {
         self.matched = 0;
         self.stored = 0;
         self.waits_until = None;
-        bytes
     }
 
     /// Matches new acks with their batches, and counts them in the metrics.
@@ -146,30 +151,20 @@ impl PendingAcks {
     }
 
     /// Completes when the gathered acks have to be sent.
+    ///
+    /// The subscriptions that these batches have woken run first, because more clients wait for a delivery. They do not if there is much
+    /// to deliver, because publishers that wait for acks would send nothing meanwhile.
     pub(super) fn are_due(&self) -> impl Future<Output = ()> + use<> {
         let waits_until = self.waits_until;
-        let yielded = self.yield_to_deliveries();
+        let delivers_first = self.stored < DELIVERED_FIRST;
         async move {
             match waits_until {
                 // Boxed, so that the tasks of other publishers stay small.
                 Some(deadline) => Box::pin(time::sleep_until(deadline)).await,
-                None => yielded.await,
+                None if delivers_first => yield_once().await,
+                None => {}
             }
         }
-    }
-
-    /// Yields once, so that the subscriptions that these batches have woken run before the acks are sent: more clients wait for a
-    /// delivery. It does not yield if there is much to deliver, because publishers that wait for acks would send nothing meanwhile.
-    fn yield_to_deliveries(&self) -> impl Future<Output = ()> + use<> {
-        let mut yields = self.stored < DELIVERED_FIRST;
-        // Tokio's `yield_now` would also poll the sockets, which is a system call.
-        poll_fn(move |cx| {
-            if std::mem::take(&mut yields) {
-                cx.waker().wake_by_ref();
-                return Poll::Pending;
-            }
-            Poll::Ready(())
-        })
     }
 }
 
@@ -278,7 +273,19 @@ impl Publisher {
     }
 }
 
-fn unread() -> RequestError {
+/// Lets the tasks run that are woken already. Tokio's `yield_now` would also poll the sockets, which is a system call.
+pub(super) fn yield_once() -> impl Future<Output = ()> {
+    let mut yields = true;
+    poll_fn(move |cx| {
+        if std::mem::take(&mut yields) {
+            cx.waker().wake_by_ref();
+            return Poll::Pending;
+        }
+        Poll::Ready(())
+    })
+}
+
+pub(super) fn unread() -> RequestError {
     RequestError::new(
         ErrorCode::Overloaded,
         "the client does not read its acks or replies",

@@ -225,7 +225,10 @@ async fn refuse_batch(
 }
 
 /// Skips a batch, and keeps only its header.
-async fn skip_batch(reader: &mut FrameReader, length: usize) -> Result<Option<BatchHeader>, RequestError> {
+pub(super) async fn skip_batch(
+    reader: &mut FrameReader,
+    length: usize,
+) -> Result<Option<BatchHeader>, RequestError> {
     let head = time::timeout(BATCH_TIMEOUT, reader.body(length.min(HEADER_LEN))).await;
     let head = head.map_err(|_| too_slow())??;
     for skipped in (head.len()..length).step_by(SKIPPED_AT_ONCE) {
@@ -268,7 +271,7 @@ pub(crate) async fn read_body(
     }
 }
 
-fn too_slow() -> RequestError {
+pub(super) fn too_slow() -> RequestError {
     RequestError::new(
         ErrorCode::Overloaded,
         "a batch has stopped arriving, or came too slowly while others waited for its memory",
