@@ -445,6 +445,11 @@ impl Outbox {
         self.sealed.is_empty()
     }
 
+    /// Whether the publisher's other shards held nothing when this one last asked for the send window, or got an ack.
+    pub(crate) const fn is_only_busy_shard(&self) -> bool {
+        self.bytes_of_others == 0
+    }
+
     /// Whether everything that was written to QUIC is answered.
     pub(crate) fn all_written_is_answered(&self) -> bool {
         self.sealed.len() == self.unwritten.len()

@@ -3,10 +3,13 @@
 //! A record passes through no queue. The sender's own call appends it to the open batch. If no batch is in flight, the same call
 //! seals the batch and writes it to QUIC. Otherwise it wakes the task, which first lets all other tasks run once and then seals
 //! what they have appended. So concurrent senders share batches without a timer. Only a publisher with a linger waits for one.
+//!
+//! A shard may have a channel on a [`shared`] QUIC stream instead. The task of that stream then writes and reads for it.
 
 mod replies;
 mod retiring;
 mod set;
+mod shared;
 mod task;
 mod throttling;
 mod waiting;
@@ -36,6 +39,7 @@ use crate::state::{Reopening, TrackedShard};
 pub(crate) use replies::PendingReply;
 use replies::Replies;
 pub(crate) use set::{PublisherParams, PublisherSet};
+use shared::{Channel, SharedStreams, Sharing};
 use task::{StreamEnd, ended_by};
 use throttling::Throttling;
 use window::SharedWindow;
@@ -100,6 +104,7 @@ pub(crate) struct ShardPublisher {
     /// Timeout for a record's acknowledgement.
     delivery_timeout: Duration,
     window: SharedWindow,
+    shared_streams: Arc<SharedStreams>,
     state: Mutex<State>,
     /// Wakes the senders that wait for space in the outbox.
     capacity_freed: Notify,
@@ -107,6 +112,12 @@ pub(crate) struct ShardPublisher {
     turn_offered: Notify,
     /// Wakes the flushes that wait until batches are answered or given up.
     completed: Notify,
+}
+
+/// Where a shard's batches are written.
+enum Outlet {
+    Own(SendStream),
+    Channel(Channel),
 }
 
 struct State {
@@ -117,8 +128,9 @@ struct State {
     /// Empty unless this is a requester.
     replies: Replies,
     /// The QUIC stream on which batches are sent; `None` while the publisher is not open at the broker.
-    stream: Option<SendStream>,
-    /// Whether the publisher is moving to the shard's leader. No further batch is then begun on this QUIC stream.
+    stream: Option<Outlet>,
+    sharing: Sharing,
+    /// Whether the publisher is moving to the shard's leader, or to or from a channel. No further batch is then begun on this QUIC stream.
     moving: bool,
     /// Whether a requester waits for a moment without pending replies, to move to the shard's leader.
     moves_when_idle: bool,
@@ -135,6 +147,8 @@ struct State {
     retired_for: Option<u32>,
     /// Wakes the task, if it sleeps.
     task: Option<Waker>,
+    /// When the task's timer expires, and the delivery timeout that it follows. `None` until a QUIC stream is served.
+    timer: Option<(Instant, Duration)>,
     /// Whether senders wait for space in the outbox.
     has_waiting_senders: bool,
     /// Has one permit. The first sender that waits for space holds it, and the others wait for it in order.
@@ -162,6 +176,7 @@ impl ShardPublisher {
         route: Route,
         limits: Limits,
         window: SharedWindow,
+        shared_streams: Arc<SharedStreams>,
         delivery_timeout: Duration,
     ) -> Self {
         let Destination {
@@ -174,6 +189,7 @@ impl ShardPublisher {
         let outbox = Outbox::new(shard, producer, incarnation, limits)
             .with_stream(destination.stream.as_str())
             .with_request_timeout(request_timeout);
+        let sharing = Sharing::new(destination.layout.shards(), request_timeout.is_some());
         Self {
             route,
             tracked: links
@@ -185,12 +201,14 @@ impl ShardPublisher {
             links,
             delivery_timeout,
             window,
+            shared_streams,
             state: Mutex::new(State {
                 outbox,
                 claim: Claim::default(),
                 opening_since: None,
                 replies: Replies::default(),
                 stream: None,
+                sharing,
                 moving: false,
                 moves_when_idle: false,
                 unavailable: None,
@@ -200,6 +218,7 @@ impl ShardPublisher {
                 may_inherit: false,
                 retired_for: None,
                 task: None,
+                timer: None,
                 has_waiting_senders: false,
                 wait_queue: Arc::new(Semaphore::new(1)),
                 turn_unused_since: None,
@@ -468,7 +487,7 @@ impl State {
             .outbox
             .push(record, Instant::now)
             .inspect_err(|_| self.note_waiting_sender())?;
-        if self.stream.is_some() && self.outbox.nothing_in_flight() && self.outbox.seal_due() {
+        if self.is_alone() && self.outbox.seal_due() {
             self.write_now();
         } else {
             self.wake_task();
@@ -477,12 +496,30 @@ impl State {
     }
 
     fn send_batch(&mut self, batch: &mut Option<BatchBuilder>) -> Result<Ack, NotAccepted> {
+        let writes_itself = self.is_alone() || !self.has_channel();
         let ack = self
             .outbox
             .push_batch(batch, Instant::now())
             .inspect_err(|_| self.note_waiting_sender())?;
-        self.write_now();
+        if writes_itself {
+            self.write_now();
+        } else {
+            self.wake_task();
+        }
         Ok(ack)
+    }
+
+    /// Whether the next batch has nothing to share a write with, so that its sender should write it.
+    fn is_alone(&self) -> bool {
+        match &self.stream {
+            Some(Outlet::Own(_)) => self.outbox.nothing_in_flight(),
+            Some(Outlet::Channel(_)) => self.outbox.nothing_in_flight() && self.outbox.is_only_busy_shard(),
+            None => false,
+        }
+    }
+
+    const fn has_channel(&self) -> bool {
+        matches!(self.stream, Some(Outlet::Channel(_)))
     }
 
     /// While a sender waits for space, no further record can join the open batch.
@@ -523,10 +560,25 @@ impl State {
             .unwrap_or(now + delivery_timeout)
     }
 
+    /// Wakes the task that writes the shard's batches. With a channel, the shard's own task sleeps on unless it has something to do.
     fn wake_task(&mut self) {
+        if let Some(Outlet::Channel(channel)) = &mut self.stream {
+            channel.set_due();
+            if !self.closing && !self.moving && !self.is_timer_late() {
+                return;
+            }
+        }
         if let Some(task) = self.task.take() {
             task.wake();
         }
+    }
+
+    /// Whether the outbox has a deadline before the task's timer expires.
+    fn is_timer_late(&self) -> bool {
+        self.timer.is_none_or(|(expiry, delivery_timeout)| {
+            let deadline = self.outbox.deadline(delivery_timeout);
+            deadline.is_some_and(|deadline| deadline < expiry)
+        })
     }
 
     /// Seals the open batch if it should be sent. If other batches are in flight, the task first yields once. An acknowledgement
@@ -547,12 +599,21 @@ impl State {
         if self.moving {
             return Ok(());
         }
-        while self.write(cx)?.is_ready() && self.seal_gathered(cx) {}
+        if !self.has_channel() {
+            while self.write(cx)?.is_ready() && self.seal_gathered(cx) {}
+        } else if self.has_work_for_channel()
+            && let Some(Outlet::Channel(channel)) = &mut self.stream
+        {
+            channel.set_due();
+        }
         Ok(())
     }
 
     /// Writes as much as flow control allows now, and leaves the rest to the task.
     fn write_now(&mut self) {
+        if self.has_channel() {
+            return self.write_first_to_channel();
+        }
         let done = self.write(&Context::from_waker(Waker::noop()));
         if !matches!(done, Ok(Poll::Ready(()))) {
             self.wake_task();
@@ -561,7 +622,7 @@ impl State {
 
     /// Writes frames until none is left. If it returns earlier, the task is woken when it can go on.
     fn write(&mut self, cx: &Context<'_>) -> Result<Poll<()>, StreamEnd> {
-        let Some(stream) = &mut self.stream else {
+        let Some(Outlet::Own(stream)) = &mut self.stream else {
             return Err(StreamEnd::Later(None));
         };
         while !self.moving

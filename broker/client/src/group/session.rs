@@ -137,7 +137,7 @@ impl Session {
                 None => self.join_again(pause).await?,
             };
             backoff.begin(Instant::now());
-            tracked.set_open(&joined.send);
+            tracked.set_open(joined.send.downgrade());
             let served = self.serve(&mut joined, open_route, &tracked).await;
             tracked.set_lost();
             tracked.set_awaited_parent(None);

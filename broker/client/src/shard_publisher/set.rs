@@ -12,7 +12,7 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, sleep_until, timeout_at};
 use tokio_util::task::TaskTracker;
 
-use super::{Destination, ShardPublisher, SharedWindow};
+use super::{Destination, ShardPublisher, SharedStreams, SharedWindow};
 use crate::backoff::Backoff;
 use crate::error::PublishError;
 use crate::layout::Layout;
@@ -50,6 +50,7 @@ impl PublisherSet {
         let links = &params.links;
         let producer = ProducerId(rand::random());
         let window = SharedWindow::new(params.delivery_timeout);
+        let shared_streams = Arc::new(SharedStreams::default());
         let mut shards = Vec::with_capacity(layout.shards() as usize);
         for (shard, route) in (0..).zip(Route::to_shards(links, &layout.metadata)) {
             let destination = Destination {
@@ -65,6 +66,7 @@ impl PublisherSet {
                 route,
                 params.limits,
                 window.clone(),
+                shared_streams.clone(),
                 // A request that is not sent within its timeout is never sent.
                 params.request_timeout.unwrap_or(params.delivery_timeout),
             ));

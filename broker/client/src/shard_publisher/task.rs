@@ -1,6 +1,7 @@
 //! The task of a shard's publisher. It opens the publisher at the broker, writes what senders could not write themselves, and
 //! reads the acknowledgements. When a QUIC stream ends, it opens the next one.
 
+use std::convert::Infallible;
 use std::future::poll_fn;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
@@ -8,15 +9,16 @@ use std::task::{Context, Poll, ready};
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use felix_quic::SendStream;
+use felix_quic::WeakSendStream;
 use felix_wire::{
-    ErrorCode, ErrorKind, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES, OpenPublish, OpenRequest,
-    Owner, ProducerEpoch, PublishOpened,
+    Acks, ErrorCode, ErrorKind, FEATURE_CHANNELS, Frame, FrameKind, MAX_ANSWER_BYTES, MAX_FRAME_BYTES,
+    OpenPublish, OpenRequest, Owner, ProducerEpoch, PublishOpened,
 };
+use futures::future::OptionFuture;
 use tokio::sync::oneshot;
 use tokio::time::Sleep;
 
-use super::{PublisherSet, ShardPublisher, State, Task};
+use super::{Outlet, PublisherSet, ShardPublisher, State, Task};
 use crate::backoff::Backoff;
 use crate::error::{ConnectError, PublishError, is_missing};
 use crate::frames::{FrameReader, ReadEnd};
@@ -60,19 +62,27 @@ impl OpenError for StreamEnd {
     }
 }
 
-/// A QUIC stream on which a broker has opened the publisher.
+/// A QUIC stream or a channel on which a broker has opened the publisher.
 struct OpenedStream {
     opened: PublishOpened,
     /// The rate limit that the broker has announced, in bytes a second.
     rate_limit: Option<u64>,
     epoch: ProducerEpoch,
-    send: SendStream,
-    reader: FrameReader,
+    send: WeakSendStream,
+    outlet: Outlet,
+    inlet: Inlet,
+}
+
+/// What the task reads while the publisher is open.
+enum Inlet {
+    Own(Box<FrameReader>),
+    /// The task of the shared stream handles the acks, and only reports the end.
+    Channel(oneshot::Receiver<StreamEnd>),
 }
 
 impl ShardPublisher {
     /// Opens the publisher, at the shard's leader if possible.
-    async fn open(&self) -> Result<(FrameReader, OpenRoute), StreamEnd> {
+    async fn open(self: &Arc<Self>) -> Result<(Inlet, OpenRoute), StreamEnd> {
         if self.lock().must_count_shards {
             self.count_shards().await?;
         }
@@ -81,24 +91,58 @@ impl ShardPublisher {
         Ok((self.opened(stream)?, open_route))
     }
 
-    /// Asks one broker to open the publisher, and waits for the response.
+    /// Asks one broker to open the publisher, and waits for the response. Also returns the leader that the broker has named.
+    async fn open_at(self: &Arc<Self>, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
+        // A broker forwards no channel.
+        let is_direct = |leader: Option<&Owner>| leader.is_none_or(|leader| link.leads_to(leader));
+        let asks_for_channel = link.welcome.features & FEATURE_CHANNELS != 0
+            && is_direct(self.route.leader().as_ref())
+            && self.lock().sharing.wants_channel(Instant::now());
+        let channel = OptionFuture::from(asks_for_channel.then(|| self.open_channel(&link)));
+        let mut stream = match channel.await.flatten() {
+            Some(stream) => stream,
+            None => self.open_own_stream(&link).await?,
+        };
+        let leader = stream.opened.owner.take();
+        if asks_for_channel && matches!(stream.outlet, Outlet::Own(_)) && is_direct(leader.as_ref()) {
+            self.lock().sharing.record_eviction(Instant::now());
+        }
+        Ok((stream, leader))
+    }
+
+    fn open_frame(&self) -> OpenPublish {
+        let outbox = &self.lock().outbox;
+        OpenPublish {
+            stream: self.destination.stream.clone(),
+            shard: self.destination.shard,
+            producer: self.destination.producer,
+            epoch: outbox.epoch(),
+            sent_before: outbox.has_sent(),
+            answered: outbox.answered(),
+            shards: self.destination.layout.shards(),
+        }
+    }
+
+    async fn open_channel(self: &Arc<Self>, link: &Arc<Link>) -> Option<OpenedStream> {
+        let publish = self.open_frame();
+        let epoch = publish.epoch;
+        let opened = self.shared_streams.open(link, self, publish).await?;
+        Some(OpenedStream {
+            opened: opened.opened,
+            rate_limit: None,
+            epoch,
+            send: opened.send,
+            outlet: Outlet::Channel(opened.channel),
+            inlet: Inlet::Channel(opened.ended),
+        })
+    }
+
     #[expect(
         clippy::wildcard_enum_match_arm,
         reason = "every other frame is equally unexpected"
     )]
-    async fn open_at(&self, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
-        let publish = {
-            let outbox = &self.lock().outbox;
-            OpenPublish {
-                stream: self.destination.stream.clone(),
-                shard: self.destination.shard,
-                producer: self.destination.producer,
-                epoch: outbox.epoch(),
-                sent_before: outbox.has_sent(),
-                answered: outbox.answered(),
-                shards: self.destination.layout.shards(),
-            }
-        };
+    async fn open_own_stream(&self, link: &Link) -> Result<OpenedStream, StreamEnd> {
+        let publish = self.open_frame();
         let epoch = publish.epoch;
         let (first, max_frame_bytes) = match self.destination.request_timeout {
             None => (Frame::OpenPublish(publish), MAX_ANSWER_BYTES),
@@ -119,19 +163,14 @@ impl ShardPublisher {
             answer = reader.next().await.map_err(stream_end)?;
         }
         match answer {
-            Frame::PublishOpened(mut opened) => {
-                let leader = opened.owner.take();
-                Ok((
-                    OpenedStream {
-                        opened,
-                        rate_limit,
-                        epoch,
-                        send,
-                        reader,
-                    },
-                    leader,
-                ))
-            }
+            Frame::PublishOpened(opened) => Ok(OpenedStream {
+                opened,
+                rate_limit,
+                epoch,
+                send: send.downgrade(),
+                outlet: Outlet::Own(send),
+                inlet: Inlet::Own(Box::new(reader)),
+            }),
             Frame::Error(mut error) => {
                 if matches!(error.code, ErrorCode::UnknownShard | ErrorCode::ShardsGrown) {
                     self.count_shards().await?;
@@ -146,7 +185,7 @@ impl ShardPublisher {
     }
 
     /// Begins to use the QUIC stream on which the broker has opened the publisher, and returns its receive side.
-    fn opened(&self, stream: OpenedStream) -> Result<FrameReader, StreamEnd> {
+    fn opened(&self, stream: OpenedStream) -> Result<Inlet, StreamEnd> {
         let opened = stream.opened;
         self.change_rate_limit(stream.rate_limit);
         let mut state = self.lock();
@@ -154,12 +193,12 @@ impl ShardPublisher {
         state.adopt_limits((&opened).into());
         match state.outbox.opened(opened.incarnation) {
             Next::Continue if state.outbox.epoch() == stream.epoch => {
-                self.tracked.set_open(&stream.send);
-                state.stream = Some(stream.send);
+                self.tracked.set_open(stream.send);
+                state.stream = Some(stream.outlet);
                 state.opening_since = None;
                 state.moving = false;
                 state.moves_when_idle = false;
-                Ok(stream.reader)
+                Ok(stream.inlet)
             }
             // Batches were given up meanwhile, so the current epoch is no longer the one that this QUIC stream was opened for.
             Next::Continue => Err(StreamEnd::Reopen),
@@ -217,15 +256,15 @@ impl ShardPublisher {
     }
 
     /// Returns the stream's new layout if it has grown.
-    async fn keep_open(&self, opened: &mut Option<OpenedSender>) -> Option<Layout> {
+    async fn keep_open(self: &Arc<Self>, opened: &mut Option<OpenedSender>) -> Option<Layout> {
         let mut refusals = Backoff::default();
         let mut pause = Duration::ZERO;
         loop {
             let stream_end = match self.open_while_expiring(pause).await {
-                Ok((reader, open_route)) => {
+                Ok((inlet, open_route)) => {
                     report(opened, Ok(()));
                     let before = self.lock().outbox.completed();
-                    let stream_end = self.serve(reader, open_route).await;
+                    let stream_end = self.serve(inlet, open_route).await;
                     let state = self.lock();
                     // Reset the backoff only after progress. A broker that opens the publisher but refuses its batches counts as
                     // refusing.
@@ -306,7 +345,7 @@ impl ShardPublisher {
     }
 
     /// Opens the publisher after a pause. Meanwhile it gives up batches that have timed out.
-    async fn open_while_expiring(&self, pause: Duration) -> Result<(FrameReader, OpenRoute), StreamEnd> {
+    async fn open_while_expiring(self: &Arc<Self>, pause: Duration) -> Result<(Inlet, OpenRoute), StreamEnd> {
         let mut opening = pin!(async {
             self.route.pause(pause).await;
             self.open().await
@@ -314,7 +353,7 @@ impl ShardPublisher {
         loop {
             let next = self.expire_late()?;
             tokio::select! {
-                reader = &mut opening => return reader,
+                opened = &mut opening => return opened,
                 () = tokio::time::sleep_until(next.into()) => {}
             }
         }
@@ -339,15 +378,31 @@ impl ShardPublisher {
     }
 
     /// Writes batches and reads acknowledgements until the QUIC stream ends.
-    async fn serve(&self, mut reader: FrameReader, open_route: OpenRoute) -> StreamEnd {
+    async fn serve(&self, mut inlet: Inlet, open_route: OpenRoute) -> StreamEnd {
         let first = self.lock().deadline(Instant::now(), self.delivery_timeout);
         let mut timer = pin!(tokio::time::sleep_until(first.into()));
         let mut changing = (self.route.change(open_route.clone()), open_route);
-        poll_fn(|cx| match self.poll_serve(&mut reader, timer.as_mut(), cx) {
+        let serving = poll_fn(|cx| match self.poll_serve(&mut inlet, timer.as_mut(), cx) {
             Poll::Pending => self.poll_change(&mut changing, cx),
             stream_end @ Poll::Ready(_) => stream_end,
-        })
-        .await
+        });
+        tokio::select! {
+            biased;
+            stream_end = serving => stream_end,
+            never = self.return_to_channel() => match never {},
+        }
+    }
+
+    /// Begins to move when the pause after an eviction is over, unless the stream has a rate limit, which no channel takes.
+    async fn return_to_channel(&self) -> Infallible {
+        let paused_until = self.lock().sharing.paused_until(Instant::now());
+        if let Some(end) = paused_until {
+            tokio::time::sleep_until(end.into()).await;
+            let mut state = self.lock();
+            state.moving |= !state.throttling.has_limit();
+            state.wake_task();
+        }
+        std::future::pending().await
     }
 
     /// Begins to leave the QUIC stream when there is a better route to the shard.
@@ -374,25 +429,36 @@ impl ShardPublisher {
 
     fn poll_serve(
         &self,
-        reader: &mut FrameReader,
-        timer: Pin<&mut Sleep>,
+        inlet: &mut Inlet,
+        mut timer: Pin<&mut Sleep>,
         cx: &mut Context<'_>,
     ) -> Poll<StreamEnd> {
-        let read = self.poll_acks(reader, cx);
-        if read.is_ready() {
+        if let Inlet::Own(reader) = inlet
+            && let read @ Poll::Ready(_) = self.poll_acks(reader, cx)
+        {
             return read;
         }
         let mut state = self.lock();
-        if self.poll_expired(&mut state, timer, cx) {
+        // This is polled under the lock, because the channel is ended and taken out of the state under it.
+        if let Inlet::Channel(ended) = inlet
+            && let Poll::Ready(stream_end) = Pin::new(ended).poll(cx)
+        {
+            return Poll::Ready(stream_end.unwrap_or_else(|_| {
+                state.sharing.record_eviction(Instant::now());
+                StreamEnd::Reopen
+            }));
+        }
+        if self.poll_expired(&mut state, timer.as_mut(), cx) {
             drop(state);
             self.wake_waiting();
             return Poll::Ready(StreamEnd::Reopen);
         }
+        state.timer = Some((timer.deadline().into_std(), self.delivery_timeout));
         if let Err(stream_end) = state.advance(cx) {
             return Poll::Ready(stream_end);
         }
         if state.is_drained() {
-            if let Some(stream) = &mut state.stream {
+            if let Some(Outlet::Own(stream)) = &mut state.stream {
                 stream.finish();
             }
             return Poll::Ready(StreamEnd::Done);
@@ -447,38 +513,43 @@ impl ShardPublisher {
             };
             match self.handle_frame(kind, body) {
                 Next::Continue => {}
-                Next::Reopen => return Poll::Ready(StreamEnd::Later(None)),
-                Next::Grown => {
-                    let mut state = self.lock();
-                    state.must_count_shards = true;
-                    state.replies.discarded();
-                    return Poll::Ready(StreamEnd::Later(None));
+                next @ (Next::Reopen | Next::Grown | Next::Stop(_)) => {
+                    if let Some(end) = self.lock().end_after(next) {
+                        return Poll::Ready(end);
+                    }
                 }
-                Next::Stop(error) => return Poll::Ready(StreamEnd::Stopped(error)),
             }
         }
+    }
+
+    /// Gives acks to the outbox. The caller has to leave the QUIC stream unless that continues, and to wake those who wait.
+    pub(super) fn apply_acks(&self, state: &mut State, acks: Acks) -> Next {
+        let mut next = Next::Continue;
+        let completed = state.outbox.completed();
+        let held = state.outbox.held_bytes();
+        let oldest = state.outbox.oldest_since();
+        for entry in acks.into_entries() {
+            next = state.outbox.answer(entry);
+            if !matches!(next, Next::Continue) {
+                break;
+            }
+        }
+        if let Some(since) = oldest {
+            self.window.acknowledge(held - state.outbox.held_bytes(), since);
+        }
+        if state.outbox.completed() > completed {
+            self.record_progress(state);
+        }
+        next
     }
 
     fn handle_frame(&self, kind: FrameKind, body: Bytes) -> Next {
         match Frame::decode(kind, body) {
             Ok(Frame::Acks(acks)) => {
                 let mut state = self.lock();
-                let mut next = Next::Continue;
-                let completed = state.outbox.completed();
-                let held = state.outbox.held_bytes();
-                let oldest = state.outbox.oldest_since();
-                for entry in acks.into_entries() {
-                    next = state.outbox.answer(entry);
-                    if !matches!(next, Next::Continue) {
-                        state.stream = None;
-                        break;
-                    }
-                }
-                if let Some(since) = oldest {
-                    self.window.acknowledge(held - state.outbox.held_bytes(), since);
-                }
-                if state.outbox.completed() > completed {
-                    self.record_progress(&mut state);
+                let next = self.apply_acks(&mut state, acks);
+                if !matches!(next, Next::Continue) {
+                    state.stream = None;
                 }
                 self.unlock_and_wake(state);
                 next
@@ -525,6 +596,22 @@ impl ShardPublisher {
             },
             Ok(other) => Next::Stop(unexpected(other.kind())),
             Err(error) => Next::Stop(protocol(error.to_string())),
+        }
+    }
+}
+
+impl State {
+    /// How the QUIC stream ends after this answer of the outbox, if it does.
+    pub(super) fn end_after(&mut self, next: Next) -> Option<StreamEnd> {
+        match next {
+            Next::Continue => None,
+            Next::Reopen => Some(StreamEnd::Later(None)),
+            Next::Grown => {
+                self.must_count_shards = true;
+                self.replies.discarded();
+                Some(StreamEnd::Later(None))
+            }
+            Next::Stop(error) => Some(StreamEnd::Stopped(error)),
         }
     }
 }

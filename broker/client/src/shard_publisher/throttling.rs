@@ -20,6 +20,11 @@ pub(super) struct Throttling {
 }
 
 impl Throttling {
+    /// Whether the broker has announced a limit.
+    pub(super) const fn has_limit(&self) -> bool {
+        self.announced.is_some()
+    }
+
     /// The limit in bytes a second, if it delays the publisher.
     pub(super) fn throttled(&self, now: Instant) -> Option<u64> {
         let (bytes_per_second, since) = self.notice?;

@@ -3,7 +3,7 @@
 use std::sync::{Arc, Mutex, MutexGuard, Weak};
 use std::time::{Duration, Instant};
 
-use felix_quic::{SendStream, WeakSendStream};
+use felix_quic::WeakSendStream;
 use felix_wire::{ShardId, StreamName, Waiting};
 
 use super::waits::WaitLog;
@@ -114,11 +114,8 @@ impl Status {
 
 impl TrackedShard {
     /// A broker serves the shard on this QUIC stream.
-    pub(crate) fn set_open(&self, stream: &SendStream) {
-        *lock(&self.status) = Status::Open {
-            stream: stream.downgrade(),
-            notice: None,
-        };
+    pub(crate) fn set_open(&self, stream: WeakSendStream) {
+        *lock(&self.status) = Status::Open { stream, notice: None };
     }
 
     /// The shard has to be opened again. Failed attempts do not restart the grace period.

@@ -217,7 +217,7 @@ impl ShardReader {
             subscribed,
             open_route,
         } = opened;
-        self.tracked.set_open(credit.stream());
+        self.tracked.set_open(credit.stream().downgrade());
         self.reopen_backoff.begin(Instant::now());
         self.cursor.subscribed(&subscribed);
         self.end.subscribed(&subscribed);

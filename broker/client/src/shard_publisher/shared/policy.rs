@@ -1,0 +1,79 @@
+//! Decides when a shard's publisher asks for a channel. It is pure.
+
+use std::time::{Duration, Instant};
+
+/// With fewer shards, few batches come together, and each shard is better off with a window of its own.
+const MIN_SHARDS: u32 = 16;
+/// The time on a QUIC stream of its own after an eviction. It doubles while evictions follow each other, because each move costs the shard
+/// two round trips.
+const FIRST_PAUSE: Duration = Duration::from_secs(1);
+const LAST_PAUSE: Duration = Duration::from_mins(10);
+/// After this long without an eviction, the next pause is the first one again.
+const CALM_TIME: Duration = Duration::from_mins(1);
+
+#[derive(Debug)]
+pub(crate) struct Sharing {
+    is_wanted: bool,
+    /// The end and the length of the last pause.
+    pause: Option<(Instant, Duration)>,
+}
+
+impl Sharing {
+    /// The replies to a requester need the flow control of their own shard.
+    pub(crate) const fn new(shards: u32, is_requester: bool) -> Self {
+        Self {
+            is_wanted: shards >= MIN_SHARDS && !is_requester,
+            pause: None,
+        }
+    }
+
+    pub(crate) fn wants_channel(&self, now: Instant) -> bool {
+        self.is_wanted && self.paused_until(now).is_none()
+    }
+
+    /// When the shard should ask for a channel again, if that is still to come.
+    pub(crate) fn paused_until(&self, now: Instant) -> Option<Instant> {
+        self.pause.map(|(end, _)| end).filter(|end| now < *end)
+    }
+
+    pub(crate) fn record_eviction(&mut self, now: Instant) {
+        let length = match self.pause {
+            Some((end, _)) if now < end => return,
+            Some((end, length)) if now < end + CALM_TIME => (length * 2).min(LAST_PAUSE),
+            Some(_) | None => FIRST_PAUSE,
+        };
+        self.pause = Some((now + length, length));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_publishers_of_many_shards_want_a_channel() {
+        let wants = |shards, is_requester| Sharing::new(shards, is_requester).wants_channel(Instant::now());
+        assert_eq!(
+            [wants(15, false), wants(16, false), wants(16, true)],
+            [false, true, false]
+        );
+    }
+
+    #[test]
+    fn pauses_double_up_to_a_limit_and_begin_anew_after_a_calm_time() {
+        let mut sharing = Sharing::new(MIN_SHARDS, false);
+        let mut now = Instant::now();
+        let mut evict_after = |wait: Duration| {
+            let evicted_at = now + wait;
+            assert!(sharing.wants_channel(evicted_at));
+            sharing.record_eviction(evicted_at);
+            sharing.record_eviction(evicted_at);
+            assert!(!sharing.wants_channel(evicted_at));
+            now = sharing.paused_until(evicted_at).unwrap();
+            (now - evicted_at).as_secs()
+        };
+        let pauses = [Duration::ZERO; 12].map(&mut evict_after);
+        assert_eq!(pauses, [1, 2, 4, 8, 16, 32, 64, 128, 256, 512, 600, 600]);
+        assert_eq!(evict_after(CALM_TIME), 1);
+    }
+}
