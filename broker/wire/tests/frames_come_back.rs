@@ -2,14 +2,14 @@
 
 use bytes::{Bytes, BytesMut};
 use felix_wire::{
-    Ack, Acks, AppendBound, AuthMethod, AwaitedParent, Brokers, Commit, Compression, Credit, DecodeError,
-    Deliver, ErrorCode, ErrorFrame, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap, GapReason, Generation,
-    GoAway, Hello, Incarnation, KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME, MAX_BATCH_BYTES,
-    MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos, Offset, OpenPublish,
-    Owner, ProducerEpoch, ProducerId, PublishOpened, RateLimit, Reached, Refusal, RenewToken, Reserve,
-    Retention, Routes, Selection, ShardId, Skipped, SlowPolicy, Start, StreamClass, StreamName, Subscribe,
-    SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName, Term, Throttled, Waiting, Welcome,
-    take_frame,
+    Ack, Acks, AppendBound, AuthMethod, AwaitedParent, Brokers, ChannelId, Commit, Compression, Credit,
+    DecodeError, Deliver, ErrorCode, ErrorFrame, Evicted, FRAME_HEAD_LEN, Frame, FrameHead, FrameKind, Gap,
+    GapReason, Generation, GoAway, Hello, Incarnation, KeyFilter, Leaders, Lost, MAX_ACKS_PER_FRAME,
+    MAX_BATCH_BYTES, MAX_BATCH_RECORDS, MAX_FRAME_BYTES, MAX_SHARDS, Metadata, MetadataRequest, Nanos,
+    Offset, OpenChannel, OpenPublish, Owner, ProducerEpoch, ProducerId, PublishOpened, RateLimit, Reached,
+    Refusal, RenewToken, Reserve, ResetChannel, Retention, Routes, Selection, ShardId, Skipped, SlowPolicy,
+    Start, StreamClass, StreamName, Subscribe, SubscribeNamed, Subscribed, SubscribedNamed, SubscriptionName,
+    Term, Throttled, Waiting, Welcome, take_frame,
 };
 use proptest::collection::vec;
 use proptest::option;
@@ -79,6 +79,34 @@ fn condition_frame() -> impl Strategy<Value = Frame> {
         },
     );
     prop_oneof![version().prop_map(Frame::Condition), get, response]
+}
+
+fn open_publish() -> impl Strategy<Value = OpenPublish> {
+    let producer = any::<(u128, u32, bool, Option<u64>)>();
+    (name(), any::<(u32, Option<u32>)>(), producer).prop_map(
+        |(stream, (shard, shards), (producer, epoch, sent_before, answered))| OpenPublish {
+            stream,
+            shard: ShardId(shard),
+            producer: ProducerId(producer),
+            epoch: ProducerEpoch(epoch),
+            sent_before,
+            answered: felix_wire::Sequence(answered.unwrap_or(0)),
+            shards: shards.unwrap_or(0),
+        },
+    )
+}
+
+fn channel_frame() -> impl Strategy<Value = Frame> {
+    let channel = || any::<u32>().prop_map(ChannelId);
+    prop_oneof![
+        (channel(), open_publish())
+            .prop_map(|(channel, publish)| Frame::OpenChannel(OpenChannel { channel, publish })),
+        channel().prop_map(Frame::Channel),
+        channel().prop_map(Frame::CloseChannel),
+        (channel(), any::<u32>())
+            .prop_map(|(channel, unanswered)| Frame::Evicted(Evicted { channel, unanswered })),
+        (channel(), code()).prop_map(|(channel, code)| Frame::ResetChannel(ResetChannel { channel, code })),
+    ]
 }
 
 fn pacing_frame() -> impl Strategy<Value = Frame> {
@@ -174,25 +202,8 @@ fn publishing() -> impl Strategy<Value = Frame> {
         (code(), any::<u64>()).prop_map(|(code, detail)| Err(Refusal { code, detail })),
     ];
     prop_oneof![
-        (
-            name(),
-            any::<u32>(),
-            any::<u128>(),
-            any::<(u32, bool, Option<u64>, Option<u32>)>()
-        )
-            .prop_map(
-                |(stream, shard, producer, (epoch, sent_before, answered, shards))| {
-                    Frame::OpenPublish(OpenPublish {
-                        stream,
-                        shard: ShardId(shard),
-                        producer: ProducerId(producer),
-                        epoch: ProducerEpoch(epoch),
-                        sent_before,
-                        answered: felix_wire::Sequence(answered.unwrap_or(0)),
-                        shards: shards.unwrap_or(0),
-                    })
-                }
-            ),
+        open_publish().prop_map(Frame::OpenPublish),
+        channel_frame(),
         (
             any::<u128>(),
             any::<[u32; 2]>(),
@@ -487,7 +498,7 @@ proptest! {
     }
 
     #[test]
-    fn foreign_bodies_do_not_panic(kind in 0..0x50_u16, bytes in vec(any::<u8>(), 0..200)) {
+    fn foreign_bodies_do_not_panic(kind in 0..0x80_u16, bytes in vec(any::<u8>(), 0..200)) {
         let Ok(kind) = FrameKind::from_wire(kind) else { return Ok(()) };
         if let Ok(frame) = Frame::decode(kind, bytes.into()) {
             prop_assert_eq!(Frame::decode(kind, body(&frame)), Ok(frame));

@@ -18,6 +18,8 @@ use felix_wire::{
     Offset, RecordError, Selection,
 };
 
+#[path = "support/channel_frames.rs"]
+mod channel_frames;
 #[path = "support/compressed_frames.rs"]
 mod compressed_frames;
 #[path = "support/condition_frames.rs"]
@@ -150,6 +152,11 @@ const FROZEN: &[(&str, u32)] = &[
     ("get-all-shards", 0xef0e250b),
     ("get-response-removed", 0x7bd2b02d),
     ("subscribe-table", 0x50950099),
+    ("open-channel", 0xd10c85f8),
+    ("channel", 0x5e2744a9),
+    ("close-channel", 0x07e35c6e),
+    ("evicted", 0x3364d24c),
+    ("reset-channel", 0x03ef6da8),
 ];
 
 fn folder() -> PathBuf {

@@ -176,6 +176,22 @@ def _reserve(body: Fields) -> Values:
     return {"bytes": body.u32()}
 
 
+def _channel(body: Fields) -> Values:
+    return {"channel": body.u32()}
+
+
+def _open_channel(body: Fields) -> Values:
+    return _channel(body) | {"rest": {"frame": "open publish", **_open_publish(body)}}
+
+
+def _evicted(body: Fields) -> Values:
+    return _channel(body) | {"unanswered": body.u32()}
+
+
+def _reset_channel(body: Fields) -> Values:
+    return _channel(body) | {"code": body.u16()}
+
+
 def _acks(body: Fields) -> Values:
     entries = []
     while not body.is_at_end():
@@ -504,6 +520,11 @@ _FRAMES = {
     0x63: ("begin job", _begin_job),
     0x64: ("stuck key", _stuck_key),
     0x65: ("new holder", _no_fields),
+    0x70: ("open channel", _open_channel),
+    0x71: ("channel", _channel),
+    0x72: ("close channel", _channel),
+    0x73: ("evicted", _evicted),
+    0x74: ("reset channel", _reset_channel),
     0x8016: ("throttled", _rate),
     0x8029: ("snapshot", _snapshot),
     0x802A: ("waiting", _waiting),

@@ -526,6 +526,7 @@ pub(crate) fn frames() -> Vec<(&'static str, Frame)> {
         super::transaction_frames::frames(),
         super::condition_frames::frames(),
         super::key_order_frames::frames(),
+        super::channel_frames::frames(),
     ]
     .concat()
 }

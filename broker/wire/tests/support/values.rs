@@ -24,6 +24,11 @@ pub(crate) fn of(frame: &Frame) -> Value {
         | Frame::GoAway(_)
         | Frame::Optional { .. } => session(frame),
         Frame::Condition(_) | Frame::Get(_) | Frame::GetResponse(_) => of_keys(frame),
+        Frame::OpenChannel(_)
+        | Frame::Channel(_)
+        | Frame::CloseChannel(_)
+        | Frame::Evicted(_)
+        | Frame::ResetChannel(_) => of_channels(frame),
         Frame::RenewToken(renewal) => json!({ "frame": "renew token", "token": hex(&renewal.token) }),
         Frame::TokenRenewed => json!({ "frame": "token renewed" }),
         Frame::Waiting(waiting) => json!({ "frame": "waiting", "open for": waiting.open_ms }),
@@ -471,5 +476,24 @@ fn of_keys(frame: &Frame) -> Value {
             with_owner(values, response.owner.as_ref())
         }
         other => panic!("{other:?} is no frame of conditions"),
+    }
+}
+
+fn of_channels(frame: &Frame) -> Value {
+    match frame {
+        Frame::OpenChannel(open) => json!({
+            "frame": "open channel",
+            "channel": open.channel.0,
+            "rest": of(&Frame::OpenPublish(open.publish.clone())),
+        }),
+        Frame::Channel(channel) => json!({ "frame": "channel", "channel": channel.0 }),
+        Frame::CloseChannel(channel) => json!({ "frame": "close channel", "channel": channel.0 }),
+        Frame::Evicted(evicted) => {
+            json!({ "frame": "evicted", "channel": evicted.channel.0, "unanswered": evicted.unanswered })
+        }
+        Frame::ResetChannel(reset) => {
+            json!({ "frame": "reset channel", "channel": reset.channel.0, "code": reset.code.to_wire() })
+        }
+        other => panic!("{other:?} is no frame of channels"),
     }
 }
