@@ -46,6 +46,7 @@ mod reference_pages_agree;
 mod requests;
 mod restarts_are_survived;
 mod several_brokers;
+mod shared_streams;
 mod slow_subscriptions;
 mod stored_groups;
 mod stored_logs_open;

@@ -55,6 +55,7 @@ mod replicas;
 mod restores;
 mod room;
 mod scaling;
+mod shared_streams;
 mod stored_groups;
 mod stored_replicas;
 mod stream_metrics;

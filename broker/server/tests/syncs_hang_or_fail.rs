@@ -26,21 +26,21 @@ const STORED: &str = "felix_publish_requests_total{result=\"stored\"}";
 const RING_BYTES: &str = "felix_ring_bytes";
 
 /// Controls the syncs of a broker's logs. Those of its catalogue always work.
-struct Disk(TempDir);
+pub(crate) struct Disk(TempDir);
 
 impl Disk {
     fn order_file(&self) -> PathBuf {
         self.0.path().join("syncs")
     }
 
-    fn set(&self, syncs: Syncs) {
+    pub(crate) fn set(&self, syncs: Syncs) {
         syncs.write_to(&self.order_file());
     }
 }
 
 /// A broker of the smallest memory budget with the durable stream [`STREAM`], whose syncs hang. The stream has one record already,
 /// so its log has reserved space and takes further batches without a sync.
-async fn with_hanging_syncs(ring_bytes: u64) -> (Process, Disk) {
+pub(crate) async fn with_hanging_syncs(ring_bytes: u64) -> (Process, Disk) {
     let disk = Disk(tempfile::tempdir().unwrap());
     let library = disk.0.path().join("syncs.so");
     let data_dir = disk.0.path().join("data");

@@ -15,6 +15,7 @@ pub(crate) mod process;
 pub(crate) mod raw;
 pub(crate) mod sample_clock;
 pub(crate) mod syncs;
+pub(crate) mod tap;
 pub(crate) mod tcp;
 pub(crate) mod wire;
 pub(crate) mod worker;
