@@ -33,7 +33,7 @@ pub(crate) fn frames(data: &[u8]) {
 
 /// The body of a hello, the first thing that a stranger can send; and the same bytes as every other body.
 pub(crate) fn hello(data: &[u8]) {
-    for number in 0..0x50 {
+    for number in 0..0x80 {
         let Ok(kind) = felix_wire::FrameKind::from_wire(number) else {
             continue;
         };
