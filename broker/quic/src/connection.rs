@@ -141,6 +141,11 @@ impl Connection {
             .is_some_and(|sender| sender.is_full())
     }
 
+    /// Whether frames wait because the link, or the send window, takes no more. The peer's flow control does not count.
+    pub fn is_link_full(&self) -> bool {
+        self.shared().lock().frame_queue.has_ready_streams()
+    }
+
     /// Whether data has arrived on a stream since that was last read to its end.
     pub fn has_unread_data(&self) -> bool {
         self.shared().lock().backlog.has_unread_data()

@@ -75,7 +75,11 @@ struct OpenedStream {
 
 /// What the task reads while the publisher is open.
 enum Inlet {
-    Own(Box<FrameReader>),
+    Own {
+        reader: Box<FrameReader>,
+        /// When the shard asks for a channel again, if it may get one on this connection.
+        moves_at: Option<Instant>,
+    },
     /// The task of the shared stream handles the acks, and only reports the end.
     Channel(oneshot::Receiver<StreamEnd>),
 }
@@ -95,7 +99,8 @@ impl ShardPublisher {
     async fn open_at(self: &Arc<Self>, link: Arc<Link>) -> Result<(OpenedStream, Option<Owner>), StreamEnd> {
         // A broker forwards no channel.
         let is_direct = |leader: Option<&Owner>| leader.is_none_or(|leader| link.leads_to(leader));
-        let asks_for_channel = link.welcome.features & FEATURE_CHANNELS != 0
+        let has_channels = link.welcome.features & FEATURE_CHANNELS != 0;
+        let asks_for_channel = has_channels
             && is_direct(self.route.leader().as_ref())
             && self.lock().sharing.wants_channel(Instant::now());
         let channel = OptionFuture::from(asks_for_channel.then(|| self.open_channel(&link)));
@@ -104,8 +109,11 @@ impl ShardPublisher {
             None => self.open_own_stream(&link).await?,
         };
         let leader = stream.opened.owner.take();
-        if asks_for_channel && matches!(stream.outlet, Outlet::Own(_)) && is_direct(leader.as_ref()) {
-            self.lock().sharing.record_eviction(Instant::now());
+        if let Inlet::Own { moves_at, .. } = &mut stream.inlet
+            && has_channels
+            && is_direct(leader.as_ref())
+        {
+            *moves_at = self.lock().sharing.pause(Instant::now());
         }
         Ok((stream, leader))
     }
@@ -169,7 +177,10 @@ impl ShardPublisher {
                 epoch,
                 send: send.downgrade(),
                 outlet: Outlet::Own(send),
-                inlet: Inlet::Own(Box::new(reader)),
+                inlet: Inlet::Own {
+                    reader: Box::new(reader),
+                    moves_at: None,
+                },
             }),
             Frame::Error(mut error) => {
                 if matches!(error.code, ErrorCode::UnknownShard | ErrorCode::ShardsGrown) {
@@ -382,6 +393,10 @@ impl ShardPublisher {
         let first = self.lock().deadline(Instant::now(), self.delivery_timeout);
         let mut timer = pin!(tokio::time::sleep_until(first.into()));
         let mut changing = (self.route.change(open_route.clone()), open_route);
+        let moves_at = match &inlet {
+            Inlet::Own { moves_at, .. } => *moves_at,
+            Inlet::Channel(_) => None,
+        };
         let serving = poll_fn(|cx| match self.poll_serve(&mut inlet, timer.as_mut(), cx) {
             Poll::Pending => self.poll_change(&mut changing, cx),
             stream_end @ Poll::Ready(_) => stream_end,
@@ -389,18 +404,24 @@ impl ShardPublisher {
         tokio::select! {
             biased;
             stream_end = serving => stream_end,
-            never = self.return_to_channel() => match never {},
+            never = self.return_to_channel(moves_at) => match never {},
         }
     }
 
-    /// Begins to move when the pause after an eviction is over, unless the stream has a rate limit, which no channel takes.
-    async fn return_to_channel(&self) -> Infallible {
-        let paused_until = self.lock().sharing.paused_until(Instant::now());
-        if let Some(end) = paused_until {
+    /// Begins to move when the pause after an eviction is over. A rate limit or a full link would end the channel at once, so the next
+    /// pause begins instead.
+    async fn return_to_channel(&self, mut moves_at: Option<Instant>) -> Infallible {
+        while let Some(end) = moves_at.take() {
             tokio::time::sleep_until(end.into()).await;
             let mut state = self.lock();
-            state.moving |= !state.throttling.has_limit();
-            state.wake_task();
+            let is_link_full =
+                matches!(&state.stream, Some(Outlet::Own(send)) if send.connection().is_link_full());
+            if is_link_full || state.throttling.has_limit() {
+                moves_at = state.sharing.pause(Instant::now());
+            } else {
+                state.moving = true;
+                state.wake_task();
+            }
         }
         std::future::pending().await
     }
@@ -433,7 +454,7 @@ impl ShardPublisher {
         mut timer: Pin<&mut Sleep>,
         cx: &mut Context<'_>,
     ) -> Poll<StreamEnd> {
-        if let Inlet::Own(reader) = inlet
+        if let Inlet::Own { reader, .. } = inlet
             && let read @ Poll::Ready(_) = self.poll_acks(reader, cx)
         {
             return read;
@@ -444,7 +465,7 @@ impl ShardPublisher {
             && let Poll::Ready(stream_end) = Pin::new(ended).poll(cx)
         {
             return Poll::Ready(stream_end.unwrap_or_else(|_| {
-                state.sharing.record_eviction(Instant::now());
+                state.sharing.pause(Instant::now());
                 StreamEnd::Reopen
             }));
         }

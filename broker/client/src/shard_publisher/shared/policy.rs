@@ -28,21 +28,18 @@ impl Sharing {
     }
 
     pub(crate) fn wants_channel(&self, now: Instant) -> bool {
-        self.is_wanted && self.paused_until(now).is_none()
+        self.is_wanted && self.pause.is_none_or(|(end, _)| end <= now)
     }
 
-    /// When the shard should ask for a channel again, if that is still to come.
-    pub(crate) fn paused_until(&self, now: Instant) -> Option<Instant> {
-        self.pause.map(|(end, _)| end).filter(|end| now < *end)
-    }
-
-    pub(crate) fn record_eviction(&mut self, now: Instant) {
+    /// Begins a pause, unless one is running. Returns its end, or `None` if the shard never wants a channel.
+    pub(crate) fn pause(&mut self, now: Instant) -> Option<Instant> {
         let length = match self.pause {
-            Some((end, _)) if now < end => return,
+            Some((end, _)) if now < end => return Some(end),
             Some((end, length)) if now < end + CALM_TIME => (length * 2).min(LAST_PAUSE),
             Some(_) | None => FIRST_PAUSE,
         };
-        self.pause = Some((now + length, length));
+        self.pause = self.is_wanted.then_some((now + length, length));
+        self.pause.map(|(end, _)| end)
     }
 }
 
@@ -57,6 +54,7 @@ mod tests {
             [wants(15, false), wants(16, false), wants(16, true)],
             [false, true, false]
         );
+        assert_eq!(Sharing::new(15, false).pause(Instant::now()), None);
     }
 
     #[test]
@@ -66,10 +64,9 @@ mod tests {
         let mut evict_after = |wait: Duration| {
             let evicted_at = now + wait;
             assert!(sharing.wants_channel(evicted_at));
-            sharing.record_eviction(evicted_at);
-            sharing.record_eviction(evicted_at);
+            now = sharing.pause(evicted_at).unwrap();
+            assert_eq!(sharing.pause(evicted_at), Some(now));
             assert!(!sharing.wants_channel(evicted_at));
-            now = sharing.paused_until(evicted_at).unwrap();
             (now - evicted_at).as_secs()
         };
         let pauses = [Duration::ZERO; 12].map(&mut evict_after);

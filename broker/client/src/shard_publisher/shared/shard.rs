@@ -40,7 +40,7 @@ impl State {
 
     /// The shard's task opens a QUIC stream of its own, once all that was written is answered.
     fn begin_to_leave_channel(&mut self) {
-        self.sharing.record_eviction(Instant::now());
+        self.sharing.pause(Instant::now());
         self.moving = true;
         self.wake_task();
     }
@@ -85,6 +85,13 @@ impl ShardPublisher {
             state.wake_task();
         }
         Some(frame)
+    }
+
+    pub(super) fn leave_channel(&self, of: ChannelOf<'_>) {
+        let mut state = self.lock();
+        if state.channel(of).is_some() && !state.moving {
+            state.begin_to_leave_channel();
+        }
     }
 
     pub(super) fn handle_channel_acks(&self, of: ChannelOf<'_>, acks: Acks) {
