@@ -18,6 +18,9 @@ use rule::{MAX_PAUSE, MAX_REST, Rule};
 
 /// Batches of at most this size neither wait nor count, so a small publisher keeps its latency beside those that flood its stream.
 const SMALL_BATCH_BYTES: usize = 4 << 10;
+/// A shorter wait is left out, and adds to those of later batches. On a saturated broker any sleep takes milliseconds, which would
+/// slow a publisher of many modest batches down far more than the rule intends.
+const MIN_WAIT: Duration = Duration::from_millis(10);
 /// Maximum number of streams with a rule. The publishers of further streams are not held back.
 const MAX_STREAMS: usize = 256;
 
@@ -67,7 +70,8 @@ impl ReadersShare {
             self.is_active.store(false, Relaxed);
         }
         let rule = state.rules.get_mut(&stream);
-        rule.map_or(Duration::ZERO, |rule| rule.charge(bytes as u64, now))
+        let wait = rule.map(|rule| rule.charge(bytes as u64, now));
+        wait.filter(|wait| *wait >= MIN_WAIT).unwrap_or_default()
     }
 }
 
@@ -93,7 +97,7 @@ mod tests {
         }
         let wait = share.charge(read, LARGE, || now);
         assert!(wait > Duration::ZERO);
-        assert!(share.charge(read, LARGE / 256, || now) < wait / 20);
+        assert_eq!(share.charge(read, LARGE / 256, || now), Duration::ZERO);
         assert_eq!(share.charge(read, SMALL_BATCH_BYTES, || now), Duration::ZERO);
         assert_eq!(share.charge(other, LARGE, || now), Duration::ZERO);
         assert_eq!(share.charge(read, LARGE, || now + 2 * MAX_PAUSE), Duration::ZERO);
