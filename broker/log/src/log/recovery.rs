@@ -33,7 +33,7 @@ use crate::{
 use earlier_jumps::find_jumps;
 use folder::LogFolder;
 use formats::{rewrite_headers, update_markers};
-use offset_jump::{add_segment, jump_offsets, replace_first_segment};
+use offset_jump::{add_segment, ends_with_recent_crash, jump_offsets, replace_first_segment};
 use scan::Scan;
 
 /// A log that is synced up to its end.
@@ -99,12 +99,14 @@ pub(crate) fn recover(
         // A range of missing offsets ends with its segment. So this one keeps damage before the jump apart from the jump.
         add_segment(disk, shard, &mut folder, scan.end.offset)?;
         jump_offsets(disk, shard, &mut folder, &mut scan, CRASH_JUMP_UNIT)?;
-        disk.crash_jumps.fetch_add(1, Relaxed);
         listener.replay(Replayed::Hole);
         tracing::warn!(%shard, from, to = scan.end.offset.0, "the broker may have lost records that it acknowledged before their sync, so the offsets jump");
     } else if scan.ends_in_damage() {
         // The name of a new segment prevents the damaged offsets from being used again.
         add_segment(disk, shard, &mut folder, scan.end.offset)?;
+    }
+    if has_sync_interval && ends_with_recent_crash(disk, &folder, scan.end.offset) {
+        disk.crash_jumps.fetch_add(1, Relaxed);
     }
     scan.damaged
         .extend(replace_first_segment(disk, shard, &mut folder)?);

@@ -76,6 +76,12 @@ fn a_lone_record_is_acknowledged_and_read_without_a_sync_and_the_next_tick_syncs
     assert_eq!(log.jumps(), [Offset(2)..AFTER_CRASH]);
     assert!(log.status().damaged.is_empty() && !broker.check_names_damage());
     assert_eq!(broker.volume().crash_jumps(), 1);
+
+    broker.restart(POWER_LOSS);
+    assert_eq!(broker.volume().crash_jumps(), 1, "a crash loop hides the loss");
+    broker.tick_after(Duration::from_hours(1));
+    broker.restart(POWER_LOSS);
+    assert_eq!(broker.volume().crash_jumps(), 0);
 }
 
 #[test]

@@ -1,15 +1,21 @@
 //! The part of recovery that handles missing segments, and makes the offsets jump if the end of a log is lost.
 
-use std::{io, ops::Range};
+use std::{io, ops::Range, time::Duration};
 
 use felix_wire::Offset;
 
 use super::{folder::LogFolder, scan::Scan};
 use crate::{
-    base::machine::Access,
+    base::machine::{Access, FileInfo},
     files::disk::Disk,
-    formats::{offset_epoch::OFFSET_JUMP, paths::ShardKey},
+    formats::{
+        offset_epoch::{OFFSET_JUMP, is_end_of_crash_jump, start_of_offset_epoch},
+        paths::ShardKey,
+    },
 };
+
+/// For this long, further starts report the jump of a crash again. A broker in a crash loop may die before its metrics are scraped.
+const CRASH_IS_RECENT_FOR: Duration = Duration::from_hours(1);
 
 /// Replaces a missing first segment with an empty one, so that its records count as damaged and not as removed by retention.
 /// Returns their offsets, if a later segment shows where they end.
@@ -53,6 +59,17 @@ pub(super) fn jump_offsets(
     }
     scan.lose_until(after);
     Ok(())
+}
+
+/// Whether the offsets have lately jumped to `end` because of a crash, at this start or at an earlier one.
+pub(super) fn ends_with_recent_crash(disk: &Disk, folder: &LogFolder<'_>, end: Offset) -> bool {
+    let is_recent = |&(base, info): &(Offset, FileInfo)| {
+        let age = disk.machine.wall_time().0.saturating_sub(info.modified.0);
+        base == end && Duration::from_nanos(age) < CRASH_IS_RECENT_FOR
+    };
+    is_end_of_crash_jump(end)
+        && end != start_of_offset_epoch(end)
+        && folder.segments.last().is_some_and(is_recent)
 }
 
 /// Creates an empty segment, unless there is one at `base`.
