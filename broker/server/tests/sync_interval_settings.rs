@@ -33,6 +33,7 @@ async fn a_stored_stream_keeps_its_sync_interval() {
         let body = json!({"owner": stream["owner"], "spec": spec});
         let (_, refusal) = put(&broker, "streams/orders", body).await;
         assert_eq!(refusal["field"], "spec.syncIntervalSeconds", "{spec}");
+        assert!(!refusal["message"].to_string().contains("delete"), "{refusal}");
     }
 }
 

@@ -198,6 +198,12 @@ impl From<ChangeError> for ApiError {
             ChangeError::Immutable { field } => {
                 let mut response = conflict("Immutable", ErrorKind::DoNotRetry);
                 response.body.field = Some(field.to_owned());
+                // A client that does not know the field leaves it out, although its user only changes another one.
+                if field == "spec.syncIntervalSeconds" {
+                    response.body.message = format!(
+                        "{field} cannot change; repeat its value, which needs a client of 0.8.0 or later, or create another stream"
+                    );
+                }
                 response
             }
             ChangeError::Growth(refusal) => refusal.into(),
