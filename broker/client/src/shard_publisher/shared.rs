@@ -191,6 +191,14 @@ impl Channel {
         }
     }
 
+    fn is_link_full(&self) -> bool {
+        let channels = self.stream.lock();
+        channels
+            .send
+            .as_ref()
+            .is_some_and(|send| send.connection().is_link_full())
+    }
+
     /// Writes a batch without the task, and returns whether QUIC has taken it. The task must hold no earlier batch of the shard.
     fn try_write(&self, frame: &Bytes) -> bool {
         let bytes = encode(BytesMut::new(), &[(self.id, frame.clone())]);

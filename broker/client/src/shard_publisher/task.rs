@@ -408,15 +408,13 @@ impl ShardPublisher {
         }
     }
 
-    /// Begins to move when the pause after an eviction is over. A rate limit or a full link would end the channel at once, so the next
+    /// Begins to move when the pause after an eviction is over. A rate limit would end the channel at once, so the next
     /// pause begins instead.
     async fn return_to_channel(&self, mut moves_at: Option<Instant>) -> Infallible {
         while let Some(end) = moves_at.take() {
             tokio::time::sleep_until(end.into()).await;
             let mut state = self.lock();
-            let is_link_full =
-                matches!(&state.stream, Some(Outlet::Own(send)) if send.connection().is_link_full());
-            if is_link_full || state.throttling.has_limit() {
+            if state.throttling.has_limit() {
                 moves_at = state.sharing.pause(Instant::now());
             } else {
                 state.moving = true;

@@ -1,6 +1,8 @@
-//! Decides when a shard's publisher asks for a channel. It is pure.
+//! Decides when a shard's publisher asks for a channel, and which batches it sends there. It is pure.
 
 use std::time::{Duration, Instant};
+
+use felix_wire::MAX_CHANNEL_BATCH_BYTES;
 
 /// With fewer shards, few batches come together, and each shard is better off with a window of its own.
 const MIN_SHARDS: u32 = 16;
@@ -10,6 +12,15 @@ const FIRST_PAUSE: Duration = Duration::from_secs(1);
 const LAST_PAUSE: Duration = Duration::from_mins(10);
 /// After this long without an eviction, the next pause is the first one again.
 const CALM_TIME: Duration = Duration::from_mins(1);
+
+/// On a full link, a quiet shard would wait behind the batches of all busy ones. Smaller batches stay, because an overloaded broker looks
+/// like a full link too, and sharing gains most there.
+const MAX_BYTES_ON_FULL_LINK: usize = 16 << 10;
+
+/// Whether a batch of this size may take a channel.
+pub(super) fn is_small(bytes: usize, is_link_full: impl FnOnce() -> bool) -> bool {
+    bytes <= MAX_BYTES_ON_FULL_LINK || (bytes <= MAX_CHANNEL_BATCH_BYTES && !is_link_full())
+}
 
 #[derive(Debug)]
 pub(crate) struct Sharing {
@@ -55,6 +66,19 @@ mod tests {
             [false, true, false]
         );
         assert_eq!(Sharing::new(15, false).pause(Instant::now()), None);
+    }
+
+    #[test]
+    fn a_full_link_takes_only_the_smallest_batches_on_a_channel() {
+        let sizes = [16 << 10, 17 << 10, 128 << 10, 129 << 10];
+        assert_eq!(
+            sizes.map(|bytes| is_small(bytes, || false)),
+            [true, true, true, false]
+        );
+        assert_eq!(
+            sizes.map(|bytes| is_small(bytes, || true)),
+            [true, false, false, false]
+        );
     }
 
     #[test]

@@ -5,9 +5,9 @@
 use std::time::Instant;
 
 use bytes::Bytes;
-use felix_wire::{Acks, ChannelId, FRAME_HEAD_LEN, MAX_CHANNEL_BATCH_BYTES};
+use felix_wire::{Acks, ChannelId, FRAME_HEAD_LEN};
 
-use super::{Channel, SharedStream};
+use super::{Channel, SharedStream, policy::is_small};
 use crate::outbox::Next;
 use crate::shard_publisher::{Outlet, ShardPublisher, State};
 
@@ -30,8 +30,11 @@ impl State {
         if self.moving {
             return None;
         }
+        let Some(Outlet::Channel(channel)) = &self.stream else {
+            return None;
+        };
         let frame = self.outbox.next_frame()?;
-        if frame.len() - FRAME_HEAD_LEN <= MAX_CHANNEL_BATCH_BYTES {
+        if is_small(frame.len() - FRAME_HEAD_LEN, || channel.is_link_full()) {
             return Some(frame.clone());
         }
         self.begin_to_leave_channel();
@@ -85,13 +88,6 @@ impl ShardPublisher {
             state.wake_task();
         }
         Some(frame)
-    }
-
-    pub(super) fn leave_channel(&self, of: ChannelOf<'_>) {
-        let mut state = self.lock();
-        if state.channel(of).is_some() && !state.moving {
-            state.begin_to_leave_channel();
-        }
     }
 
     pub(super) fn handle_channel_acks(&self, of: ChannelOf<'_>, acks: Acks) {

@@ -4,10 +4,8 @@ use std::convert::Infallible;
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
-use std::time::Duration;
 
 use bytes::Bytes;
-use felix_quic::Connection;
 use felix_wire::{ChannelId, Evicted, Frame, MAX_ANSWER_BYTES, PublishOpened, ResetChannel};
 
 use super::{Channels, SharedStream, encode, shard::ChannelOf};
@@ -17,8 +15,6 @@ use crate::shard_publisher::{ShardPublisher, task::ended_by};
 
 /// A write takes no further batch once it has this many bytes. The others go on filling while it waits for flow control.
 const WRITE_BYTES: usize = 64 << 10;
-/// A link that is full, and full again after this time, is the limit.
-const FULL_LINK_TIME: Duration = Duration::from_millis(100);
 
 impl SharedStream {
     /// Runs until the QUIC stream has ended, or has no channel any more. The shards that are left then open QUIC streams of their own,
@@ -27,7 +23,6 @@ impl SharedStream {
         let opened = link.open(&first).await;
         drop(link);
         if let Ok((send, recv)) = opened {
-            let connection = send.connection().clone();
             self.lock().send = Some(send);
             tokio::select! {
                 biased;
@@ -35,7 +30,6 @@ impl SharedStream {
                     tracing::debug!(reason, "a shared QUIC stream has ended");
                 }
                 _ = self.write() => {}
-                never = self.leave_full_link(&connection) => match never {},
             }
         }
         *self.lock() = Channels {
@@ -56,31 +50,6 @@ impl SharedStream {
             let bytes = self.take_frames();
             if !bytes.is_empty() {
                 self.until(|channels, cx| channels.poll_write(cx, &bytes)).await?;
-            }
-        }
-    }
-
-    /// Moves all shards to QUIC streams of their own when the link is the limit. Sharing saves nothing then, and a quiet shard would wait
-    /// behind the batches of the busy ones.
-    async fn leave_full_link(&self, connection: &Connection) -> Infallible {
-        loop {
-            // This needs no waker, because it is polled after each write.
-            poll_fn(|_| {
-                if connection.is_link_full() {
-                    Poll::Ready(())
-                } else {
-                    Poll::Pending
-                }
-            })
-            .await;
-            tokio::time::sleep(FULL_LINK_TIME).await;
-            if connection.is_link_full() {
-                let ids = Vec::from_iter(self.lock().by_id.keys().copied());
-                for id in ids {
-                    if let Some(shard) = self.shard(id) {
-                        shard.leave_channel(ChannelOf(self, id));
-                    }
-                }
             }
         }
     }
