@@ -66,7 +66,7 @@ class Gap:
 
 
 class _OfStream:
-    """Holds a receipt's stream, version and durability. They are no fields, because programs compare receipts and return them as JSON."""
+    """Holds a receipt's stream, version and durability. They are no fields, because programs compare and serialize receipts."""
 
     __slots__ = ("_reached", "_stream", "_version")
 
