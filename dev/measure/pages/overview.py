@@ -209,8 +209,8 @@ unclear ones, and leaves out those with compression. The linked sections have ea
         paragraphs(counted, lost) if lost else "No comparison without compression has its median on the side of NATS or Kafka.",
         paragraphs("NATS with TLS is also ahead in these sweeps:", bullets(of_nats)) if of_nats else "",
         libzmq(measured),
-        """Others also win some of the further measurements: [between pods](measurements.md#between-pods), with
-[producers that overload the brokers](measurements.md#overload), in [transactions](measurements.md#transactions) and
+        """Others also win some of the further measurements: [between pods](measurements.md#between-pods), in
+[transactions](measurements.md#transactions) and
 [share groups](measurements.md#share-groups), and at the [first `get` after a restart](measurements.md#conditional-writes).""",
     )
 
