@@ -22,7 +22,7 @@ use felix_wire::{
     ProducerEpoch, ProducerId, Refusal,
 };
 use parking_lot::Mutex;
-use tokio::{sync::futures::Notified, time};
+use tokio::sync::futures::Notified;
 
 use crate::{
     base::{
@@ -33,6 +33,7 @@ use crate::{
     context::BrokerContext,
     service::local_shard::LocalShard,
     shards::{
+        readers_share::hold_back,
         shard::{Ended, Mailbox, ShardHandle, WakeGroup},
         streams::{BeyondRetention, Stream},
     },
@@ -212,8 +213,7 @@ impl ShardPublisher {
         mut publish: impl FnMut(IncomingBatch, Nanos) -> Publish,
     ) -> Result<Added, Box<Undecided>> {
         if let Some(wait) = self.charge_readers_share(batch.len()) {
-            // Boxed, so that the tasks of other publishers stay small.
-            Box::pin(self.wait_for_readers(wait)).await;
+            hold_back(wait, &self.context.metrics.publish_held_back_seconds).await;
         }
         let added = Added {
             records: batch.header().record_count,
@@ -241,13 +241,6 @@ impl ShardPublisher {
     fn charge_readers_share(&self, bytes: usize) -> Option<Duration> {
         let share = &self.context.readers_share;
         Some(share.charge(self.shard.incarnation, bytes, Instant::now)).filter(|wait| !wait.is_zero())
-    }
-
-    async fn wait_for_readers(&self, wait: Duration) {
-        let began = Instant::now();
-        time::sleep(wait).await;
-        let held_back = &self.context.metrics.held_back_seconds;
-        held_back.inc_by(began.elapsed().as_secs_f64());
     }
 
     /// Refuses a batch. With its `header`, the shard acknowledges it instead if an earlier attempt has stored it.

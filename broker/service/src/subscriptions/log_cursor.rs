@@ -16,7 +16,7 @@ use crate::{
     context::BrokerContext,
     shards::{
         disk_reads::{ReadAhead, ReadState, bytes_of},
-        readers_share::LogRead,
+        readers_share::{LogRead, hold_back},
         shard::ShardHandle,
     },
     subscriptions::{cursor::ReadCredit, disasters, divergence, restore_gaps::RestoreGaps},
@@ -38,7 +38,7 @@ pub(crate) struct LogCursor<'a> {
     snapshot_frame: felix_wire::Snapshot,
     is_frame_due: bool,
     is_counted: bool,
-    /// The broker reads for itself, so no publisher waits for this cursor.
+    /// The broker reads for itself, so this cursor has no part in the readers' share.
     is_internal: bool,
     isolation: Isolation,
     /// Whether a transaction was open at the last poll.
@@ -450,7 +450,12 @@ impl<'a> LogCursor<'a> {
         }
         let disk_reads = &self.context.disk_reads;
         let reader = &mut self.state.reader;
+        let share = (!self.is_internal).then_some(&self.context.readers_share);
+        let wait = share.map(|share| share.wait_before_read(self.shard.incarnation, credit, Instant::now()));
         let reading = async {
+            if let Some(wait) = wait.filter(|wait| !wait.is_zero()) {
+                hold_back(wait, &self.context.metrics.subscribe_held_back_seconds).await;
+            }
             if let Some(read_ahead) = read_ahead
                 && let Some(read) = read_ahead.finish(reader, from).await
             {
@@ -467,13 +472,12 @@ impl<'a> LogCursor<'a> {
         self.shard.check_served()?;
         let read = self.unless_repairable(read.map_err(unreadable)?);
         if let Some(Read::Batches(batches)) = &read
-            && !self.is_internal
+            && let Some(share) = share
         {
             let read = LogRead {
                 bytes: bytes_of(batches),
                 scheduling_delay: disk_reads.scheduling_delay(),
             };
-            let share = &self.context.readers_share;
             share.record_read(self.shard.incarnation, read, Instant::now());
         }
         if let Some(Read::Batches(batches)) = &read

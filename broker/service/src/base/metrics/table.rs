@@ -30,13 +30,15 @@ metrics! {
         "Batches from publishers by result: stored, or the name of the error";
     THROTTLED = "counter" "felix_publish_throttled_total" ["stream"]
         "Times that a stream's rate limit has delayed a publisher or refused a batch";
-    HELD_BACK = "counter" "felix_publish_held_back_seconds_total" [""]
+    PUBLISH_HELD_BACK = "counter" "felix_publish_held_back_seconds_total" [""]
         "Time that batches have waited so that the readers of their stream could catch up on a saturated broker, summed over all publishers";
     PUBLISH_RECORDS = "counter" "felix_publish_records_total" [""] "Records stored";
     PUBLISH_BYTES = "counter" "felix_publish_bytes_total" [""] "Bytes stored, headers included";
     SUBSCRIBE_RECORDS = "counter" "felix_subscribe_records_total" [""] "Records sent to subscriptions, groups and Kafka's consumers";
     SUBSCRIBE_BYTES = "counter" "felix_subscribe_bytes_total" [""]
         "Bytes of these records, headers included";
+    SUBSCRIBE_HELD_BACK = "counter" "felix_subscribe_held_back_seconds_total" [""]
+        "Time that replays have waited so that publishers keep half of a saturated broker, summed over all readers";
     UNPACKED_BYTES = "counter" "felix_unpacked_bytes_total" [""]
         "Uncompressed bytes of the batches that the broker has decompressed for groups, key filters and readers without their codec";
     CONDITIONS = "counter" "felix_publish_conditions_total" [""]

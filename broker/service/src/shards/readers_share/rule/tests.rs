@@ -52,7 +52,7 @@ impl Model {
     fn new(lag: f64) -> Self {
         let now = Instant::now();
         Self {
-            rule: Rule::new(now),
+            rule: Rule::new(&FOR_READERS, now),
             now,
             publisher_wakes_at: now,
             lag,
@@ -86,7 +86,8 @@ impl Model {
         for _ in 0..BATCHES_IN_A_STEP {
             self.now += STEP / BATCHES_IN_A_STEP;
             if self.publisher_wakes_at <= self.now {
-                let wait = self.rule.charge((batch * FULL) as u64, self.now);
+                let wait = self.rule.poll_wait(self.now);
+                self.rule.record_held((batch * FULL) as u64, self.now);
                 self.publisher_wakes_at = self.now + wait;
                 *waited += wait;
                 published += batch;
@@ -98,11 +99,8 @@ impl Model {
     fn read(&mut self, most: f64, readers: Readers) -> f64 {
         let read = most.min(self.lag);
         if self.lag > Self::RING {
-            let read = LogRead {
-                bytes: (read * FULL) as u64,
-                scheduling_delay: readers.scheduling_delay,
-            };
-            self.rule.record_read(read, self.now);
+            self.rule.record_favoured((read * FULL) as u64, self.now);
+            self.rule.record_scheduling_delay(readers.scheduling_delay);
         }
         self.lag -= read;
         read
@@ -158,6 +156,17 @@ fn a_hold_that_does_not_speed_up_the_readers_is_tried_ever_more_rarely() {
 }
 
 #[test]
+fn a_reader_on_a_slow_link_that_gains_a_little_does_not_set_the_pace() {
+    let also_starved = Readers {
+        starved: 0.3,
+        most: 0.6,
+        ..STARVED
+    };
+    let outcome = beside(also_starved, 10);
+    assert!(outcome.published > 0.94, "{outcome:?}");
+}
+
+#[test]
 fn starved_readers_keep_up_and_cost_the_publishers_little() {
     let outcome = Model::new(0.0).run(STARVED, 10);
     assert!(outcome.read > 0.95 * outcome.published, "{outcome:?}");
@@ -204,30 +213,66 @@ fn publishers_keep_half_of_their_rate_beside_any_readers() {
     }
 }
 
+/// A replay takes `taken` of the broker, and publishers use the remainder, up to `wanted`. Returns the parts that both get in 10 s.
+fn replay_beside_publishers(taken: f64, wanted: f64) -> (f64, f64) {
+    const STEPS: u32 = 10_000;
+    /// A broker reads this many times the bytes that it could publish instead.
+    const READ_PER_PUBLISHED: f64 = 4.0;
+    let mut now = Instant::now();
+    let mut rule = Rule::new(&FOR_PUBLISHERS, now);
+    let (mut replay, mut publishers) = (0.0, 0.0);
+    for _ in 0..STEPS {
+        now += STEP;
+        let mut read = 0.0;
+        if rule.poll_wait(now).is_zero() {
+            read = taken;
+            rule.record_held((read * READ_PER_PUBLISHED * FULL) as u64, now);
+            rule.record_scheduling_delay(SATURATED);
+        }
+        let published = wanted.min(1.0 - read);
+        rule.record_favoured((published * FULL) as u64, now);
+        replay += read / f64::from(STEPS);
+        publishers += published / f64::from(STEPS);
+    }
+    (replay, publishers)
+}
+
 #[test]
-fn any_wait_is_bounded_and_follows_a_recent_read() {
+fn a_replay_leaves_the_publishers_half_of_the_broker_and_keeps_half_of_its_rate() {
+    for taken in [0.3, 0.6, 0.8, 0.9] {
+        let (replay, publishers) = replay_beside_publishers(taken, 1.0);
+        assert!(
+            publishers > 0.5 && replay > taken / 2.0,
+            "{taken}: {replay} {publishers}"
+        );
+    }
+}
+
+#[test]
+fn a_replay_keeps_its_rate_beside_publishers_that_want_no_more() {
+    let (replay, _) = replay_beside_publishers(0.8, 0.2);
+    assert!(replay > 0.95 * 0.8, "{replay}");
+}
+
+#[test]
+fn any_wait_is_bounded_and_follows_recent_bytes_of_the_other_side() {
     let mut longest = Duration::ZERO;
-    for seed in 0..50 {
+    for (seed, terms) in (0..20).zip([&FOR_READERS, &FOR_PUBLISHERS].into_iter().cycle()) {
         let mut random = StdRng::seed_from_u64(seed);
         let mut now = Instant::now();
-        let mut rule = Rule::new(now);
+        let mut rule = Rule::new(terms, now);
         for _ in 0..1000 {
             now += Duration::from_micros(random.random_range(0..20_000));
             let bytes = random.random_range(0..1 << 20);
+            rule.record_scheduling_delay(SATURATED);
             if random.random_ratio(1, 4) {
-                let scheduling_delay = SATURATED;
-                rule.record_read(
-                    LogRead {
-                        bytes,
-                        scheduling_delay,
-                    },
-                    now,
-                );
+                rule.record_favoured(bytes, now);
                 continue;
             }
-            let wait = rule.charge(bytes, now);
+            let wait = rule.poll_wait(now);
+            rule.record_held(bytes, now);
             assert!(
-                wait.is_zero() || now <= rule.last_read() + MAX_PAUSE,
+                wait.is_zero() || now <= rule.last_favoured() + MAX_PAUSE,
                 "seed {seed}"
             );
             longest = longest.max(wait);
