@@ -1,8 +1,12 @@
-"""Publishers saturate one quorum shard. Each kind of reader joins them for a window, between two windows without it."""
+"""Publishers saturate one quorum shard. Each kind of reader joins them for a window, between two windows without it.
+
+Then a lone publisher writes to another stream of the same broker, one record at a time, while the first stream is replayed.
+"""
 
 import argparse
 import sys
 import time
+from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import closing
 from dataclasses import dataclass
@@ -18,6 +22,10 @@ from processes import Command, RunError, started
 STREAM = "readers"
 RECORD_BYTES = 1024
 RETENTION_BYTES = 1 << 30
+SPEC: dict[str, object] = {"class": "quorum", "retention": {"bytes": RETENTION_BYTES}}
+FLOOD = ("--pattern=keyed", "--publishers=4", "--own-connections", f"--payload={RECORD_BYTES}")
+LONE_PUBLISHERS = {"one publisher of 512 KiB": 512 << 10, "one publisher of 1 KiB": 1 << 10}
+ROUNDS = 3
 
 
 @dataclass(frozen=True)
@@ -46,7 +54,8 @@ class Window:
     """All figures are for one second."""
 
     published: float
-    held_back_seconds: float
+    publishers_waited: float
+    readers_waited: float
 
 
 def metric(brokers: Brokers, name: str) -> float:
@@ -58,15 +67,15 @@ def metric(brokers: Brokers, name: str) -> float:
 
 def watch(brokers: Brokers, seconds: float) -> Window:
     def counters() -> list[float]:
-        names = ("felix_publish_records_total", "felix_publish_held_back_seconds_total")
+        names = ("felix_publish_records_total", "felix_publish_held_back_seconds_total", "felix_subscribe_held_back_seconds_total")
         return [*(metric(brokers, name) for name in names), time.monotonic()]
 
     first = counters()
     time.sleep(seconds)
-    records, held_back, elapsed = (after - before for before, after in zip(first, counters(), strict=True))
+    records, publishers, readers, elapsed = (after - before for before, after in zip(first, counters(), strict=True))
     if not records:
         raise RunError("nothing was published in a window")
-    return Window(records / elapsed, held_back / elapsed)
+    return Window(records / elapsed, publishers / elapsed, readers / elapsed)
 
 
 def read(address: str, case: Case, until: float) -> int:
@@ -94,26 +103,51 @@ def beside(brokers: Brokers, case: Case, seconds: float) -> tuple[Window, float]
         return watch(brokers, seconds), sum(reader.result() for reader in readers) / seconds
 
 
-def publishers(bench: Path, brokers: Brokers) -> Command:
+def publishers(bench: Path, brokers: Brokers, stream: str, load: Sequence[str]) -> Command:
     """They have a subscriber of their own, which checks the records and never falls behind."""
-    where = [f"--address={brokers.address(1, 'quic')}", f"--ca={brokers.ca}", f"--stream={STREAM}", "--write-into-stream"]
-    load = ["--pattern=keyed", "--publishers=4", "--own-connections", f"--payload={RECORD_BYTES}", "--seconds=600"]
-    return [bench, "case", "--target=felix", "--transport=auto", *where, *load]
+    where = [f"--address={brokers.address(1, 'quic')}", f"--ca={brokers.ca}", f"--stream={stream}", "--write-into-stream"]
+    return [bench, "case", "--target=felix", "--transport=auto", *where, *load, "--seconds=600"]
 
 
-def compare(brokers: Brokers, seconds: float) -> bool:
-    """Prints the table, and returns whether the publishers have kept enough in each row."""
-    print("| publishers beside | alone, records/s | beside | ratio | least | read, records/s | held back, s/s |")
-    print("|---|--:|--:|--:|--:|--:|--:|")
-    has_passed, after = True, watch(brokers, seconds)
-    for case in CASES:
+def create_beside(brokers: Brokers) -> str:
+    """Creates streams until one has the leader of the stream that is read."""
+    for number in range(2 * len(brokers.numbers)):
+        brokers.create_stream(name := f"beside-{number}", SPEC)
+        if brokers.leader(name) == brokers.leader(STREAM):
+            return name
+    raise RunError("no second stream has the same leader")
+
+
+def compare(brokers: Brokers, case: Case, seconds: float) -> bool:
+    """Prints a row with the round of the median ratio, and returns whether the publishers have kept enough."""
+    rounds, after = [], watch(brokers, seconds)
+    for _ in range(ROUNDS):
         before, (window, read_rate), after = after, beside(brokers, case, seconds), watch(brokers, seconds)
         alone = (before.published + after.published) / 2
-        ratio = window.published / alone
-        has_passed &= ratio >= case.least_ratio
-        cells = [case.name, f"{alone:,.0f}", f"{window.published:,.0f}", f"{ratio:.2f}", f"{case.least_ratio:.2f}"]
-        print("|", " | ".join([*cells, f"{read_rate:,.0f}", f"{window.held_back_seconds:.2f}"]), "|", flush=True)
-    return has_passed
+        rounds.append((window.published / alone, alone, window, read_rate))
+    rounds.sort(key=lambda measured: measured[0])
+    ratio, alone, window, read_rate = rounds[ROUNDS // 2]
+    cells = [case.name, f"{alone:,.0f}", f"{ratio:.2f} ({rounds[0][0]:.2f} to {rounds[-1][0]:.2f})", f"{case.least_ratio:.2f}"]
+    cells += [f"{read_rate:,.0f}", f"{window.publishers_waited:.2f}", f"{window.readers_waited:.2f}"]
+    print("|", " | ".join(cells), "|", flush=True)
+    return ratio >= case.least_ratio
+
+
+def compare_all(bench: Path, brokers: Brokers, seconds: float) -> bool:
+    brokers.create_stream(STREAM, SPEC)
+    print("| publishers beside | alone, records/s | ratio | least | read, records/s | publishers wait, s/s | readers wait |")
+    print("|---|--:|--:|--:|--:|--:|--:|")
+    with started(publishers(bench, brokers, STREAM, FLOOD), DEVNULL, sys.stderr):
+        wait_for("the log to fill", lambda: metric(brokers, "felix_publish_bytes_total") > RETENTION_BYTES)
+        verdicts = [compare(brokers, case, seconds) for case in CASES]
+    other_stream = create_beside(brokers)
+    for name, payload in LONE_PUBLISHERS.items():
+        load = ["--outstanding=1", f"--payload={payload}"]
+        with started(publishers(bench, brokers, other_stream, load), DEVNULL, sys.stderr):
+            time.sleep(seconds)  # its warm-up
+            case = Case(f"twenty that replay another stream: {name}", 0.5, readers=20)
+            verdicts.append(compare(brokers, case, seconds))
+    return all(verdicts)
 
 
 def main() -> None:
@@ -126,11 +160,8 @@ def main() -> None:
         TemporaryDirectory(prefix="felix-readers-", dir=options.data_dir) as folder,
         running(options.programs / "felix-broker", Path(folder), flags=["--kafka-plaintext"]) as brokers,
     ):
-        brokers.create_stream(STREAM, {"class": "quorum", "retention": {"bytes": RETENTION_BYTES}})
-        with started(publishers(options.programs / "felix-bench", brokers), DEVNULL, sys.stderr):
-            wait_for("the log to fill", lambda: metric(brokers, "felix_publish_bytes_total") > RETENTION_BYTES)
-            if not compare(brokers, options.seconds):
-                raise RunError("the publishers have lost too much of their rate")
+        if not compare_all(options.programs / "felix-bench", brokers, options.seconds):
+            raise RunError("the publishers have lost too much of their rate")
 
 
 if __name__ == "__main__":
